@@ -46,7 +46,7 @@ CLOSING_LINE = re.compile(r"^=+ .+ in [\d.]+s.* =+$")
 
 @dataclass
 class Outcome:
-    """What became of some tests. tests/conftest.py writes these fields."""
+    """The results of a set of tests. tests/conftest.py writes these fields."""
 
     passed: int = 0
     failed: list[str] = field(default_factory=list)
@@ -62,7 +62,7 @@ class Outcome:
 
 @dataclass
 class Group:
-    """One pytest process with its workers, and how far it is."""
+    """One pytest process with its workers, and its progress."""
 
     name: str
     paths: list[str]
@@ -79,7 +79,7 @@ class Group:
     process: subprocess.Popen[str] | None = None
 
     def run(self, arguments: list[str]) -> None:
-        """Run the tests to their end. A pytest that breaks off counts as a failure of its own."""
+        """Run the group's tests and wait for them. If pytest itself aborts, record that as an extra failure."""
         with tempfile.NamedTemporaryFile("r") as outcome_file:
             command = ["nice", "-n", str(self.niceness), sys.executable, "-m", "pytest", "-vv", "--no-header", "-rfE"]
             command += ["-n", str(self.workers), "-m", self.marks, f"--outcome-file={outcome_file.name}"]
@@ -115,7 +115,7 @@ class Group:
 
 
 def say(line: str) -> None:
-    """Print a line, in place of the line of progress if there is one."""
+    """Print a line. On a terminal, it overwrites the progress line."""
     print(f"\r\033[K{line}" if sys.stdout.isatty() else line, flush=True)
 
 
@@ -141,7 +141,7 @@ def run_side_by_side(groups: list[Group], arguments: list[str], start_s: float) 
 
 
 def tests_to_repeat(outcome: Outcome) -> list[str]:
-    """Return the tests that get a second run: those that timed out and failed in no other way, unless they are too many."""
+    """Return the tests that timed out and failed in no other way. Return none if there are more than REPEATS_MAX."""
     tests = [test for test in dict.fromkeys(outcome.timed_out) if test not in outcome.failed]
     if len(tests) > REPEATS_MAX:
         return []
@@ -205,7 +205,8 @@ def stages_for(paths: list[str], marks: str, ignored: Collection[str] = ()) -> l
     # pytest does not apply --ignore to a file that it is given by name.
     timed = [path for path in files_with_timed_tests(paths) if path not in ignored]
     also = f" and ({marks})" if marks else ""
-    # Preparing the assertions of all logic tests to show their values takes 30 s. Those tests fail the same way when run again.
+    # The logic tests use --assert=plain, because pytest needs 30 s to rewrite their assertions.
+    # They are deterministic, so running a failed one again shows the compared values.
     stages = [
         [
             Group("logic", logic, f"not timed{also}", CORES, ("--assert=plain", "--dist=worksteal"), niceness=10),

@@ -1,4 +1,4 @@
-"""Tests that repeat themselves: a few repeats always, the others with `./run test --all`."""
+"""Helpers for repetitive tests: a few repetitions always run, and the rest run only with `./run test --all`."""
 
 from __future__ import annotations
 
@@ -10,14 +10,19 @@ from hypothesis import settings
 
 
 def repeats(values: Iterable[Any], quick: int) -> list[Any]:
-    """Values for `parametrize`, marked `thorough` but for at most `quick` of them, evenly spread from the first on. A tuple is
-    one value for each of several names."""
+    """Return `values` as arguments for `parametrize`, of which at most `quick` are part of the quick run.
+
+    Those are evenly spaced and include the first value. The others are marked `thorough`. A tuple holds one value for each of
+    several parameter names.
+    """
     rows = [value if isinstance(value, tuple) else (value,) for value in values]
     step = -(-len(rows) // quick)
     return [pytest.param(*row, marks=[pytest.mark.thorough] if at % step else []) for at, row in enumerate(rows)]
 
 
 def examples(thorough: int) -> int:
-    """How many examples a property test draws, whose values are many or whose examples are slow: so many where others have a
-    hundred, and as large a share of them in the quick run."""
+    """Return the number of examples for a property test that needs more or fewer than the default.
+
+    `thorough` is the number under a Hypothesis profile of 100 examples. Other profiles scale it in proportion.
+    """
     return thorough * settings().max_examples // 100

@@ -1,4 +1,4 @@
-"""The Debian systems and the packages that the tests in this folder use. Each is made once, and kept in build/."""
+"""Builds the Debian systems and the packages that the tests in this folder use. Each is built once and cached in build/."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _cached(folder: Path, recipe: str, make: Callable[[], object]) -> Path:
-    """Call `make` to fill the folder, unless it was filled by the same recipe before. Parts that run together wait for it."""
+    """Call `make` to fill the folder, unless it was already filled by the same recipe.
+
+    A lock makes tests that run in parallel wait until the folder is complete.
+    """
     stamp = Path(f"{folder}.recipe")
     with _locked(folder):
         if not (folder.exists() and stamp.exists() and stamp.read_text() == recipe):
@@ -95,7 +98,7 @@ def _run_in_system(root: Path, script: str) -> None:
 def base_system(release: str) -> Path:
     """Return a small system with systemd and the dependencies of the packages."""
     root = BUILD / "hosts" / f"{release}-base"
-    # `satisfy` marks the dependencies as automatically installed, so that an autoremove may take them.
+    # `satisfy` marks the dependencies as automatically installed, so that `apt-get autoremove` may remove them.
     hook = f"chroot \"$1\" apt-get -qq -y --no-install-recommends satisfy '{', '.join(DEPENDENCIES)}'"
     options = ["--quiet", "--dpkgopt=force-unsafe-io", f"--include={','.join(BASE)}", f"--customize-hook={hook}"]
     return _cached(root, " ".join(options), lambda: _run("mmdebstrap", *options, release, root))
@@ -126,7 +129,7 @@ def system(release: str, kind: str) -> Path:
 
 
 def copy_network_settings(root: Path) -> None:
-    """Let pip find its packages in that system as it does on this machine."""
+    """Copy this machine's DNS, pip and certificate settings into the system at `root`, so that downloads work there."""
     files = [*NETWORK, *(Path(os.environ[name]) for name in ("PIP_CERT",) if name in os.environ)]
     for file in filter(Path.exists, files):
         inside = root / str(file).lstrip("/")
@@ -172,12 +175,12 @@ def _build_commit(commit: str, folder: Path) -> None:
     source.mkdir()
     _run("sh", "-c", 'git archive "$0" | tar -x -C "$1"', commit, source, folder=PACKAGING.parent)
     with (source / "packaging/debian/rules").open("a") as rules:
-        rules.write("\noverride_dh_strip_nondeterminism:\n")  # It takes minutes, and finds nothing.
+        rules.write("\noverride_dh_strip_nondeterminism:\n")  # This step takes minutes and changes nothing.
     if commit == FIRST_COMMIT:
         shutil.copytree(source / "packaging/debian", source / "debian", dirs_exist_ok=True)
         _run("dpkg-buildpackage", "-b", "-us", "-uc", folder=source, **FAST_BUILD)
         return
-    # Without the ceiling, that build would take its version from this checkout's git repository.
+    # Without GIT_CEILING_DIRECTORIES, the build would take its version from this checkout's git repository.
     _run(source / "packaging/build", STANDFAST_VENV=sys.prefix, GIT_CEILING_DIRECTORIES=str(folder), **FAST_BUILD)
     for deb in (source / "dist").glob("*.deb"):
         shutil.copy(deb, folder)

@@ -1,7 +1,7 @@
-"""The Ansible role and the apt repository on bare hosts with a real systemd and sshd.
+"""Tests the Ansible role and the apt repository on freshly installed hosts with a real systemd and sshd.
 
-The lab's client serves the repository and runs ansible-playbook with the example inventory.
-The test needs ansible-core, ssh and gpg.
+The lab's client serves the repository and runs ansible-playbook with the example inventory. The test needs ansible-core, ssh
+and gpg.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _RECAP = re.compile(r"^(\S+) +: ok=\d+ +changed=(\d+) +unreachable=(\d+) +failed
 
 
 class Playbook:
-    """The steps. Each returns what was wrong, "" for nothing."""
+    """The steps of the Ansible test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, release: str) -> None:
         self.release = release
@@ -96,7 +96,7 @@ class Playbook:
         return "".join([*(host.type(line) for host in self.hosts), *self.lab.holders()])
 
     def _expect(self, words: tuple[str, ...], results: Mapping[str, str], text: str = "") -> str:
-        """Run the playbook. Returns its output if a host's result is not the expected one, or if `text` is missing."""
+        """Run the playbook. Return its output if a host's result is not the expected one, or if `text` is missing."""
         variables = {
             "standfast_configuration": CONFIGURATION,
             "ansible_user": "root",

@@ -1,4 +1,4 @@
-"""Installations without the packages, on hosts with a real systemd: `./run install` while a client asks, and pip."""
+"""Tests installation without the Debian packages, by `./run install` and by pip, on hosts with a real systemd."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ COMMANDS = "/opt/standfast/bin"
 
 
 class Installation(Life):
-    """The steps. Each returns what was wrong, "" for nothing."""
+    """The steps of the `./run install` test. Each returns a description of what went wrong, or "" on success."""
 
     def prepare(self) -> str:
         """a checkout, and what README names for it"""
@@ -49,7 +49,7 @@ class Installation(Life):
 
 
 class Pip:
-    """The steps. Each returns what was wrong, or "" if nothing was."""
+    """The steps of the pip test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, host: SystemdHost) -> None:
         self.host = host
@@ -57,7 +57,7 @@ class Pip:
     def install_from_git(self) -> str:
         """pip install git+file://...: standfast version names the commit, unless it is a release"""
         _copy_checkout(self.host)
-        # A shallow clone will not do: git fetches without end when pip makes a partial clone of one.
+        # Create a new repository, because git fetches forever when pip makes a partial clone of a shallow clone.
         author = "-c user.name=test -c user.email=test@example.invalid"
         self.host.must(
             f"cd /{CHECKOUT} && git init -q && git add src *.md *.toml LICENSE packaging && git {author} commit -qm test"
@@ -101,7 +101,7 @@ def _copy_checkout(host: SystemdHost) -> None:
 
 
 def _run_with_network(host: SystemdHost, line: str) -> None:
-    """Run a shell command line on a host, but with this machine's network. The host's own leads to the other hosts only."""
+    """Run a shell command line on a host, but with this machine's network. The host's own network reaches only the lab."""
     namespaces = ("-m", "-u", "-i", "-p", "-C", "-r", "-w")
     settings = [f"{name}={value}" for name, value in os.environ.items() if name.startswith("PIP_")]
     usual = ["HOME=/root", "LANG=C.UTF-8", f"PATH={PATH}", *settings]

@@ -1,4 +1,7 @@
-"""docs/from-keepalived.md on two hosts with Debian's keepalived and a real systemd, there and back, while a client asks."""
+"""Tests the migration and the rollback of docs/from-keepalived.md, while a client polls the failover IP.
+
+The two hosts run Debian's keepalived and a real systemd.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,7 @@ def typed(command: str) -> str:
 
 
 class Keepalived:
-    """The steps. Each returns what was wrong, or "" if nothing was."""
+    """The steps of the keepalived test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, packages: Path) -> None:
         self.lab = lab
@@ -99,7 +102,7 @@ class Keepalived:
         return ""
 
     def _faults_since(self, since_s: float, gap_s_max: float) -> str:
-        time.sleep(8)  # That is longer than an address's lease, and than keepalived's election.
+        time.sleep(8)  # This is longer than an address's lease, and longer than keepalived's election.
         self.probe.wait_steady(UP_S)
         gap_s = self.probe.unanswered_s(since_s) or 9.0
         say(f"     unanswered for {gap_s * 1000:.0f} ms at most")

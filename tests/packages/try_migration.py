@@ -1,4 +1,4 @@
-"""`standfast migrate` between Debian's Pacemaker and the packages, under real systemd and apt, while a client asks.
+"""Tests `standfast migrate` from Debian's Pacemaker and back, with real systemd and apt, while a client polls the address.
 
 The commands are those of docs/from-pacemaker.md. Debian 12 has Pacemaker 2.1, and Debian 13 has Pacemaker 3.
 """
@@ -66,16 +66,16 @@ case $1 in
   monitor) pgrep -xf 'sleep 36000' || exit 7 ;;
 esac
 """
-"""A process that an agent starts lives in the control group of the cluster's unit, which the move replaces."""
+"""An agent whose daemon lives in the control group of the cluster's unit. The daemon must survive that unit's replacement."""
 
 SERVICES = "systemctl show nginx -p MainPID -p InvocationID; pgrep -xf 'sleep 36000'; stat -c '%n %y' /run/Stateful-*.state"
-"""The output changes if a service is restarted, or if the database is demoted or promoted."""
+"""A command whose output changes if a service is restarted, or if the database is demoted or promoted."""
 
 HOST_STATE = "dpkg -l; ps -eo pid,comm | grep -E 'pacemaker|corosync'; cibadmin -Q -o configuration; cat /etc/corosync/*.conf"
 
 
 class Migration:
-    """The steps. Each returns what was wrong, or "" if nothing was."""
+    """The steps of the migration test. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, release: str) -> None:
         self.hosts = lab.nodes

@@ -1,4 +1,7 @@
-"""The life of the packages on two hosts with a real systemd, while a client asks: installation, upgrades, faults and removal."""
+"""Tests the installation, upgrades, faults and removal of the packages, while a client polls the failover IP.
+
+The two hosts run a real systemd.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +23,11 @@ from tests.packages.systems import DIST, OWN_RELEASE, say
 GAP_S_MAX = 0.05
 
 LINKS = "find /etc/systemd -xtype l"
-"""Those that lead nowhere."""
+"""Lists dangling symbolic links."""
 
 UNITS = ("standfast", "standfast-keeper", "standfast-engine")
 SLOW_S = 15
-"""More than a probe may take, and than a manager may be away that has crashed."""
+"""The delay in the slow upgrade. It exceeds both a probe's timeout and the grace period for a crashed manager."""
 
 SERVICE_PATH, UNIT_PATH = "/etc/init.d/counted", "/etc/systemd/system/counted-unit.service"
 DAEMON = "'/s?[b]in/standfast[ -]'"
@@ -48,7 +51,7 @@ ExecStart=/bin/sh -c 'echo $$$$ >> /run/counted-unit.starts; exec sleep 36000'
 
 
 class Life:
-    """The steps. Each returns what was wrong, "" for nothing."""
+    """The steps of the package tests. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, packages: dict[str, Path]) -> None:
         self.hosts = lab.nodes
@@ -103,7 +106,7 @@ class Life:
 
     def upgrade_released(self) -> str:
         """apt-get install of what was built, over the first release, with the cluster stopped: the configuration is the same"""
-        for host in self.hosts:  # that release cannot run beside this one (docs/operations.md, Rolling upgrades)
+        for host in self.hosts:  # The two releases cannot share a cluster (docs/operations.md, Rolling upgrades).
             host.type("systemctl stop standfast standfast-engine")
         install_on_all(self.hosts, self.packages["dist"])
         for host in self.hosts:
@@ -151,7 +154,7 @@ class Life:
     def kill(self) -> str:
         """kill -9 of each process, and of keeper and supervisor together: the same"""
         names = sorted({name for host in self.hosts for name in host.type("ps -eo comm").split() if name.startswith("sf-")})
-        names = [name for name in names if name not in ("sf-proof", "sf-readiness")]  # they come and go
+        names = [name for name in names if name not in ("sf-proof", "sf-readiness")]  # These processes are short-lived.
         lines = [*(f"pkill -KILL -x {name}" for name in names), "systemctl kill -s KILL standfast-keeper"]
         return "".join(self._disturbed(line, lambda holder, line=line: holder.type(line)) for line in lines)  # type: ignore[misc]
 
@@ -212,11 +215,13 @@ class Life:
         return holder, other
 
     def _disturbed(self, what: str, act: Callable[[SystemdHost], object]) -> str:
-        """Does something while the client asks; returns what it noticed, "" for nothing. Only questions without an answer count:
-        a busy machine stops client and hosts alike now and then."""
+        """Call `act` with the host that has the address. Describe any outage, move or service restart, or return "".
+
+        Only unanswered requests count as an outage, because a busy machine sometimes pauses the client along with the hosts.
+        """
         name, before, since_s = self._settled(), self._starts(), time.monotonic()
         act(next(host for host in self.hosts if host.name == name))
-        time.sleep(3)  # a confirmation, and the lifetime of an address
+        time.sleep(3)  # Wait for a membership confirmation and for an address's lifetime.
         self._settled()
         gap_s, served_by, after = self.probe.unanswered_s(since_s) or 9.0, self.probe.served_by(since_s), self._starts()
         say(f"     {what}: unanswered for {gap_s * 1000:.0f} ms at most")
@@ -267,17 +272,17 @@ class Life:
         host.type("systemctl enable corosync pacemaker")
         host.do("apt", "purge", "-y", "--autoremove", "corosync", "pacemaker")
         for path in sorted(host.files() - before):
-            if not path.startswith("/usr/"):  # there are packages that apt keeps, since others suggest them
+            if not path.startswith("/usr/"):  # apt keeps some packages because other packages suggest them.
                 say(f"     {path}")
         return ""
 
-    # ---- what is asked ------------------------------------------------------------------------------------------------
+    # ---- queries ------------------------------------------------------------------------------------------------------
 
     def _online(self) -> bool:
         return all(host.type("crm_mon -1", check=False).count("Online: [ test-node-1 test-node-2 ]") for host in self.hosts)
 
     def _settled(self) -> str:
-        """Both nodes online, the service up, one host serves: its name."""
+        """Wait until both nodes are online and both services run. Return the name of the host that serves the address."""
         wait_until("both nodes online", self._online, UP_S, 0.5)
         wait_until(
             "both services run",
@@ -295,7 +300,7 @@ class Life:
         return [host.type("cat /run/counted.starts /run/counted-unit.starts", check=False) for host in self.hosts]
 
     def _configured(self) -> str:
-        """But for the version of the coordinator, which the cluster writes."""
+        """Return the configuration without `dc-version`, which the cluster writes itself."""
         return self.hosts[0].type("crm configure show | grep -v dc-version=")
 
 
@@ -318,7 +323,10 @@ def _two_hosts(release: str, **packages: Path) -> Iterator[Life]:
 
 
 def try_upgrades(release: str) -> int:
-    """The packages of the first release exist only for this machine's Debian release."""
+    """Test upgrades and daemon crashes. Start from Standfast's first release only on this machine's Debian release.
+
+    The packages of the first release do not exist for other Debian releases.
+    """
     current = systems.packages_for(release)
     first = systems.released_packages(systems.FIRST_COMMIT, release) if release == OWN_RELEASE else current
     with _two_hosts(release, first=first, dist=current, newer=systems.newer_packages(release)) as life:

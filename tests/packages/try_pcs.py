@@ -1,7 +1,7 @@
-"""Debian's pcs and its real pcsd on hosts with systemd, from `pcs host auth` to `pcs cluster destroy`.
+"""Tests Debian's pcs and the real pcsd on hosts with systemd, from `pcs host auth` to `pcs cluster destroy`.
 
 The commands are those of ClusterLabs' guide "Clusters from Scratch", without its chapter on DLM. Apache and fence_ipmilan are
-real. Stand-ins replace ipmitool and DRBD's agent, and the file system is a bind mount.
+real. Stubs replace ipmitool and DRBD's agent, and the file system is a bind mount.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ FETCH_PAGE = f"import urllib.request as web; print(web.urlopen('http://{VIP}/', 
 
 
 class Pcs:
-    """The steps. Each returns what was wrong, or "" if nothing was."""
+    """The steps of the pcs tests. Each returns a description of what went wrong, or "" on success."""
 
     def __init__(self, lab: SystemdLab, packages: Path) -> None:
         self.lab = lab
@@ -229,7 +229,8 @@ class Pcs:
         """pcs cluster stop of one node: the other takes over with the device's vote, and pcs refuses to stop that one too"""
         self.pcs("cluster stop pcmk-1")
         self.wait_for_address(NODES[1])
-        # The address moves before the device's vote counts, and pcs does not refuse to stop a node without quorum.
+        # Wait for the device's vote, which counts only after the address has moved.
+        # pcs does not refuse to stop a node that has no quorum.
         is_alone_and_quorate = "corosync-quorumtool | grep -cE '^(Nodes: +1|Quorate: +Yes)' | grep -x 2"
         wait_until("the device's vote counts", lambda: self.hosts[1].type(is_alone_and_quorate, check=False), UP_S, 0.2)
         refusal = self.hosts[1].must("pcs cluster stop", exit_code=1)

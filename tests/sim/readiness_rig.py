@@ -23,7 +23,10 @@ NOW_S = WALL_CLOCK_START_S
 
 
 def cluster(text: str, nodes: int = 2, **attributes: dict[str, str]) -> SchedulerInput:
-    """At rest, all nodes online; `attributes` are those that agents have set, by node."""
+    """Return the scheduler's input for a settled cluster with the crm configuration `text` and all nodes online.
+
+    `attributes` maps a node's name to the transient attributes that agents have set on it.
+    """
     root = _parse_crm_text(("".join(f"node {n}: {name}\n" for n, name in enumerate(NAMES[:nodes], 1)) + text).encode(), "text")
     root.attrib.update({"have-quorum": "1", "dc-uuid": "1"})
     for number, name in enumerate(NAMES[:nodes], 1):
@@ -45,7 +48,10 @@ def with_attribute(question: SchedulerInput, node: str, name: str, value: str) -
 
 
 def with_reports(question: SchedulerInput, **changes: dict[str, dict[str, object]]) -> SchedulerInput:
-    """Report that every resource has run and passes on every node. `changes` has other results, by node and resource."""
+    """Add reports that every resource has run and passes its readiness test on every node.
+
+    `changes` overrides fields of these results, by node and resource.
+    """
     cluster = run_scheduler(question).cluster
     for node in cluster.nodes:
         results = {}

@@ -82,7 +82,10 @@ def plant(bug: PlantedBug, folder: Path) -> None:
 
 
 def play(source: Path, arguments: list[str]) -> tuple[int, str]:
-    """(the first seed that fails, how); 0 when all held. A scenario counts as seed 1."""
+    """Run the simulator on `source`. Return the first failing seed and its failure, or 0 and a note if none fails.
+
+    A scenario counts as seed 1.
+    """
     command = [sys.executable, "-m", "tests.sim.runs", *arguments]
     environment = {**os.environ, "PYTHONPATH": f"{source}:{ROOT}"}
     done = subprocess.run(command, cwd=source, env=environment, capture_output=True, text=True, check=False)
@@ -93,7 +96,7 @@ def play(source: Path, arguments: list[str]) -> tuple[int, str]:
 
 
 def search(source: Path) -> str:
-    """Return the first failure of the short exhaustive search on `source`, or "" if all schedules held."""
+    """Return the first failure of the short exhaustive search on `source`, or "" if all schedules pass."""
     command = [sys.executable, "-m", "tests.sim.runs", "--exhaustive", "--short", "--nodes", "3", "--jobs", "1"]
     environment = {**os.environ, "PYTHONPATH": f"{source}:{ROOT}"}
     done = subprocess.run(command, cwd=source, env=environment, capture_output=True, text=True, check=False)
@@ -102,12 +105,15 @@ def search(source: Path) -> str:
 
 
 def seeds_from(first: int, count: int) -> list[str]:
-    """Arguments that play so many seeds, until one fails."""
+    """Return the arguments that play `count` seeds from `first` on, and stop at the first failure."""
     return ["--seed", str(first), "--seeds", str(count), "--first", "--jobs", "1"]
 
 
 def hunt(bug: PlantedBug, seeds: int, *, from_one: bool) -> tuple[str, str, str, float]:
-    """(bug, what finds it, what broke, seconds); "" when it was not found."""
+    """Plant the bug and search for a run that exposes it.
+
+    Return the bug's name, the run that found it ("" if none did), the failure's text, and the seconds taken.
+    """
     begun_s = time.monotonic()
     kind = ["--engine"] if bug.engine else ["--basic"]
     with tempfile.TemporaryDirectory() as name:
@@ -141,7 +147,6 @@ def hunt(bug: PlantedBug, seeds: int, *, from_one: bool) -> tuple[str, str, str,
 
 
 def main() -> int:
-    """The command."""
     parser = argparse.ArgumentParser(prog="./run sim --planted", description=__doc__)
     parser.add_argument("--seeds", type=int, default=SEEDS_MAX)
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)

@@ -46,7 +46,7 @@ CRASHES_AMONG = 64
 
 @dataclass(slots=True)
 class Result:
-    """One seed's result, from a worker."""
+    """The result of one seed, as a worker process returns it."""
 
     seed: int
     failure: str
@@ -59,16 +59,19 @@ class Result:
 
 
 def run_engine(seed: int) -> Result:
-    """Engines alone."""
+    """Run one seed that simulates only the engines."""
     begun_s = time.process_time()
-    gc.collect()  # the world before
+    gc.collect()  # Free the previous seed's world.
     outcome = engine_run.run(seed)
     cpu_s = time.process_time() - begun_s
     return Result(seed, outcome.failure, engine_sentence(outcome), outcome.simulated_us, outcome.faults, cpu_s)
 
 
 def settle() -> None:
-    """Collect garbage only between two worlds: one makes hardly any, and is the garbage itself afterwards."""
+    """Turn off automatic garbage collection, so that it runs only between two simulated worlds.
+
+    A world produces little garbage while it runs, and becomes garbage as a whole when it ends.
+    """
     gc.freeze()
     gc.disable()
 
@@ -78,9 +81,9 @@ def plan_of(seed: int, *, is_basic: bool) -> RunPlan:
 
 
 def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: bool = False) -> Result:
-    """Whole nodes."""
+    """Run one seed that simulates whole nodes."""
     begun_s = time.process_time()
-    gc.collect()  # the world before
+    gc.collect()  # Free the previous seed's world.
     run = ClusterRun(plan_of(seed, is_basic=is_basic))
     run.world.plans.after_every_change, run.world.is_traced = every_change, is_traced
     outcome = run.play()
@@ -98,13 +101,13 @@ def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: boo
 
 
 def say(text: str) -> None:
-    """A line, at once."""
+    """Print a line and flush it."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
 
 def results(options: argparse.Namespace) -> Iterator[Result]:
-    """Every seed's, in order."""
+    """Run the selected seeds, in parallel if possible, and yield their results in the order of the seeds."""
     seeds: Sequence[int] = range(options.seed, options.seed + options.seeds)
     if options.nodes and not options.engine:
         seeds = [seed for seed in seeds if choose_plan(seed).settings.nodes == options.nodes]
@@ -123,7 +126,7 @@ def results(options: argparse.Namespace) -> Iterator[Result]:
 
 
 def many(options: argparse.Namespace) -> int:
-    """Run them all and count."""
+    """Run all selected seeds, print the failures and a summary, and return the exit code."""
     begun_s, failed, faults, played = time.monotonic(), [], 0, 0
     by_size: dict[int, tuple[int, float]] = {}
     reached: dict[str, int] = {}
@@ -170,7 +173,7 @@ def _speed(parts: Iterable[tuple[int, float]]) -> str:
 
 
 def one(options: argparse.Namespace, plan: RunPlan) -> int:
-    """A single plan: with its log, as a drawing, or shrunk."""
+    """Play a single plan, and return the exit code. Print its log, draw its timeline or shrink it, as the options ask."""
     run = ClusterRun(plan)
     run.world.plans.after_every_change = options.every_change
     timeline = TimelineDrawing(tuple(run.world.hosts))
@@ -190,14 +193,14 @@ def one(options: argparse.Namespace, plan: RunPlan) -> int:
 
 
 def keep(counts: Counts, path: Path) -> None:
-    """Write the file completely or not at all."""
+    """Write the counts to `path` atomically."""
     draft = path.with_name(path.name + ".new")
     draft.write_text(counts.text())
     draft.replace(path)
 
 
 def pauses(options: argparse.Namespace) -> int:
-    """Hours of pauses, of two nodes, until the tally has that many; the count after each hour."""
+    """Simulate two nodes with short pauses until the tally reaches `--pauses` hours. Print the counts after each hour."""
     path: Path | None = options.tally
     counts = Counts(options.seed)
     try:
@@ -210,7 +213,7 @@ def pauses(options: argparse.Namespace) -> int:
     say(counts.sentence())
     while counts.hours < options.pauses:
         begun_s = time.process_time()
-        gc.collect()  # the world before
+        gc.collect()  # Free the previous hour's world.
         counted = PauseRun(counts.next_seed, 2, 20).run(3600 * US_PER_S)
         counts.count(counted, time.process_time() - begun_s)
         if path is not None:
@@ -220,7 +223,7 @@ def pauses(options: argparse.Namespace) -> int:
 
 
 def crashes(options: argparse.Namespace) -> int:
-    """One of many nodes loses its power, `--crashes` times."""
+    """Cut the power of one node in a large cluster, `--crashes` times. Print how long the others need for the new view."""
     from tests.sim.runs.power_failure_run import power_failure
 
     nodes = options.nodes or CRASHES_AMONG
@@ -247,7 +250,6 @@ def exhaustive(options: argparse.Namespace) -> int:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """The command."""
     parser = argparse.ArgumentParser(prog="./run sim", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seeds", type=int, default=100, help="how many seeds to run (default 100)")
     parser.add_argument("--seed", type=int, default=1, help="the first seed (default 1)")

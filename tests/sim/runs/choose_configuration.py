@@ -65,7 +65,7 @@ def _with_quorum_option(plan: RunPlan) -> RunPlan:
     is_even_split = option.startswith("auto_tie_breaker") and settings.nodes % 2 == 0
     if is_even_split or option == "expected_votes_tracking":
         return replace(plan, settings=settings)
-    # votequorum(5) asks for wait_for_all with the other options. All nodes must then be repaired in the end.
+    # votequorum(5) asks for wait_for_all with the other options, so all nodes must be repaired at the end of the run.
     everybody = tuple(map(NodeId, range(1, settings.nodes + 1)))
     return replace(plan, settings=replace(settings, wait_for_all=True), core=everybody, broken=())
 
@@ -101,7 +101,10 @@ def _with_maintenance(plan: RunPlan) -> RunPlan:
 
 
 def _with_write_crashes(plan: RunPlan) -> RunPlan:
-    """Kill daemons between two writes. A change makes the manager write, and a restart makes the engine write."""
+    """Add faults that kill a daemon between two disk writes.
+
+    A configuration change makes the manager write, and a restart makes the engine write.
+    """
     chance = SeededRandom(plan.seed, "write crashes")
     if not chance.happens(WRITE_CRASH_SEEDS):
         return plan

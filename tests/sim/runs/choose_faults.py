@@ -1,9 +1,11 @@
-"""What a seed chooses: which cluster, which network, which faults when, and what stays broken at the end.
+"""Derives a run's plan from a seed: the cluster, the network, the faults and their times, and what stays broken at the end.
 
-Owns: the ranges. Does not own: what a fault does (fault_commands.py).
+This module sets the probabilities and ranges. fault_commands.py implements the faults.
 
-Each seed leaves whole kinds of faults out, because a run with all faults never shows what happens when only one occurs. Reviewed
-like code: Jepsen's one find in TigerBeetle was where no fuzzer's generator went.
+Each seed leaves out whole kinds of faults, because a run with all faults never shows what happens when only one occurs. Many
+choices have a random stream of their own, so that adding one does not change the plans of other seeds.
+
+Review the ranges as carefully as code. The one bug that Jepsen found in TigerBeetle was in a case that no fuzzer generated.
 """
 
 from __future__ import annotations
@@ -21,59 +23,74 @@ from tests.sim.world.faulty_agents import next_stall
 from tests.sim.world.faulty_neutron import EXTRAS, RESERVABLE, ApiFault
 
 CONFIGURED_MS = 4_000
-"""Faults begin when the cluster runs: runs of engines alone cover the time before (engine_run.py)."""
+"""Faults begin at this time, when the cluster is running. The runs of engine_run.py cover faults during startup."""
 
 FAULTS_MAX = 120
 
 FENCED_SEEDS = 300
-"""So many of 1,000 seeds of three nodes and more, which stop without quorum, have a power switch. (Those that go on alone would
-fence each other for as long as they are apart.)"""
+"""Seeds per 1,000 that get a fence device, among clusters of three or more nodes that stop without quorum.
+
+Nodes that continue without quorum would keep fencing each other for as long as they are partitioned.
+"""
 
 FENCED_PAIR_SEEDS = 500
-"""So many of 1,000 seeds of two nodes with `two_node` have one: a node apart from the other fences it before it takes anything.
-Their races are what `pcmk_delay_base` and `pcmk_delay_max` are for, so half of them have one of these."""
+"""Seeds per 1,000 that get a fence device, among `two_node` clusters.
+
+A partitioned node then fences its peer before it takes over. Half of these seeds set `pcmk_delay_base` or `pcmk_delay_max`,
+which exist to decide such fencing races.
+"""
 
 QNETD_SEEDS = 300
-"""So many of 1,000 seeds of two nodes without a power switch have a third vote from a corosync-qnetd."""
+"""Seeds per 1,000 that get a third vote from corosync-qnetd, among two-node clusters without fencing."""
 
 CLOUD_SEEDS = 200
-"""So many of 1,000 seeds run on servers of a cloud, whose ports the coordinator manages."""
+"""Seeds per 1,000 that run on cloud servers, whose network ports the coordinator manages."""
 
 BUSY_SEEDS = 20
-"""So many of 1,000 seeds have a busy host and no other fault: it gets a tenth of a processor, or much less, for half a minute,
-and a hundred resources are configured."""
+"""Seeds per 1,000 whose only fault is an overloaded host.
+
+The host gets a tenth of a processor or much less for half a minute, while a hundred resources are configured.
+"""
 
 BUSY_MS = 36_000
 
 STALLING_SEEDS = 100
-"""So many of 1,000 seeds run on overcommitted hypervisors: now and then a host gets no processor for some tenths of a second."""
+"""Seeds per 1,000 that run on overcommitted hypervisors, where a host sometimes stalls for a few tenths of a second."""
 
 KEEPER_SEEDS = 150
-"""So many of 1,000 seeds kill or stop the address keeper alone, now and then."""
+"""Seeds per 1,000 that occasionally kill or pause only the address keeper's process."""
 
 RETURNING_SEEDS = 150
-"""So many of 1,000 seeds lose one host several times in a row, each time soon after it has come back."""
+"""Seeds per 1,000 that lose one host several times in a row, each time soon after it has come back."""
 
 AGAIN_MS = 20
-"""Half of those who stop a node tell it a second time, so much later."""
+"""Half of the commands that stop a node are sent a second time, after this delay."""
 
 MANY = 3
 POWER_LOST_SEEDS = 250
-"""So many of 1,000 seeds of three nodes and more lose the power of all nodes right after a change, up to three times."""
+"""Seeds per 1,000 in which all nodes lose power right after a configuration change, up to three times.
+
+Only clusters of three or more nodes are eligible.
+"""
 
 APART_SEEDS = 300
-"""So many of 1,000 seeds have people who change the configuration while a host is away: elsewhere, and where they can, there."""
+"""Seeds per 1,000 in which administrators change the configuration while a host is frozen or cut off.
+
+They make changes on another host and, if possible, on the absent host too.
+"""
 
 REPLACED_SEEDS = 150
-"""So many of 1,000 seeds of two nodes install one of them anew, or out of a backup, and try it out before its cable is in. (Of
-three nodes two may lack what was confirmed, when one of their disks was replaced.)"""
+"""Seeds per 1,000 that reinstall a host or restore it from a backup, and boot it before its network is connected.
+
+Only two-node clusters are eligible. With three nodes, replacing a disk can leave two nodes without an acknowledged change.
+"""
 
 LONG_SEEDS = 250
-"""So many of 1,000 seeds are long runs with rarer faults: a failure that takes minutes cannot appear in half of one."""
+"""Seeds per 1,000 that are long runs with rarer faults. A failure that takes minutes to develop cannot appear in 30 s."""
 
 
 def choose_plan(seed: int) -> RunPlan:
-    """The plan of a seed."""
+    """Return the plan that `seed` determines."""
     return _PlanChoice(seed).plan()
 
 
@@ -115,7 +132,7 @@ class _PlanChoice:
         }
 
     def plan(self) -> RunPlan:
-        """Choose everything."""
+        """Choose the cluster's settings, the network conditions, the faults, and what stays broken at the end."""
         chance = self._chance
         self._nodes = nodes = chance.choice((2, 2, 3, 3, 3, 4, 5))
         links = chance.choice((1, 1, 2))
@@ -199,7 +216,7 @@ class _PlanChoice:
         return out
 
     def _with_power_switch(self, settings: ClusterSettings) -> ClusterSettings:
-        """With a power switch, or unchanged. With a generator of its own, too."""
+        """Return the settings with a fence device for some seeds, and unchanged for the others."""
         chance = SeededRandom(self._seed, "fencing")
         if settings.nodes > 2:
             return replace(settings, fencing=settings.policy == "stop" and chance.happens(FENCED_SEEDS))
@@ -209,7 +226,7 @@ class _PlanChoice:
         return replace(settings, fencing=True, policy="stop", delay=delay)
 
     def _fencing(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """What the power switch does wrong, where there is one. With a generator of its own: other seeds stay the same."""
+        """Return the malfunctions of the fence device, if the cluster has one."""
         chance = SeededRandom(self._seed, "switch")
         if not settings.fencing:
             return []
@@ -221,14 +238,14 @@ class _PlanChoice:
         return out
 
     def _with_qnetd(self, settings: ClusterSettings) -> ClusterSettings:
-        """With a third vote, or unchanged. With a generator of its own, too."""
+        """Return the settings with a quorum device for some seeds, and unchanged for the others."""
         chance = SeededRandom(self._seed, "qnetd")
         if settings.nodes != 2 or settings.fencing or not chance.happens(QNETD_SEEDS):
             return settings
         return replace(settings, two_node=False, policy="stop", qnetd=True)
 
     def _qnetd(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """What its server does, and who reaches it. With a generator of its own: other seeds stay the same."""
+        """Return the faults of the qnetd server and of the nodes' paths to it, if the cluster has a quorum device."""
         chance = SeededRandom(self._seed, "votes")
         if not settings.qnetd:
             return []
@@ -240,7 +257,7 @@ class _PlanChoice:
                 (("away", "works"), ("slow", "works"), (f"cut {node}", f"mend {node}"), (f"cut {node}", f"mend {node}"))
             )
             out.append(Fault(at, f"qnetd {verb}", until, f"qnetd {undo}"))
-            if chance.happens(250):  # the nodes are parted, and then whoever has the vote loses the server
+            if chance.happens(250):  # Partition the nodes, then cut one of them off from qnetd. It may have the vote.
                 parted = at + chance.between(100, 3_000)
                 out.append(Fault(parted, "cut 1 2", parted + 24_000, "mend 1 2"))
                 lost = parted + chance.between(3_000, 8_000)
@@ -249,7 +266,10 @@ class _PlanChoice:
         return out
 
     def _with_cloud(self, settings: ClusterSettings) -> ClusterSettings:
-        """With a cloud, or unchanged. The modes that let one node through at a time are for clusters of which one part acts."""
+        """Return the settings with a cloud mode for some seeds, and unchanged for the others.
+
+        The modes that allow the address on one node at a time are only for clusters in which at most one partition acts.
+        """
         chance = SeededRandom(self._seed, "cloud")
         if not chance.happens(CLOUD_SEEDS):
             return settings
@@ -257,8 +277,10 @@ class _PlanChoice:
         return replace(settings, cloud="pairs" if settings.goes_on_alone else mode)
 
     def _busy_host(self, settings: ClusterSettings) -> tuple[Fault, ...]:
-        """The host with the address gets a tenth of a processor under a heavy load, or so little that its manager answers seconds
-        late. With a generator of its own, too."""
+        """Return, for some seeds, faults that overload the host with the address while a hundred resources are configured.
+
+        The host gets a tenth of a processor, or so little that its manager answers seconds late.
+        """
         chance = SeededRandom(self._seed, "busy")
         if not chance.happens(BUSY_SEEDS):
             return ()
@@ -272,7 +294,7 @@ class _PlanChoice:
         )
 
     def _cloud(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """What goes wrong with its API, and who else writes there. With a generator of its own."""
+        """Return faults of the cloud's API and other users' writes to the ports, if the cluster runs in a cloud."""
         chance = SeededRandom(self._seed, "air")
         if not settings.cloud:
             return []
@@ -288,7 +310,7 @@ class _PlanChoice:
         return out + self._cloud_users(settings, safety_ms)
 
     def _cloud_users(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """What people do in the cloud meanwhile. With a generator of its own."""
+        """Return actions of the cloud's users: commands, disabled port security, a full quota and reserved addresses."""
         chance = SeededRandom(self._seed, "cloud users")
         out, at = [], CONFIGURED_MS + 2_000 + chance.below(8_000)
         while at < safety_ms:
@@ -307,7 +329,7 @@ class _PlanChoice:
         return out
 
     def _returning(self, safety_ms: int) -> list[Fault]:
-        """A host that comes and goes. With a generator of its own, too."""
+        """Return, for some seeds, faults that make one host disappear and come back several times."""
         chance = SeededRandom(self._seed, "returning")
         if not chance.happens(RETURNING_SEEDS):
             return []
@@ -324,7 +346,7 @@ class _PlanChoice:
         return out
 
     def _stalls(self, safety_ms: int) -> list[Fault]:
-        """Hosts that stall, each on its own. With a generator of its own, too."""
+        """Return, for some seeds, short stalls of every host, at independent times."""
         chance = SeededRandom(self._seed, "stalls")
         if not chance.happens(STALLING_SEEDS):
             return []
@@ -339,8 +361,10 @@ class _PlanChoice:
         return out
 
     def _another_disk(self, settings: ClusterSettings) -> tuple[ClusterSettings, list[Fault]]:
-        """A host gets another disk, and boots again and again by itself; most of these clusters let a host go on that boots
-        alone. With a generator of its own, too."""
+        """For some seeds, replace one host's disk and reboot that host several times while it is isolated.
+
+        Return the settings and the faults. Most of these clusters are set up so that a host that boots alone becomes active.
+        """
         chance = SeededRandom(self._seed, "another disk")
         if settings.nodes != 2 or not chance.happens(REPLACED_SEEDS):
             return settings, []
@@ -350,7 +374,8 @@ class _PlanChoice:
         node, other = chance.shuffled([1, 2])
         at = CONFIGURED_MS + 1_500 + chance.below(2_000)
         out = [Fault(CONFIGURED_MS + chance.below(500), f"back-up {node}")]
-        out.append(Fault(CONFIGURED_MS + 500, f"restart-engine {other} 300"))  # they meet again, as whoever runs for longer has
+        # Make the nodes meet again, as in an older cluster.
+        out.append(Fault(CONFIGURED_MS + 500, f"restart-engine {other} 300"))
         out += [Fault(at, f"{chance.choice(('reinstall', 'restore'))} {node}"), Fault(at, f"isolate {node}")]
         for _ in range(chance.between(2, 5)):
             out.append(Fault(at + 100, f"start {node}", at + 1_700, f"power {node}"))
@@ -359,7 +384,7 @@ class _PlanChoice:
         return settings, [*out, Fault(at, f"start {node}"), Fault(at + 1_000 + chance.below(3_000), f"rejoin {node}")]
 
     def _address_keeper(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """Its process alone is killed, or does not run for a while. With a generator of its own, too."""
+        """Return, for some seeds, faults that kill or pause only the address keeper's process."""
         chance = SeededRandom(self._seed, "keeper")
         if not chance.happens(KEEPER_SEEDS):
             return []
@@ -375,8 +400,11 @@ class _PlanChoice:
         return out
 
     def _power_loss_after_change(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """A change, then a power failure of all nodes that may have it, while disks are slow or managers down: the first node
-        back must have it, if it was acknowledged. With a generator of its own, too."""
+        """Return, for some seeds, a configuration change followed by a power failure of all nodes.
+
+        Meanwhile some disks are slow or some managers are down. If the change was acknowledged, the first node back must have
+        it.
+        """
         chance = SeededRandom(self._seed, "oblivion")
         if settings.nodes < MANY or not chance.happens(POWER_LOST_SEEDS):
             return []
@@ -397,7 +425,9 @@ class _PlanChoice:
         return out
 
     def _changes_apart(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """A host is frozen or cut off, often twice in a row, and people go on working. With a generator of its own, too."""
+        """Return, for some seeds, faults that repeatedly freeze or isolate a host while administrators change the
+        configuration.
+        """
         chance = SeededRandom(self._seed, "apart")
         if not chance.happens(APART_SEEDS):
             return []
@@ -473,7 +503,7 @@ class _PlanChoice:
         return [self._for(at, f"cut {a} {b} link 0", f"mend {a} {b}", self._long_ms())]
 
     def _bridge(self, at: int) -> list[Fault]:
-        """Two halves that only one node hears both of."""
+        """Split the cluster into two halves, except for one node that still reaches both."""
         order = self._some(self._nodes)
         middle, rest = order[0], order[1:]
         half = len(rest) // 2
@@ -482,7 +512,7 @@ class _PlanChoice:
         return [Fault(at, f"cut {a} {b}", until, f"mend {a} {b}") for a in rest[:half] for b in rest[half:]]
 
     def _one_by_one(self, at: int) -> list[Fault]:
-        """Some nodes are cut off one by one, and come back in another order."""
+        """Isolate some nodes one by one, and reconnect them in a random order."""
         some = self._some(self._chance.between(1, self._nodes))
         back = self._chance.shuffled(some)
         step = self._chance.between(50, 1_500)
@@ -493,7 +523,7 @@ class _PlanChoice:
         ]
 
     def _lan(self, at: int) -> list[Fault]:
-        """The segment alone: between two nodes, or between a node and a client."""
+        """Cut only the LAN segment of the failover IP, between two nodes or between a node and a client."""
         a, b = self._some(2)
         if self._chance.happens(500):
             b = 100
@@ -501,7 +531,7 @@ class _PlanChoice:
         return [self._for(at, f"lan-cut {way}", f"lan-mend {a} {b}", self._long_ms())]
 
     def _carrier(self, at: int) -> list[Fault]:
-        """A cable is pulled. How slow the switch's port is follows from the time, which is random too."""
+        """Unplug a node's cable for a while. The switch port's delay after that is derived from `at`, which is random."""
         node = self._node()
         port_ms = (0, 20, 300, 3_000)[at % 4]
         return [self._for(at, f"carrier {node} off", f"carrier {node} on {port_ms}", 10_000)]
@@ -566,7 +596,7 @@ class _PlanChoice:
     # ---- the end ----------------------------------------------------------------------------------------------------
 
     def _end(self, settings: ClusterSettings) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
-        """A quorate core is healed; the others' faults stay for good."""
+        """Choose a quorate core of nodes that is healed at the end. Return it, and the permanent faults of the other nodes."""
         least = settings.nodes // 2 + 1
         if settings.policy == "ignore":
             least = 1
@@ -578,7 +608,8 @@ class _PlanChoice:
         broken: list[str] = []
         for node in rest:
             other = self._chance.choice(core)
-            kinds = ("off", "apart", "deaf", "mute", "stopped", *(("half",) if len(core) > 2 else ()))  # else it is a core too
+            # Or it would be a core too.
+            kinds = ("off", "apart", "deaf", "mute", "stopped", *(("half",) if len(core) > 2 else ()))
             broken += {
                 "off": [f"power {node}"],
                 "apart": [f"isolate {node}"],

@@ -23,7 +23,7 @@ UNITS = {"ms": US_PER_MS, "s": US_PER_S}
 
 
 class ClusterTranscript:
-    """Runs one scenario; `play` returns the same text with the output of this run."""
+    """Runs one scenario of whole nodes."""
 
     def __init__(self) -> None:
         self._world = CheckedCluster(1)
@@ -34,7 +34,10 @@ class ClusterTranscript:
         self._plan: list[str] = []
 
     def play(self, text: str) -> str:
-        """Run every command. Raises PromiseError when an invariant is violated."""
+        """Run every command in `text`, and return the transcript with this run's output.
+
+        Raise InvariantViolated if an invariant is violated.
+        """
         lines: list[str] = []
         for line in text.splitlines():
             if line.startswith("> "):

@@ -1,10 +1,10 @@
-"""A run of engines alone: each seed has its own cluster, network, faults and load; then all heals and it must become stable.
+"""Simulates only the engines. Each seed has its own cluster, network, faults and load.
 
-Owns: the random choices, the faults' times, the liveness phase. Does not own: what a fault does (engine_world.py), checks
-(engine_invariants.py).
+At the end all faults are healed, and the cluster must become stable. This module makes the random choices, schedules the
+faults and checks liveness. engine_world.py implements the faults, and engine_invariants.py checks the invariants.
 
-Ranges begin where TigerBeetle's simulator has them (loss 0-30 %, duplication 0-50 %, delay to 100 ms); some kinds of fault are
-off for a whole seed, because a run with all faults never shows what happens when only one occurs.
+The ranges start from those of TigerBeetle's simulator (loss 0-30 %, duplication 0-50 %, delay up to 100 ms). Each seed leaves
+out some kinds of faults, because a run with all faults never shows what happens when only one occurs.
 """
 
 from __future__ import annotations
@@ -22,27 +22,27 @@ from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.engine_invariants import InvariantViolated
 
 CALM_US = 2 * US_PER_S
-"""Liveness: one agreed view so long after the last fault."""
+"""The liveness bound: all nodes must agree on one view within this time after the last fault."""
 
 SEARCH_US = 3 * US_PER_S
-"""More where datagrams may be too large: that is noticed by the first that is lost, and what was lost is sent again."""
+"""Extra time for seeds with a reduced MTU. The engine notices the limit only when a datagram is lost, and must then resend."""
 
 GOODBYE_US = 600 * US_PER_MS
-"""Whoever was leaving when the faults ended has left by then, and is started again."""
+"""A node that was leaving when the faults ended has left after this time, and can be started again."""
 
 PROBATION_US = 12 * US_PER_S
-"""The same where a peer that comes and goes has to be calm first (engine/embedded/failure_detector.py)."""
+"""Extra time for agreeing on a view while a flapping peer is in hold-down (engine/embedded/failure_detector.py)."""
 
 MIXED_SEEDS = 200
 NARROW_SEEDS = 200
-"""Of a thousand."""
+"""Seeds per 1,000 in which one host's link has a reduced MTU."""
 
 KINDS = ("crash", "power", "pause", "halves", "one_way", "pair", "link", "leave", "network", "detach", "adjust", "burst")
 
 
 @dataclass(frozen=True, slots=True)
 class EnginePlan:
-    """The choices of one seed."""
+    """The random choices of one seed."""
 
     seed: int
     nodes: int
@@ -57,12 +57,12 @@ class EnginePlan:
     duration_us: int
     is_mixed: bool = False
     narrow_bytes: int = 0
-    """The largest datagram that one host takes from some moment on, on its first link; 0: all take every size."""
+    """The largest datagram that one host's first link carries in the second half of the run, or 0 for no limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a run ended; `failure` is empty when everything held."""
+    """The result of a run. `failure` is empty if the run passed."""
 
     plan: EnginePlan
     failure: str
@@ -75,19 +75,24 @@ class Outcome:
 
 
 def is_mixed(seed: int) -> bool:
-    """Whether the nodes of this seed begin with different releases. With a generator of its own: other seeds stay the same."""
+    """Return True if the nodes of this seed start with different releases.
+
+    The choice has its own random stream, so that it does not change the rest of the plan.
+    """
     return SeededRandom(seed, "mixed releases").happens(MIXED_SEEDS)
 
 
 def narrow_bytes(seed: int) -> int:
-    """How large datagrams may be at one host of this seed; 0 where that is no matter. Nodes of earlier releases would not
-    notice."""
+    """Return the limit on the datagram size at one host for this seed, or 0 for no limit.
+
+    Seeds with mixed releases get no limit, because earlier releases would not detect it.
+    """
     chance = SeededRandom(seed, "narrow paths")
     return chance.between(GUARANTEED_PAYLOAD_BYTES, 1399) if chance.happens(NARROW_SEEDS) and not is_mixed(seed) else 0
 
 
 def choose_plan(seed: int) -> EnginePlan:
-    """The plan of a seed."""
+    """Return the plan that `seed` determines."""
     chance = SeededRandom(seed, "plan")
     nodes = chance.choice((2, 2, 3, 3, 4, 5))
     is_calm = chance.happens(250)
@@ -108,7 +113,8 @@ def choose_plan(seed: int) -> EnginePlan:
         conditions=conditions,
         kinds=kinds,
         fault_every_ms=chance.choice((200, 700, 2_000, 5_000)),
-        # A cluster's messages are small and few; large ones come often enough to meet every fault.
+        # A real cluster sends few and small messages.
+        # Large messages are sent less often here, but often enough to coincide with every kind of fault.
         message_every_ms=chance.choice((5, 20, 100, 1_000) if payload_bytes_max <= 200 else (100, 300, 1_000)),
         payload_bytes_max=payload_bytes_max,
         duration_us=chance.between(5, 20) * US_PER_S,
@@ -146,7 +152,7 @@ class EngineRun:
         }
 
     def run(self) -> Outcome:
-        """Carry out the plan; a violated invariant ends it."""
+        """Run the plan to its end, or to the first violated invariant."""
         failure = ""
         try:
             self._play()
@@ -244,7 +250,8 @@ class EngineRun:
         node = self._node()
         self.world.pause(node)
         long_ms = self._faults.choice((30, 300, 1_000, 6_000))
-        # Ended even when the run is over by then: only `resume` of the liveness phase may come before.
+        # Do not use `_later`: the pause must end even if the fault phase is over by then.
+        # Only the liveness phase may resume the node earlier.
         self.world.at(self._faults.between(1, long_ms) * US_PER_MS, lambda: self.world.resume(node))
 
     def _cut(self, wires: list[tuple[int, int]]) -> None:
@@ -303,7 +310,7 @@ class EngineRun:
 
 
 def _place(broken: AssertionError) -> str:
-    """An assertion without a text: its place in the code."""
+    """Return the function and line of a failed assertion. This describes an assertion that has no message."""
     trace = broken.__traceback__
     while trace is not None and trace.tb_next is not None:
         trace = trace.tb_next
@@ -312,5 +319,5 @@ def _place(broken: AssertionError) -> str:
 
 
 def run(seed: int) -> Outcome:
-    """Run one seed."""
+    """Run the plan of one seed."""
     return EngineRun(choose_plan(seed)).run()

@@ -31,7 +31,7 @@ ROUND_MS = 10
 
 
 class EngineTranscript:
-    """Runs one scenario. `play` returns the same text with the output of this run."""
+    """Runs one scenario that simulates only the engines."""
 
     def __init__(self, seed: int = 1) -> None:
         self._seed = seed
@@ -52,7 +52,7 @@ class EngineTranscript:
             "cut": self._cut,
             "mend": lambda _: self._world.network.cuts.clear(),
             "network": self._conditions,
-            "weather": self._conditions,  # its name in the first release
+            "weather": self._conditions,  # The first release used this name for `network`.
             "say": self._say,
             "adjust": self._adjust,
             "run": self._run,
@@ -60,7 +60,10 @@ class EngineTranscript:
         }
 
     def play(self, text: str) -> str:
-        """Run every command; returns the transcript as it is now. Raises PromiseError when an invariant is violated."""
+        """Run every command in `text`, and return the transcript with this run's output.
+
+        Raise InvariantViolated if an invariant is violated.
+        """
         lines: list[str] = []
         for line in text.splitlines():
             if line.startswith(">"):
@@ -129,7 +132,7 @@ class EngineTranscript:
             view = "no view" if status.view is None else _nodes(status.view.members)
             self._out.append(f"{node}: {view}, {'quorate' if status.quorum.quorate else 'not quorate'}")
 
-    # ---- what happens ---------------------------------------------------------------------------------------------
+    # ---- output ---------------------------------------------------------------------------------------------------
 
     def _heard(self, now_us: int, node: NodeId, effect: EngineEffect) -> None:
         text = ""

@@ -24,7 +24,7 @@ class BadTally(Exception):
 
 
 class Tally:
-    """Records the branches that held, in a file with one line each. A failed branch is left out, so it is explored again.
+    """Records the branches that passed, in a file with one line each. A failed branch is left out, so it is explored again.
 
     The file does not name the commit. Delete it after a change of the code.
     """
@@ -44,7 +44,7 @@ class Tally:
             raise BadTally(f"{path} cannot be used as a tally of --exhaustive: {fault}") from None
 
     def schedules_of(self, branch: Schedule) -> int:
-        """Return the number of schedules in a branch that has held, or 0 if the branch remains to be explored."""
+        """Return the number of schedules in a branch that has passed, or 0 if the branch remains to be explored."""
         return self._schedules.get(self._key(branch), 0)
 
     def record(self, branch: Schedule, findings: Findings) -> None:

@@ -36,14 +36,19 @@ CLUSTERS = {
     2: ClusterSettings(nodes=2, two_node=True, fencing=True, resources="svc+vip", clients=1),
     3: ClusterSettings(nodes=3, resources="svc+vip", clients=1),
 }
-"""The configurations that promise one copy of a service. Service and address are independent, so that the address's probe does
-not protect the service."""
+"""The configurations that guarantee at most one running copy of a service, by number of nodes.
+
+The service and the address are independent, so that the address's ARP probe does not protect the service.
+"""
 
 READY_MS = 3_000
 """The first fault occurs at this time, when the cluster is configured and the service runs."""
 
 BEFORE_MS, AT_MS, AFTER_MS = -1, 0, 40
-"""Offsets from a timeout. At 0 the messages that it caused are still in flight. After 40 ms its plan is running."""
+"""The offsets from a timeout at which a fault is injected.
+
+At 0 ms the messages that the timeout caused are still in flight. After 40 ms the resulting plan is being executed.
+"""
 
 SAME_INSTANT_MS = 60
 """Effects that follow a timeout within this time are counted as its consequences, not as timeouts of their own."""
@@ -56,7 +61,7 @@ PLAY_MS_MAX = 20_000
 """A cluster may never become quiet, for example if two nodes fence each other in turn. Its play ends after this long."""
 
 SERVED_MS_MAX = 90_000
-"""A cluster without faults must serve within this time. It allows for a hold-down, and for fencing a node that is starting."""
+"""A cluster without faults must serve within this time. The bound allows for a hold-down, and for fencing a starting node."""
 
 FAILURES_MAX = 20
 
@@ -179,7 +184,11 @@ class Search:
         return findings
 
     def _judge(self, schedule: Schedule) -> tuple[Findings, list[int]]:
-        """Play `schedule`, and return its findings and the times for a further move. If there are any, it plays in a fork."""
+        """Play `schedule`, and return its findings and the times for a further move.
+
+        A schedule that can be extended is played in a fork, so that this process keeps the world as it was before the last
+        move.
+        """
         is_longest = len(schedule) == self._scope.faults
         failure, times_ms = self._play(schedule) if is_longest else _in_fork(partial(self._play, schedule))
         if failure:
@@ -187,7 +196,7 @@ class Search:
         return Findings(1), [] if is_longest else times_ms
 
     def _continuations(self, schedule: Schedule, times_ms: list[int]) -> Iterator[Schedule]:
-        """Yield each schedule with one more move, while the world stands just before that move."""
+        """Yield each schedule with one more move. At each yield, the world has advanced to just before that move."""
         if times_ms:
             self._make(schedule[-1][1])
         for at_ms in times_ms:
@@ -234,7 +243,7 @@ class Search:
         try:
             self._make(move)
             self._last_leases_and_services = self._leases_and_services()
-            self._instants_us.clear()  # The move's own instant is no timeout.
+            self._instants_us.clear()  # The move's immediate effects are not timeouts.
             self._run_until_quiet()
             quiet_ms = self._now_ms
             times_ms = {instant_ms + offset_ms for instant_ms in self._instants_ms() for offset_ms in self._scope.offsets_ms}

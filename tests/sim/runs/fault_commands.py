@@ -63,19 +63,19 @@ RELEASED_NAMES = {
     "rot": "flip-byte",
     "terraform": "foreign-write",
 }
-"""Commands by their names in the first release: its plans and transcripts can still be run."""
+"""Maps the command names of the first release to the current names, so that old plans and transcripts still run."""
 
 QNETD_US, SLOW_QNETD_US = 300, 400 * US_PER_MS
-"""One way to the third vote's server."""
+"""The one-way network delay to the qnetd server: normal, and when the server is slow."""
 
 ADDED_ROUTE = SourcedRoute("10.9.0.0/16", ADDRESS, is_connected=False, is_hosts_own=False)
-"""As the agent Route adds it."""
+"""A route with the failover IP as its source, as the Route agent would add it."""
 
 CONDITION_KEYS = ("delay_us", "jitter_us", "loss", "duplication", "corruption")
 
 
 class FaultCommands:
-    """Carries out commands on one world. One without effect (starting what runs) does nothing."""
+    """Executes fault commands on one simulated cluster. A redundant command, such as starting a running node, does nothing."""
 
     def __init__(self, world: CheckedCluster) -> None:
         self.world = world
@@ -151,7 +151,7 @@ class FaultCommands:
         }
 
     def do(self, text: str) -> None:
-        """One command."""
+        """Execute one command line."""
         verb, *words = text.split()
         verb = RELEASED_NAMES.get(verb, verb)
         self.count += 1
@@ -164,7 +164,7 @@ class FaultCommands:
             self._verbs[verb](words)
 
     def knows(self, verb: str) -> bool:
-        """Whether there is such a command."""
+        """Return True if `verb` is the name of a command."""
         return RELEASED_NAMES.get(verb, verb) in {**self._each, **self._verbs}
 
     # ---- time -------------------------------------------------------------------------------------------------------
@@ -179,7 +179,7 @@ class FaultCommands:
         self.world.machines[_node(words[0])].share_processor(int(words[1]))
 
     def _cpu_bursts(self, words: list[str]) -> None:
-        """The host's processes get the CPU for some milliseconds every now and then: every timer is late, in bursts."""
+        """Let the host's processes run for only a few milliseconds at a time, so that their timers fire late and in bursts."""
         node, for_us = _node(words[0]), int(words[1]) * US_PER_MS
         is_new = self._cpu_bursts_until_us.get(node, 0) <= self.world.now_us
         self._cpu_bursts_until_us[node] = self.world.now_us + for_us
@@ -199,7 +199,7 @@ class FaultCommands:
         self.world.at(self._chance.between(1, 20) * US_PER_MS, lambda: self._take_cpu(node))
 
     def end_cpu_bursts(self) -> None:
-        """All processes get the CPU again."""
+        """End the effect of `cpu-bursts` on all hosts."""
         self._cpu_bursts_until_us = dict.fromkeys(self._cpu_bursts_until_us, 0)
 
     def _pause_after(self, words: list[str]) -> None:
@@ -277,7 +277,7 @@ class FaultCommands:
             kernel.plug_in(port_ms, lambda: self._wires(node, self.world.mend_wire))
 
     def _wires(self, node: NodeId, change: Callable[[NodeId, NodeId, int], None]) -> None:
-        """The effect on the ring where it runs over the segment."""
+        """Apply `change` to the node's first cluster link to every peer, if that link runs over the clients' LAN segment."""
         if self.world.settings.lan == "shared":
             for other in [n for n in self.world.hosts if n != node]:
                 for pair in ((node, other), (other, node)):

@@ -1,9 +1,9 @@
-"""Constant partial faults: some pairs of nodes do not hear each other, or one way only, or with much loss; permanently.
+"""Counts view changes under a permanent partial fault: some pairs of nodes are cut off, cut one way, or lose many datagrams.
 
-Owns: which fault a seed gets, and the count of view changes under it. Does not own: links (simulated_engine.py), what a view is.
+This module chooses a seed's fault. simulated_engine.py implements the links.
 
-A cluster that was stable before has to become stable again (Totem does not: Corosync's issues #750, #760, #659). The figures
-are the most view changes that any node saw within any minute, and when the last one was, counted from the fault.
+A cluster that was stable before the fault must become stable again. Totem does not (Corosync's issues #750, #760, #659). A run
+reports the most view changes that any node saw within a minute, and the time from the fault to the last change.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from tests.sim.world.checked_engines import CheckedEngines
 MINUTE_US = 60 * US_PER_S
 CALM_BEFORE_US = 15 * US_PER_S
 LOSSES = (50, 200, 400, 600, 700, 800, 900, 950)
-"""Per mille of datagrams that a lossy link loses."""
+"""The possible loss rates of a lossy link, in datagrams per 1,000."""
 
 
 class Kind(StrEnum):
-    """CUTS: every link carries all or nothing. LOSS: some lose at random besides."""
+    """The kind of partial fault. With CUTS, each link works fully or not at all. With LOSS, some links also drop at random."""
 
     CUTS = "cuts"
     LOSS = "loss"
@@ -33,7 +33,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TooManyViews:
-    """A cluster's view changes under one constant fault."""
+    """The statistics of a cluster's view changes under one permanent fault."""
 
     fault: str
     worst_in_a_minute: int
@@ -41,7 +41,7 @@ class TooManyViews:
 
 
 class PartialCutRun:
-    """One seed: a settled cluster, one fault, some minutes."""
+    """Runs one seed: starts a cluster, lets it settle, applies one permanent fault, and counts the view changes."""
 
     def __init__(self, seed: int, nodes: int, kind: Kind, *, is_checked: bool = True) -> None:
         self.world = CheckedEngines(seed, nodes, is_checked=is_checked)
@@ -52,7 +52,7 @@ class PartialCutRun:
         self._fault: list[str] = []
 
     def run(self, for_us: int) -> TooManyViews:
-        """Run it."""
+        """Start the cluster, apply the fault, and return the statistics of the following `for_us`."""
         w = self.world
         for node in w.hosts:
             w.start(node)
@@ -86,5 +86,5 @@ class PartialCutRun:
 
 
 def _densest(times_us: list[int]) -> int:
-    """The most of these within any minute."""
+    """Return the largest number of the sorted `times_us` that fall within one minute."""
     return max((sum(1 for other in times_us[i:] if other - at < MINUTE_US) for i, at in enumerate(times_us)), default=0)

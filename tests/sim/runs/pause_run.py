@@ -1,6 +1,6 @@
-"""Pauses of up to a second on a network that loses and delays: how many of them are taken for a failure.
+"""Counts how often a pause of up to a second is mistaken for a node failure, on a network with loss and jitter.
 
-Owns: loss and delay, which engine is paused when, and the count. Does not own: links (simulated_engine.py), what a view is.
+This module chooses the network conditions and the pauses. simulated_engine.py implements the links.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from tests.sim.world.checked_engines import CheckedEngines
 PAUSE_MS_MAX = 1_000
 SETTLE_US = 10 * US_PER_S
 APART_US = 5 * US_PER_S
-"""Views without a member that come so soon after one another count as one loss."""
+"""Views that lack a member count as one loss if they are installed within this time of the first one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """What a run has seen."""
+    """The counts of one run. `losses` is the number of pauses that were mistaken for a node failure."""
 
     simulated_us: int
     pauses: int
@@ -32,13 +32,16 @@ class Counted:
 
 
 class BadCounts(Exception):
-    """A tally's file that cannot be continued: the text tells why."""
+    """The tally file is invalid, so the count cannot be continued. The message says why."""
 
 
 @dataclass(slots=True)
 class Counts:
-    """What several runs have seen together. Every hour has a seed of its own, so no run is counted twice; `seconds` is the
-    processor's time, and `lost` names the seeds of the hours in which a pause was taken for a failure."""
+    """The totals of several runs of one simulated hour each.
+
+    Every hour has its own seed, so no run is counted twice. `seconds` is CPU time. `lost` lists the seeds of the hours in
+    which a pause was mistaken for a node failure.
+    """
 
     next_seed: int
     hours: int = 0
@@ -48,7 +51,7 @@ class Counts:
     lost: tuple[int, ...] = ()
 
     def count(self, counted: Counted, seconds: float) -> None:
-        """An hour is over."""
+        """Add the counts of one simulated hour, and advance to the next seed."""
         self.hours += 1
         self.pauses += counted.pauses
         self.losses += counted.losses
@@ -58,18 +61,18 @@ class Counts:
         self.next_seed += 1
 
     def text(self) -> str:
-        """The file's content."""
+        """Return the totals as JSON, for the tally file."""
         return json.dumps(asdict(self)) + "\n"
 
     def sentence(self) -> str:
-        """On one line."""
+        """Return a one-line summary of the totals."""
         rate = self.hours / max(self.seconds, 0.1) * 3600
         where = f" (hours with seed {', '.join(map(str, self.lost))})" if self.lost else ""
         return f"{self.hours} h: {self.pauses} pauses, {self.losses} taken for a death{where}, {rate:.0f} x real time"
 
 
 def read_counts(text: str) -> Counts:
-    """What `Counts.text` wrote. Raises Bad."""
+    """Parse the output of `Counts.text`. Raise BadCounts if it is invalid."""
     try:
         kept = json.loads(text)
         counts = Counts(**{**kept, "lost": tuple(kept["lost"]), "seconds": float(kept["seconds"])})
@@ -82,7 +85,7 @@ def read_counts(text: str) -> Counts:
 
 
 class PauseRun:
-    """One seed's cluster in 5 % loss and 50 ms jitter; every `every_s` or so an engine is paused for 1 ms to 1 s."""
+    """A cluster on a network with 5 % loss and 50 ms jitter. About every `every_s`, one engine is paused for 1 ms to 1 s."""
 
     def __init__(self, seed: int, nodes: int, every_s: int, *, is_checked: bool = False) -> None:
         conditions = NetworkConditions(delay_us=500, jitter_us=50 * US_PER_MS, loss=50)
@@ -98,7 +101,7 @@ class PauseRun:
         self._next()
 
     def run(self, for_us: int) -> Counted:
-        """Let that much time pass; the count is since the beginning."""
+        """Simulate `for_us` more, and return the counts since the cluster settled."""
         self.world.run(for_us)
         return Counted(self.world.now_us - SETTLE_US, self._pauses, self._losses)
 

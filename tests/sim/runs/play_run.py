@@ -1,7 +1,7 @@
-"""Runs a plan: first safety under faults, then liveness with some faults healed and the others permanent.
+"""Runs a plan in two phases: safety under faults, then liveness with some faults healed and the others permanent.
 
-Owns: the phases, the bounds of liveness (L1 to L4, L6, L7), the outcome. Does not own: safety (cluster_invariants.py), faults
-(fault_commands.py).
+The core is the set of nodes that are healed. This module checks the liveness bounds (L1 to L4, L6, L7). cluster_invariants.py
+checks safety, and fault_commands.py implements the faults.
 """
 
 from __future__ import annotations
@@ -30,29 +30,35 @@ from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
 from tests.sim.world.simulated_people import SERVICE
 
 CALM_US = 2 * US_PER_S
-"""L1: one agreed quorate view so long after healing; a peer that was flapping is counted in after its probation."""
+"""L1: the nodes must agree on one quorate view within this time after healing. A flapping peer joins after its hold-down."""
 
 PROBATION_US = 12 * US_PER_S
 SERVED_US = 16 * US_PER_S
-"""L2: the address is up once and every client reaches it, so long after L1: a failed operation may have to time out first."""
+"""L2: within this time after L1, the address must be up on one host and reachable by every client.
+
+The bound is this long because a failed operation may have to time out first.
+"""
 
 FENCED_US = 45 * US_PER_S
-"""With a power switch: a node that was not seen yet is fenced after 20 s, and boots."""
+"""Extra time for each liveness bound if fencing is on. A node that has not been seen is fenced after 20 s, and then boots."""
 
 ALLOWED_US = 60 * US_PER_S
-"""So long after the cloud's API is healthy every port is right."""
+"""Every cloud port must allow the right addresses within this time after the cloud's API has recovered."""
 
 CLOUDED_US = 20 * US_PER_S
 UNDER_WAY_US = 30 * US_PER_S
 BACK_MS = (100, 700)
-"""An engine that is killed runs again so soon: systemd waits for 100 ms, and Python needs 300 ms or more to start."""
+"""The range of times after which a killed engine runs again. systemd waits 100 ms, and Python needs 300 ms or more to start."""
 
 RETURN_SEEDS, STRANGER_SEEDS, STOOD_SEEDS, UPGRADE_SEEDS, STALLING_SEEDS = 400, 200, 400, 200, 100
-"""So many of 1,000 seeds end with a host that leaves and returns, with a stranger that has the address for a while, with a holder
-that stands still, with the upgrade of a slow host, and with hosts that all stall now and then."""
+"""Seeds per 1,000 that end with each of these scenarios.
+
+In order: a host leaves and returns, a foreign host has the address for a while, the address's holder is paused, a slow host is
+upgraded, and all hosts stall now and then.
+"""
 
 CUT_SEEDS = 200
-"""So many end with a cut that heals by itself."""
+"""Seeds per 1,000 that end with a network cut that heals by itself."""
 
 BASIC_RESOURCES = ("vip", "vip+svc")
 """L2 and L8 cover these configurations. L15 covers the others."""
@@ -60,22 +66,22 @@ BASIC_RESOURCES = ("vip", "vip+svc")
 AFTERMATH_US = 4 * US_PER_S
 CALM_OF_SHOTS_US = 30 * US_PER_S
 REPAIR_US = 500 * US_PER_MS
-HUNG_US = 5 * US_PER_S  # longer than the service's operations may take
+HUNG_US = 5 * US_PER_S  # This is longer than the timeouts of the service's operations.
 STOPPED_US = 25 * US_PER_S
 CONSTANT_US = 60 * US_PER_S
 VIEWS_PER_MINUTE = 3
-"""L3: at each node of the core, under a constant partial fault."""
+"""L3: the most views that a node of the core may install in a minute under a permanent partial fault."""
 
 BUGS = (AssertionError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError, RuntimeError, Refused)
-"""Exceptions that no part may raise: each of them ends a run as a failure."""
+"""Exceptions that indicate a bug in the simulated code. Each of them ends a run as a failure."""
 
 SOURCING_SEEDS, SOURCING_MS = 250, 2_000
-"""In so many of 1,000 seeds the holder makes the address the source of its routes, as with IPsrcaddr; it looks so often."""
+"""Seeds per 1,000 in which the holder makes the address the source of its routes, as IPsrcaddr does, and the interval."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """How a run ended; `failure` is empty when everything held."""
+    """The result of a run. `failure` is empty if the run passed."""
 
     plan: RunPlan
     failure: str = ""
@@ -89,7 +95,7 @@ class Outcome:
 
 
 class ClusterRun:
-    """Carries out one plan."""
+    """Runs one plan on a simulated cluster."""
 
     def __init__(self, plan: RunPlan) -> None:
         self.plan = plan
@@ -100,7 +106,7 @@ class ClusterRun:
         self._is_over = False
 
     def play(self) -> Outcome:
-        """To the end, or to the first violation."""
+        """Run the plan to its end, or to the first violated invariant."""
         outcome = Outcome(self.plan)
         try:
             self.safety()
@@ -117,7 +123,7 @@ class ClusterRun:
         return outcome
 
     def safety(self) -> None:
-        """Faults as planned."""
+        """Boot and configure the cluster, and inject the plan's faults while the safety invariants are checked."""
         world, plan = self.world, self.plan
         for node in world.hosts:
             world.at(50 * US_PER_MS * node, lambda node=node: world.boot(node))  # type: ignore[misc]
@@ -144,8 +150,8 @@ class ClusterRun:
         self._end_faults()
         world.run(REPAIR_US)
         for node in core:
-            self._repair(node)  # what has left while the faults went on, is started again
-        if world.switch.has_confirmed_falsely:  # who was not fenced learns of it when the nodes meet, and leaves
+            self._repair(node)  # Restart a node that was still leaving when the faults ended.
+        if world.switch.has_confirmed_falsely:  # A node falsely reported as fenced leaves when it meets the others.
             world.run(CALM_US)
             for node in core:
                 self._repair(node)
@@ -155,7 +161,7 @@ class ClusterRun:
         self._tidy()
         settling_us = (
             SWITCH_PORT_SETTLING_US if len(core) == 1 else 0
-        )  # a link that has just come up, and nobody who could answer there
+        )  # A lone node has no peer that could confirm that its switch port forwards again.
         self._until(SERVED_US + settling_us + (ALLOWED_US if self.plan.settings.cloud else 0), self._not_served)
         if self.plan.settings.resources not in BASIC_RESOURCES:
             self._until(SERVED_US + settling_us, self._misplaced_service)
@@ -203,16 +209,16 @@ class ClusterRun:
     def _repair(self, node: NodeId) -> None:
         machine = self.world.machines[node]
         if machine.refusal:
-            machine.disk.durable = b""  # what cannot be read is moved away, as the refusal advises
+            machine.disk.durable = b""  # Discard the unreadable state, as the refusal's message advises.
             self.world.invariants.disk_replaced(node)
         self.world.boot(node)
 
     def _tidy(self) -> None:
-        """An administrator clears the faults: nothing is on standby, banned, stopped or failed."""
+        """Clean up as an administrator would, so that nothing is in standby, in maintenance, banned, stopped or failed."""
         people, by = self.world.people, self.plan.core[0]
         manager = self.world.machines[by].node
         if manager is not None and manager.controller.cib.root.find(f".//primitive[@id='{people.first_resource}']") is None:
-            people.is_configured = False  # the disks of all were lost: begin anew
+            people.is_configured = False  # All disks were lost, so configure the cluster again.
             people.configure(self.plan.core)
         people.clear(by)
         for node in self.world.hosts:
@@ -222,7 +228,7 @@ class ClusterRun:
         if self.plan.settings.has("vip"):
             people.role(by, "vip", "Started")
         self.world.run(REPAIR_US)
-        self._until_agents_rest()  # what still hangs fails after the cleanup else, and a failed stop blocks for good
+        self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
         people.cleanup(by)
 
     def _until_agents_rest(self) -> None:
@@ -256,7 +262,7 @@ class ClusterRun:
         return engine is not None and engine.has_peers_in_hold_down
 
     def _not_agreed(self) -> str:
-        """L1."""
+        """L1: return why the core's nodes do not yet share one quorate view and one CIB, or "" if they do."""
         world, core = self.world, self.plan.core
         views = {}
         for node in core:
@@ -273,13 +279,20 @@ class ClusterRun:
         return ""
 
     def _not_present(self) -> str:
-        """Who reports writes its attributes, and a slow disk has to hold what was agreed before."""
+        """L1: return a message that names the core's managers that have not reported as present, or "" if all have.
+
+        This may lag behind the view. A manager writes its attributes when it reports, and a slow disk must first store the
+        earlier changes.
+        """
         first = self.world.machines[self.plan.core[0]].node
         missing = set(self.plan.core) - set(first.controller.managers.present_node_ids if first is not None else ())
         return f"L1: the managers of {sorted(missing)} have not reported" if missing else ""
 
     def _not_served(self) -> str:
-        """L2, as clients see it: one host answers, it has announced the address, and all clients know where to send."""
+        """L2: return why the clients are not served, or "" if they are.
+
+        One host must answer for the address and must have announced it. All clients must send to that host.
+        """
         world = self.world
         if why := self._not_agreed():
             return why
@@ -310,7 +323,7 @@ class ClusterRun:
         return self._not_agreed() or misplaced_service(self.world, () if view is None else view.members)
 
     def _ports_wrong(self) -> str:
-        """Within a minute of a healthy API every node's port allows what it has to."""
+        """Return why a node's cloud port does not allow the right addresses, or "" if all ports do."""
         neutron, world = self.world.neutron, self.world
         assert neutron is not None
         if why := self._not_served():
@@ -331,7 +344,10 @@ class ClusterRun:
         return "vip" in (address_keeper_settings(manager.controller.cib.root).unmanaged or ())
 
     def _with_cloud(self, neutron: FaultyNeutron) -> None:
-        """No fault of the API stops or moves an address that is up. (Where something stays broken, that may.)"""
+        """Check that no fault of the cloud's API stops or moves an address that is up.
+
+        Plans with permanent faults are skipped, because those faults may move the address.
+        """
         world = self.world
         if self.plan.broken:
             return
@@ -347,7 +363,7 @@ class ClusterRun:
         self._until(ALLOWED_US, self._ports_wrong)
 
     def _constant(self) -> None:
-        """L3."""
+        """L3: check that the core's nodes install few views during a minute under a permanent partial fault."""
         views_of = self.world.checks.views_of
         before = dict(views_of)
         self.world.run(CONSTANT_US)
@@ -357,11 +373,14 @@ class ClusterRun:
                 raise InvariantViolated(f"L3: n{node} installed {views} views in a minute under a constant fault")
 
     def _crashed_engines(self) -> None:
-        """L8: an engine crashes and is started again, where the address is and elsewhere: nothing moves, starts or is fenced."""
+        """L8: check that nothing moves, starts or is fenced when an engine crashes and restarts.
+
+        The crash hits the address's holder and one random node.
+        """
         world, chance = self.world, SeededRandom(self.world.seed, "crashed engines")
-        if SERVICE in world.settings.resources and self._no_service():  # it has crashed, and no monitor has noticed yet
+        if SERVICE in world.settings.resources and self._no_service():  # It has crashed, and no monitor has noticed yet.
             self._until(SERVED_US, self._no_service)
-        self._until_agents_rest()  # of a hundred resources on a busy host some are still being started
+        self._until_agents_rest()  # A busy host may still be starting some of its hundred resources.
         for node in dict.fromkeys((*world.invariants.counts.holders, chance.choice(self.plan.core))):
             before = self._what_runs()
             after_ms = chance.between(*BACK_MS)
@@ -376,7 +395,7 @@ class ClusterRun:
         return "" if runs else f"L2: {SERVICE} runs nowhere"
 
     def _undisturbed(self) -> None:
-        """L9 to L14, each in a part of the seeds."""
+        """Check L9 to L14, each in a fraction of the seeds."""
         chance = SeededRandom(self.world.seed, "undisturbed")
         judge = UndisturbedHolder(self.world, self.commands, self.plan.core)
         if chance.happens(RETURN_SEEDS):
@@ -401,8 +420,8 @@ class ClusterRun:
         return f"address on {holders}, {counts.takeovers} takeovers, {counts.starts} starts, {fenced} fenced"
 
     def _no_shots(self) -> None:
-        """L5: without faults, no node of the core is fenced any more."""
-        self.world.run(UNDER_WAY_US)  # requests made during the faults are carried out; what waits expires
+        """L5: check that no node of the core is fenced once the faults have ended."""
+        self.world.run(UNDER_WAY_US)  # Let fencing requests from the fault phase finish or expire.
         fenced = self.world.switch.fenced
         before = {node: fenced.get(node, 0) for node in self.plan.core}
         self.world.run(CALM_OF_SHOTS_US)
@@ -411,7 +430,7 @@ class ClusterRun:
                 raise InvariantViolated(f"L5: n{node} is fenced, and nothing is wrong with it")
 
     def _stop(self) -> None:
-        """L7: all nodes are told to stop, one after the other, and do."""
+        """L7: stop the core's nodes one after the other, and check that each stops in time."""
         world = self.world
         for node in self.plan.core:
             world.stop(node)
@@ -423,7 +442,7 @@ class ClusterRun:
 
 
 def describe(broken: BaseException) -> str:
-    """A failure on one line; without a text, its place in the code."""
+    """Return a one-line description of a failure. Add its place in the code unless it is a violated invariant."""
     trace = broken.__traceback__
     while trace is not None and trace.tb_next is not None:
         trace = trace.tb_next
