@@ -196,7 +196,7 @@ class ReplicatedCib:
 
     @property
     def has_enough_managers(self) -> bool:
-        """Return True if so many nodes have a running manager daemon that the remaining nodes cannot agree on another CIB.
+        """Return True if enough nodes run a manager daemon to keep the remaining nodes from agreeing on another CIB.
 
         With fewer managers, a change made here may later be overwritten by the CIB of other nodes.
         """

@@ -45,7 +45,7 @@ from standfast.engine.outbox import MessageQueue
 from standfast.engine.view_numbers import ViewNumbers
 
 MEMBERSHIP_CONFIRM_INTERVAL_US = 400 * US_PER_MS
-"""How often the manager is told that this node is still a member, during a short outage of Corosync or etcd.
+"""The interval at which the engine confirms this node's membership during a short outage of Corosync or etcd.
 
 Without these confirmations, the failover IPs would expire in the kernel.
 """

@@ -41,7 +41,7 @@ REPLY_TIMEOUT_US = 10 * US_PER_S
 """The join fails if the member does not answer for this long."""
 
 UNKNOWN_TOKEN_REPLY_GRACE_US = US_PER_S
-"""How long a joining host keeps trying although it is told that its token is unknown.
+"""How long a joining host keeps trying after a reply that rejects its token as unknown.
 
 That reply is unauthenticated and could be forged, so a genuine reply may still arrive.
 """

@@ -648,8 +648,8 @@ class FailoverIp:
 
     def _on_frame_while_probing(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
         link = self._link(context)
-        # A start may have to give way to another host that is probing for the same address; the MACs decide which.
-        # validate-all never adds the address, so it passes an empty MAC and never gives way.
+        # If another host probes for the same address, the two MAC addresses decide which host yields.
+        # validate-all never adds the address, so it passes an empty MAC and never yields.
         own_mac = b"" if link is None or self._phase is VALIDATING else link.mac
         if not prevents_takeover(frame.kind, frame.mac, own_mac):
             return

@@ -51,9 +51,9 @@ DOWN_PEER_HEARTBEAT_DIVISOR = 2
 """A peer that is down gets only every second heartbeat, which detects a healed partition soon enough."""
 
 HEARTBEAT_SYNC_SLACK_DIVISOR = 5
-"""Limits how long a node delays its own heartbeat to wait for a peer's: the heartbeat interval divided by this number.
+"""The heartbeat interval divided by this number is the longest time by which a node delays a heartbeat.
 
-A node sends its heartbeat right after receiving that peer's, so that one wakeup of the process does both.
+A node waits for a peer's heartbeat before it sends its own, so that one wakeup of the process handles both.
 """
 
 LOGGED_HOLD_DOWN_US_MIN = 4 * US_PER_S

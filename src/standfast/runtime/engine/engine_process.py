@@ -341,7 +341,7 @@ class EngineHost:
         """Connect to a quorum device that a reload has added, or disconnect from one that it has removed."""
         async with self._device_change:
             # Creating the factory imports the quorum device's modules, which is slow.
-            # Do that in a thread, so that the event loop goes on sending heartbeats.
+            # Do that in a thread, so that the event loop continues to send heartbeats.
             factory = await asyncio.to_thread(self._device_factory_for, config)
             if self._third_vote is None:
                 self._open_quorum_device(factory)

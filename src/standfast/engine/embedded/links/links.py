@@ -60,7 +60,7 @@ HELLO_INTERVAL_US = 100 * US_PER_MS
 """The minimum interval between HELLO datagrams to a peer that has no session."""
 
 STALE_SESSION_GRACE_US = 10 * US_PER_S
-"""How long datagrams of an unknown session are not logged after a session starts or the authkey changes.
+"""For this long after a session starts or the authkey changes, datagrams of an unknown session are not logged.
 
 Such datagrams are normal then: old ones may still be in flight, and the peer may not have noticed the change.
 """
