@@ -24,7 +24,7 @@ LIMITS = {
     "operations in one change": f"{change_format.OPERATIONS_PER_CHANGE_MAX:,}",
     "text for `crm`": f"{lexer.TEXT_CHARS_MAX:,} characters",
     "statements in a text for `crm`": f"{lexer.STATEMENTS_MAX:,}",
-    "words in one statement": f"{lexer.TOKENS_MAX:,}",
+    "words in one statement": f"{lexer.TOKENS_PER_STATEMENT_MAX:,}",
     "name of a resource or constraint in `crm`": f"{lexer.NAME_CHARS_MAX} characters",
     "cluster script": format_size(run_script.SCRIPT_BYTES_MAX),
     "corosync.conf": format_size(cluster_config.FILE_BYTES_MAX),
@@ -37,7 +37,7 @@ LIMITS = {
         f"{keepalived_import.LINES_MAX:,} lines, {keepalived_import.TOTAL_CHARS_MAX:,} characters"
     ),
     "nesting of keepalived's variables, includes or braces": f"{keepalived_import.NESTING_DEPTH_MAX}",
-    "one parameter of a resource": format_size(agent_environment.VALUE_BYTES_MAX),
+    "one parameter of a resource": format_size(agent_environment.PARAMETER_VALUE_BYTES_MAX),
     "all parameters of a resource": format_size(agent_environment.ENVIRONMENT_BYTES_MAX),
     "secret": format_size(secret_versions.SECRET_BYTES_MAX),
     "metadata of an agent": format_size(agent_metadata.XML_BYTES_MAX),

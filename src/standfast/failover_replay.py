@@ -21,7 +21,13 @@ from standfast.history.history_entries import Entry
 from standfast.host.host_interfaces import resolve_host_name
 from standfast.processes.main import quorum_settings
 from standfast.sim import rehearsal
-from standfast.sim.rehearsed_cluster import RehearsedCluster, is_fencing_enabled, rehearsed_cluster, with_fencing, with_third_vote
+from standfast.sim.rehearsed_cluster import (
+    RehearsedCluster,
+    is_fencing_enabled,
+    rehearsed_cluster,
+    with_fencing,
+    with_quorum_device,
+)
 
 DEFAULT_FENCING_DURATION_MS = 5000
 """The assumed duration of a fencing operation if the history has no measurement."""
@@ -46,13 +52,15 @@ def replay_failover(
         raise Refused(error("replay.usage", f"{change!r} is not a change that can be replayed", "", remedy), exit_code=EXIT_USAGE)
 
     record = rehearsal.reconstruct_failover(entries, failover)
-    clusters = {"as it was": _cluster_of(conf, root)}
+    clusters = {"as it was": _simulated_cluster_from_config(conf, root)}
     if name == "third-vote":
-        clusters["with a third vote"] = with_third_vote(clusters["as it was"])
+        clusters["with a third vote"] = with_quorum_device(clusters["as it was"])
     elif name == "fencing":
         clusters[f"with fencing in {format_duration(time_ms)}"] = with_fencing(clusters["as it was"], time_ms)
     elif name:
-        clusters[f"with {change}"] = _cluster_of(*_with_changed_timing(conf, root, failover.resource, name, time_ms))
+        clusters[f"with {change}"] = _simulated_cluster_from_config(
+            *_with_changed_timing(conf, root, failover.resource, name, time_ms)
+        )
     plays = {}
     for words, cluster in clusters.items():
         has_devices = is_fencing_enabled(cluster) and not cluster.fencing_ms
@@ -62,7 +70,7 @@ def replay_failover(
     return rehearsal.replay_text(record, plays), rehearsal.replay_json(record, plays)
 
 
-def _cluster_of(conf: str, root: etree._Element) -> RehearsedCluster:
+def _simulated_cluster_from_config(conf: str, root: etree._Element) -> RehearsedCluster:
     config = parse_config(conf.encode(), "corosync.conf", resolve_host_name)
     return rehearsed_cluster(config, root, quorum_settings(config.quorum))
 

@@ -14,10 +14,10 @@ RELEASE = "0.5.0.dev0"
 packaging/build appends the time and the commit.
 """
 
-HASH_DIGITS = 8
+COMMIT_HASH_DIGITS = 8
 
 
-def version_of(release: str, package_folder: str) -> str:
+def full_package_version(release: str, package_folder: str) -> str:
     """Return the full version (PEP 440) of the Standfast package in `package_folder`.
 
     `release` is the value of `RELEASE` in that package's source.
@@ -28,8 +28,8 @@ def version_of(release: str, package_folder: str) -> str:
     root = os.path.dirname(parent)
     if os.path.basename(parent) == "src":
         if commit := _checked_out_commit(root):
-            return f"{release}+g{commit[:HASH_DIGITS]}"
-        for line in _read(f"{root}/PKG-INFO").splitlines():  # A source distribution records its version there.
+            return f"{release}+g{commit[:COMMIT_HASH_DIGITS]}"
+        for line in _read_text_or_empty(f"{root}/PKG-INFO").splitlines():  # A source distribution records its version there.
             if line.startswith("Version: "):
                 return line.removeprefix("Version: ")
     for name in os.listdir(parent):  # pip names the folder of an installed package's metadata after the version.
@@ -41,23 +41,23 @@ def version_of(release: str, package_folder: str) -> str:
 def _checked_out_commit(root: str) -> str:
     """Return the hash of HEAD, or "" if `root` is not a git checkout. gitrepository-layout(5) describes the files."""
     git = f"{root}/.git"
-    if worktree := _read(git).removeprefix("gitdir: "):
+    if worktree := _read_text_or_empty(git).removeprefix("gitdir: "):
         git = os.path.join(root, worktree)
-    head = _read(f"{git}/HEAD")
+    head = _read_text_or_empty(f"{git}/HEAD")
     if not head.startswith("ref: "):
         return head
     branch = head.removeprefix("ref: ")
-    common = os.path.join(git, _read(f"{git}/commondir"))
-    if commit := _read(f"{common}/{branch}"):
+    common = os.path.join(git, _read_text_or_empty(f"{git}/commondir"))
+    if commit := _read_text_or_empty(f"{common}/{branch}"):
         return commit
-    for line in _read(f"{common}/packed-refs").splitlines():
+    for line in _read_text_or_empty(f"{common}/packed-refs").splitlines():
         commit, _, name = line.partition(" ")
         if name == branch:
             return commit
     return ""
 
 
-def _read(path: str) -> str:
+def _read_text_or_empty(path: str) -> str:
     """Return a file's text without the white space around it, or "" if it cannot be read."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
@@ -66,4 +66,4 @@ def _read(path: str) -> str:
         return ""
 
 
-VERSION = version_of(RELEASE, os.path.dirname(os.path.abspath(__file__)))
+VERSION = full_package_version(RELEASE, os.path.dirname(os.path.abspath(__file__)))

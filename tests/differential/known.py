@@ -321,7 +321,7 @@ def _first_colocation_repeated() -> Iterator[None]:
             found.extend(more)
             return
         for _ in more:
-            colocation_scores.add_colocation(found, more[0], as_primary)
+            colocation_scores.insert_colocation_by_priority(found, more[0], as_primary)
 
     with patch.object(colocation_scores, "add_colocations", repeated):
         yield

@@ -23,13 +23,13 @@ from standfast.agents.ip.ip_effects import (
     EnablePromoteSecondaries,
     IpEffect,
     IpInput,
+    MajorityChanged,
     MayHoldAddressesUntil,
     PutAddress,
     ReadNetworkState,
     ResetTcpConnections,
     RunIpOperation,
     SendAddressProbe,
-    SplitSuspected,
     SurveyReachability,
     WatchAddressFrames,
 )
@@ -102,7 +102,7 @@ class Driver:
             self.confirming = False
             self.give(AddressesRevoked(said["revoke"]))
         if "doubt" in said:
-            self.give(SplitSuspected(said["doubt"]))
+            self.give(MajorityChanged(said["doubt"]))
         if "adopt" in said:
             self.give(AdoptAddress("vip", tuple(sorted(said["adopt"].items()))))
         if "operate" in said:

@@ -28,7 +28,7 @@ class Heard(EngineHost):
 
 
 def bound() -> socket.socket:
-    return engine_process._bind(("127.0.0.1", 0))
+    return engine_process._bind_udp_socket(("127.0.0.1", 0))
 
 
 def wait_ready(sock: socket.socket) -> None:

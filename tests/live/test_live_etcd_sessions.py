@@ -25,7 +25,7 @@ from standfast.engine.etcd.etcd_engine import KEEPALIVE_INTERVAL_US
 from standfast.engine.etcd.etcd_troubles import outdated_version_warning
 from standfast.lab.namespaces import ending_with_parent
 from standfast.runtime.call_with_deadline import Unreachable
-from standfast.runtime.manager.cluster_layer_connection import NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes
 from standfast.runtime.other_engines.etcd_client import EtcdClient, EtcdCredentials, Json, encode_base64
 from standfast.runtime.other_engines.etcd_connection import EtcdConnection
 from standfast.runtime.other_engines.provider_connection import EngineSocketServer
@@ -161,7 +161,7 @@ def test_etcd_session_survives_compaction_of_foreign_keys_and_a_restart(etcd: Et
 
     async def story() -> None:
         async with administrator(etcd) as first:
-            node_names = NodeNames("test", NodeId(1), "udpu", {NodeId(1): "n1"}, {NodeId(1): 1})
+            node_names = ConfiguredNodes("test", NodeId(1), "udpu", {NodeId(1): "n1"}, {NodeId(1): 1})
             tools = EngineSocketServer(tmp_path, lambda: None, None)
             node = EtcdConnection(
                 node_names, [EtcdClient(etcd.url, EtcdCredentials())], PREFIX, TTL_S, tmp_path, os.urandom, tools, reports.append
@@ -225,7 +225,7 @@ def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_ea
     def connect(local: NodeId) -> EtcdConnection:
         (folder := tmp_path / names[local]).mkdir()
         nodes, tools = (
-            NodeNames("test", local, "udpu", names, dict.fromkeys(names, 1)),
+            ConfiguredNodes("test", local, "udpu", names, dict.fromkeys(names, 1)),
             EngineSocketServer(folder, lambda: None, None),
         )
         endpoints = [BehindAStalledLeader(etcd.url, EtcdCredentials())]

@@ -12,6 +12,6 @@ HA = DesiredAddress(VIP, "ha-vip")
 
 
 def make_port(session: Session, **fields: object) -> Port:
-    return neutron_api.parse_written_port(
+    return neutron_api.parse_port_from_write_response(
         session.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body={"port": fields}))
     )

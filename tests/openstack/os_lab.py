@@ -1,4 +1,4 @@
-"""Access to the OpenStack services for tests: recorded API calls from this process, and the `openstack` CLI."""
+"""Access to the OpenStackNodeMachine services for tests: recorded API calls from this process, and the `openstack` CLI."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from standfast.lab.lab_network import wait_until
 from standfast.openstack import neutron_api
 from standfast.openstack.cloud_reports import CloudCache, RoundOutcome
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service, read_reply
+from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service, parse_worker_reply
 from standfast.openstack.reconcile_round import ReconcileRound
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.runtime.cloud_worker import CloudApiClient
@@ -67,7 +67,7 @@ class Session:
             "revision": request.revision,
             "timeout_ms": TIMEOUT_MS,
         }
-        return read_reply(self.cloud.call(given))
+        return parse_worker_reply(self.cloud.call(given))
 
 
 class OpenStackLab:

@@ -98,7 +98,9 @@ def test_ports_follow_added_changed_and_removed_nodes_and_resources(cloud: OpenS
     relay = Relay(tmp_path, (base, base + 1, base + 2))
     network = next(iter(cloud.ports().values())).network
     body = {"port": {"network_id": network, "name": "node-c"}}
-    third = neutron_api.parse_written_port(cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
+    third = neutron_api.parse_port_from_write_response(
+        cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body))
+    )
     try:
         with Rig(OneMore) as rig:
             changes(cloud, rig, relay, third.id)

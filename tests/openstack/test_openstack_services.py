@@ -109,7 +109,9 @@ def test_openstack_command_for_one_address_leaves_the_other_addresses_unchanged(
 def test_deleting_an_ip_resource_removes_its_address_pairs_even_if_its_port_was_made_by_hand(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
     body = {"port": {"network_id": network, "fixed_ips": [{"ip_address": VIP}], "name": "made by hand"}}
-    made = neutron_api.parse_written_port(cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body)))
+    made = neutron_api.parse_port_from_write_response(
+        cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body))
+    )
     try:
         go(cloud.owner, cloud.desired(HA))
         assert all(port.has_address_pair_for(VIP) for port in cloud.ports().values())

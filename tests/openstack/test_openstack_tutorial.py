@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.agents.ip.isolation_check import WITNESS_CHECK_INTERVAL_US
+from standfast.agents.ip.isolation_check import NEIGHBOUR_PING_INTERVAL_US
 from standfast.base.ids import US_PER_S
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
@@ -61,7 +61,7 @@ def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
 
 def new_port(cloud: OpenStackLab, network: str, ip: str, ends: contextlib.ExitStack) -> Port:
     fields = {"network_id": network, "fixed_ips": [{"ip_address": ip}]}
-    port = neutron_api.parse_written_port(
+    port = neutron_api.parse_port_from_write_response(
         cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.PORTS_PATH, body={"port": fields}))
     )
     ends.callback(cloud.owner.call, neutron_api.delete_port(replace(port, revision=None)))
@@ -116,7 +116,7 @@ def pair_with_a_witness(rig: Rig) -> tuple[str, str]:
     assert holder, "clients reach the address"
     rig.lab.hosts[holder].run(["ip", "route", "add", "default", "via", ROUTER])
     rig.lab.hosts[holder].run(["ping", "-c1", "-w20", ROUTER])
-    time.sleep(WITNESS_CHECK_INTERVAL_US / US_PER_S + 2)
+    time.sleep(NEIGHBOUR_PING_INTERVAL_US / US_PER_S + 2)
     return holder, next(name for name in rig.lab.hosts if name != holder)
 
 

@@ -23,7 +23,7 @@ from standfast.diagnosis.failure_proof import (
 )
 from standfast.processes.main import quorum_settings
 from standfast.sim.cluster.cluster_world import WALL_CLOCK_START_S
-from standfast.sim.rehearsal_faults import Fault, FaultRun
+from standfast.sim.rehearsal_faults import Fault, FaultSimulation
 from standfast.sim.rehearsal_world import simulate_partitions
 from standfast.sim.rehearsed_cluster import rehearsed_cluster
 from standfast.tools.rehearse import _parse_crm_text
@@ -97,13 +97,13 @@ def test_predicted_outage_matches_a_full_simulation_of_each_power_loss(nodes: in
     """The proof is of the state of a simulated cluster whose agents take 0.7 s; then each host really loses power there."""
     config = conf(nodes, quorum)
     whole = rehearsed_cluster(config, _parse_crm_text((text + UNFENCED).encode(), "text"), quorum_settings(config.quorum))
-    cib = FaultRun(whole, 700)._world.surviving_cib()
+    cib = FaultSimulation(whole, 700)._world.cib_of_largest_partition()
     assert cib is not None
     question = SchedulerInput(cib.root, WALL_CLOCK_START_S + 60)
     losses = [loss for loss in proved(question, splits(config, question)).losses if loss.kind == HOST]
     assert [loss.subject for loss in losses] == list(NAMES[:nodes])
     for loss in losses:
-        outcome = FaultRun(whole, 700).inject_and_measure(Fault("power", (loss.subject,), ""))
+        outcome = FaultSimulation(whole, 700).inject_and_measure(Fault("power", (loss.subject,), ""))
         assert outcome is not None
         assert set(loss.resources) == {result.service for result in outcome.results if result.away_us is None}
         if not loss.effect:

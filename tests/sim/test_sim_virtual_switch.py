@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.agents.ip.isolation_check import WITNESS_CHECK_INTERVAL_US
+from standfast.agents.ip.isolation_check import NEIGHBOUR_PING_INTERVAL_US
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, AddressClient
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, FailoverIpClient
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -18,14 +18,14 @@ class Pair:
     def __init__(self, *, answers_echo: bool = True) -> None:
         self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, clients=1))
         world.segment.switch = "ovn"
-        self.client: AddressClient = world.segment.clients[FIRST_CLIENT_PORT]
+        self.client: FailoverIpClient = world.segment.clients[FIRST_CLIENT_PORT]
         self.client.answers_echo = answers_echo
         for node in world.hosts:
             world.boot(node)
         world.at(US_PER_S, world.people.configure)
         world.run(3 * US_PER_S)
         world.machines[NodeId(2)].kernel.contacts[self.client.ip] = world.now_us
-        world.run(WITNESS_CHECK_INTERVAL_US)
+        world.run(NEIGHBOUR_PING_INTERVAL_US)
         assert world.invariants.counts.holders == [1]
 
     def holders_after(self, seconds: float, *commands: str) -> list[NodeId]:
@@ -65,7 +65,7 @@ def test_surviving_node_holds_the_address_after_its_peer_loses_power(dead: int, 
     pair = Pair(answers_echo=client != "never answered")
     if client == "has left":
         pair.client_is(is_there=False)
-        pair.holders_after(WITNESS_CHECK_INTERVAL_US / US_PER_S + 1)
+        pair.holders_after(NEIGHBOUR_PING_INTERVAL_US / US_PER_S + 1)
     pair.client.answers_echo = client == "answers"
     assert pair.holders_after(15, f"power {dead}") == [3 - dead]
     assert pair.takeovers == (2 if dead == 1 else 1), "it never let go"

@@ -57,7 +57,7 @@ class Engines(EngineWorld):
             self.at(100, lambda: self.give(host.id, Requested(Alive(False))))
 
     def is_confirmed(self, node: NodeId) -> bool:
-        return self.hosts[node].world_us(self.confirmed[node].until_us) > self.now_us
+        return self.hosts[node].to_simulation_time_us(self.confirmed[node].until_us) > self.now_us
 
     def isolate(self, node: NodeId) -> None:
         for other in self.hosts.keys() - {node}:
@@ -123,7 +123,7 @@ def test_heartbeat_extends_the_membership_lease_only_if_its_sender_has_not_agree
     world.isolate(C)
     world.run(300 * US_PER_MS)
     before_us = world.confirmed[C].until_us
-    now_us = world.hosts[C].local_us(world.now_us)
+    now_us = world.hosts[C].to_host_time_us(world.now_us)
     promised = ViewId(view.seq + 1, A) if has_promised else view
     engine._on_heartbeat(now_us, sender, Heartbeat(False, now_us, engine._stall._sent_us, 0, view, promised, 0))
     world.run(40 * US_PER_MS)

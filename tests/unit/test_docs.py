@@ -233,7 +233,7 @@ def test_numbers_in_the_docs_match_the_constants_in_the_code() -> None:
     assert f"after {failover_ip.ORPHANED_ADDRESS_TIMEOUT_US // 1_000_000} s if" in address
     bound_s = conflict_detection.ProbeRound.begin(0, ipaddr2_parameters.LEASE_S_DEFAULT).timeout_us / 1e6
     assert f"fails after {bound_s:g} s" in promised
-    assert f"more than {failover_ip.ADDRESS_RESTORES_MAX} deletions in 10 s" in promised
+    assert f"more than {failover_ip.DELETED_ADDRESS_RESTORES_MAX} deletions in 10 s" in promised
     assert announcement_schedule.ANNOUNCEMENT_PERIOD_US == 15_000_000
     assert announcement_schedule.FIRST_BURST_OFFSETS_US[-1] == 11_000_000
     assert address_lease.KERNEL_EARLY_EXPIRY_MARGIN_US < 1_000_000

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.version import RELEASE, version_of
+from standfast.version import RELEASE, full_package_version
 
 ROOT = Path(__file__).parents[2]
 DEVELOPMENT = "9.0.0.dev0"
@@ -30,8 +30,8 @@ def test_development_version_in_a_git_checkout_includes_the_commit_hash(tmp_path
     commit = commit_all(tmp_path)
     git(tmp_path, *command.split())
 
-    assert version_of(DEVELOPMENT, f"{tmp_path}/src/standfast") == f"{DEVELOPMENT}+g{commit}"
-    assert version_of("9.0.0", f"{tmp_path}/src/standfast") == "9.0.0"
+    assert full_package_version(DEVELOPMENT, f"{tmp_path}/src/standfast") == f"{DEVELOPMENT}+g{commit}"
+    assert full_package_version("9.0.0", f"{tmp_path}/src/standfast") == "9.0.0"
 
 
 def test_version_in_a_git_worktree_includes_that_worktrees_commit_hash(tmp_path: Path) -> None:
@@ -40,13 +40,13 @@ def test_version_in_a_git_worktree_includes_that_worktrees_commit_hash(tmp_path:
     git(tmp_path / "other", "commit", "-q", "--allow-empty", "-m", "Second")
     commit = git(tmp_path / "other", "rev-parse", "HEAD")[:8]
 
-    assert version_of(DEVELOPMENT, f"{tmp_path}/other/src/standfast") == f"{DEVELOPMENT}+g{commit}"
+    assert full_package_version(DEVELOPMENT, f"{tmp_path}/other/src/standfast") == f"{DEVELOPMENT}+g{commit}"
 
 
 def test_version_of_a_source_tree_without_git_is_marked_unknown(tmp_path: Path) -> None:
     (tmp_path / "src").mkdir()
 
-    assert version_of(DEVELOPMENT, f"{tmp_path}/src/standfast") == f"{DEVELOPMENT}+unknown"
+    assert full_package_version(DEVELOPMENT, f"{tmp_path}/src/standfast") == f"{DEVELOPMENT}+unknown"
 
 
 @pytest.mark.slow

@@ -18,7 +18,7 @@ from standfast.history.history_entries import NO_MANAGER_REASON
 
 Json = dict[str, Any]
 
-_SETTING_LISTS = ("meta", "options")
+_STATUS_KEYS_WITH_NAME_VALUE_PAIRS = ("meta", "options")
 _FREE_TEXT_HISTORY_FIELDS = ("output", "text")
 _FILTERED_HISTORY_FIELD_KEYS = (b'"reason"', b'"changes"', b'"output"', b'"text"', b'"probes"')
 """The JSON keys of the history fields that may contain secrets.
@@ -38,13 +38,13 @@ def filter_reply_for_monitoring(reply: Json) -> Json:
     if "situation" not in reply:
         return reply
     status: Json = msgspec.json.decode(msgspec.json.encode(reply))
-    _filter_status(status)
+    _mask_secrets_in_status(status)
     status["conflicts"] = [conflict | {"text": SECRET_MASK} for conflict in status.get("conflicts") or ()]
     status["fencing"] = [record | {"reason": _safe_exit_reason(record.get("reason"))} for record in status.get("fencing") or ()]
     return status
 
 
-def _filter_status(status_part: Json) -> None:
+def _mask_secrets_in_status(status_part: Json) -> None:
     for name, value in status_part.items():
         if not value:
             continue
@@ -52,14 +52,14 @@ def _filter_status(status_part: Json) -> None:
             status_part[name] = _safe_exit_reason(value)
         elif name == "attributes":
             status_part[name] = [[key, masked_node_attribute(key, text)] for key, text in value]
-        elif name in _SETTING_LISTS:
+        elif name in _STATUS_KEYS_WITH_NAME_VALUE_PAIRS:
             status_part[name] = [[key, masked_value(key, text)] for key, text in value]
         elif name in ("description", "text"):
             status_part[name] = masked_text(value)
         elif isinstance(value, dict | list):
             for child in value if isinstance(value, list) else (value,):
                 if isinstance(child, dict):
-                    _filter_status(child)
+                    _mask_secrets_in_status(child)
 
 
 def _filtered_history_entry_fields(kind: str, raw: msgspec.Raw) -> msgspec.Raw | Json:

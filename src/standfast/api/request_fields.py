@@ -27,7 +27,7 @@ CONSECUTIVE_DIGITS_MAX = 4000
 
 Python raises an error if it has to convert a number of more than 4,300 digits.
 """
-_LONG_NUMBER = re.compile(rf"(?<!\d)\d{{{CONSECUTIVE_DIGITS_MAX + 1}}}")
+_TOO_MANY_DIGITS_PATTERN = re.compile(rf"(?<!\d)\d{{{CONSECUTIVE_DIGITS_MAX + 1}}}")
 
 
 class FieldKind(NamedTuple):
@@ -37,12 +37,12 @@ class FieldKind(NamedTuple):
     required: str
 
 
-def _is_name(value: object) -> bool:
+def _is_valid_name(value: object) -> bool:
     return value is None or (isinstance(value, str) and len(value) <= FIELD_CHARS_MAX and is_valid_xml_text(value))
 
 
 def _is_valid_document_text(value: object) -> bool:
-    return value is None or (isinstance(value, str) and _LONG_NUMBER.search(value) is None)
+    return value is None or (isinstance(value, str) and _TOO_MANY_DIGITS_PATTERN.search(value) is None)
 
 
 def _is_whole_number(value: object, highest: int) -> bool:
@@ -55,33 +55,34 @@ def _is_string_list(value: object) -> bool:
     )
 
 
-def _is_operation_list(value: object) -> bool:
+def _is_valid_cib_operation_list(value: object) -> bool:
     if not isinstance(value, list):
         return False
-    return all(isinstance(item, dict) and _is_operation(item) for item in value)
+    return all(isinstance(item, dict) and _is_valid_cib_operation(item) for item in value)
 
 
-def _is_operation(item: Mapping[str, object]) -> bool:
-    return _is_name(item.get("scope")) and _is_name(item.get("xpath")) and _is_valid_document_text(item.get("xml"))
+def _is_valid_cib_operation(item: Mapping[str, object]) -> bool:
+    return _is_valid_name(item.get("scope")) and _is_valid_name(item.get("xpath")) and _is_valid_document_text(item.get("xml"))
 
 
 def _is_valid_history_entry(value: object) -> bool:
     return isinstance(value, dict) and len(msgspec.json.encode(value)) <= HISTORY_ENTRY_BYTES_MAX
 
 
-_NAME_RULE = f"at most {FIELD_CHARS_MAX} characters, without control characters"
-_DIGITS_RULE = f"at most {CONSECUTIVE_DIGITS_MAX} digits in a row"
-NAME = FieldKind(_is_name, f"a string of {_NAME_RULE}")
-DOCUMENT_FIELD = FieldKind(_is_valid_document_text, f"a string with {_DIGITS_RULE}")
+_NAME_LIMITS_TEXT = f"at most {FIELD_CHARS_MAX} characters, without control characters"
+_DIGITS_LIMIT_TEXT = f"at most {CONSECUTIVE_DIGITS_MAX} digits in a row"
+NAME = FieldKind(_is_valid_name, f"a string of {_NAME_LIMITS_TEXT}")
+DOCUMENT_FIELD = FieldKind(_is_valid_document_text, f"a string with {_DIGITS_LIMIT_TEXT}")
 """A field that holds a whole document, such as XML. The document's parser enforces the other limits."""
 FLAG_FIELD = FieldKind(lambda _value: True, "true or false")
 """The type of a boolean request field. No value is rejected, because anything other than true is read as false."""
 COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**32 - 1), f"a whole number from 0 to {2**32 - 1}")
 LARGE_COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**62), f"a whole number from 0 to {2**62}")
 SECONDS = FieldKind(lambda value: isinstance(value, int | float), "a number")
-WORDS = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DIGITS_RULE}")
+WORDS = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DIGITS_LIMIT_TEXT}")
 CIB_OPERATIONS_FIELD = FieldKind(
-    _is_operation_list, f"a list of objects whose scope and xpath have {_NAME_RULE}, and whose xml has {_DIGITS_RULE}"
+    _is_valid_cib_operation_list,
+    f"a list of objects whose scope and xpath have {_NAME_LIMITS_TEXT}, and whose xml has {_DIGITS_LIMIT_TEXT}",
 )
 HISTORY_ENTRY_FIELD = FieldKind(_is_valid_history_entry, f"an object of at most {HISTORY_ENTRY_BYTES_MAX} bytes")
 

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any
 
-DIGITS_MAX = 20
+DURATION_DIGITS_MAX = 20
 _DURATION_PATTERN = re.compile(r"\s*(\d+)[\d.]*\s*(.*)", re.DOTALL | re.ASCII)
-_UNITS = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
+_MS_CONVERSION_BY_UNIT_PREFIX = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
 """The prefix of each unit, with the factor and divisor that convert it to milliseconds. The first match wins."""
 
 
@@ -23,10 +23,13 @@ def parse_ms(text: str | None) -> int | None:
     match = _DURATION_PATTERN.match(text or "")
     if match is None:
         return None
-    digits, unit = match[1][:DIGITS_MAX], match[2].lower()
+    digits, unit = match[1][:DURATION_DIGITS_MAX], match[2].lower()
     if not unit:
         return int(digits) * 1000
-    return next((int(digits) * factor // divisor for start, factor, divisor in _UNITS if unit.startswith(start)), None)
+    return next(
+        (int(digits) * factor // divisor for start, factor, divisor in _MS_CONVERSION_BY_UNIT_PREFIX if unit.startswith(start)),
+        None,
+    )
 
 
 def format_duration(ms: float) -> str:

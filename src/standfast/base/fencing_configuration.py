@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 
-LEVEL_INDEX_MAX = 9
+FENCING_LEVEL_INDEX_MAX = 9
 
 Pairs = tuple[tuple[str, str], ...]
 
@@ -55,11 +55,11 @@ class FencingConfiguration:
     timeout_ms: int = 60_000
 
 
-USAGE_HINT = "Please use '-h' for usage"
+FENCE_AGENT_USAGE_HINT = "Please use '-h' for usage"
 """The line that fail_usage() in the fence-agents library prints after each error message."""
 
 
 def last_error_line(stderr: bytes) -> str:
     """Return the last line of stderr that is neither blank nor the usage hint, or "" if there is none."""
     lines = [line.strip() for line in stderr.decode(errors="replace").splitlines()]
-    return next((line for line in reversed(lines) if line and not line.endswith(USAGE_HINT)), "")
+    return next((line for line in reversed(lines) if line and not line.endswith(FENCE_AGENT_USAGE_HINT)), "")

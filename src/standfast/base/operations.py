@@ -14,7 +14,7 @@ from enum import IntEnum, StrEnum
 
 from standfast.base.dataclass import dataclass
 
-FIRST_CHECK_RUN_ID = 1 << 40
+FIRST_HEALTH_CHECK_RUN_ID = 1 << 40
 """The lowest id that a health check process can have. Lower ids identify runs of resource agents and fence agents."""
 
 STARTING_ACTIONS = ("start", "promote", "migrate_to", "migrate_from")
@@ -133,7 +133,7 @@ class RunAgent:
     - `resource` and `deadline_us` are recorded, so that a restarted manager can adopt the running process.
     - `secrets_of` names the resource whose secret parameters (`lrm://`) are filled in. If it is empty, `resource` is used.
     - `run` identifies this execution. Resource operations count up from 1, fencing counts down from -1, and health checks
-      start at FIRST_CHECK_RUN_ID.
+      start at FIRST_HEALTH_CHECK_RUN_ID.
     """
 
     run: int

@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator
 SECRET_MASK = "******"
 SECRET_FILE_PLACEHOLDER = "lrm://"
 """The value that the CIB holds instead of a secret that is stored in a file (host/secret_files.py). It is not masked."""
-ALERT_RECIPIENT_NAME = "recipient"
+ALERT_RECIPIENT_SETTING_NAME = "recipient"
 """The `name` to pass to `secret_spans` when the value is the recipient of an alert.
 
 The path of a URL then counts as secret too, because the webhook URLs of chat services contain a token there.
 """
-MASKED_SECRET_CHARS_MIN = 4
+SEARCHED_SECRET_LENGTH_MIN = 4
 """Shorter secrets are not searched for in free text, because they would match ordinary words and numbers."""
 
 Span = tuple[int, int]
@@ -59,7 +59,7 @@ def secret_spans(name: str, value: str) -> list[Span]:
         return []
     spans = list(_secret_assignment_spans(value))
     spans += [found.span(1) for pattern in _EMBEDDED_PASSWORD_PATTERNS for found in re.finditer(pattern, value)]
-    if name.endswith(ALERT_RECIPIENT_NAME) and (url := re.fullmatch(_RECIPIENT_URL_PATTERN, value)):
+    if name.endswith(ALERT_RECIPIENT_SETTING_NAME) and (url := re.fullmatch(_RECIPIENT_URL_PATTERN, value)):
         spans += [url.span(group) for group in (1, 2) if url[group]]
     return _merge_spans(spans)
 
@@ -128,7 +128,7 @@ def masked_text(text: str, known_secrets: Iterable[str] = ()) -> str:
     """Return free text with its recognizable secrets, and all occurrences of `known_secrets`, replaced by SECRET_MASK."""
     spans = secret_spans("", text)
     for secret in known_secrets:
-        if len(secret) >= MASKED_SECRET_CHARS_MIN and secret in text:
+        if len(secret) >= SEARCHED_SECRET_LENGTH_MIN and secret in text:
             spans += [found.span() for found in re.finditer(re.escape(secret), text)]
     return _mask_spans(text, _merge_spans(spans))
 

@@ -15,7 +15,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
 
-MANAGER_MESSAGE = b"E"
+MANAGER_MESSAGE_PREFIX = b"E"
 """The first byte of each payload that managers exchange, except for the messages that replicate the CIB."""
 
 MessageT = TypeVar("MessageT")
@@ -33,12 +33,16 @@ class SideMessageCodec(Generic[MessageT]):
         self._envelope_type = msgspec.defstruct("Envelope", fields)
         self._envelope_decoder = msgspec.msgpack.Decoder(self._envelope_type)
         self._message_decoder: msgspec.msgpack.Decoder[MessageT] = msgspec.msgpack.Decoder(message_type)
-        self.prefix = MANAGER_MESSAGE + b"\x84" + msgspec.msgpack.encode(field_name)  # 0x84: a msgpack map of four entries.
+        self.prefix = (
+            MANAGER_MESSAGE_PREFIX + b"\x84" + msgspec.msgpack.encode(field_name)
+        )  # 0x84: a msgpack map of four entries.
         """Every encoded message of this kind starts with these bytes."""
 
     def encode(self, message: MessageT, sender: NodeId, view: int) -> bytes:
         """Encode the message as the payload of a broadcast."""
-        return MANAGER_MESSAGE + msgspec.msgpack.encode(self._envelope_type(msgspec.msgpack.encode(message), sender, 0, view))
+        return MANAGER_MESSAGE_PREFIX + msgspec.msgpack.encode(
+            self._envelope_type(msgspec.msgpack.encode(message), sender, 0, view)
+        )
 
     def decode(self, payload: bytes) -> MessageT:
         """Decode a payload that starts with `prefix`. Raise Malformed if it is invalid."""

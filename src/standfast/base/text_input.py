@@ -22,7 +22,7 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
 _ENCODING_SAMPLE_BYTES = 512
-EXCERPT_CHARS_MAX = 60
+WARNING_EXCERPT_CHARS_MAX = 60
 
 _INVALID_BYTE_PATTERN = re.compile(
     "[\udc80-\udcff]"
@@ -44,20 +44,20 @@ _XML_COMMENT_VALUE_OR_SPACE = re.compile(
 )
 
 
-class TextInput(NamedTuple):
+class DecodedText(NamedTuple):
     """Decoded text with Unix line ends, and any warnings about its decoding."""
 
     text: str
     notes: tuple[Report, ...] = ()
 
 
-def decode_text_file(data: bytes, source: str) -> TextInput:
+def decode_text_file(data: bytes, source: str) -> DecodedText:
     """Decode a hand-written file. `source` is the file name to use in warnings.
 
     This never raises. Bytes that are not valid UTF-8 are read as Windows-1252, with a warning.
     """
     notes: list[Report] = []
-    text = _decode(data, source, notes)
+    text = _decode_with_detected_encoding(data, source, notes)
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     if not text.isascii():
@@ -67,7 +67,7 @@ def decode_text_file(data: bytes, source: str) -> TextInput:
     if "\0" in text:
         text = _NUL_PADDING_PATTERN.sub("", text)
     text = text.removesuffix(_DOS_END_OF_FILE)
-    return TextInput(text if text.isascii() else _INVISIBLE_CHAR_PATTERN.sub("", text), tuple(notes))
+    return DecodedText(text if text.isascii() else _INVISIBLE_CHAR_PATTERN.sub("", text), tuple(notes))
 
 
 def replace_unicode_spaces(text: str) -> str:
@@ -97,7 +97,7 @@ def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]
     return text.encode("utf-8", "replace"), notes
 
 
-def _decode(data: bytes, source: str, warnings: list[Report]) -> str:
+def _decode_with_detected_encoding(data: bytes, source: str, warnings: list[Report]) -> str:
     for mark, encoding in _BYTE_ORDER_MARKS:
         if data.startswith(mark):
             if encoding == "utf-8":
@@ -115,7 +115,7 @@ def _decode(data: bytes, source: str, warnings: list[Report]) -> str:
         before = re.sub("\r\n?", "\n", data[: bad.start].decode())
         number = before.count("\n") + 1
         shown = re.split("\r\n?|\n", text)[number - 1].strip()
-        shown = shown if len(shown) <= EXCERPT_CHARS_MAX else shown[: EXCERPT_CHARS_MAX - 3] + "..."
+        shown = shown if len(shown) <= WARNING_EXCERPT_CHARS_MAX else shown[: WARNING_EXCERPT_CHARS_MAX - 3] + "..."
         what, why = "not UTF-8, so read as Windows-1252", f"this line as {shown!r}"
         place = f"{source}:{number}:{len(before) - before.rfind(chr(10))}"
         warnings.append(warning("text.encoding", what, why, "save the file as UTF-8", place))

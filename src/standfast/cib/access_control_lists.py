@@ -75,7 +75,7 @@ def check_write_access(before: Cib, after: Cib, caller: Caller) -> None:
         raise permission_error(caller, "change", before.root)
     old_access = _access_by_element(before.root, permissions)
     new_access = _access_by_element(after.root, permissions)
-    for old, new in _differences(before.root, after.root):
+    for old, new in _changed_elements(before.root, after.root):
         if old is not None and new is not None:
             if old_access[old] != "write" or new_access[new] != "write":
                 raise permission_error(caller, "modify", old)
@@ -185,11 +185,11 @@ def _remove_unreadable(element: Element, permissions_by_element: PermissionsByEl
         if not _remove_unreadable(child, permissions_by_element, may=may):
             element.remove(child)
     if not may:
-        keep_only_id(element)
+        remove_attributes_except_id(element)
     return may or len(element) > 0
 
 
-def keep_only_id(element: Element) -> None:
+def remove_attributes_except_id(element: Element) -> None:
     """Remove all of the element's attributes except its id.
 
     The root element keeps its version and schema, because tools need them to make a change.
@@ -219,7 +219,7 @@ def is_section_or_attribute_set(element: Element) -> bool:
     return element.tag in _SECTION_AND_SET_TAGS and set(element.keys()) <= {"id"}
 
 
-def _differences(old: Element, new: Element) -> Iterator[tuple[Element | None, Element | None]]:
+def _changed_elements(old: Element, new: Element) -> Iterator[tuple[Element | None, Element | None]]:
     """Yield (old, new) for each modified element, (None, new) for a created subtree, and (old, None) for a deleted one."""
     pairs, deleted = paired_children(old, new)
     kept = [child for child, _ in pairs if child is not None]
@@ -229,7 +229,7 @@ def _differences(old: Element, new: Element) -> Iterator[tuple[Element | None, E
         if child is None:
             yield None, new_child
         else:
-            yield from _differences(child, new_child)
+            yield from _changed_elements(child, new_child)
     for child in deleted:
         yield child, None
 

@@ -162,7 +162,7 @@ def query(cib: Cib, scope: str = "", expression: str = "") -> str:
 def _apply_create_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
     given = _parse_input(operation)
     if operation.xpath:
-        for place in _require_targets(cib, edit, operation):
+        for place in _find_targets_or_refuse(cib, edit, operation):
             _append_unique_child(edit, place, given)
         return
     if given.tag == "cib" or operation.scope in WHOLE_DOCUMENT_SCOPES:
@@ -174,15 +174,15 @@ def _apply_create_operation(cib: Cib, edit: CibTransaction, operation: Operation
 
 
 def _apply_modify_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
-    given = _input_section(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_input(operation), operation.scope)
     if operation.xpath:
-        for place in _require_targets(cib, edit, operation):
+        for place in _find_targets_or_refuse(cib, edit, operation):
             if place.tag != given.tag:
                 raise _not_found_error(f"the XPath leads to <{tag_name(place)}>, the input is <{tag_name(given)}>")
             _merge_element(edit, place, given)
         return
     section = _ensure_section(cib, edit, operation.scope)
-    target = _find_same_object(section, given)
+    target = _find_by_same_tag_and_id(section, given)
     if target is not None:
         _merge_element(edit, target, given)
     elif operation.allow_create:
@@ -192,9 +192,9 @@ def _apply_modify_operation(cib: Cib, edit: CibTransaction, operation: Operation
 
 
 def _apply_replace_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
-    given = _input_section(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_input(operation), operation.scope)
     if operation.xpath:
-        for place in _require_targets(cib, edit, operation):
+        for place in _find_targets_or_refuse(cib, edit, operation):
             if place is cib.root:
                 raise refused(
                     "bad-change", CibExitCode.DATA, "the XPath leads to the whole document", "", "replace the scope cib"
@@ -208,7 +208,7 @@ def _apply_replace_operation(cib: Cib, edit: CibTransaction, operation: Operatio
     if section.tag == given.tag and section is not cib.root:
         _replace_if_different(edit, section, given)
         return
-    target = _find_same_object(section, given)
+    target = _find_by_same_tag_and_id(section, given)
     if target is None:
         raise _not_found_error(f"no {_describe_element(given)} in {operation.scope or 'the CIB'}")
     _replace_if_different(edit, target, given)
@@ -222,7 +222,7 @@ def _apply_delete_operation(cib: Cib, edit: CibTransaction, operation: Operation
                 raise refused("bad-change", CibExitCode.DATA, "the whole document cannot be deleted", "", "erase it")
             edit.remove(place)
         return
-    given = _input_section(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_input(operation), operation.scope)
     section = _find_cib_section(cib, operation.scope)
     if section is None:
         return
@@ -254,7 +254,7 @@ def _objects_in_input(input_xml: Element, section: Element) -> list[Element]:
     return [input_xml]
 
 
-def _input_section(input_xml: Element, scope: str) -> Element:
+def _extract_section_from_input(input_xml: Element, scope: str) -> Element:
     """Extract the CIB section named `scope` from a request's XML, if that XML is a whole CIB. Return other XML unchanged."""
     if input_xml.tag != "cib" or scope in WHOLE_DOCUMENT_SCOPES:
         return input_xml
@@ -322,14 +322,14 @@ def _find_elements_by_path_steps(root: Element, edit: CibTransaction, steps: lis
     return found
 
 
-def _require_targets(cib: Cib, edit: CibTransaction, operation: Operation) -> list[Element]:
+def _find_targets_or_refuse(cib: Cib, edit: CibTransaction, operation: Operation) -> list[Element]:
     found = _find_targets(cib, edit, operation)
     if not found:
         raise _not_found_error(f"nothing matches {operation.xpath}")
     return found
 
 
-def _find_same_object(section: Element, input_xml: Element) -> Element | None:
+def _find_by_same_tag_and_id(section: Element, input_xml: Element) -> Element | None:
     """Return the first element in `section` (or `section` itself) with the same tag and id as `input_xml`, or None."""
     own = input_xml.get("id")
     return next((element for element in section.iter(tag_name(input_xml)) if element.get("id") == own), None)

@@ -68,11 +68,13 @@ def element_patchset(before: Element, after: Element, *, with_digest: bool) -> E
     ways = (AttributeOrder.IGNORED, AttributeOrder.KEPT) if with_digest else (AttributeOrder.LISTED,)
     for order in ways:
         patchset = _empty_patchset(before, after, with_digest=with_digest)
-        patchset.extend([*_delete_changes(before, after), *_create_modify_move_changes(before, after, order)])
+        patchset.extend(
+            [*_changes_for_deleted_elements(before, after), *_changes_for_new_and_kept_elements(before, after, order)]
+        )
         if _patchset_reproduces_target(before, after, patchset):
             return patchset
     patchset = _empty_patchset(before, after, with_digest=with_digest)
-    patchset.extend(_replace_all_children(before, after))
+    patchset.extend(_changes_replacing_all_children(before, after))
     return patchset
 
 
@@ -86,32 +88,32 @@ def _empty_patchset(before: Element, after: Element, *, with_digest: bool) -> El
     return patchset
 
 
-def _delete_changes(old: Element, new: Element) -> Iterator[Element]:
+def _changes_for_deleted_elements(old: Element, new: Element) -> Iterator[Element]:
     """Yield a `delete` change for each descendant of `old` that is missing from `new`, in the old document's order."""
     lasting = {match: child for child, match in _pair_children(old, new).items()}
     for child in old:
         if child in lasting:
-            yield from _delete_changes(child, lasting[child])
+            yield from _changes_for_deleted_elements(child, lasting[child])
         else:
-            yield _change_element("delete", _path_of_element(child))
+            yield _new_change_element("delete", _path_of_element(child))
 
 
-def _create_modify_move_changes(old: Element, new: Element, order: AttributeOrder) -> Iterator[Element]:
+def _changes_for_new_and_kept_elements(old: Element, new: Element, order: AttributeOrder) -> Iterator[Element]:
     """Yield the `create`, `modify` and `move` changes from `old` to `new`, in the new document's order."""
     if old.items() != new.items() and (order is not AttributeOrder.IGNORED or dict(old.items()) != dict(new.items())):
-        yield _modify_change(old, new, order)
+        yield _new_modify_change(old, new, order)
     pairs = _pair_children(old, new)
     moved = _moved_children(list(old), list(new), pairs)
     for position, child in enumerate(new):
         match = pairs.get(child)
         if match is None:
-            change = _change_element("create", _path_of_element(new), position)
+            change = _new_change_element("create", _path_of_element(new), position)
             change.append(copy.deepcopy(child))
             yield change
             continue
-        yield from _create_modify_move_changes(match, child, order)
+        yield from _changes_for_new_and_kept_elements(match, child, order)
         if child in moved:
-            yield _change_element("move", _path_of_element(child), position)
+            yield _new_change_element("move", _path_of_element(child), position)
 
 
 def _pair_children(old: Element, new: Element) -> dict[Element, Element]:
@@ -157,8 +159,8 @@ def _moved_children(old: list[Element], new: list[Element], pairs: dict[Element,
     return moved
 
 
-def _modify_change(old: Element, new: Element, order: AttributeOrder = AttributeOrder.KEPT) -> Element:
-    change = _change_element("modify", _path_of_element(new))
+def _new_modify_change(old: Element, new: Element, order: AttributeOrder = AttributeOrder.KEPT) -> Element:
+    change = _new_change_element("modify", _path_of_element(new))
     changes = etree.SubElement(change, "change-list")
     moved = _moved_attributes(old.items(), new.items()) if order is AttributeOrder.LISTED else frozenset()
     for name, value in new.items():
@@ -190,7 +192,7 @@ def _moved_attributes(old: list[tuple[str, str]], new: list[tuple[str, str]]) ->
     return frozenset(old_skipped | new_skipped)
 
 
-def _change_element(operation: str, path: str, position: int | None = None) -> Element:
+def _new_change_element(operation: str, path: str, position: int | None = None) -> Element:
     change = etree.Element("change", {"operation": operation, "path": path})
     if position is not None:
         change.set("position", str(position))
@@ -205,13 +207,13 @@ def _path_of_element(element: Element) -> str:
     return "".join(reversed(steps))
 
 
-def _replace_all_children(before: Element, after: Element) -> list[Element]:
+def _changes_replacing_all_children(before: Element, after: Element) -> list[Element]:
     """Return changes that update the root's attributes, and delete and recreate all of its children."""
-    changes: list[Element] = [_change_element("delete", _path_of_element(child)) for child in before]
+    changes: list[Element] = [_new_change_element("delete", _path_of_element(child)) for child in before]
     if before.items() != after.items():
-        changes.append(_modify_change(before, after))
+        changes.append(_new_modify_change(before, after))
     for position, child in enumerate(after):
-        change = _change_element("create", f"/{tag_name(before)}", position)
+        change = _new_change_element("create", f"/{tag_name(before)}", position)
         change.append(copy.deepcopy(child))
         changes.append(change)
     return changes

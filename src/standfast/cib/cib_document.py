@@ -182,7 +182,7 @@ class Cib:
         """Return the digest that Pacemaker puts in a v2 patchset (`cibadmin --md5-sum-versioned`)."""
         return pacemaker_digest(self.root)
 
-    def without_status(self) -> bytes:
+    def xml_without_status(self) -> bytes:
         """Return the canonical XML with an empty status section, as it is stored on disk."""
         shallow = etree.Element("cib", dict(self.root.items()))
         shallow.append(copy.deepcopy(self.configuration))

@@ -284,7 +284,7 @@ class Past(Struct, frozen=True):
                 others += states
         return Past(_add_states(self.states, [*others, current_state]), self.forks)
 
-    def without_ancestor_xml(self, current_states: Iterable[State]) -> Past:
+    def without_saved_configurations(self, current_states: Iterable[State]) -> Past:
         """Return a copy of this history of configuration states without the saved XML of earlier configurations.
 
         That XML is needed only to merge with a node that has diverged. No node can have diverged once all configured nodes

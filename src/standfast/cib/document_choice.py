@@ -48,7 +48,7 @@ def nodes_whose_cibs_to_merge(hellos: Hellos, excluded_nodes: Iterable[NodeId] =
     through a, b, and that of n3 through a, b, d. The result is n1 and n3, because c and d have diverged. n2 is only behind.
     """
     left = {node: hello for node, hello in hellos.items() if node not in excluded_nodes}
-    ranked = sorted(left, key=lambda node: _document_precedence_key(node, left[node]), reverse=True)
+    ranked = sorted(left, key=lambda node: _cib_ranking_key(node, left[node]), reverse=True)
     pasts = {node: left[node].past or () for node in ranked}
     if not all(pasts.values()):
         return tuple(ranked[:1])
@@ -101,11 +101,11 @@ def _rank_independent_clusters(ranked: list[NodeId], hellos: Hellos) -> tuple[No
         else:
             row.append(node)
 
-    foundings.sort(key=lambda row: _document_precedence_key(row[0], hellos[row[0]])[1:], reverse=True)
+    foundings.sort(key=lambda row: _cib_ranking_key(row[0], hellos[row[0]])[1:], reverse=True)
     return tuple(node for row in foundings for node in row)
 
 
-def all_hellos_have_ancestry(hellos: Hellos) -> bool:
+def all_members_sent_cib_ancestry(hellos: Hellos) -> bool:
     """Return True if every member's Hello message lists the earlier states of its CIB (its ancestry).
 
     Only managers of unsupported releases send no such list.
@@ -113,14 +113,14 @@ def all_hellos_have_ancestry(hellos: Hellos) -> bool:
     return all(hello.past for hello in hellos.values())
 
 
-def hellos_of_merged_members(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
+def hellos_of_members_that_lost_nothing(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
     """Return the Hello messages of the members whose changes are all contained in the newly synchronized CIB.
 
     A Hello message describes one member's CIB before the synchronization. `states` lists the past configuration states of the
     new CIB. If those members cannot be determined, return only the message of `owner`, the node whose CIB won.
     """
     found = tuple(hello for hello in hellos.values() if hello.past and includes_state(states, hello.past[-1]))
-    if found and all_hellos_have_ancestry(hellos):
+    if found and all_members_sent_cib_ancestry(hellos):
         return found
     return (hellos[owner],)
 
@@ -145,7 +145,7 @@ def sync_rank_of_merged_cib(hellos: Iterable[Hello]) -> tuple[int, Configuration
     return max((hello.lineage, _confirmed_epochs(hello)) for hello in hellos)
 
 
-def _document_precedence_key(node: NodeId, hello: Hello) -> tuple[int, Configuration, Configuration, bool, int, int]:
+def _cib_ranking_key(node: NodeId, hello: Hello) -> tuple[int, Configuration, Configuration, bool, int, int]:
     """Return the sort key that ranks a node's CIB, as described in its Hello message. The CIB with the highest key wins.
 
     The module docstring explains the criteria.
@@ -194,7 +194,7 @@ def version_after_sync(best: Hello, members: Hellos, included: tuple[Hello, ...]
     rivals = [hello.cib_version for hello in different if hello.is_live or hello.version[:2] > best.version[:2]]
     highest = max((numbers for numbers in rivals if numbers >= best.cib_version), default=None)
     replaced: list[Hello] = []
-    if all_hellos_have_ancestry(members):
+    if all_members_sent_cib_ancestry(members):
         replaced += [hello for hello in hellos if hello not in included]
     if common_merge_rules_version(members) >= RULES_VERSION_THAT_RAISES_EPOCH:
         for hello in different:

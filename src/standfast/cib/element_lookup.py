@@ -125,7 +125,7 @@ def _primitive_ids_of_resource(resource: Element, *, whole: bool) -> list[str]:
     return [each.get("id", "") for each in resource.iter("primitive", "bundle")]
 
 
-def is_history_of_resources(history_id: str, resource_ids: tuple[str, ...]) -> bool:
+def history_belongs_to_resources(history_id: str, resource_ids: tuple[str, ...]) -> bool:
     """Return True if the `lrm_resource` entry with the id `history_id` belongs to one of the resources in `resource_ids`.
 
     The entries of their clone instances and bundle replicas count too.
@@ -135,7 +135,7 @@ def is_history_of_resources(history_id: str, resource_ids: tuple[str, ...]) -> b
 
 
 XPATH_DESCENDANT_STEPS_MAX = 5
-XPATH_BRACKETS_MAX = 3
+XPATH_PREDICATE_DEPTH_MAX = 3
 XPATH_CHARS_MAX = 1024
 ALLOWED_XPATH_FUNCTIONS = ("contains", "starts-with", "not", "last", "position", "name", "count", "string-length", "translate")
 DESCENDANT_AXES = ("descendant", "descendant-or-self")
@@ -213,9 +213,9 @@ def _check_xpath(expression: str) -> None:
             raise _xpath_not_allowed_error(expression, "`*` in a predicate, or followed by `//`, is not allowed")
         elif following == "(" and token[0].isalpha() and token not in (*ALLOWED_XPATH_FUNCTIONS, "and", "or"):
             raise _xpath_not_allowed_error(expression, f"the function {token}() is not allowed")
-        if depth > XPATH_BRACKETS_MAX or descents > XPATH_DESCENDANT_STEPS_MAX:
+        if depth > XPATH_PREDICATE_DEPTH_MAX or descents > XPATH_DESCENDANT_STEPS_MAX:
             raise _xpath_not_allowed_error(
-                expression, f"more than {XPATH_DESCENDANT_STEPS_MAX} times `//` or {XPATH_BRACKETS_MAX} nested predicates"
+                expression, f"more than {XPATH_DESCENDANT_STEPS_MAX} times `//` or {XPATH_PREDICATE_DEPTH_MAX} nested predicates"
             )
 
 

@@ -74,7 +74,7 @@ class OverwrittenDocument(msgspec.Struct, frozen=True, array_like=True):
     xml: bytes
 
 
-UNLISTED_NODES_ID = NodeId(0)
+DEFAULT_ENTRY_NODE_ID = NodeId(0)
 OVERWRITTEN_DOCUMENTS_MAX = 8
 """The maximum number of overwritten CIBs that a node keeps.
 
@@ -108,7 +108,7 @@ class LastSharedConfigurations:
         overwritten: tuple[OverwrittenDocument, ...] = (),
     ) -> None:
         self.overwritten = overwritten[-OVERWRITTEN_DOCUMENTS_MAX:]
-        present = SharedConfiguration(int(UNLISTED_NODES_ID), numbers, state, configuration)
+        present = SharedConfiguration(int(DEFAULT_ENTRY_NODE_ID), numbers, state, configuration)
         self._shared: dict[NodeId, SharedConfiguration] = {}
         if saved is None:
             saved = (present,)
@@ -133,7 +133,7 @@ class LastSharedConfigurations:
         self._connected = dict.fromkeys(peers)
         met = list(self._connected)
         if is_everybody:
-            met.append(UNLISTED_NODES_ID)
+            met.append(DEFAULT_ENTRY_NODE_ID)
         for node in met:
             self._shared.pop(node, None)
             self._not_met_since_upgrade.pop(node, None)
@@ -144,7 +144,7 @@ class LastSharedConfigurations:
             self._connected.pop(node, None)
             self._shared[node] = SharedConfiguration(int(node), numbers, state, configuration)
 
-    def add_overwritten(self, document: OverwrittenDocument) -> None:
+    def remember_overwritten_cib(self, document: OverwrittenDocument) -> None:
         self.overwritten = (*self.overwritten, document)[-OVERWRITTEN_DOCUMENTS_MAX:]
 
     def merge_base(self, node: NodeId, peer_states: tuple[State, ...], past: Past) -> bytes:
@@ -160,7 +160,7 @@ class LastSharedConfigurations:
                 return known
         # A peer without an entry of its own gets the default entry, or else the configuration that this node started with.
         # That configuration has not changed since this node last met the peer, so it is the one that they shared.
-        return (noted or self._shared.get(UNLISTED_NODES_ID, self._present)).configuration
+        return (noted or self._shared.get(DEFAULT_ENTRY_NODE_ID, self._present)).configuration
 
     def state_for_journal(self) -> tuple[tuple[SharedConfiguration, ...], tuple[OverwrittenDocument, ...]]:
         """Return what the next journal record must save for later merges: (shared configurations, overwritten local CIBs).

@@ -61,9 +61,9 @@ TAGS_MERGED_AS_ONE_UNIT = frozenset(("rule", "acl_role", "select"))
 
 Constraints and fencing levels are taken whole too.
 """
-SECTIONS_OF_INDIVISIBLE_OBJECTS = ("constraints", "fencing-topology")
+SECTIONS_WITH_OBJECTS_MERGED_WHOLE = ("constraints", "fencing-topology")
 
-OPTION_SECTION_KEYWORDS = {"crm_config": "property", "rsc_defaults": "rsc_defaults", "op_defaults": "op_defaults"}
+CRM_KEYWORD_BY_OPTION_SECTION = {"crm_config": "property", "rsc_defaults": "rsc_defaults", "op_defaults": "op_defaults"}
 REFERENCE_ATTRIBUTES = ("rsc", "with-rsc", "first", "then", "template", "id-ref", "reference")
 MEMBER_PLACEHOLDER_TAG = "member"
 Key = tuple[str, str]
@@ -295,7 +295,7 @@ class _ThreeWayMerge:
         if first.find(MEMBER_PLACEHOLDER_TAG) is not None and _did_both_sides_reorder(list(before), list(ours), list(theirs)):
             is_turned = self._record_conflict(f"{inner} order")
         sides_by_priority = (theirs, ours) if is_turned else (ours, theirs)
-        for key in _merge_order(list(before), *sides_by_priority):
+        for key in _merge_key_orders(list(before), *sides_by_priority):
             child = merged[key]
             if child is not None:
                 result.append(child)
@@ -354,7 +354,7 @@ class _ThreeWayMerge:
         known = {*_bans_and_standbys(base), *_bans_and_standbys(first)}
         for key, closing in _bans_and_standbys(result).items():
             if key[1] in majority_hosts and key not in known and not self._record_ban_conflict(key, closing):
-                _lift_ban(closing)
+                _undo_ban_or_standby(closing)
 
     def _record_ban_conflict(self, key: Key, ban_or_standby: Element) -> bool:
         """Record as a merge conflict that a standby setting or ban is about to be undone.
@@ -388,7 +388,7 @@ class _ThreeWayMerge:
             if any(turned):
                 lifted = [key for key in mine if key not in theirs and key in both]
             for key in lifted:
-                _lift_ban(merged[key])
+                _undo_ban_or_standby(merged[key])
 
 
 def _bans_and_standbys(configuration: Element) -> dict[Key, Element]:
@@ -403,7 +403,7 @@ def _bans_and_standbys(configuration: Element) -> dict[Key, Element]:
     return found
 
 
-def _lift_ban(ban_or_standby: Element) -> None:
+def _undo_ban_or_standby(ban_or_standby: Element) -> None:
     parent = ban_or_standby.getparent()
     if ban_or_standby.tag == "nvpair":
         ban_or_standby.set("value", "off")
@@ -511,7 +511,7 @@ def _compared_attributes(element: Element) -> dict[str, str]:
 
 def _is_merged_as_one_unit(element: Element) -> bool:
     parent = element.getparent()
-    return element.tag in TAGS_MERGED_AS_ONE_UNIT or (parent is not None and parent.tag in SECTIONS_OF_INDIVISIBLE_OBJECTS)
+    return element.tag in TAGS_MERGED_AS_ONE_UNIT or (parent is not None and parent.tag in SECTIONS_WITH_OBJECTS_MERGED_WHOLE)
 
 
 def _referenced_ids(config_object: Element | None) -> list[str]:
@@ -576,8 +576,8 @@ def _insert_at_former_position(new_parent: Element, child: Element) -> None:
 def _crm_object_name(element: Element) -> str:
     """Return the name that `crm configure` uses for this object, for use in conflict messages."""
     parent = element.getparent()
-    if parent is not None and parent.tag in OPTION_SECTION_KEYWORDS:
-        return OPTION_SECTION_KEYWORDS[tag_name(parent)]
+    if parent is not None and parent.tag in CRM_KEYWORD_BY_OPTION_SECTION:
+        return CRM_KEYWORD_BY_OPTION_SECTION[tag_name(parent)]
     return element.get("uname") or element.get("id") or ""
 
 
@@ -628,7 +628,7 @@ def _did_both_sides_reorder(before: list[Key], ours: list[Key], theirs: list[Key
     return here != there and _is_reordered(before, ours) and _is_reordered(before, theirs)
 
 
-def _merge_order(before: list[Key], ours: Iterable[Key], theirs: Iterable[Key]) -> list[Key]:
+def _merge_key_orders(before: list[Key], ours: Iterable[Key], theirs: Iterable[Key]) -> list[Key]:
     """Merge two edited versions, `ours` and `theirs`, of the ordered list of keys `before`. Return all their keys in order.
 
     The result has the order of `ours`, unless only `theirs` has reordered the keys. A key that only the other list has is

@@ -29,7 +29,7 @@ CONFLICT_ID_PREFIX = "conflict-"
 CONFLICT_ID_CHARS = 6
 DELETED_VALUE_LABEL = "deleted"
 RESTORE_LOSING_VALUE_COMMAND = "crm configure conflicts take"
-CONFLICTS_KEEP_COMMAND = "crm configure conflicts keep"
+KEEP_WINNING_VALUE_COMMAND = "crm configure conflicts keep"
 
 
 class ConflictRecord(NamedTuple):
@@ -101,10 +101,10 @@ def read_conflict_records(root: Element) -> tuple[ConflictRecord, ...]:
 
 def operations_to_restore_losing_value(root: Element, conflict: ConflictRecord) -> tuple[Operation, ...]:
     """Return the CIB operations that resolve a merge conflict in favour of the losing value and delete its record."""
-    return (Operation(OpKind.PATCH, xml=conflict.patch), delete_conflict_operation(root, conflict.id))
+    return (Operation(OpKind.PATCH, xml=conflict.patch), operation_to_delete_conflict(root, conflict.id))
 
 
-def delete_conflict_operation(root: Element, conflict_id: str) -> Operation:
+def operation_to_delete_conflict(root: Element, conflict_id: str) -> Operation:
     """Return the operation that deletes a conflict record. The whole option set is deleted with its last record."""
     is_last = len(read_conflict_records(root)) <= 1
     xml = (

@@ -27,10 +27,10 @@ from standfast.cib.element_lookup import children_with_id
 from standfast.cib.merge_configurations import MERGE_RULES_VERSION, Conflict, merge
 from standfast.cib.merge_conflicts import ConflictRecord, add_conflict_records, make_conflict_record
 from standfast.cib.schema_table import VERSIONS
-from standfast.cib.schema_validation import schema_reports, version_from_schema_name
+from standfast.cib.schema_validation import schema_violation_reports, version_from_schema_name
 
 RECORDED_CONFLICTS_MAX = 16
-CONFLICTS_TIMES_ELEMENTS_MAX = 10_000
+CONFLICT_RECORDING_WORK_MAX = 10_000
 """The upper limit for the number of recorded merge conflicts times the number of XML elements in the configuration.
 
 Recording a conflict takes one extra merge of the whole configuration, and every node's resource manager waits meanwhile. A
@@ -86,7 +86,7 @@ def merge_sources(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) 
     return MergedCib(cib, past, tuple(conflicts), past is not first.past)
 
 
-def reapply_changes(cib: Cib, node: str, ancestor_xml: bytes, other: MergeSource) -> Element | None:
+def configuration_with_merged_changes(cib: Cib, node: str, ancestor_xml: bytes, other: MergeSource) -> Element | None:
     """Return the configuration of `cib` with another CIB's changes merged in, or None if it contains them already.
 
     The changes are the differences between the common ancestor `ancestor_xml` and `other`. `node` is the name of the node that
@@ -117,7 +117,7 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
     after = _document_with_configuration(cib.root, merged.configuration)
     if schema:
         after.set("validate-with", schema)
-    if schema_reports(after) and not schema_reports(before):
+    if schema_violation_reports(after) and not schema_violation_reports(before):
         # The merged configuration violates the schema although the unmerged one did not, so drop all changes of `other`.
         return [
             _conflict_with_patch(
@@ -129,8 +129,8 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
     if schema:
         cib.root.set("validate-with", schema)
     told = []
-    most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICTS_TIMES_ELEMENTS_MAX // sum(1 for _ in after.iter())))
-    for conflict, turned in _limit_conflicts(conflicts, most):
+    most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICT_RECORDING_WORK_MAX // sum(1 for _ in after.iter())))
+    for conflict, turned in _combine_surplus_conflicts(conflicts, most):
         otherwise = _document_with_configuration(
             after, merge(base, mine, theirs, turned | own, rules_version, other.majority).configuration
         )
@@ -173,7 +173,7 @@ def _connected_remote_nodes(root: Element) -> set[str]:
     return connected
 
 
-def _limit_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
+def _combine_surplus_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
     """Reduce the merge conflicts to at most `max_conflicts`, by combining the surplus into one "everything else" conflict.
 
     Each conflict is returned with the names of the configuration items that it covers. Passing those names to `merge` lets the
@@ -182,7 +182,10 @@ def _limit_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> lis
     if len(conflicts) <= max_conflicts:
         return [(conflict, frozenset((conflict.thing,))) for conflict in conflicts]
     rest = frozenset(conflict.thing for conflict in conflicts[max_conflicts - 1 :])
-    return [*_limit_conflicts(conflicts[: max_conflicts - 1], max_conflicts), (Conflict(REMAINING_CONFLICTS_LABEL), rest)]
+    return [
+        *_combine_surplus_conflicts(conflicts[: max_conflicts - 1], max_conflicts),
+        (Conflict(REMAINING_CONFLICTS_LABEL), rest),
+    ]
 
 
 def _conflict_with_patch(root: Element, reversed_root: Element, conflict: Conflict, nodes: tuple[str, str]) -> ConflictRecord:
@@ -192,7 +195,7 @@ def _conflict_with_patch(root: Element, reversed_root: Element, conflict: Confli
     too large, or if `reversed_root` violates the schema. `nodes` holds the names of the two nodes whose CIBs were merged.
     """
     words = conflict.thing, conflict.kept, conflict.lost, nodes[not conflict.is_of_first]
-    patch = None if schema_reports(reversed_root) else element_patchset(root, reversed_root, with_digest=False)
+    patch = None if schema_violation_reports(reversed_root) else element_patchset(root, reversed_root, with_digest=False)
     if patch is None:
         return make_conflict_record(*words, "")
     for version in patch.findall("version"):

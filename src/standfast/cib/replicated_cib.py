@@ -76,7 +76,7 @@ from standfast.cib.journal import (
     num_updates_reservation_index,
 )
 from standfast.cib.merge_configurations import MERGE_RULES_VERSION
-from standfast.cib.merge_conflicts import CONFLICTS_KEEP_COMMAND, ConflictRecord
+from standfast.cib.merge_conflicts import KEEP_WINNING_VALUE_COMMAND, ConflictRecord
 from standfast.cib.merge_documents import MergedCib, MergeSource, merge_sources
 from standfast.cib.refusal import CibExitCode
 
@@ -244,7 +244,7 @@ class ReplicatedCib:
         return self._lineage
 
     @property
-    def last_own_change_number(self) -> int:
+    def last_processed_own_change_number(self) -> int:
         """Return the sequence number of this manager's own last CIB change that the replica has processed, or 0 if none."""
         taken = self._taken.get(self._local)
         if taken is None or taken.session != self._session:
@@ -277,7 +277,7 @@ class ReplicatedCib:
                 self._set_quorum(event)
                 self._record_sync_if_quorate()
             case MemberAbsent():
-                effects += self._on_member_absent(event)
+                effects += self._on_member_manager_down(event)
             case MessageDelivered():
                 effects += self._on_message(event)
             case ChangeDelivered():
@@ -324,21 +324,21 @@ class ReplicatedCib:
         self.quorate = event.quorate
         self._enough = min(event.enough or len(self._members), len(self._members))
 
-    def _on_member_absent(self, event: MemberAbsent) -> Effects:
+    def _on_member_manager_down(self, event: MemberAbsent) -> Effects:
         # The other members have declared this node's manager down, and have forgotten which CIB it has.
         # This manager must therefore start a new CIB synchronization to rejoin them.
         if event.node == self._local:
             if self.phase is CibSyncPhase.APART:
                 return ()
             return (*self._begin_sync_round(VIEW_ROUND), self._request_resynchronization())
-        self._record_peers_left([event.node])
+        self._remember_config_shared_with_peers([event.node])
         self._present.pop(event.node, None)
         self._hellos.pop(event.node, None)
         if self.phase is CibSyncPhase.GATHERING or event.node in self._sources:
             return self._choose_winning_cibs()
         return ()
 
-    def _record_peers_left(self, departed_peers: Iterable[NodeId]) -> None:
+    def _remember_config_shared_with_peers(self, departed_peers: Iterable[NodeId]) -> None:
         """Remember the current configuration as the last one that this node shared with `departed_peers`.
 
         If both sides change their CIBs while they are apart, that configuration is the base for merging the changes.
@@ -355,7 +355,7 @@ class ReplicatedCib:
         each sender submits its change again.
         """
         effects: list[MachineEffect] = [Unsynced()] if self.phase is CibSyncPhase.READY else []
-        self._record_peers_left(node for node in self._hellos if node != self._local)
+        self._remember_config_shared_with_peers(node for node in self._hellos if node != self._local)
         self.phase = CibSyncPhase.GATHERING
         self._round = sync_round
         self._is_entering = False
@@ -427,7 +427,7 @@ class ReplicatedCib:
             return self._on_hello(event.sender, message)
         if self._is_entering:
             return ()
-        return self._on_snapshot_part(event.sender, message)
+        return self._on_cib_chunk_received(event.sender, message)
 
     def _on_hello(self, sender: NodeId, hello: Hello) -> Effects:
         effects: list[MachineEffect] = []
@@ -471,20 +471,20 @@ class ReplicatedCib:
         return self._merge_if_all_cibs_arrived()
 
     def _broadcast_local_cib(self) -> Effects:
-        is_whole = document_choice.all_hellos_have_ancestry(self._hellos)
+        is_whole = document_choice.all_members_sent_cib_ancestry(self._hellos)
         packed = encode_snapshot(Snapshot(self.cib.to_compact_xml(), self._past.forks), is_whole=is_whole)
         pieces = [packed[at : at + SNAPSHOT_PART_BYTES_MAX] for at in range(0, len(packed), SNAPSHOT_PART_BYTES_MAX)]
         digest = self._hellos[self._local].digest
         return tuple(Broadcast(SnapshotPart(self._view, digest, i, len(pieces), piece)) for i, piece in enumerate(pieces))
 
-    def _on_snapshot_part(self, sender: NodeId, part: SnapshotPart) -> Effects:
+    def _on_cib_chunk_received(self, sender: NodeId, part: SnapshotPart) -> Effects:
         if self.phase is not CibSyncPhase.FETCHING or sender not in self._parts or sender not in self._hellos:
             return ()  # This chunk of a CIB is left over from an earlier synchronization, so ignore it.
         parts = self._parts[sender]
         if part.digest != self._hellos[sender].digest or sender in self._documents or sender in self._unfit:
             return ()
         if part.index != len(parts):
-            return self._reject_corrupt_document(sender, f"part {part.index} of its document came instead of {len(parts)}")
+            return self._exclude_corrupt_cib(sender, f"part {part.index} of its document came instead of {len(parts)}")
 
         parts.append(part.data)
         if len(parts) < part.count:
@@ -494,17 +494,17 @@ class ReplicatedCib:
             snapshot = decode_snapshot(b"".join(parts))
             document = Cib.parse_trusted(snapshot.xml)
         except Malformed as bad:
-            return self._reject_corrupt_document(sender, f"its document cannot be read: {bad}")
+            return self._exclude_corrupt_cib(sender, f"its document cannot be read: {bad}")
 
         if document.digest() != part.digest:
-            return self._reject_corrupt_document(sender, "its document does not match its digest")
+            return self._exclude_corrupt_cib(sender, "its document does not match its digest")
         states = self._hellos[sender].past
         names = nodes(document.root)
         past = Past(states, snapshot.forks) if states else state_history_from_xml_hash(compact_xml(document.configuration))
         self._documents[sender] = MergeSource(document, past, names.get(str(int(sender)), f"node {sender}"))
         return self._merge_if_all_cibs_arrived()
 
-    def _reject_corrupt_document(self, owner: NodeId, reason: str) -> Effects:
+    def _exclude_corrupt_cib(self, owner: NodeId, reason: str) -> Effects:
         """Exclude the corrupt CIB that node `owner` sent, and choose again which nodes' CIBs to merge.
 
         All members received the same bytes, so they all exclude the same CIB.
@@ -542,7 +542,7 @@ class ReplicatedCib:
         is_ours = is_first and not is_merged
         effects: list[MachineEffect] = []
         if combined is not None and not is_ours:
-            effects.extend(self._back_up_overwritten_document(combined, owner))
+            effects.extend(self._back_up_cib_before_overwrite(combined, owner))
             self.cib = combined.cib
             self._past = combined.past
         elif combined is None and best.past:
@@ -554,14 +554,14 @@ class ReplicatedCib:
         else:
             states = combined.past.states
             conflicts = combined.conflicts
-        included = document_choice.hellos_of_merged_members(hellos, owner, states)
+        included = document_choice.hellos_of_members_that_lost_nothing(hellos, owner, states)
         number = document_choice.version_after_sync(best, hellos, included, is_merged=is_merged)
         if number != self.cib.version:
             write_version(self.cib.root, CibTransaction(self.cib.root), number)
             self.cib.invalidate_caches(configuration=False)
 
         self._lineage, self._agreed = document_choice.sync_rank_of_merged_cib(included)
-        self._record_sync_in_state_history(included, is_merged=is_merged)
+        self._record_sync_in_config_history(included, is_merged=is_merged)
         self._is_live = True
         self._taken = {NodeId(taken.node): taken for taken in best.taken}
         self.phase = CibSyncPhase.READY
@@ -575,7 +575,9 @@ class ReplicatedCib:
             what = f"changed on both sides while the nodes were apart: {conflict.one_line_description()}"
             effects.append(
                 LogReport(
-                    warning("cib.conflict", what, "", f"{conflict.remedy()}; {CONFLICTS_KEEP_COMMAND} {conflict.id} leaves it so")
+                    warning(
+                        "cib.conflict", what, "", f"{conflict.remedy()}; {KEEP_WINNING_VALUE_COMMAND} {conflict.id} leaves it so"
+                    )
                 )
             )
         effects.append(Synced(self.cib.version, replaced=not is_ours, gave_way=not is_first))
@@ -586,7 +588,7 @@ class ReplicatedCib:
             effects.extend(self._apply_change(change))
         return tuple(effects)
 
-    def _record_sync_in_state_history(self, included_hellos: tuple[Hello, ...], *, is_merged: bool) -> None:
+    def _record_sync_in_config_history(self, included_hellos: tuple[Hello, ...], *, is_merged: bool) -> None:
         """Record a finished CIB synchronization in the history of configurations that later merges use to find their base.
 
         A merged CIB becomes a new entry in that history. Also record which members now share this node's configuration.
@@ -597,11 +599,11 @@ class ReplicatedCib:
         everybody = [NodeId(int(node)) for node in nodes(self.cib.root) if node.isdecimal()]
         is_everybody = bool(everybody) and all(node in self._hellos for node in everybody)
         if len(included_hellos) == len(self._hellos) and is_everybody:
-            self._past = self._past.without_ancestor_xml(hello.past[-1] for hello in included_hellos if hello.past)
+            self._past = self._past.without_saved_configurations(hello.past[-1] for hello in included_hellos if hello.past)
         others = [node for node in self._hellos if node != self._local]
         self._in_common.on_synced_with_peers(others, is_everybody=is_everybody)
 
-    def _back_up_overwritten_document(self, merged_cib: MergedCib, owner: NodeId) -> Effects:
+    def _back_up_cib_before_overwrite(self, merged_cib: MergedCib, owner: NodeId) -> Effects:
         """Return a request to back up this node's CIB to a file before the members' common CIB replaces it.
 
         Return no request if the common CIB includes all changes of the local one.
@@ -612,16 +614,16 @@ class ReplicatedCib:
             conflict.patch for conflict in merged_cib.conflicts
         ):
             return ()
-        common = self._merge_base_for_reapplying(owner, merged_cib)
+        common = self._merge_base_for_overwritten_changes(owner, merged_cib)
         numbers = configuration_epochs(self.cib.version)
         is_unchanged = common == compact_xml(self.cib.configuration) and self._agreed == numbers
         is_behind = is_unchanged and numbers < configuration_epochs(merged_cib.cib.version)
         if common and common != compact_xml(self.cib.configuration):
-            self._in_common.add_overwritten(OverwrittenDocument(int(owner), common, self.cib.xml()))
+            self._in_common.remember_overwritten_cib(OverwrittenDocument(int(owner), common, self.cib.xml()))
         reason = f"node {owner} had version {merged_cib.cib.version}, which wins"
         return (KeepDropped(self.cib.xml(), self.cib.version, reason, is_behind),)
 
-    def _merge_base_for_reapplying(self, owner: NodeId, combined: MergedCib) -> bytes:
+    def _merge_base_for_overwritten_changes(self, owner: NodeId, combined: MergedCib) -> bytes:
         """Return the last configuration that this node shared with node `owner`, whose CIB is about to replace the local one.
 
         That configuration is the base for reapplying this node's own changes to the new CIB. Return b"" if the new CIB already
@@ -716,7 +718,7 @@ class ReplicatedCib:
         self._record = (self._lineage, self.cib.version)
         self._recorded = self._agreed
         shared, overwritten = self._in_common.state_for_journal()
-        saved = JournalPayload(self._lineage, self.cib.without_status(), self._agreed, self._past, shared, overwritten)
+        saved = JournalPayload(self._lineage, self.cib.xml_without_status(), self._agreed, self._past, shared, overwritten)
         return (self._journal.write(saved),)
 
 

@@ -45,13 +45,13 @@ def permitted_operations(cib: Cib, change: Change, caller: Caller) -> tuple[Oper
     after = copy.deepcopy(cib.root)
     view.copy_differences(cib.root, wanted, after)
     access_control_lists.check_write_access(cib, Cib(after), caller)
-    operations = tuple(_root_operations(cib.root, after))
+    operations = tuple(_whole_cib_diff_operations(cib.root, after))
 
     before = cib.version
     automatic = before.next_after_config_change() if changes_configuration else before
     if (outcome_version.admin_epoch, outcome_version.epoch) > (automatic.admin_epoch, automatic.epoch):
         if access[cib.root] == "write":
-            return (_version_operation(outcome_version, changes_configuration=changes_configuration), *operations)
+            return (_set_version_operation(outcome_version, changes_configuration=changes_configuration), *operations)
         # Tools raise the epoch of every CIB that they edit, even if the ACLs forbid the user to write the epoch.
         # Tolerate a raised epoch that comes with a real change, because the cluster computes the new epoch itself.
         if not operations or outcome_version.admin_epoch != before.admin_epoch:
@@ -59,7 +59,7 @@ def permitted_operations(cib: Cib, change: Change, caller: Caller) -> tuple[Oper
     return operations or (_NO_OP_OPERATION,)
 
 
-def _version_operation(version: Version, *, changes_configuration: bool) -> Operation:
+def _set_version_operation(version: Version, *, changes_configuration: bool) -> Operation:
     epoch = max(version.epoch - 1, 0) if changes_configuration else version.epoch
     return Operation(OpKind.MODIFY, xpath="/cib", xml=f'<cib admin_epoch="{version.admin_epoch}" epoch="{epoch}"/>')
 
@@ -90,7 +90,7 @@ class _AclFilteredCib:
         placeholders: list[Element] = []
         for real, element in list(zip(self._root.iter(), root.iter(), strict=True))[1:]:
             if real in self._unreadable:
-                access_control_lists.keep_only_id(element)
+                access_control_lists.remove_attributes_except_id(element)
             if real in self._hidden and real not in self._sections:
                 placeholders.append(element)
         # The positions in a patchset refer to the CIB as the user saw it, without the elements that ACLs hide.
@@ -187,9 +187,9 @@ def _reorder_children(parent: Element, children: list[Element]) -> None:
 # ---- operations that turn one document into another -----------------------------------------------------------------------
 
 
-def _root_operations(old: Element, new: Element) -> Iterator[Operation]:
+def _whole_cib_diff_operations(old: Element, new: Element) -> Iterator[Operation]:
     if set(old.keys()) - set(new.keys()):  # Only replacing the whole document can remove an attribute of the root element.
-        document = Cib(new).without_status().decode()
+        document = Cib(new).xml_without_status().decode()
         yield Operation(OpKind.REPLACE, xml=document, force=True)
         yield from _diff_operations(Cib(old).status, Cib(new).status, "/cib/status")
         return

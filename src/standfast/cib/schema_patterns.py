@@ -110,7 +110,7 @@ DATATYPES: Final[dict[str, Datatype]] = {
 
 
 @cache
-def enumeration(words: tuple[str, ...]) -> Datatype:
+def enumeration_datatype(words: tuple[str, ...]) -> Datatype:
     """Return the type of an attribute whose value must be one of `words`."""
     return Datatype("", f"one of {' '.join(words)}" if len(words) > 1 else words[0], words=frozenset(words))
 
@@ -319,7 +319,7 @@ class PatternFactory:
             )
         return self.none
 
-    def start_tag_close_derivative(self, pattern: Pattern) -> Pattern:
+    def match_end_of_attributes(self, pattern: Pattern) -> Pattern:
         """Return the pattern that an element's children must match, once all its attributes have been matched.
 
         If a required attribute is missing, return `self.none`, the pattern that matches nothing.
@@ -330,11 +330,11 @@ class PatternFactory:
             if kind is PatternKind.ATTRIBUTE:
                 pattern.closed = self.none
             elif kind is PatternKind.EITHER:
-                pattern.closed = self.choice(self.start_tag_close_derivative(part) for part in parts)
+                pattern.closed = self.choice(self.match_end_of_attributes(part) for part in parts)
             elif kind is PatternKind.MANY:
-                pattern.closed = self.one_or_more(self.start_tag_close_derivative(parts[0]))
+                pattern.closed = self.one_or_more(self.match_end_of_attributes(parts[0]))
             elif kind in {PatternKind.SEQUENCE, PatternKind.BOTH}:
-                pattern.closed = self._combine(kind, [self.start_tag_close_derivative(part) for part in parts])
+                pattern.closed = self._combine(kind, [self.match_end_of_attributes(part) for part in parts])
             else:
                 pattern.closed = pattern
         return pattern.closed

@@ -18,7 +18,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from standfast.cib.schema_patterns import DATATYPES, Child, Datatype, Pattern, PatternFactory, enumeration
+from standfast.cib.schema_patterns import DATATYPES, Child, Datatype, Pattern, PatternFactory, enumeration_datatype
 
 VERSIONS: Final = (
     "1.0", "1.2", "1.3", "2.0", "2.1", "2.2", "2.3", "2.4", "2.5", "2.6", "2.7", "2.8", "2.9", "2.10",
@@ -231,10 +231,10 @@ class Grammar:
 
 def read_grammar(text: str, versions: tuple[str, ...], version: str) -> Grammar:
     """Return the grammar for one schema version. `versions` lists all versions, oldest first."""
-    return Grammar(version, _SchemaTableParser(_definition_lines(text), versions, version))
+    return Grammar(version, _SchemaTableParser(_split_into_definitions(text), versions, version))
 
 
-def _definition_lines(text: str) -> list[tuple[str, str]]:
+def _split_into_definitions(text: str) -> list[tuple[str, str]]:
     """Split the schema table into its `NAME = PATTERN` definitions, and return the two sides of each. Join continuation lines."""
     joined: list[str] = []
     for line in text.splitlines():
@@ -343,7 +343,7 @@ class _SchemaTableParser:
         if has_type:
             return self.patterns.attribute(name, DATATYPES[datatype])
         name, has_words, words = token[1:].partition("=")
-        return self.patterns.attribute(name, enumeration(tuple(words.split("|"))) if has_words else None)
+        return self.patterns.attribute(name, enumeration_datatype(tuple(words.split("|"))) if has_words else None)
 
 
 def _tokenize_definition(text: str) -> list[str]:

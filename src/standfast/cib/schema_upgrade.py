@@ -170,7 +170,7 @@ def _upgrade_acls(root: Element) -> None:
 
 def _upgrade_to_schema_3(root: Element) -> None:
     for pair in list(root.iterfind("configuration/crm_config/cluster_property_set/nvpair")):
-        _upgrade_option(root, pair)
+        _upgrade_cluster_option(root, pair)
     for node in root.iterfind("configuration/nodes/node[@type='normal']"):
         node.set("type", "member")
     for colocation in root.iterfind("configuration/constraints/rsc_colocation"):
@@ -187,7 +187,7 @@ def _upgrade_to_schema_3(root: Element) -> None:
             _upgrade_operation(resource, op)
 
 
-def _upgrade_option(root: Element, nvpair: Element) -> None:
+def _upgrade_cluster_option(root: Element, nvpair: Element) -> None:
     name = nvpair.get("name", "")
     value = nvpair.get("value", "")
     dashed = name.replace("_", "-")

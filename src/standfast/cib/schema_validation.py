@@ -38,7 +38,7 @@ class Violation(NamedTuple):
 
 
 @cache
-def grammar(version: str) -> Grammar:
+def grammar_for_version(version: str) -> Grammar:
     """Return the cached grammar for a schema version such as `3.9`."""
     return read_grammar(GRAMMAR, VERSIONS, version)
 
@@ -56,7 +56,7 @@ def conforms_to_schema(root: Element, version: str) -> bool:
 
 def schema_violations(root: Element, version: str, limit: int = FAULTS_MAX) -> list[Violation]:
     """Return at most `limit` schema violations of a `cib` element, in document order."""
-    return _ValidationPass(grammar(version), limit).validate_document(root)
+    return _ValidationPass(grammar_for_version(version), limit).validate_document(root)
 
 
 class _ValidationPass:
@@ -79,7 +79,7 @@ class _ValidationPass:
         for element, name, target in self._references:
             if target not in self._ids:
                 remedy = f"define {target} in the same change, or remove the reference first"
-                self._report(element, "dangling", f"{name}={target!r}: no such object", remedy)
+                self._add_violation(element, "dangling", f"{name}={target!r}: no such object", remedy)
         self.found.sort(key=lambda fault: fault.line)
         return self.found
 
@@ -122,7 +122,7 @@ class _ValidationPass:
                 is_right = False
             else:
                 state = after
-        closed = patterns.start_tag_close_derivative(state)
+        closed = patterns.match_end_of_attributes(state)
         if is_right and closed.kind is PatternKind.NONE:
             self._report_missing_attributes(element, state)
         return closed if is_right else patterns.none
@@ -157,7 +157,7 @@ class _ValidationPass:
         if other is not element:
             line = f" in line {other.sourceline}" if other.sourceline else ""
             what = f"id {id_value!r} is taken by <{other.tag!s}>{line}"
-            self._report(element, "id-taken", what, "ids are unique in a configuration: choose another")
+            self._add_violation(element, "id-taken", what, "ids are unique in a configuration: choose another")
 
     def _any_children_pattern(self, definition: str) -> Pattern:
         """Return a lenient pattern that allows the child elements of the schema definition in any order and number.
@@ -175,9 +175,9 @@ class _ValidationPass:
         possible = state.attributes().get(name)
         if name not in known:
             remedy = f"known here: {' '.join(sorted(known))}" if known else "it has no attributes"
-            self._report(element, "unknown-attribute", f"{name}={value[:40]!r}: no such attribute", remedy)
+            self._add_violation(element, "unknown-attribute", f"{name}={value[:40]!r}: no such attribute", remedy)
         elif possible is None:
-            self._report(
+            self._add_violation(
                 element,
                 "excess-attribute",
                 f"{name}={value[:40]!r} conflicts with the other attributes",
@@ -186,7 +186,7 @@ class _ValidationPass:
         else:
             meanings = dict.fromkeys(datatype.meaning for datatype in possible if datatype is not None)
             code = "bad-id" if name == "id" else "bad-value"
-            self._report(element, code, f"{name}={value[:40]!r} is not allowed", f"must be {', or '.join(meanings)}")
+            self._add_violation(element, code, f"{name}={value[:40]!r} is not allowed", f"must be {', or '.join(meanings)}")
 
     def _report_missing_attributes(self, element: Element, state: Pattern) -> None:
         ways: list[tuple[str, ...]] = []
@@ -194,25 +194,25 @@ class _ValidationPass:
             if not any(set(shorter) <= set(way) for shorter in ways):
                 ways.append(way)
         wanted = " or ".join(" and ".join(way) for way in ways[:3])
-        self._report(element, "incomplete", f"without {wanted}", f"add {wanted}")
+        self._add_violation(element, "incomplete", f"without {wanted}", f"add {wanted}")
 
     def _report_bad_child(self, element: Element, full_pattern: Pattern, state: Pattern, child: Element) -> None:
         tag = str(child.tag)
         allowed = full_pattern.children()
         if tag not in allowed:
             remedy = f"allowed in <{element.tag!s}>: {' '.join(sorted(allowed)) or 'nothing'}"
-            self._report(child, "unknown-element", f"is not allowed in <{element.tag!s}>", remedy)
+            self._add_violation(child, "unknown-element", f"is not allowed in <{element.tag!s}>", remedy)
         elif any(sibling.tag == tag for sibling in child.itersiblings(preceding=True)) and tag not in state.children():
-            self._report(child, "twice", f"a second <{tag}> in <{element.tag!s}>", "merge the two")
+            self._add_violation(child, "twice", f"a second <{tag}> in <{element.tag!s}>", "merge the two")
         else:
             here = " ".join(sorted(state.children())) or "nothing more"
-            self._report(child, "misplaced-element", f"out of order in <{element.tag!s}>", f"expected here: {here}")
+            self._add_violation(child, "misplaced-element", f"out of order in <{element.tag!s}>", f"expected here: {here}")
 
     def _report_missing_children(self, element: Element, state: Pattern) -> None:
         wanted = " or ".join(f"<{tag}>" for tag in sorted(_required_children(state)))
-        self._report(element, "incomplete", f"without {wanted}", f"add {wanted}")
+        self._add_violation(element, "incomplete", f"without {wanted}", f"add {wanted}")
 
-    def _report(self, element: Element, code: str, message: str, remedy: str) -> None:
+    def _add_violation(self, element: Element, code: str, message: str, remedy: str) -> None:
         if len(self.found) < self._limit:
             self.found.append(Violation(element, code, message, remedy))
 
@@ -226,7 +226,7 @@ def describe_element(element: Element) -> str:
 def _missing_attribute_sets(pattern: Pattern, schema: Grammar) -> list[tuple[str, ...]]:
     """Return a few alternative sets of attributes, each of which would supply what the schema pattern still requires."""
     kind = pattern.kind
-    if schema.patterns.start_tag_close_derivative(pattern).kind is not PatternKind.NONE:
+    if schema.patterns.match_end_of_attributes(pattern).kind is not PatternKind.NONE:
         return [()]
     if kind is PatternKind.ATTRIBUTE:
         return [(pattern.name,)]
@@ -265,12 +265,12 @@ CONFIGURATION_SECTION_TAGS = (
 
 def validate_schema(root: Element, where: str = "cib") -> None:
     """Validate a `cib` element. Raise Refused (exit code 78) with one report per violation, at most FAULTS_MAX."""
-    reports = schema_reports(root, where)
+    reports = schema_violation_reports(root, where)
     if reports:
         raise Refused(*reports, exit_code=int(CibExitCode.CONFIG))
 
 
-def schema_reports(root: Element, where: str = "cib") -> list[Report]:
+def schema_violation_reports(root: Element, where: str = "cib") -> list[Report]:
     """Return a report for each schema violation in the CIB. A CIB without `validate-with` may match any schema version."""
     named = root.get("validate-with")
     if named == NO_SCHEMA:
@@ -289,7 +289,7 @@ def schema_reports(root: Element, where: str = "cib") -> list[Report]:
                 f"{where}:1",
             )
         ]
-    return [as_report(fault, where) for fault in schema_violations(root, version)]
+    return [violation_as_report(fault, where) for fault in schema_violations(root, version)]
 
 
 def find_matching_schema_version(root: Element) -> str | None:
@@ -304,7 +304,7 @@ def find_matching_schema_version(root: Element) -> str | None:
     return None
 
 
-def as_report(violation: Violation, where: str) -> Report:
+def violation_as_report(violation: Violation, where: str) -> Report:
     """Convert a violation into a report such as `WHERE:LINE: <rsc_location id=loc1>: node=...: no such attribute`."""
     place = f"{where}:{violation.line}" if violation.line else where
     return error(f"cib.{violation.code}", f"{describe_element(violation.element)}: {violation.what}", "", violation.remedy, place)

@@ -10,7 +10,7 @@ import os
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_MULTIPLE_MATCHES, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli.manager_client import Manager, delete_operation, modify_operation
-from standfast.cli.tool_runner import AGENT_NODE_VARIABLE, AGENT_RESOURCE_VARIABLE
+from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, AGENT_RESOURCE_ID_ENV_VAR
 from standfast.compat.xml_text import (
     SET_TAG_AND_ID_BY_SECTION,
     AttributeSetLocation,
@@ -59,7 +59,7 @@ def local_node(manager: Manager) -> str:
 
     If a resource agent runs the command, that is the node named in the agent's environment. Otherwise it is this host.
     """
-    return os.environ.get(AGENT_NODE_VARIABLE) or manager.local_node()[0]
+    return os.environ.get(AGENT_NODE_NAME_ENV_VAR) or manager.local_node()[0]
 
 
 def attribute_location(manager: Manager, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
@@ -75,7 +75,7 @@ def attribute_location(manager: Manager, section: str, node: str, is_utilization
         # That section does exist in the CIB, but only crm_ticket handles it.
         exit_code = EXIT_NO_SUCH_OBJECT if section == "tickets" else EXIT_USAGE
         raise refusal("attribute.section", what, "", remedy, exit_code=exit_code)
-    name = node or os.environ.get(AGENT_NODE_VARIABLE, "")
+    name = node or os.environ.get(AGENT_NODE_NAME_ENV_VAR, "")
     name, node_id = manager.resolve_node(name) if name else manager.local_node()
     if section == "nodes":
         return permanent_attribute_location(node_id, is_utilization=is_utilization)
@@ -145,7 +145,7 @@ def update(
         sets = [attributes["id"] for _, attributes in manager.find_elements(location.path) if "id" in attributes]
         where = set_id or (location.set_id if location.set_id in sets or not sets else sets[0])
         matches, value = [FoundAttribute(nvpair_id, name or nvpair_id, "", where)], expand_increment("", value)
-    update_all(manager, location, matches, value)
+    update_attributes(manager, location, matches, value)
 
 
 def _refuse_if_node_unreachable(manager: Manager, location: AttributeSetLocation) -> None:
@@ -154,7 +154,7 @@ def _refuse_if_node_unreachable(manager: Manager, location: AttributeSetLocation
     The change would be lost, because that node restores its own values when it reconnects.
     Resource agents may still make such a change, because they need the value only while that node is unreachable.
     """
-    if location.scope != "status" or manager.file or AGENT_RESOURCE_VARIABLE in os.environ:
+    if location.scope != "status" or manager.file or AGENT_RESOURCE_ID_ENV_VAR in os.environ:
         return
     node = dict(location.levels[0][1])
     if manager.matching_xml(unclean_node_state_xpath(node["id"])):
@@ -175,7 +175,7 @@ def cib_operation_to_set_attribute(
     return modify_operation(location.scope, set_attribute_xml(location, found.name, value, set_id=found.set_id, own_id=found.id))
 
 
-def update_all(manager: Manager, location: AttributeSetLocation, matches: list[FoundAttribute], value: str) -> None:
+def update_attributes(manager: Manager, location: AttributeSetLocation, matches: list[FoundAttribute], value: str) -> None:
     """Set each of the matched attributes to `value`, in separate CIB changes."""
     _refuse_if_node_unreachable(manager, location)
     for match in matches:

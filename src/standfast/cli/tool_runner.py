@@ -45,8 +45,8 @@ It is so high that few tools ever collect garbage, because the default of 700 sl
 """
 VERSION = f"Pacemaker {PACEMAKER_VERSION}"
 """The Pacemaker version that the tools report, in the format that scripts parse."""
-AGENT_NODE_VARIABLE = "OCF_RESKEY_CRM_meta_on_node"
-AGENT_RESOURCE_VARIABLE = "OCF_RESOURCE_INSTANCE"
+AGENT_NODE_NAME_ENV_VAR = "OCF_RESKEY_CRM_meta_on_node"
+AGENT_RESOURCE_ID_ENV_VAR = "OCF_RESOURCE_INSTANCE"
 """The environment variable that holds the resource's id when a resource agent calls one of the tools."""
 
 
@@ -345,7 +345,14 @@ def say(text: str) -> None:
 
 
 FENCE_INPUT_CHARS_MAX = 1 << 20
-_FENCE_OPTIONS = {"-o": "action", "-n": "plug", "-m": "method", "-l": "username", "-p": "password", "-S": "password_script"}
+_FENCE_PARAMETER_BY_SHORT_OPTION = {
+    "-o": "action",
+    "-n": "plug",
+    "-m": "method",
+    "-l": "username",
+    "-p": "password",
+    "-S": "password_script",
+}
 
 
 def run_fence_agent(
@@ -361,7 +368,7 @@ def run_fence_agent(
         if {"-h", "--help"} & set(words):
             say(usage)
             return 0
-        given = fence_agent_input(agent, words)
+        given = read_fence_agent_parameters(agent, words)
         if "action" in given:
             given["action"] = given["action"].lower()
         if given.get("action") in ("metadata", "meta-data"):
@@ -372,7 +379,7 @@ def run_fence_agent(
     return run_tool(agent, work, argv)
 
 
-def fence_agent_input(agent: str, argv: Sequence[str]) -> dict[str, str]:
+def read_fence_agent_parameters(agent: str, argv: Sequence[str]) -> dict[str, str]:
     """Return a fence agent's parameters according to FenceAgentAPI. Raise Refused for an invalid option.
 
     Users pass options: --name=value, --name value or -o value. The cluster passes no arguments, and writes name=value lines to
@@ -386,7 +393,9 @@ def fence_agent_input(agent: str, argv: Sequence[str]) -> dict[str, str]:
     words = list(argv)
     while words:
         word = words.pop(0)
-        name, has_value, value = word[2:].partition("=") if word.startswith("--") else (_FENCE_OPTIONS.get(word), "", "")
+        name, has_value, value = (
+            word[2:].partition("=") if word.startswith("--") else (_FENCE_PARAMETER_BY_SHORT_OPTION.get(word), "", "")
+        )
         if name is None:
             raise refusal("fence.usage", f"{word!r} is not understood", "", f"{agent} --help", exit_code=EXIT_ERROR)
         if name in ("", "ssl-insecure", "ssl_insecure", "crashdump", "verbose", "quiet"):

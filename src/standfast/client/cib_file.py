@@ -165,9 +165,9 @@ class CibFile:
         user = str(arguments.get("user", ""))
         cib = self._cib_visible_to(user)
         xml = query(cib, str(arguments.get("scope", "")), str(arguments.get("xpath", "")))
-        return {"xml": xml, "version": str(cib.version), "is_partial": self._is_restricted(user)}
+        return {"xml": xml, "version": str(cib.version), "is_partial": self._is_user_restricted_by_acls(user)}
 
-    def _is_restricted(self, user: str) -> bool:
+    def _is_user_restricted_by_acls(self, user: str) -> bool:
         if not user:
             return False
         from standfast.cib.access_control_lists import is_restricted_by_acls
@@ -198,7 +198,7 @@ class CibFile:
         operations = tuple(
             part
             for given in arguments["operations"]
-            for part in _extend_to_status_section(operation_from_json(given, force=force))
+            for part in _with_status_section_operation(operation_from_json(given, force=force))
         )
         user = str(arguments.get("user", ""))
         change = Change(operations, Origin(user, str(arguments.get("client", "")), "", int(time.time()), NEWEST_PROTOCOL_LEVEL))
@@ -207,7 +207,7 @@ class CibFile:
             change = _change_allowed_by_acls(user, cib, change)
         outcome = apply(cib, change)
         for operation in change.operations:
-            _copy_cluster_attributes(cib, operation)
+            _copy_quorum_and_dc_attributes(cib, operation)
         self._write(cib.xml())
         return {"version": str(outcome.after)}
 
@@ -249,7 +249,7 @@ def _change_allowed_by_acls(user: str, cib: Cib, change: Change) -> Change:
     return Change(permitted_operations(cib, change, caller), change.origin)
 
 
-def _extend_to_status_section(operation: Operation) -> tuple[Operation, ...]:
+def _with_status_section_operation(operation: Operation) -> tuple[Operation, ...]:
     """Return `operation`, plus an operation on the status section if `operation` replaces or erases the whole CIB.
 
     In a running cluster, such an operation leaves the status section alone, because the nodes maintain it. In a file, the
@@ -274,7 +274,7 @@ def _replaces_whole_cib(operation: Operation) -> bool:
     return is_whole and "<cib" in operation.xml[:2000]
 
 
-def _copy_cluster_attributes(cib: Cib, operation: Operation) -> None:
+def _copy_quorum_and_dc_attributes(cib: Cib, operation: Operation) -> None:
     """Copy have-quorum and dc-uuid from the XML in `operation` to `cib`, if the operation replaces the whole CIB.
 
     crm_mon and crm_simulate show these two attributes.

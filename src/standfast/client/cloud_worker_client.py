@@ -1,4 +1,4 @@
-"""A blocking client for the child process that sends Standfast's OpenStack API requests (the cloud worker).
+"""A blocking client for the child process that sends Standfast's OpenStackNodeMachine API requests (the cloud worker).
 
 Requests are sent in batches. The child process lives for the duration of one command.
 """
@@ -21,21 +21,21 @@ from standfast.openstack.openstack_effects import (
     HttpRequest,
     Reply,
     encode_worker_request,
-    read_reply,
+    parse_worker_reply,
 )
 
-TIMEOUT_MARGIN_S = 5.0
-"""Extra time on top of each call's timeout, because the worker must first import the OpenStack libraries."""
+WORKER_STARTUP_MARGIN_S = 5.0
+"""Extra time on top of each call's timeout, because the worker must first import the OpenStackNodeMachine libraries."""
 
 
 class CloudWorker:
-    """The child process that sends Standfast's OpenStack API requests.
+    """The child process that sends Standfast's OpenStackNodeMachine API requests.
 
     This class is not thread-safe. Every batch of requests has a deadline.
     """
 
     def __init__(self, cloud: str) -> None:
-        """Start the child process at once, so that it is ready when the first OpenStack API request is made."""
+        """Start the child process at once, so that it is ready when the first OpenStackNodeMachine API request is made."""
         self.calls = 0
         self._cloud = cloud
         self._buffer = b""
@@ -44,7 +44,7 @@ class CloudWorker:
         )
 
     def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
-        """Send a batch of OpenStack API requests concurrently, and return the replies in the same order.
+        """Send a batch of OpenStackNodeMachine API requests concurrently, and return the replies in the same order.
 
         An unanswered request gets a timeout reply.
         """
@@ -62,7 +62,7 @@ class CloudWorker:
             dead = error("shell.cloud", "the process that talks to OpenStack has died", "", "see its message above")
             raise Refused(dead) from gone
 
-        found = self._read_replies(set(numbers), time.monotonic() + timeout_ms / 1000 + TIMEOUT_MARGIN_S)
+        found = self._read_replies(set(numbers), time.monotonic() + timeout_ms / 1000 + WORKER_STARTUP_MARGIN_S)
         late = Reply(fault=HttpFault.TIMEOUT, detail=f"no answer within {timeout_ms / 1000:g} s")
         return tuple(found.get(number, late) for number in numbers)
 
@@ -82,7 +82,7 @@ class CloudWorker:
                 *lines, self._buffer = self._buffer.split(b"\n")
                 for line in lines:
                     given: dict[str, Any] = json.loads(line)
-                    found[given["id"]] = read_reply(given)
+                    found[given["id"]] = parse_worker_reply(given)
         return found
 
     def close(self) -> None:

@@ -24,7 +24,7 @@ CIB_FILE_VARIABLE = "CIB_file"
 CIB_SHADOW_VARIABLE = "CIB_shadow"
 CIB_USER_VARIABLE = "CIB_user"
 """The environment variable with which root makes a command run under another user's ACL permissions."""
-RUN_AS_USER_VERBS = ("cib.query", "cib.apply", "status")
+REQUESTS_ALLOWED_AS_OTHER_USER = ("cib.query", "cib.apply", "status")
 """The requests to the manager that root can run under another user's ACL permissions, by setting CIB_user."""
 SHADOW_FOLDER_VARIABLE = "CIB_shadow_dir"
 SYSTEM_SHADOW_FOLDER = "/var/lib/pacemaker/cib"
@@ -55,7 +55,7 @@ def run_as_user_fields(verb: str) -> dict[str, object]:
     Return no fields if CIB_user is not set, or if the request `verb` cannot run as another user.
     """
     user = os.environ.get(CIB_USER_VARIABLE, "")
-    return {"user": user, "as_user": True} if user and verb in RUN_AS_USER_VERBS else {}
+    return {"user": user, "as_user": True} if user and verb in REQUESTS_ALLOWED_AS_OTHER_USER else {}
 
 
 def shadow_folder() -> str:

@@ -143,7 +143,7 @@ def commit(name: str, cluster: CibAccess, client: str, *, whole: bool = False) -
         version = _version_if_config_unchanged(name, base, cluster) if base else ""
         cluster.call("cib.apply", operations=[{"kind": "replace", "xml": draft}], base_version=version, **arguments)
     elif base:
-        _merge_draft_into_cluster(name, _configuration_from_xml(base), _configuration_from_xml(draft), cluster, arguments)
+        _merge_shadow_into_cluster(name, _configuration_from_xml(base), _configuration_from_xml(draft), cluster, arguments)
     else:
         operations = [{"kind": "replace", "scope": "configuration", "xml": draft}]
         cluster.call("cib.apply", operations=operations, force=True, **arguments)
@@ -165,7 +165,7 @@ def _version_if_config_unchanged(name: str, base: str, cluster: CibAccess) -> st
     return str(found.get("version", ""))
 
 
-def _merge_draft_into_cluster(
+def _merge_shadow_into_cluster(
     name: str, before: Configuration, draft: Configuration, cluster: CibAccess, arguments: dict[str, str]
 ) -> None:
     from standfast.crm_language.configuration_changes import commit, merge

@@ -41,7 +41,7 @@ GROUP = "standfast-web"
 Json = dict[str, Any]
 LOGIN_SOCKET_NAME = "log-in.sock"
 MESSAGE_BYTES_MAX = 4096
-HANDED_OVER_DAEMONS = ("manager", "engine")
+DAEMONS_CONNECTED_AT_LOGIN = ("manager", "engine")
 REPLY_TIMEOUT_S = 10.0
 TICKET, STATUS = "ticket", "status"
 
@@ -133,7 +133,7 @@ def _query_web_service(request: str) -> Json:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as page:
             page.settimeout(REPLY_TIMEOUT_S)
             page.connect(os.path.join(login_socket_folder(), LOGIN_SOCKET_NAME))
-            socket.send_fds(page, [json.dumps([request, *HANDED_OVER_DAEMONS[: len(handles)]]).encode()], handles)
+            socket.send_fds(page, [json.dumps([request, *DAEMONS_CONNECTED_AT_LOGIN[: len(handles)]]).encode()], handles)
             answer: Json = json.loads(page.recv(MESSAGE_BYTES_MAX))
     except (OSError, ValueError) as fault:
         why = f"{os.path.join(login_socket_folder(), LOGIN_SOCKET_NAME)}: {fault}"

@@ -38,7 +38,7 @@ _EVENT_KIND_BY_SELECT_TAG = {
     "select_attributes": "attribute",
 }
 _SECOND_FRACTION_PATTERN = re.compile(r"%(\d*)N")
-_REPORTED_FENCING_STATES = {"success": ("OK", "0"), "failed": ("No data available", "-61")}
+_TEXT_AND_RC_BY_FENCING_STATE = {"success": ("OK", "0"), "failed": ("No data available", "-61")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,18 +100,18 @@ def agents(root: etree._Element) -> tuple[AlertAgent, ...]:
             DEFAULT_ALERT_TIMEOUT_MS,
             DEFAULT_TIMESTAMP_FORMAT,
         )
-        whole = _with_element_settings(base, alert) if base.path else None
+        whole = _agent_with_settings_from(base, alert) if base.path else None
         if whole is None:
             continue
         recipients = alert.findall("recipient")
         found += [
-            agent for item in recipients if (agent := _with_element_settings(whole, item, item.get("value", ""))) is not None
+            agent for item in recipients if (agent := _agent_with_settings_from(whole, item, item.get("value", ""))) is not None
         ]
         found += [] if recipients else [whole]
     return tuple(found)
 
 
-def _with_element_settings(base: AlertAgent, element: etree._Element, recipient: str = "") -> AlertAgent | None:
+def _agent_with_settings_from(base: AlertAgent, element: etree._Element, recipient: str = "") -> AlertAgent | None:
     """Return a copy of the alert agent `base`, updated with the settings in an `<alert>` or `<recipient>` element.
 
     Return None if the element is disabled.
@@ -156,9 +156,9 @@ def alert_events(manager_event: Mapping[str, object], root: etree._Element, loca
             for name, state in changes:
                 yield Event("node", {"node": name, "nodeid": _node_id(root, name), "desc": state})
         case {"kind": "fencing", "node": str(node), "operation": str(task), "state": str(state)} if (
-            state in _REPORTED_FENCING_STATES
+            state in _TEXT_AND_RC_BY_FENCING_STATE
         ):
-            word, rc = _REPORTED_FENCING_STATES[state]
+            word, rc = _TEXT_AND_RC_BY_FENCING_STATE[state]
             delegate, client = (str(manager_event.get(name) or "") for name in ("delegate", "client"))
             desc = f"Operation {task} of {node} by {delegate or '<no-one>'} for {client}@{local_node}: {word}"
             yield Event("fencing", {"node": node, "task": task, "desc": desc, "rc": rc})

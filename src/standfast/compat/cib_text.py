@@ -88,11 +88,11 @@ def patch_text(patchset: Element) -> str:
         path = change.get("path", "")
         match change.get("operation"):
             case "create":
-                lines += _creation_lines(path, change)
+                lines += _lines_for_created_element(path, change)
             case "move":
                 lines.append(f"+~ {path} moved to offset {change.get('position')}")
             case "modify":
-                lines += _modification_lines(path, change)
+                lines += _lines_for_modified_element(path, change)
             case "delete":
                 position = change.get("position")
                 lines.append(f"-- {path}" + (f" ({position})" if position else ""))
@@ -107,14 +107,14 @@ def _patchset_version_lines(patchset: Element) -> list[str]:
     return [f"Diff: --- {before} 2", f"Diff: +++ {after} {patchset.get('digest') or '(no digest)'}"]
 
 
-def _creation_lines(path: str, change: Element) -> list[str]:
+def _lines_for_created_element(path: str, change: Element) -> list[str]:
     texts = (etree.tostring(child, encoding="unicode", pretty_print=True, with_tail=False) for child in change)
     lines = [line for text in texts for line in text.splitlines()]
     start = f"++ {path}:  "
     return [(start if at == 0 else "++" + " " * (len(start) - 2)) + line for at, line in enumerate(lines)]
 
 
-def _modification_lines(path: str, change: Element) -> list[str]:
+def _lines_for_modified_element(path: str, change: Element) -> list[str]:
     attributes = change.findall("change-list/change-attr")
     changed = [f"@{item.get('name')}={item.get('value')}" for item in attributes if item.get("operation") == "set"]
     removed = [f"@{item.get('name')}" for item in attributes if item.get("operation") == "unset"]

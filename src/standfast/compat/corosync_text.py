@@ -35,9 +35,9 @@ class MemberTableOptions:
     order: str = "a"  # Sort by address (a), name (n) or node id (i).
 
 
-def cmap_of(status: Status) -> dict[str, tuple[str, str]]:
+def cmap_from_status(status: Status) -> dict[str, tuple[str, str]]:
     """Return the cmap as key -> (type, value), sorted by key. It includes the runtime keys derived from the status."""
-    keys = dict(_runtime_keys(status))
+    keys = dict(_runtime_cmap_keys(status))
     keys.update({key: (kind, value) for key, kind, value in status["cmap"]})
     return {key: keys[key] for key in sorted(keys)}
 
@@ -60,7 +60,7 @@ def links_text(status: Status, *, brief: bool = False, only: str = "") -> str:
     nodes = sorted(status["peers"], key=lambda peer: int(peer["node"]))
     lines = [_local_node_header(status)]
     kind = "udp" if status["transport"] == "knet" else ""
-    for number, address in enumerate(addresses_of(status, local)):
+    for number, address in enumerate(node_link_addresses(status, local)):
         if only and only not in {str(number), address}:
             continue
         lines += [f"LINK ID {number} {kind}", f"\taddr\t= {address}"]
@@ -78,8 +78,8 @@ def links_text(status: Status, *, brief: bool = False, only: str = "") -> str:
 def nodes_text(status: Status) -> str:
     """Render the output of `corosync-cfgtool -n`: the reachable peers and their links."""
     local, is_knet = status["local"], status["transport"] == "knet"
-    mine = addresses_of(status, local)
-    mtu = cmap_of(status).get("totem.netmtu", ("u32", "1500"))[1]
+    mine = node_link_addresses(status, local)
+    mtu = cmap_from_status(status).get("totem.netmtu", ("u32", "1500"))[1]
     text = _local_node_header(status) + "\n"
     for peer in sorted(status["peers"], key=lambda peer: int(peer["node"])):
         if peer["node"] == local or not peer["reachable"]:
@@ -96,7 +96,7 @@ def nodes_text(status: Status) -> str:
 
 def addresses_text(status: Status, node: int) -> str | None:
     """Render a node's addresses like `corosync-cfgtool -a`. Return None for an unknown node."""
-    addresses = addresses_of(status, node)
+    addresses = node_link_addresses(status, node)
     return " ".join(addresses) + "\n" if addresses else None
 
 
@@ -217,7 +217,7 @@ def _is_link_up(peer: Mapping[str, Any], link: int) -> bool:
     return link < len(links) and bool(links[link][1])
 
 
-def addresses_of(status: Status, node: int) -> list[str]:
+def node_link_addresses(status: Status, node: int) -> list[str]:
     """Return a node's address on each link, taken from the peer status or else from the configuration."""
     for peer in status["peers"]:
         if peer["node"] == node and peer["links"]:
@@ -231,14 +231,14 @@ def addresses_of(status: Status, node: int) -> list[str]:
 
 
 def _member_name_column(status: Status, peer: Mapping[str, Any] | None, node: int, table: MemberTableOptions) -> str:
-    addresses = addresses_of(status, node) or [str(node)]
+    addresses = node_link_addresses(status, node) or [str(node)]
     shown = addresses if table.all_addresses else addresses[:1]
     if table.addresses or peer is None or not peer["name"]:
         return ", ".join(shown)
     return ", ".join([peer["name"], *(shown[1:])])
 
 
-def _runtime_keys(status: Status) -> Iterable[tuple[str, tuple[str, str]]]:
+def _runtime_cmap_keys(status: Status) -> Iterable[tuple[str, tuple[str, str]]]:
     """Yield the runtime cmap keys under their Corosync 3 names (runtime.members.*, runtime.votequorum.*)."""
     view, quorum = status["view"], status["quorum"]
     members = view["members"] if view else []
@@ -246,7 +246,9 @@ def _runtime_keys(status: Status) -> Iterable[tuple[str, tuple[str, str]]]:
         node = peer["node"]
         if node not in members and not peer["reachable"]:
             continue
-        ip = "".join(f"r({link}) ip({_short_address(address)}) " for link, address in enumerate(addresses_of(status, node)))
+        ip = "".join(
+            f"r({link}) ip({_short_address(address)}) " for link, address in enumerate(node_link_addresses(status, node))
+        )
         yield f"runtime.members.{node}.config_version", ("u64", "0")
         yield f"runtime.members.{node}.ip", ("str", ip)
         yield f"runtime.members.{node}.join_count", ("u32", "1")
@@ -275,7 +277,7 @@ TIE_BREAKER_DESCRIPTIONS = {"lowest": "Node with lowest node ID", "highest": "No
 
 def qdevice_status_text(status: Status, *, verbose: bool) -> str:
     """Render the output of `corosync-qdevice-tool -s`, or of `-sv` if `verbose`."""
-    device, view, keys = status["device"], status["view"], cmap_of(status)
+    device, view, keys = status["device"], status["view"], cmap_from_status(status)
     given = {key.removeprefix("quorum.device."): value for key, (_, value) in keys.items() if key.startswith("quorum.device.")}
     nodes = sorted(int(peer["node"]) for peer in status["peers"])
     breaker = given.get("net.tie_breaker", "lowest")

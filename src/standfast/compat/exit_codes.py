@@ -80,7 +80,7 @@ def interval_text(interval_ms: int) -> str:
     return text or "0s"
 
 
-def is_masked_probe_failure(task: str, interval_ms: int, rc: int, status: int) -> bool:
+def is_probe_failure_treated_as_stopped(task: str, interval_ms: int, rc: int, status: int) -> bool:
     """Return True for a failed probe that Pacemaker treats as "not running" rather than as a failure.
 
     An example is a probe whose agent is not installed (Pacemaker: pcmk_xe_mask_probe_failure).

@@ -51,7 +51,7 @@ class MetricFamily(NamedTuple):
 
 def pacemaker_metric_families(status: etree._Element, cib: etree._Element) -> list[MetricFamily]:
     """Return the Pacemaker metrics. `status` is the output of `crm_mon --output-as=xml`. `cib` supplies the constraints."""
-    options = _find_or_empty(status, "summary/cluster_options")
+    options = _find_or_empty_element(status, "summary/cluster_options")
     stonith, maintenance = (
         _boolean_attribute_as_float(options, "stonith-enabled"),
         _boolean_attribute_as_float(options, "maintenance-mode"),
@@ -184,7 +184,7 @@ def _last_change_samples(status: etree._Element) -> list[tuple[dict[str, str], f
 
     crm_mon prints that time in the local time zone. ha_cluster_exporter wrongly reads it as UTC, and this function does not.
     """
-    text = _find_or_empty(status, "summary/last_change").get("time", "")
+    text = _find_or_empty_element(status, "summary/last_change").get("time", "")
     try:
         return [({}, datetime.strptime(text, "%a %b %d %H:%M:%S %Y").astimezone().timestamp())]
     except ValueError:
@@ -203,7 +203,7 @@ def _link_health_samples(status: Mapping[str, Any], members: Sequence[int]) -> I
     """Yield a health sample for each local link. A link is faulty if it reaches none of the other members."""
     others = [peer for peer in status["peers"] if peer["node"] != status["local"] and peer["node"] in members]
     ring = f"{status['view']['id']['coordinator']:x}.{status['view']['id']['seq']:x}" if status["view"] else "0.0"
-    for number, address in enumerate(corosync_text.addresses_of(status, status["local"])):
+    for number, address in enumerate(corosync_text.node_link_addresses(status, status["local"])):
         is_up = not others or any(len(peer["links"]) > number and peer["links"][number][1] for peer in others)
         yield {"ring_id": ring, "node_id": str(status["local"]), "number": str(number), "address": address}, int(is_up)
 
@@ -218,6 +218,6 @@ def _boolean_attribute_as_float(element: etree._Element, name: str) -> float:
     return float(element.get(name) == "true")
 
 
-def _find_or_empty(root: etree._Element, path: str) -> etree._Element:
+def _find_or_empty_element(root: etree._Element, path: str) -> etree._Element:
     found = root.find(path)
     return found if found is not None else etree.Element("none")

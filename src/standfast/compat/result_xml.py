@@ -35,21 +35,23 @@ class XmlBuilder:
 
         To get dashes in a name, end its keyword with two underscores: `last_rc_change__` becomes `last-rc-change`.
         """
-        self.element(name, _attribute_names(attributes))
+        self.element(name, _keywords_to_xml_attributes(attributes))
 
     def element(self, name: str, attributes: Mapping[str, str | None]) -> None:
         """Add an empty XML element whose attributes are given as a mapping. The attribute names are not converted."""
         self.lines.append("  " * len(self._names) + tag(name, attributes))
 
     def open(self, name: str, /, **attributes: str | None) -> XmlBuilder:
-        self.lines.append("  " * len(self._names) + tag(name, _attribute_names(attributes), is_open=True))
+        self.lines.append("  " * len(self._names) + tag(name, _keywords_to_xml_attributes(attributes), is_open=True))
         self._names.append(name)
         return self
 
     def text(self, name: str, /, content: str, **attributes: str | None) -> None:
         """Add an element that contains the escaped text `content`."""
         safe = content.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-        self.lines.append("  " * len(self._names) + tag(name, _attribute_names(attributes), is_open=True) + f"{safe}</{name}>")
+        self.lines.append(
+            "  " * len(self._names) + tag(name, _keywords_to_xml_attributes(attributes), is_open=True) + f"{safe}</{name}>"
+        )
 
     def add_cdata_element(self, name: str, /, content: str) -> None:
         """Add an element that wraps `content`, such as XML or an agent's output, in a CDATA section."""
@@ -78,7 +80,7 @@ class XmlBuilder:
             self.lines.append("  " * len(self._names) + f"</{name}>")
 
 
-def _attribute_names(attributes: Mapping[str, str | None]) -> dict[str, str | None]:
+def _keywords_to_xml_attributes(attributes: Mapping[str, str | None]) -> dict[str, str | None]:
     """Convert keyword arguments to XML attributes. A name that ends in two underscores gets dashes (`a_b__` to `a-b`)."""
     return {(name[:-2].replace("_", "-") if name.endswith("__") else name): value for name, value in attributes.items()}
 

@@ -100,7 +100,7 @@ _PACEMAKER_3_NAMES = {
 }
 """Maps the cluster options that Pacemaker 3 has renamed to their new names."""
 
-LISTED_CLUSTER_OPTIONS = (
+CLUSTER_OPTIONS_FOR_METADATA = (
     *(item._replace(choices=(*item.choices, "fence")) if item.name == "no-quorum-policy" else item for item in CLUSTER_OPTIONS),
     *(item._replace(name=_PACEMAKER_3_NAMES[item.name]) for item in CLUSTER_OPTIONS if item.name in _PACEMAKER_3_NAMES),
     Setting("node-pending-timeout", "schedulerd", "time", "0", "When to fence a member without a manager; 0 is never"),
@@ -150,8 +150,8 @@ FENCING_PARAMETERS = (
     *(Setting(f"pcmk_{name}_retries", "fenced", "integer", "2", f"How often {name} is tried at most", level="advanced")
       for name in _FENCE_AGENT_ACTIONS),
 )  # fmt: skip
-SETTING_LISTS_BY_NAME = {
-    "cluster": ("cluster-options", "Options of the whole cluster", LISTED_CLUSTER_OPTIONS),
+SETTINGS_BY_CATEGORY = {
+    "cluster": ("cluster-options", "Options of the whole cluster", CLUSTER_OPTIONS_FOR_METADATA),
     "primitive": ("primitive-meta", "Meta-attributes of resources", PRIMITIVE_OPTIONS),
     "fencing": ("fencing-attributes", "Parameters that every fencing device understands", FENCING_PARAMETERS),
 }

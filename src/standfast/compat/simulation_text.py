@@ -17,7 +17,7 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.compat.status_text_parts import CRM_STATUS_DISPLAY_OPTIONS as FULL_VIEW
 from standfast.compat.status_text_parts import cluster_option, maintenance_notice
 from standfast.compat.status_text_resources import nodes_section, resources_section
-from standfast.scheduler.injected_events import Injections as Injections  # noqa: PLC0414 - callers need it with SimulateOptions
+from standfast.scheduler.injected_events import EventsToInject as EventsToInject  # noqa: PLC0414 - for callers of SimulateOptions
 from standfast.scheduler.injected_events import SimulatedEventNote
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.placement.score_changes import score_text
@@ -42,7 +42,7 @@ class SimulateOptions:
     the CIB is not the live one, so private parameters may have been blanked.
     """
 
-    injections: Injections
+    injections: EventsToInject
     failing: tuple[str, ...] = ()
     plan: bool = True
     run: bool = True
@@ -69,7 +69,7 @@ def cib_warning_lines(cib: etree._Element) -> list[str]:
     return [f"Schema validation of configuration is disabled ({why})"]
 
 
-def simulation_lines(simulation: Simulation, options: SimulateOptions = SimulateOptions(Injections())) -> list[str]:  # noqa: B008 - frozen
+def simulation_lines(simulation: Simulation, options: SimulateOptions = SimulateOptions(EventsToInject())) -> list[str]:  # noqa: B008 - frozen
     """Return all lines of crm_simulate's text output."""
     wanted, clock = options.wanted, [simulation.clock] if simulation.clock else []
     lines = list(clock)
@@ -83,13 +83,13 @@ def simulation_lines(simulation: Simulation, options: SimulateOptions = Simulate
         lines += [*warnings, ""]
     lines += ["Current cluster status:", *_status_lines(simulation.before, options)]
     if simulation.notes is not None:
-        lines += ["", "Performing Requested Modifications:", *_note_bullet_lines(simulation.notes), *clock]
+        lines += ["", "Performing Requested Modifications:", *_simulated_event_lines(simulation.notes), *clock]
     if simulation.plan is not None:
         lines += _score_section(simulation, wanted)
-        lines += ["", "Transition Summary:", *_summary_lines(simulation.plan)]
+        lines += ["", "Transition Summary:", *_plan_summary_lines(simulation.plan)]
 
     if simulation.outcome is not None and simulation.after is not None:
-        lines += ["", "Executing Cluster Transition:", *_note_bullet_lines(simulation.outcome.notes), *clock]
+        lines += ["", "Executing Cluster Transition:", *_simulated_event_lines(simulation.outcome.notes), *clock]
         lines += ["", "Revised Cluster Status:", *_status_lines(simulation.after, options)]
 
     return lines
@@ -115,7 +115,7 @@ def _status_warning_lines(cluster_state: ObservedClusterState) -> list[str]:
     return lines
 
 
-def _note_bullet_lines(notes: tuple[SimulatedEventNote, ...]) -> list[str]:
+def _simulated_event_lines(notes: tuple[SimulatedEventNote, ...]) -> list[str]:
     """Format the messages about simulated events as crm_simulate's bullet list, omitting errors.
 
     Messages that appear only in the text output, and not in the XML output, get no bullet.
@@ -140,13 +140,13 @@ def _score_section(simulation: Simulation, output_parts: OutputParts) -> list[st
     if not parts:
         return []
     # Print the scores without bullets, as Pacemaker 2.1.5 does, because scripts pick fields by their position in the line.
-    lines = [_allocation_text(item) for item in scores_and_utilization(simulation.plan, output_parts)]
+    lines = [_score_or_utilization_line(item) for item in scores_and_utilization(simulation.plan, output_parts)]
     if output_parts.quiet and output_parts.scores:
         return lines
     return [*([] if output_parts.quiet else [""]), f"{' and '.join(parts)}:", *lines]
 
 
-def _summary_lines(plan: Plan) -> list[str]:
+def _plan_summary_lines(plan: Plan) -> list[str]:
     """Return the lines of crm_simulate's "Transition Summary" section.
 
     Two quirks of Pacemaker are reproduced. An action on a node, such as fencing, is omitted if it has no reason. A resource
@@ -170,7 +170,7 @@ def _summary_lines(plan: Plan) -> list[str]:
 
 def score_lines(plan: Plan) -> list[str]:
     """Return the scores as `crm_simulate -sS -Q` prints them."""
-    return [_allocation_text(score) for score in plan.scores]
+    return [_score_or_utilization_line(score) for score in plan.scores]
 
 
 def scores_and_utilization(plan: Plan, output_parts: OutputParts) -> list[Score | UtilizationRecord]:
@@ -185,7 +185,7 @@ def scores_and_utilization(plan: Plan, output_parts: OutputParts) -> list[Score 
     return [*found, *(plan.scores[at:] if output_parts.scores else ())]
 
 
-def _allocation_text(item: Score | UtilizationRecord) -> str:
+def _score_or_utilization_line(item: Score | UtilizationRecord) -> str:
     if isinstance(item, UtilizationRecord):
         values = "".join(f" {name}={value}" for name, value in item.values)
         if item.resource:
@@ -231,9 +231,9 @@ def configuration_problems(simulation: Simulation) -> list[Report]:
 
 def unpacking_errors(cib: etree._Element, now_s: int) -> list[Report]:
     """Return the errors about configuration items that the scheduler discards while it reads the CIB."""
-    from standfast.scheduler.plan import reports_from_unpacking
+    from standfast.scheduler.plan import configuration_errors_and_warnings
 
-    return [report for report in reports_from_unpacking(cib, now_s) if report.severity is Severity.ERROR]
+    return [report for report in configuration_errors_and_warnings(cib, now_s) if report.severity is Severity.ERROR]
 
 
 def simulation_output_text(simulation: Simulation, options: SimulateOptions) -> str:
@@ -242,7 +242,7 @@ def simulation_output_text(simulation: Simulation, options: SimulateOptions) -> 
 
 def summary(simulation: Simulation) -> list[str]:
     """Return only the lines of the transition summary."""
-    return [] if simulation.plan is None else _summary_lines(simulation.plan)
+    return [] if simulation.plan is None else _plan_summary_lines(simulation.plan)
 
 
 def _optional_status_sections(cluster_state: ObservedClusterState, options: SimulateOptions) -> list[list[str]]:
@@ -262,7 +262,7 @@ def _optional_status_sections(cluster_state: ObservedClusterState, options: Simu
     return found
 
 
-def graph_text(simulation: Simulation) -> str:
+def transition_graph_xml_text(simulation: Simulation) -> str:
     """Return the transition graph as `crm_simulate -G` writes it."""
     from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 
@@ -271,7 +271,7 @@ def graph_text(simulation: Simulation) -> str:
     return _indented_xml(transition_graph_xml(simulation.plan.graph, simulation.cluster))
 
 
-def dot_text(simulation: Simulation, *, all_actions: bool = False, ids: bool = False) -> str:
+def transition_graph_dot_text(simulation: Simulation, *, all_actions: bool = False, ids: bool = False) -> str:
     """Return the action graph for dot(1), as `crm_simulate -D` writes it."""
     from standfast.scheduler.graph_xml_and_dot import transition_graph_dot
 

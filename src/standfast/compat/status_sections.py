@@ -55,11 +55,11 @@ def describe_fencing_record(record: Record, records: Sequence[Record], *, is_ful
     text += f" {_FENCING_STATE_TEXT.get(record['phase'], record['phase'])}"
     text += f" ({record['reason']})" if record["phase"] == "failed" and record["reason"] else ""
     text += f" at {iso_text(record['completed_s'])}" if ended else ""
-    later = _node_of_later_successful_fencing(record, records) if record["phase"] == "failed" else ""
+    later = _node_that_later_fenced_target(record, records) if record["phase"] == "failed" else ""
     return text + (f" (a later attempt from {later} succeeded)" if later else "")
 
 
-def _node_of_later_successful_fencing(record: Record, records: Sequence[Record]) -> str:
+def _node_that_later_fenced_target(record: Record, records: Sequence[Record]) -> str:
     for other in records:
         same = other["target"] == record["target"] and other["action"] == record["action"]
         if same and other["phase"] == "success" and other["completed_s"] >= record["completed_s"]:

@@ -13,7 +13,7 @@ from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cib_values import INFINITY, escape_xml
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus
 from standfast.compat.date_text import Date, ctime_text, iso_text
-from standfast.compat.exit_codes import exec_status_text, interval_text, is_masked_probe_failure, ocf_exit_code_text
+from standfast.compat.exit_codes import exec_status_text, interval_text, is_probe_failure_treated_as_stopped, ocf_exit_code_text
 from standfast.compat.status_sections import Ticket, ticket_line
 from standfast.compat.status_sections import fencing_history_sections as fencing_sections
 from standfast.compat.status_text_parts import (
@@ -235,7 +235,7 @@ def attributes_section(situation: ObservedClusterState, view: StatusDisplayOptio
 def history_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> list[str]:
     """Return the section that lists the operation history, or only the fail counts, by node and resource."""
     page = BulletListBuilder()
-    online = history_nodes(situation, view)
+    online = nodes_in_history_section(situation, view)
     if not online:
         return []
 
@@ -262,7 +262,7 @@ def history_section(situation: ObservedClusterState, view: StatusDisplayOptions,
     return page.lines
 
 
-def history_nodes(situation: ObservedClusterState, view: StatusDisplayOptions) -> list[NodeStatus]:
+def nodes_in_history_section(situation: ObservedClusterState, view: StatusDisplayOptions) -> list[NodeStatus]:
     """Return the online nodes that `view` selects, in the order of the CIB's status section."""
     first = {operation.node: at for at, operation in reversed(list(enumerate(situation.operations)))}
     online = [node for node in situation.nodes if node.online and matches_node_filter(view, node.name)]
@@ -329,7 +329,7 @@ def shown_failures(situation: ObservedClusterState, view: StatusDisplayOptions) 
     return [
         operation
         for operation in situation.failures
-        if not is_masked_probe_failure(operation.task, operation.interval_ms, operation.rc, operation.status)
+        if not is_probe_failure_treated_as_stopped(operation.task, operation.interval_ms, operation.rc, operation.status)
         and matches_node_filter(view, operation.node)
         and matches_resource_filter(view, operation.resource)
     ]
@@ -337,7 +337,7 @@ def shown_failures(situation: ObservedClusterState, view: StatusDisplayOptions) 
 
 def failures_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> list[str]:
     """Return the "Failed Resource Actions" section, or no lines if nothing has failed."""
-    line = _technical_failure_line if view.detail else _friendly_failure_line
+    line = _detailed_failure_line if view.detail else _friendly_failure_line
     return section("Failed Resource Actions", [line(operation, date) for operation in shown_failures(situation, view)])
 
 
@@ -361,7 +361,7 @@ def _operation_resource_name(operation: OperationStatus) -> str:
     return operation.key.removesuffix(tail) if operation.key.endswith(tail) else strip_instance_number(operation.resource)
 
 
-def _technical_failure_line(operation: OperationStatus, date: Date) -> str:
+def _detailed_failure_line(operation: OperationStatus, date: Date) -> str:
     key = operation.key or f"{operation.resource}_{operation.task}_{operation.interval_ms}"
     text = f"{key} on {operation.node} '{ocf_exit_code_text(operation.rc)}' ({operation.rc}): call={operation.call}"
     text += f", status='{exec_status_text(operation.status)}'"

@@ -168,7 +168,7 @@ def subtree_matches_resource_filter(resource: ResourceStatus, view: StatusDispla
     )
 
 
-def passes_node_filter(resource: ResourceStatus, view: StatusDisplayOptions) -> bool:
+def resource_matches_node_filter(resource: ResourceStatus, view: StatusDisplayOptions) -> bool:
     """Return True if the resource is stopped, or is active on a node that passes the --node filter."""
     nodes = {name for leaf in flatten_resources([resource]) if leaf.active and not leaf.children for name in leaf.nodes}
     return not nodes or any(matches_node_filter(view, name) for name in nodes)

@@ -8,14 +8,14 @@ from dataclasses import replace
 from standfast.base.cib_values import is_true
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus, node_state
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
-from standfast.compat.exit_codes import is_masked_probe_failure, ocf_exit_code_text
+from standfast.compat.exit_codes import is_probe_failure_treated_as_stopped, ocf_exit_code_text
 from standfast.compat.status_text_parts import (
     BulletListBuilder,
     StatusDisplayOptions,
     matches_node_filter,
     matches_resource_filter,
-    passes_node_filter,
     pluralized_count,
+    resource_matches_node_filter,
     sorted_nodes,
     strip_instance_number,
     subtree_matches_resource_filter,
@@ -123,10 +123,10 @@ def is_shown_in_resource_list(resource: ResourceStatus, view: StatusDisplayOptio
         return False
     if view.by_node:
         return not is_fully_active(resource)
-    return passes_node_filter(resource, view) if is_partly_active(resource) else view.inactive
+    return resource_matches_node_filter(resource, view) if is_partly_active(resource) else view.inactive
 
 
-def shown_members(group: ResourceStatus, view: StatusDisplayOptions) -> list[ResourceStatus]:
+def group_members_to_show(group: ResourceStatus, view: StatusDisplayOptions) -> list[ResourceStatus]:
     """Return the group members to display. Members named by --resource are shown even if they are inactive."""
     return [
         child
@@ -136,13 +136,13 @@ def shown_members(group: ResourceStatus, view: StatusDisplayOptions) -> list[Res
     ]
 
 
-def shown_instances(clone: ResourceStatus, view: StatusDisplayOptions) -> list[ResourceStatus]:
+def clone_instances_to_show(clone: ResourceStatus, view: StatusDisplayOptions) -> list[ResourceStatus]:
     """Return the clone instances that pass the filters in the display options `view`."""
     is_whole = matches_resource_filter(view, clone.id)
     return [
         child
         for child in clone.children
-        if passes_node_filter(child, view) and (is_whole or subtree_matches_resource_filter(child, view))
+        if resource_matches_node_filter(child, view) and (is_whole or subtree_matches_resource_filter(child, view))
     ]
 
 
@@ -183,7 +183,7 @@ def _add_bundle_lines(
         address, container, child, connection = _bundle_replica_parts(replica)
         parts = [part for part in (address, child, container, connection) if part is not None]
         wanted = [part for part in parts if is_whole or matches_resource_filter(view, part.id)]
-        if not wanted or not passes_node_filter(container, view):
+        if not wanted or not resource_matches_node_filter(container, view):
             continue
         if view.detail or not is_whole:
             if several:
@@ -304,7 +304,7 @@ def _find_not_installed_probe(
     name = resource.id if parent is None or not parent.children else strip_instance_number(parent.children[0].id)
     for operation in situation.failures:
         is_here = operation.key.rsplit("_", 2)[0] == name and node.lower() in {"", operation.node.lower()}
-        if is_here and is_masked_probe_failure(operation.task, operation.interval_ms, operation.rc, operation.status):
+        if is_here and is_probe_failure_treated_as_stopped(operation.task, operation.interval_ms, operation.rc, operation.status):
             return operation
     return None
 
@@ -316,7 +316,7 @@ def _add_group_lines(
     view: StatusDisplayOptions,
     parent: ResourceStatus | None,
 ) -> None:
-    children = shown_members(group, view)
+    children = group_members_to_show(group, view)
     if view.brief:  # The brief output also counts stopped members, so do not filter them out.
         children = [
             child
@@ -374,12 +374,12 @@ def _add_clone_lines(
     full: list[ResourceStatus] = []
     promoted: list[str] = []
     started: list[str] = []
-    for child in shown_instances(clone, view):
+    for child in clone_instances_to_show(clone, view):
         where = _node_for_clone_summary(clone, child, situation, view)
         if where is None:
             full.append(child)
         elif where and matches_node_filter(view, where):
-            (promoted if _most_relevant_role(child) in {"Promoted", "Master"} else started).append(where)
+            (promoted if _promoted_or_own_role(child) in {"Promoted", "Master"} else started).append(where)
 
     stopped = (
         _nodes_without_instance(clone, situation, view, len(promoted) + len(started)) if view.inactive and not view.detail else {}
@@ -412,7 +412,7 @@ def _clone_title(clone: ResourceStatus) -> str:
     return f"Clone Set: {clone.id} [{child}]" + (f" ({', '.join(words)})" if words else "")
 
 
-def _most_relevant_role(resource: ResourceStatus) -> str:
+def _promoted_or_own_role(resource: ResourceStatus) -> str:
     """Return the promoted role if any primitive in the resource has it, otherwise the resource's own role."""
     roles = {leaf.role for leaf in all_primitives([resource])}
     return next((role for role in ("Promoted", "Master") if role in roles), resource.role)
@@ -462,14 +462,14 @@ def _nodes_without_instance(
     busy = {node for leaf in all_primitives([clone]) for node in leaf.nodes}
     usual = "Stopped (disabled)" if _instances_have_target_role(clone, "stopped") else "Stopped"
     titles: dict[str, list[str]] = {}
-    for name in sorted(_clone_candidate_nodes(clone, situation) - busy, key=node_name_sort_key):
+    for name in sorted(_nodes_allowed_for_clone(clone, situation) - busy, key=node_name_sort_key):
         if matches_node_filter(view, name):
             probe = _find_not_installed_probe(clone, clone, name, situation)
             titles.setdefault(f"Stopped ({ocf_exit_code_text(probe.rc)})" if probe else usual, []).append(name)
     return {title: titles[title] for title in sorted(titles)}
 
 
-def _clone_candidate_nodes(clone: ResourceStatus, situation: ObservedClusterState) -> set[str]:
+def _nodes_allowed_for_clone(clone: ResourceStatus, situation: ObservedClusterState) -> set[str]:
     if clone.candidates is not None:
         return set(clone.candidates)
     # A status from an older Standfast release does not list the nodes on which a clone may run.

@@ -21,8 +21,8 @@ from standfast.compat.status_sections import fence_event_attributes as fence_eve
 from standfast.compat.status_text import (
     fail_count,
     has_mixed_versions,
-    history_nodes,
     node_history,
+    nodes_in_history_section,
     shown_attributes,
     shown_bans,
     shown_failures,
@@ -41,15 +41,15 @@ from standfast.compat.status_text_parts import (
     subtree_matches_resource_filter,
 )
 from standfast.compat.status_text_resources import (
+    clone_instances_to_show,
     feature_set,
+    group_members_to_show,
     is_disabled,
     is_globally_unique,
     is_promotable,
     is_shown_in_resource_list,
     primitives_on_node,
     resource_if_clone,
-    shown_instances,
-    shown_members,
 )
 from standfast.scheduler.cluster_options import interval_ms
 
@@ -128,7 +128,7 @@ def add_status_sections(tree: XmlBuilder, situation: ObservedClusterState, view:
         _add_failures(tree, situation, view)
 
 
-def timings_xml(request: str, timings: Sequence[tuple[str, float]]) -> str:
+def simulation_profile_xml(request: str, timings: Sequence[tuple[str, float]]) -> str:
     """Return the XML document of `crm_simulate --profile`, with the duration for each file."""
     tree = begin_pacemaker_result(request)
     if timings:
@@ -282,9 +282,9 @@ def add_resource_element(
 
 def _shown_children(resource: ResourceStatus, view: StatusDisplayOptions) -> list[ResourceStatus]:
     if resource.kind == "group":
-        return shown_members(resource, view)
+        return group_members_to_show(resource, view)
     if resource.kind in {"clone", "bundle"}:
-        return shown_instances(resource, view)
+        return clone_instances_to_show(resource, view)
     return [part for part in resource.children if matches_resource_filter(view, part.id)]
 
 
@@ -328,7 +328,7 @@ def _add_node_attributes(tree: XmlBuilder, situation: ObservedClusterState, view
 
 
 def _add_node_history(tree: XmlBuilder, situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> None:
-    online = history_nodes(situation, view)
+    online = nodes_in_history_section(situation, view)
     if not online:
         return
     with tree.open("node_history"):

@@ -51,10 +51,10 @@ def elements(xml: str) -> Iterator[tuple[str, dict[str, str]]]:
         if in_comment or part.startswith("!--"):
             in_comment = "-->" not in part
         elif part and part[0] not in "/!?":
-            yield _start_tag(part)
+            yield _parse_start_tag(part)
 
 
-def _start_tag(text: str) -> tuple[str, dict[str, str]]:
+def _parse_start_tag(text: str) -> tuple[str, dict[str, str]]:
     """Parse the start tag at the beginning of `text`, which lacks the leading `<`, into (name, attributes)."""
     pieces = text.split('"')
     attributes: dict[str, str] = {}

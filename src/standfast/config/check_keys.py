@@ -93,9 +93,9 @@ class CheckedCorosyncConf:
                 names = [name.rpartition(".")[2] for name in SECTIONS if name.rpartition(".")[0] == path]
                 what = f"unknown section {item.name} {{ }}" + (f" in {path}" if path else "")
                 self.warn("unknown-section", what, item.source_position, self._did_you_mean(item.name, names))
-                self._keep_unknown_section(item, inner)
+                self._record_keys_of_unknown_section(item, inner)
 
-    def _keep_unknown_section(self, section: Section, path: str) -> None:
+    def _record_keys_of_unknown_section(self, section: Section, path: str) -> None:
         """Add all keys of an unknown section to `self.unknown`. No warning is added, because the section itself already has
         one.
         """
@@ -103,7 +103,7 @@ class CheckedCorosyncConf:
             if isinstance(item, KeyValueLine):
                 self.unknown.append((f"{path}.{item.key}", item.value))
             else:
-                self._keep_unknown_section(item, f"{path}.{item.name}")
+                self._record_keys_of_unknown_section(item, f"{path}.{item.name}")
 
     def _check_key(self, item: KeyValueLine, path: str, key_path: str) -> None:
         table = SECTIONS.get(path, {})

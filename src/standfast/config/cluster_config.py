@@ -208,7 +208,7 @@ DEFAULT_TOKEN_MS = 1000
 DEFAULT_TOKEN_COEFFICIENT_MS = 0
 COROSYNC_TOKEN_COEFFICIENT_MS = 650
 TOKEN_MS_MAX = 3_600_000
-TOKEN_WARNING_PERCENT = 75
+DEFAULT_TOKEN_WARNING_PERCENT = 75
 DEFAULT_FAILURE_TIMEOUT_FLOOR_MS = 375
 LEASE_MS = 1750
 DEFAULT_FIRST_LINK_PORT = 5405
@@ -235,7 +235,7 @@ class TotemConfig:
     transport: str = "knet"
     token_ms: int = DEFAULT_TOKEN_MS
     token_coefficient_ms: int = DEFAULT_TOKEN_COEFFICIENT_MS
-    token_warning_percent: int = TOKEN_WARNING_PERCENT
+    token_warning_percent: int = DEFAULT_TOKEN_WARNING_PERCENT
     ip_version: str = "ipv6-4"
     ip_dscp: int = 0
     keyfile: str = KEYFILE

@@ -18,7 +18,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.config.cluster_config import LINE_BYTES_MAX, ClusterConfig, KeyValueLine, NodeConfig, Section, parse_section_tree
 
-_PATH_COMPONENT = re.compile(r"(?P<name>[A-Za-z0-9_]+)(?:\[(?P<number>[0-9]{1,3})\])?")
+_KEY_PATH_COMPONENT_PATTERN = re.compile(r"(?P<name>[A-Za-z0-9_]+)(?:\[(?P<number>[0-9]{1,3})\])?")
 
 
 def serialize_config(config: ClusterConfig) -> str:
@@ -45,7 +45,7 @@ def set_value(text: str, path: str, value: str | None) -> str:
         raise Refused(*faults, exit_code=EXIT_CONFIG)
 
     *steps, key = path.split(".")
-    if not _PATH_COMPONENT.fullmatch(key):
+    if not _KEY_PATH_COMPONENT_PATTERN.fullmatch(key):
         raise Refused(error("config.path", f"{path} is not a path to a key", "", "for example, totem.token"))
     if value is not None and (
         any(char < " " or char in "{\x7f" for char in value) or len(f"{key}: {value}".encode()) > LINE_BYTES_MAX - 16
@@ -70,7 +70,7 @@ def _find_section(tree: Section, section_names: list[str], path: str) -> tuple[S
     """
     section = tree
     for depth, step in enumerate(section_names):
-        match = _PATH_COMPONENT.fullmatch(step)
+        match = _KEY_PATH_COMPONENT_PATTERN.fullmatch(step)
         if match is None:
             remedy = "for example, nodelist.node[0].name"
             raise Refused(error("config.path", f"{path} is not a path to a key", repr(step), remedy))
@@ -244,7 +244,7 @@ LIVE_RELOAD_KEYS = ("quorum.expected_votes", "standfast.silence_floor_ms", "tote
 Keys in the `logging` section do so too.
 """
 
-NODELIST_RELOAD_PREFIXES = ("nodelist.", "quorum.")
+NODELIST_AND_QUORUM_KEY_PREFIXES = ("nodelist.", "quorum.")
 """The prefixes of the corosync.conf keys for the nodelist and the quorum rules.
 
 A reload applies these keys without a restart only if the change is safe for quorum (engine/embedded/cluster_reload.py).
@@ -258,7 +258,7 @@ An unconfirmed change is rolled back.
 
 _QUORUM_DEVICE_PATH = "quorum.device"
 
-_KEYS_NEEDING_NO_RELOAD = (
+_KEYS_NOT_REPORTED_AS_CHANGED = (
     "totem.config_version",
     "standfast.lease_given_ms",
     "standfast.minimum_key",
@@ -287,7 +287,11 @@ between releases.
 
 
 def setting_values_by_name(config: ClusterConfig) -> dict[str, str]:
-    """Return the repr of every setting, keyed and sorted by its dotted name."""
+    """Return the repr of every setting, keyed and sorted by its dotted name.
+
+    Nodes of different releases compare digests of these texts. The names of the configuration's classes and fields appear in
+    the texts, so those names are part of the protocol.
+    """
     found: dict[str, str] = {}
     parts: dict[str, Any] = {
         "totem": config.totem,
@@ -358,7 +362,7 @@ def changed_setting_names(
     """Return the names of the changed settings as two tuples: those that apply immediately, and those that need a restart."""
     before, after = setting_values_by_name(running_config), setting_values_by_name(new)
     differing = (name for name in sorted({**before, **after}) if before.get(name) != after.get(name))
-    names = [name for name in differing if name not in _KEYS_NEEDING_NO_RELOAD and not name.endswith(".position")]
+    names = [name for name in differing if name not in _KEYS_NOT_REPORTED_AS_CHANGED and not name.endswith(".position")]
     is_token_named = any(name in names for name in ("totem.token", "totem.token_coefficient"))
     if running_config.own.implied_coefficient_ms != new.own.implied_coefficient_ms and not is_token_named:
         names.append("totem.token_coefficient")
@@ -370,7 +374,9 @@ def changed_setting_names(
         if name == _QUORUM_DEVICE_PATH:
             return is_relisted and _adds_or_removes_qnetd(running_config, new)
         return (
-            name in LIVE_RELOAD_KEYS or name.startswith("logging.") or (is_relisted and name.startswith(NODELIST_RELOAD_PREFIXES))
+            name in LIVE_RELOAD_KEYS
+            or name.startswith("logging.")
+            or (is_relisted and name.startswith(NODELIST_AND_QUORUM_KEY_PREFIXES))
         )
 
     live = tuple(filter(is_live, names))

@@ -112,7 +112,7 @@ def _obsolete_key(note: str, cmap: str = "str") -> KeyDefinition:
     return KeyDefinition(cmap, "", 0, U32 if cmap == "u32" else 0, use=KeySupportLevel.OLD, note=note)
 
 
-_NOTE_UNUSED = "has no effect"
+_NOTE_NO_EFFECT = "has no effect"
 _NOTE_NO_TOTEM_TOKEN = "has no effect: there is no rotating token here"
 _NOTE_KNET_KEY_IGNORED = "has no effect: links are watched by Standfast's own heartbeats"
 _NOTE_ALWAYS_ENCRYPTED = "has no effect: all traffic is encrypted with the authkey"
@@ -243,8 +243,8 @@ DEVICE: Mapping[str, KeyDefinition] = {
     "model": _choice_key("net", "openstack", note="the source of the third vote: corosync-qnetd, or a lock in Neutron"),
     "votes": _number_key("u32", 1, 0, U8, "counts as 1"),
     "timeout": _number_key("u32", 10_000, 1, note="ms for which the last vote stays valid without the server"),
-    "sync_timeout": _ignored_key(_number_key("u32", 30_000, 1), _NOTE_UNUSED),
-    "master_wins": _ignored_key(_zero_or_one_key(), _NOTE_UNUSED),
+    "sync_timeout": _ignored_key(_number_key("u32", 30_000, 1), _NOTE_NO_EFFECT),
+    "master_wins": _ignored_key(_zero_or_one_key(), _NOTE_NO_EFFECT),
 }
 
 DEVICE_NET: Mapping[str, KeyDefinition] = {
@@ -288,14 +288,14 @@ LOG_TARGET: Mapping[str, KeyDefinition] = {
 LOGGING: Mapping[str, KeyDefinition] = {
     **LOG_TARGET,
     "timestamp": _choice_key("on", "off", "hires", default="hires", note="a timestamp on each line; hires: with milliseconds"),
-    "fileline": _ignored_key(_on_off_key("off"), _NOTE_UNUSED),
-    "function_name": _ignored_key(_on_off_key("off"), _NOTE_UNUSED),
+    "fileline": _ignored_key(_on_off_key("off"), _NOTE_NO_EFFECT),
+    "function_name": _ignored_key(_on_off_key("off"), _NOTE_NO_EFFECT),
     "blackbox": _ignored_key(_on_off_key("on"), "has no effect: there is no flight recorder"),
 }
 
 SYSTEM: Mapping[str, KeyDefinition] = {
     "sched_rr": _on_off_key("yes", "engine and address keeper get real-time priority"),
-    "priority": _ignored_key(_text_key("max"), _NOTE_UNUSED),
+    "priority": _ignored_key(_text_key("max"), _NOTE_NO_EFFECT),
     "state_dir": _ignored_key(_text_key("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR sets the directory"),
     "qb_ipc_type": _ignored_key(_choice_key("native", "shm", "socket"), "has no effect: local tools use a Unix socket"),
     "move_to_root_cgroup": _choice_key(
@@ -328,9 +328,9 @@ ETCD: Mapping[str, KeyDefinition] = {
 }
 
 _RESOURCE_MONITOR_KEYS = {
-    "recovery": _ignored_key(_text_key(), _NOTE_UNUSED),
-    "max": _ignored_key(_text_key(), _NOTE_UNUSED),
-    "poll_period": _ignored_key(_number_key("u64"), _NOTE_UNUSED),
+    "recovery": _ignored_key(_text_key(), _NOTE_NO_EFFECT),
+    "max": _ignored_key(_text_key(), _NOTE_NO_EFFECT),
+    "poll_period": _ignored_key(_number_key("u64"), _NOTE_NO_EFFECT),
 }
 
 SECTIONS: Mapping[str, Mapping[str, KeyDefinition]] = {
@@ -401,7 +401,7 @@ def cmap_keys(config: ClusterConfig, local: NodeConfig | None = None) -> tuple[C
     return tuple(keys[name] for name in sorted(keys) if name not in _SECRET_KEYS)
 
 
-def changed_keys(before: ClusterConfig, after: ClusterConfig) -> tuple[str, ...]:
+def describe_changed_keys(before: ClusterConfig, after: ClusterConfig) -> tuple[str, ...]:
     """Return a readable description of each key that differs between two files, such as `totem.token=2000 (was 1000)`."""
     old, new = (
         {name: value for name, _, value in _section_cmap_entries(config.tree, "") if name not in _KEYS_OMITTED_FROM_DIFF}

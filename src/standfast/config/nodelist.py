@@ -51,7 +51,7 @@ def _ip_version(address: str) -> int:
         return 0
 
 
-def with_legacy_members_as_nodelist(tree: Section) -> Section:
+def convert_legacy_members_to_nodelist(tree: Section) -> Section:
     """Convert the `member { memberaddr }` entries of an old corosync.conf into a nodelist, and return the new tree.
 
     Corosync 1 and 2 used such entries with udpu. Members on different rings are matched by position. A tree that already has a
@@ -263,14 +263,14 @@ def local_node(config: ClusterConfig, host_addresses: Iterable[str], uname: str)
         what = f"this host has the addresses of nodes {' and '.join(str(node.id) for node in found)}"
         remedy = "give each node a name: line with its uname -n"
     else:
-        what, why = "this host is not in the nodelist", f"{why}; the nodelist has {', '.join(listed_addresses(config))}"
+        what, why = "this host is not in the nodelist", f"{why}; the nodelist has {', '.join(all_node_addresses(config))}"
         remedy = "add this host to the nodelist, correct its ring0_addr, or bring its interface up"
     raise Refused(error("config.local-node", what, why, remedy), exit_code=EXIT_CONFIG)
 
 
 NO_ADDRESS_CODE = "engine.no-address"
 """The report code for a host that cannot join the cluster because it has none of its configured addresses."""
-_CORRECT_ADDRESS_REMEDY = "correct ring0_addr on every node: crm corosync edit"
+_FIX_RING_ADDRESS_REMEDY = "correct ring0_addr on every node: crm corosync edit"
 
 
 class HostAddress(NamedTuple):
@@ -294,7 +294,7 @@ class Interface(NamedTuple):
     addresses: tuple[HostAddress, ...]
 
 
-def listed_addresses(config: ClusterConfig) -> tuple[str, ...]:
+def all_node_addresses(config: ClusterConfig) -> tuple[str, ...]:
     """Return the addresses of all nodes, in file order."""
     return tuple(address for node in config.nodelist for _, address in node.addresses)
 
@@ -312,7 +312,7 @@ def broken_link_reports(
     except Refused as refused:
         # This host matches either no nodelist entry or several.
         # If it has any listed address, it matches several, and the original error says so.
-        return refused.reports if usable_addresses else (_not_in_nodelist_error(listed_addresses(config), interfaces, uname),)
+        return refused.reports if usable_addresses else (_not_in_nodelist_error(all_node_addresses(config), interfaces, uname),)
     if not any(is_host_name(address) for _, address in node.addresses) and any(
         address in usable_addresses for _, address in node.addresses
     ):
@@ -330,7 +330,7 @@ def _not_in_nodelist_error(nodelist_addresses: Sequence[str], interfaces: Sequen
         return _unresolved_name_error(" or ".join(names), interfaces)
     what = "this host is not in the nodelist of corosync.conf"
     why = f"that has {', '.join(nodelist_addresses)}; this host has {_describe_interfaces(interfaces)}, and uname -n is {uname}"
-    remedy = f"{_CORRECT_ADDRESS_REMEDY}; or give this host its address. The node then starts automatically"
+    remedy = f"{_FIX_RING_ADDRESS_REMEDY}; or give this host its address. The node then starts automatically"
     return error(NO_ADDRESS_CODE, *(_unusable_address_fault(nodelist_addresses, interfaces) or (what, why, remedy)))
 
 
@@ -339,7 +339,7 @@ def _missing_address_error(node: NodeConfig, interfaces: Sequence[Interface]) ->
     if names := [address for address in addresses if is_host_name(address)]:
         return _unresolved_name_error(names[0], interfaces)
     what = f"this host does not have the address that corosync.conf gives it, {' or '.join(addresses)}"
-    remedy = f"{_CORRECT_ADDRESS_REMEDY}; or give this host the address. The node then starts automatically"
+    remedy = f"{_FIX_RING_ADDRESS_REMEDY}; or give this host the address. The node then starts automatically"
     return error(
         NO_ADDRESS_CODE,
         *(_unusable_address_fault(addresses, interfaces) or (what, f"it has {_describe_interfaces(interfaces)}", remedy)),

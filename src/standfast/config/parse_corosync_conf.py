@@ -14,9 +14,9 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.config import cluster_config
 from standfast.config.check_keys import CheckedCorosyncConf
 from standfast.config.cluster_config import PARSE_ERRORS_MAX, DeviceConfig, KeyValueLine, Place, Section, parse_section_tree
-from standfast.config.nodelist import NodelistReader, OwnAddress, Resolve, is_host_name, with_legacy_members_as_nodelist
+from standfast.config.nodelist import NodelistReader, OwnAddress, Resolve, convert_legacy_members_to_nodelist, is_host_name
 
-_EMBEDDED_ENGINE_NOTICE_CODES = {"config.no-effect", "config.interface-unused", "config.transport"}
+_KEY_HAS_NO_EFFECT_NOTICE_CODES = {"config.no-effect", "config.interface-unused", "config.transport"}
 """The codes of the notices that tell the user that a key in corosync.conf has no effect.
 
 These notices are dropped with `engine: corosync`, because real Corosync does honour those keys.
@@ -41,10 +41,10 @@ def parse_config(
         what, remedy = "the file is empty", "write totem { } and nodelist { }: see the manual"
         raise Refused(error("config.empty", what, "", remedy, f"{file}:1:1"), exit_code=EXIT_CONFIG)
 
-    conf = CheckedCorosyncConf(file, with_legacy_members_as_nodelist(tree), reports)
+    conf = CheckedCorosyncConf(file, convert_legacy_members_to_nodelist(tree), reports)
     totem = _parse_totem(conf)
     nodes = NodelistReader(conf, totem, resolve, own_address, awaits_names=awaits_names).read()
-    unsaid = _EMBEDDED_ENGINE_NOTICE_CODES if conf.text("standfast.engine") == "corosync" else ()
+    unsaid = _KEY_HAS_NO_EFFECT_NOTICE_CODES if conf.text("standfast.engine") == "corosync" else ()
     config = cluster_config.ClusterConfig(
         totem=replace(totem, links=_links(conf, totem, nodes)),
         nodelist=nodes,

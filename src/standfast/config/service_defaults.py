@@ -22,7 +22,7 @@ from standfast.base.report import Refused, error
 _VARIABLE_ASSIGNMENT_PATTERN = re.compile(r"\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.ASCII)
 
 
-def read_environment(text: str) -> dict[str, str]:
+def parse_environment_file(text: str) -> dict[str, str]:
     """Return the variables that an environment file sets. The last assignment to a variable wins."""
     found: dict[str, str] = {}
     for line in text.replace("\\\n", "").splitlines():
@@ -71,7 +71,7 @@ NO_WATCHDOG_DEVICE_PATH = "/dev/null"
 
 _FLUSH_BY_TIMEOUT_ACTION_WORD = {"flush": True, "noflush": False}
 _SBD_TIMEOUT_ACTIONS = ("reboot", "off", "crashdump")
-_NUMERIC_OPTIONS = {
+_FIELD_BY_NUMERIC_SBD_OPTION = {
     "-1": "watchdog_timeout_s",
     "-C": "crashdump_timeout_s",
     "-I": "read_timeout_s",
@@ -114,7 +114,7 @@ def parse_sbd_settings(text: str, file: str = SBD_SETTINGS_FILES[0]) -> SbdSetti
 
     Raise Refused with exit code 78 if `sbd` would reject the settings.
     """
-    return sbd_settings_from_variables(read_environment(text), file)
+    return sbd_settings_from_variables(parse_environment_file(text), file)
 
 
 def sbd_settings_from_variables(variables: dict[str, str], file: str = SBD_SETTINGS_FILES[0]) -> SbdSettings:
@@ -152,12 +152,12 @@ def with_command_line_options(
         settings = (
             _with_timeout_action(settings, value, origin)
             if option == "-r"
-            else replace(settings, **_fields_for_option(option, value, origin))
+            else replace(settings, **_settings_set_by_sbd_option(option, value, origin))
         )
     return replace(settings, watchdog_device="") if counts["-W"] and counts["-W"] % 2 == 0 else settings
 
 
-def _fields_for_option(option: str, value: str, origin: str) -> dict[str, Any]:
+def _settings_set_by_sbd_option(option: str, value: str, origin: str) -> dict[str, Any]:
     """Return the `SbdSettings` fields that one `sbd` command-line option sets, by field name.
 
     The result is empty for logging options, and for the options that `with_command_line_options` handles itself.
@@ -165,8 +165,8 @@ def _fields_for_option(option: str, value: str, origin: str) -> dict[str, Any]:
     match option:
         case "-s":
             return {"disk_wait_s": _parse_numeric_option(option, value, origin), "is_wait_chosen": True}
-        case _ if option in _NUMERIC_OPTIONS:
-            return {_NUMERIC_OPTIONS[option]: _parse_numeric_option(option, value, origin)}
+        case _ if option in _FIELD_BY_NUMERIC_SBD_OPTION:
+            return {_FIELD_BY_NUMERIC_SBD_OPTION[option]: _parse_numeric_option(option, value, origin)}
         case "-S":
             return {"starts_clean_only": _parse_numeric_option(option, value, origin) == 1}
         case "-w":

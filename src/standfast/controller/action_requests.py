@@ -61,10 +61,14 @@ def prepare_action(
         case "clear_failcount":
             return PreparedAction(_clear_failcount_operations(action, node), completes_on_delivery=True)
         case "do_shutdown":
-            return PreparedAction((status_records.mark_leaving(node, action.node),), StopNode(node), completes_on_delivery=True)
+            return PreparedAction(
+                (status_records.mark_shutting_down(node, action.node),), StopNode(node), completes_on_delivery=True
+            )
         case "delete" | "lrm_delete":
             forget = Forget(((node, action.resource),))
-            return PreparedAction((status_records.forget_history(node, action.resource),), forget, completes_on_delivery=True)
+            return PreparedAction(
+                (status_records.delete_resource_history(node, action.resource),), forget, completes_on_delivery=True
+            )
         case "cancel":
             return PreparedAction(order=_prepare_cancel(action, node, key))
         case _ if action.resource:
@@ -82,7 +86,9 @@ def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, rou
             return PreparedAction(_clear_failcount_operations(action, remote), completes_on_delivery=True)
         case "delete" | "lrm_delete":
             forget = RemoteOrder(remote, Forget(((NodeId(0), action.resource),)))
-            return PreparedAction((status_records.forget_history(remote, action.resource),), forget, completes_on_delivery=True)
+            return PreparedAction(
+                (status_records.delete_resource_history(remote, action.resource),), forget, completes_on_delivery=True
+            )
         case _ if router is None:
             raise Refused(error("controller.no-connection", f"no node has the connection to {remote} at the moment"))
         case "cancel":
@@ -177,7 +183,8 @@ def fail_count_delete_operations(node: NodeKey, resource: str, task: str = "", i
     """
     suffix = f"#{task}_{interval_ms or 0}" if task else "#"
     return tuple(
-        status_records.forget_attributes(node, f"{prefix}-{resource}{suffix}") for prefix in ("fail-count", "last-failure")
+        status_records.delete_transient_attributes_by_prefix(node, f"{prefix}-{resource}{suffix}")
+        for prefix in ("fail-count", "last-failure")
     )
 
 

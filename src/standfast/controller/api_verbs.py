@@ -17,7 +17,7 @@ from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.change_format import OPERATIONS_PER_CHANGE_MAX, Operation, operation_from_json
 from standfast.cib.cib_document import Cib
-from standfast.cib.element_lookup import is_history_of_resources, resource_ids_affected_by_cleanup
+from standfast.cib.element_lookup import history_belongs_to_resources, resource_ids_affected_by_cleanup
 from standfast.cib.schema_upgrade import upgrade_replace_operation
 from standfast.controller import action_requests, cib_queries, status_records, tool_calls
 from standfast.controller.fencing_actions import effective_fencing_config
@@ -83,7 +83,9 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
         raise no_such_node("cib.no-such-node", node_name, [name for _, name in nodes])
 
     meant = resource_ids_affected_by_cleanup(root, wanted, whole=request.flag_argument("whole")) if wanted else ()
-    known = [found for found in cib_queries.resource_histories(root) if not wanted or is_history_of_resources(found[1], meant)]
+    known = [
+        found for found in cib_queries.resource_histories(root) if not wanted or history_belongs_to_resources(found[1], meant)
+    ]
     if wanted and not known and meant == (wanted,) and wanted not in cib_queries.resource_ids(root):
         raise no_such_resource("cib.no-such-resource", wanted, sorted(cib_queries.resource_ids(root)))
 
@@ -100,7 +102,7 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
 
     operations: list[Operation] = []
     for node, resource in cleaned:
-        operations.append(status_records.forget_history(node, resource))
+        operations.append(status_records.delete_resource_history(node, resource))
         operations += action_requests.fail_count_delete_operations(node, resource, task, interval_ms)
 
     user = request.text_argument("user") or "root"
@@ -116,7 +118,7 @@ def _handle_wait_until_idle(request: ApiRequest) -> None:
     request.require_synced_cib()
     out = request.out
     out.propose(event=AwaitSettled(out.answers.register_idle_waiter(out.now.us, request.asker, float(timeout_s))))
-    out.set_answer_timer()
+    out.set_reply_deadline_timer()
 
 
 def _subscribe_to_events(request: ApiRequest) -> None:
@@ -124,11 +126,11 @@ def _subscribe_to_events(request: ApiRequest) -> None:
     request.out.answer(request.out.answers.subscribe(request.asker))
 
 
-def _shutdown(request: ApiRequest) -> None:
+def _handle_node_shutdown(request: ApiRequest) -> None:
     request.require_admin("stop a node")
     request.answer()
     if request.flag_argument("by_engine"):
-        request.node.stop_with_engine()
+        request.node.on_engine_stopping()
     else:
         request.node.terminate()
 
@@ -146,10 +148,10 @@ def _forget_node(request: ApiRequest) -> None:
         why = "a resource connects to it"
         remedy = f"crm configure delete {quoted(name)}, or the resource that it is"
         raise Refused(error("controller.node-active", f"{name} is configured", why, remedy))
-    request.change(status_records.forget_node(found[0]), request.text_argument("user") or "root", "crm_node", {})
+    request.change(status_records.delete_node_and_its_state(found[0]), request.text_argument("user") or "root", "crm_node", {})
 
 
-def _fence(request: ApiRequest) -> None:
+def _handle_fence(request: ApiRequest) -> None:
     action = request.text_argument("action") or "reboot"
     if action not in ("reboot", "off", "on"):
         raise usage_error("action", "reboot, off or on")
@@ -206,7 +208,7 @@ def _seconds_argument(request: ApiRequest, name: str) -> int:
     return value
 
 
-def _handle_local_node(request: ApiRequest) -> None:
+def _handle_local_node_query(request: ApiRequest) -> None:
     request.answer(name=request.managers.name(request.managers.local), node=str(request.managers.local))
 
 
@@ -223,13 +225,13 @@ VERBS: Verbs = {
     "cib.apply": _handle_cib_apply,
     "cib.query": _handle_cib_query,
     "events": _subscribe_to_events,
-    "fence": _fence,
+    "fence": _handle_fence,
     "fence.confirm": _confirm_node_down,
     "fence.devices": _handle_fence_devices_query,
     "fence.history": _handle_fence_history,
     "node.forget": _forget_node,
-    "node.local": _handle_local_node,
-    "node.shutdown": _shutdown,
+    "node.local": _handle_local_node_query,
+    "node.shutdown": _handle_node_shutdown,
     "plan": _handle_plan,
     "releases": _handle_node_releases_query,
     "resource.cleanup": _handle_resource_cleanup,

@@ -9,7 +9,7 @@ from dataclasses import field
 from standfast.base.dataclass import dataclass
 from standfast.scheduler.plan_result import Action, ActionKind
 
-QUEUE_DEPTH_FACTOR = 4
+OUTSTANDING_ACTIONS_PER_SLOT_MAX = 4
 """How many actions a node may have outstanding, as a multiple of the number that it can run in parallel.
 
 The extra actions wait in the node's queue, so that the node never idles. A full queue is refilled in one batch once it is half
@@ -28,8 +28,8 @@ class TransitionLimits:
     unlimited.
 
     `at_a_time` says how many operations each node runs in parallel (executor/load_throttling.py). The coordinator (DC) sends a
-    node QUEUE_DEPTH_FACTOR times that many, so that the node never idles. The rest are held back, and can still be replanned.
-    Failover IPs are exempt from the node limit, because their built-in agent is very cheap.
+    node OUTSTANDING_ACTIONS_PER_SLOT_MAX times that many, so that the node never idles. The rest are held back, and can
+    still be replanned. Failover IPs are exempt from the node limit, because their built-in agent is very cheap.
 
     Invariant: each action is counted from the call of `acquire` until the call of `release`.
     """
@@ -53,7 +53,7 @@ class TransitionLimits:
         migrates = action.operation in MIGRATION_OPERATIONS and self.migration_limit > 0
         if migrates and any(self._migrating[node] >= self.migration_limit for node in _migration_nodes(action)):
             return False
-        return not _counts_against_node_limit(action) or _node_counted_for_limit(action) not in self._full
+        return not _counts_against_node_limit(action) or _node_whose_limit_applies(action) not in self._full
 
     def was_capacity_freed_since_last_call(self) -> bool:
         """Return True if actions that a limit has held back may now be able to start. Each call resets the answer to False."""
@@ -75,9 +75,9 @@ class TransitionLimits:
             for node in _migration_nodes(action):
                 self._migrating[node] += delta
         if _counts_against_node_limit(action):
-            node = _node_counted_for_limit(action)
+            node = _node_whose_limit_applies(action)
             self._on_node[node] += delta
-            most = QUEUE_DEPTH_FACTOR * self.at_a_time.get(node, DEFAULT_ACTION_LIMIT)
+            most = OUTSTANDING_ACTIONS_PER_SLOT_MAX * self.at_a_time.get(node, DEFAULT_ACTION_LIMIT)
             if self._on_node[node] >= most:
                 self._full.add(node)
             elif node in self._full and self._on_node[node] <= most // 2:
@@ -89,7 +89,7 @@ def _counts_against_node_limit(action: Action) -> bool:
     return action.kind is ActionKind.RSC_OP and not action.uses_builtin_ipaddr2
 
 
-def _node_counted_for_limit(action: Action) -> str:
+def _node_whose_limit_applies(action: Action) -> str:
     """Return the node whose limit on concurrent actions applies to `action`.
 
     For an action on a Pacemaker Remote node, that is the cluster node that holds the remote connection.

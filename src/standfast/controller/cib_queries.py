@@ -84,7 +84,7 @@ def online_nodes(root: Element) -> frozenset[NodeId]:
     return frozenset(NodeId(int(key)) for state in states if (key := state.get("id", "")).isdecimal())
 
 
-def failed_stops(root: Element, node: NodeId) -> tuple[str, ...]:
+def resources_with_failed_stop(root: Element, node: NodeId) -> tuple[str, ...]:
     """Return the resources whose last operation on `node` was a failed stop."""
     state = element_lookup.node_state(root, str(node))
     if state is None:
@@ -98,7 +98,7 @@ def failed_stops(root: Element, node: NodeId) -> tuple[str, ...]:
     return tuple(failed)
 
 
-def expected_state(root: Element, node: NodeId) -> str:
+def expected_node_state(root: Element, node: NodeId) -> str:
     """Return the `expected` attribute of the node's node_state element: "member", "down", or "" if the node was never seen."""
     state = element_lookup.node_state(root, str(node))
     if state is None:
@@ -117,7 +117,7 @@ def may_start_resources_without_quorum(root: Element) -> bool:
 
 
 def openstack_mode(root: Element) -> str:
-    """Return the OpenStack mode ("pairs", "exclusive" or "fenced"), or "" if no cloud is configured."""
+    """Return the OpenStackNodeMachine mode ("pairs", "exclusive" or "fenced"), or "" if no cloud is configured."""
     if not cluster_option(root, wanted_addresses.CLOUD, "").strip():
         return ""
     return wanted_addresses.configured_openstack_mode(root, []).value

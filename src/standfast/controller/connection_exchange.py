@@ -21,7 +21,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.side_messages import SideMessageCodec
 from standfast.engine.engine_contract import View
 
-SINCE_LEVEL = 4
+CONNECTION_LISTS_PROTOCOL_LEVEL = 4
 """The first version of the cluster protocol in which nodes exchange lists of TCP connections (base/releases.py)."""
 
 SHARED_CONNECTIONS_MAX = 20_000
@@ -31,7 +31,7 @@ each other member.
 STORED_CONNECTIONS_MAX = 3 * SHARED_CONNECTIONS_MAX
 """The maximum number of client TCP connections that this node stores for the failover IPs of all other nodes together."""
 STORED_ADDRESSES_MAX = 1024
-IP_CHARS_MAX = 45
+IP_ADDRESS_LENGTH_MAX = 45
 
 UPDATE_BYTES_MAX = 16_000
 """The most bytes of TCP connection data in one list update.
@@ -44,10 +44,10 @@ UPDATE_INTERVAL_US_MIN = 50 * US_PER_MS
 """
 DELIVERY_TIMEOUT_US = 15 * US_PER_S
 """How long a node waits to receive its own broadcast of a list update. After that, it assumes a loss and resends its lists."""
-REQUEST_INTERVAL_US_MIN = 5 * US_PER_S
+LISTS_REQUEST_INTERVAL_US_MIN = 5 * US_PER_S
 """The minimum time between two broadcasts in which this node asks the others for their complete TCP connection lists."""
 
-PORTS_BYTES = 4
+PORT_PAIR_BYTES = 4
 
 
 class ListUpdate(msgspec.Struct, frozen=True, tag="update"):
@@ -80,14 +80,14 @@ def decode(payload: bytes) -> Message:
         size = connection_size_bytes(message.ip)
         if len(message.opened) % size or len(message.closed) % size:
             raise Malformed("connections", "a connection is incomplete")
-        if len(message.opened) + len(message.closed) > UPDATE_BYTES_MAX or len(message.ip) > IP_CHARS_MAX:
+        if len(message.opened) + len(message.closed) > UPDATE_BYTES_MAX or len(message.ip) > IP_ADDRESS_LENGTH_MAX:
             raise Malformed("connections", "the update is too large")
     return message
 
 
 def connection_size_bytes(ip: str) -> int:
     """Return how many bytes one encoded connection to the failover IP `ip` takes."""
-    return PORTS_BYTES + (16 if ":" in ip else 4)
+    return PORT_PAIR_BYTES + (16 if ":" in ip else 4)
 
 
 @dataclass(slots=True)
@@ -153,7 +153,7 @@ class ConnectionExchange:
 
         Return none if this node is the only member, or if some member's release is too old for connection lists.
         """
-        return tuple(self._own) if self._has_receivers else ()
+        return tuple(self._own) if self._can_share_lists_with_peers else ()
 
     def stored_connection_counts(self) -> dict[str, int]:
         """Return, for each failover IP of another node, how many client TCP connections this node has on record.
@@ -163,8 +163,8 @@ class ConnectionExchange:
         return {ip: len(stored.connections) for ip, stored in self._stored.items()}
 
     @property
-    def _has_receivers(self) -> bool:
-        return self._view is not None and len(self._view.members) > 1 and self._view.level >= SINCE_LEVEL
+    def _can_share_lists_with_peers(self) -> bool:
+        return self._view is not None and len(self._view.members) > 1 and self._view.level >= CONNECTION_LISTS_PROTOCOL_LEVEL
 
     # ---- Events on this node ----
 
@@ -200,7 +200,7 @@ class ConnectionExchange:
         if self._local in view.joined:
             self._must_request = len(view.members) > 1
         if view.joined:
-            self._restart_own_lists()
+            self._schedule_full_resend()
         self._view = view
 
     def on_message(self, sender: NodeId, message: Message) -> None:
@@ -208,11 +208,11 @@ class ConnectionExchange:
             if isinstance(message, ListUpdate):
                 self._update_sent_us = None
         elif isinstance(message, ListsRequest):
-            self._restart_own_lists()
+            self._schedule_full_resend()
         elif message.ip not in self._own:
             self._apply_list_update(sender, message)
 
-    def _restart_own_lists(self) -> None:
+    def _schedule_full_resend(self) -> None:
         for own in self._own.values():
             own.restart()
 
@@ -239,15 +239,15 @@ class ConnectionExchange:
 
     def take_due_message(self, now_us: int) -> Message | None:
         """Return the message to broadcast now, or None if there is none."""
-        if not self._has_receivers:
+        if not self._can_share_lists_with_peers:
             return None
         if self._must_request and now_us >= self._next_request_us:
             self._must_request = False
-            self._next_request_us = now_us + REQUEST_INTERVAL_US_MIN
+            self._next_request_us = now_us + LISTS_REQUEST_INTERVAL_US_MIN
             return ListsRequest()
         if self._update_sent_us is not None and now_us - self._update_sent_us >= DELIVERY_TIMEOUT_US:
             self._update_sent_us = None
-            self._restart_own_lists()
+            self._schedule_full_resend()
         if self._update_sent_us is not None or now_us < self._next_update_us:
             return None
         ip = next((ip for ip, own in self._own.items() if own.sent != own.lasting), None)
@@ -257,10 +257,10 @@ class ConnectionExchange:
         self._next_update_us = now_us + UPDATE_INTERVAL_US_MIN
         # Move this address to the end of the queue, so that a busy address does not starve the others.
         self._own[ip] = self._own.pop(ip)
-        return _take_update(ip, self._own[ip])
+        return _take_next_list_update(ip, self._own[ip])
 
 
-def _take_update(ip: str, own: _LocalConnectionList) -> ListUpdate:
+def _take_next_list_update(ip: str, own: _LocalConnectionList) -> ListUpdate:
     """Return the next update message for the TCP connections of `ip`, and mark its contents as sent in `own`.
 
     Closed connections are sent before new ones, so that the receivers' lists stay within their size limit.

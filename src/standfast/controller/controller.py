@@ -32,12 +32,12 @@ from standfast.controller.api_verbs import VERBS
 from standfast.controller.coordinator_election import CoordinatorRole
 from standfast.controller.local_node import LocalNode
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
-from standfast.controller.openstack_start_gate import OpenstackUpdates
+from standfast.controller.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.outgoing_messages import Effect, OutgoingMessages
 from standfast.controller.overwritten_changes import OverwrittenChangeReplay
 from standfast.controller.pending_answers import concurrent_change_refusal
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
-from standfast.controller.tool_requests import ToolRequests
+from standfast.controller.tool_requests import ToolRequestDispatcher
 from standfast.engine.engine_contract import (
     Alive,
     ClientAbsent,
@@ -86,9 +86,9 @@ class Controller:
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing)
-        self._tools = ToolRequests(self._node, self._role, replica, out, VERBS)
+        self._tools = ToolRequestDispatcher(self._node, self._role, replica, out, VERBS)
         self._repeated = OverwrittenChangeReplay(identity.name, managers, replica, out, self._step_cib_replica)
-        self._openstack = OpenstackUpdates(identity, managers)
+        self._openstack = DesiredCloudStateTracker(identity, managers)
         self._unapplied_messages: dict[tuple[NodeId, int], tuple[ManagerMessage, int]] = {}
         """Delivered messages whose CIB change is not applied yet: (sender, message number) -> (message, delivery sequence)."""
 
@@ -97,7 +97,7 @@ class Controller:
         return self._replica.cib
 
     @property
-    def is_synced(self) -> bool:
+    def is_cib_synced(self) -> bool:
         return self._replica.is_synced
 
     @property
@@ -108,19 +108,22 @@ class Controller:
     def is_coordinator(self) -> bool:
         return self.managers.is_coordinator
 
-    def is_banned(self, resource: str) -> bool:
+    def is_banned_by_failed_start(self, resource: str) -> bool:
         """Return True if `resource` may not run on this node because a start has failed here.
 
         Also return True while the CIB is not synchronized.
         """
-        return not self.is_synced or cib_queries.has_fail_count(self.cib.root, self.identity.id, resource, "start", "0")
+        return not self.is_cib_synced or cib_queries.has_fail_count(self.cib.root, self.identity.id, resource, "start", "0")
 
     def was_fenced(self, remote_node: str) -> bool:
         return cib_queries.was_fenced(self.cib.root, remote_node)
 
     def runs_elsewhere(self, resource: str) -> bool:
         """Return True if the CIB shows the failover IP `resource` running on another node."""
-        return self.is_synced and wanted_addresses.node_running_resource(self.cib.root, resource) not in ("", self.identity.name)
+        return self.is_cib_synced and wanted_addresses.node_running_resource(self.cib.root, resource) not in (
+            "",
+            self.identity.name,
+        )
 
     def check(self) -> None:
         for part in (self.managers, self._out, self._repeated, self._node, self._role):
@@ -136,9 +139,9 @@ class Controller:
         self._tools.retry_deferred_requests()
         if not self._node.is_stopped:
             self._node.broadcast_wall_clock_if_due()
-            self._out.broadcast_journal_progress()
+            self._out.broadcast_saved_cib_version()
         self._out.confirm_saved_changes()
-        self._role.takeover.withdraw_if_outdated()
+        self._role.takeover.cancel_takeover_if_outdated()
         said = event.event if isinstance(event, node_effects.EngineEvent) else None
         if not isinstance(said, MembershipConfirmed | Stable | Congested):
             self._out.add(
@@ -193,10 +196,10 @@ class Controller:
             case Delivered(view, seq, sender, payload):
                 self._on_message_delivered(view.seq, seq, sender, payload)
             case Stable(view, seq):
-                self._out.answers.on_messages_stable(self._out.now.us, view.seq, seq, is_agreed=self.is_synced)
+                self._out.answers.on_messages_stable(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_stable(seq)
                 if self._out.answers.waits_for_journals:
-                    self._out.set_answer_timer()
+                    self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
                 self._out.add(node_effects.ToEngine(Alive(self._node.ignores_quorum)))
                 self._node.send_policy_to_address_keeper()
@@ -204,7 +207,7 @@ class Controller:
                 self._on_view_installed(event)
             case QuorumChanged(quorum):
                 self.managers.set_quorum(quorum)
-                self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.saved_copies_required))
+                self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.members_required_to_save_change))
                 self._role.claim_role()
             case ClientAbsent(_, _, node):
                 self._on_manager_absent(node)
@@ -227,7 +230,7 @@ class Controller:
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
         managers.install(self._out.now.us, view, quorum)
-        reason = managers.with_node_names(quorum.reason)
+        reason = managers.text_with_node_names(quorum.reason)
 
         self._out.journals.reset()
         self._role.on_view_installed(event.stopping_until_us)
@@ -250,7 +253,7 @@ class Controller:
 
         self._node.on_view_installed(view, quorate=quorum.quorate, coordinated=coordinated)
         self._step_cib_replica(
-            cib_effects.ViewInstalled(view.id.seq, view.members, quorum.quorate, managers.saved_copies_required)
+            cib_effects.ViewInstalled(view.id.seq, view.members, quorum.quorate, managers.members_required_to_save_change)
         )
 
     def _on_manager_absent(self, node: NodeId) -> None:
@@ -265,7 +268,7 @@ class Controller:
         self._out.journals.on_manager_absent(node)
         self._node.on_manager_absent(node)
         self._step_cib_replica(cib_effects.MemberAbsent(node))
-        self._role.on_presence_changed()
+        self._role.on_present_managers_changed()
 
     def _on_engine_lost(self, reason: str) -> None:
         quorum = self.managers.quorum
@@ -301,7 +304,7 @@ class Controller:
             self._node.orders.on_own_message_delivered(seq, message.number)
         if self._drop_if_stale(view, sender, message):
             return
-        if self.is_synced and not message.change:
+        if self.is_cib_synced and not message.change:
             self._execute_message(message)
             return
         self._unapplied_messages[sender, message.number] = (message, seq)
@@ -315,7 +318,7 @@ class Controller:
         is_mine = sender == self.managers.local
         event = message.event
         if isinstance(event, manager_messages.NewCoordinator) and (
-            not self.is_synced or self.managers.has_manager_missing_from_list(event.present)
+            not self.is_cib_synced or self.managers.knows_present_manager_not_in(event.present)
         ):
             # Drop this claim to the coordinator role, because it is outdated: for example, a manager has joined since.
             # If the outdated claim came from this node, send a new claim.
@@ -327,7 +330,7 @@ class Controller:
             if is_mine and isinstance(event, manager_messages.RemoteOperationEnded):
                 self._node.remote.on_report_dropped()
             return True
-        if message.base and not (self.is_synced and str(self.cib.version).startswith(f"{message.base}.")):
+        if message.base and not (self.is_cib_synced and str(self.cib.version).startswith(f"{message.base}.")):
             if is_mine:
                 self._out.send_refusal_to_client(message.number, concurrent_change_refusal(message.base, self.cib.version))
                 self._repeated.on_change_stale(message.number)
@@ -365,14 +368,14 @@ class Controller:
                     self._on_cib_change_processed(effect)
                 case cib_effects.Unsynced():
                     self._node.save_attributes_before_cib_sync()
-                    self.managers.reset_presence(self._out.now.us)
+                    self.managers.forget_present_managers(self._out.now.us)
                     self._role.abandon_plan()
                 case cib_effects.Synced():
                     self._on_cib_synced(effect)
 
     def _on_cib_synced(self, synced: cib_effects.Synced) -> None:
         self.managers.since_us = self._out.now.us
-        self._out.on_cib_agreed()
+        self._out.skip_used_message_numbers()
         if synced.gave_way:
             self._out.answer(self._out.answers.on_cib_replaced())
         self._out.add(SetActionLimits(*cib_queries.action_limits(self.cib.root)))
@@ -381,7 +384,7 @@ class Controller:
         self._node.announce_presence()
         self._repeated.reapply_oldest_lost_configuration()
         self._node.remote.on_cib_agreed(replaced=synced.replaced)
-        self._role.scheduler.on_cib_agreed(synced.version, replaced=synced.replaced)
+        self._role.scheduler.on_cib_sync_finished(synced.version, replaced=synced.replaced)
 
     def _on_cib_change_processed(self, applied: cib_effects.Applied) -> None:
         is_mine = applied.sender == self.managers.local
@@ -399,7 +402,7 @@ class Controller:
         # EXIT_TEMPORARY means that the change was discarded, because the members began to resynchronize the CIB.
         elif applied.exit_code == EXIT_TEMPORARY:
             if is_mine and view is not None and answers.is_change_awaited(applied.number):
-                answers.renumber_resent_change(applied.number, self._out.send_numbered(message))
+                answers.renumber_resent_change(applied.number, self._out.number_and_broadcast(message))
             self._node.remote.needs_resend |= is_mine
         elif applied.outcome is None:
             self._on_change_refused(message, Refused(*applied.reports, exit_code=applied.exit_code))
@@ -421,7 +424,7 @@ class Controller:
         self._execute_message(message)
         if outcome.changed:
             self._out.publish_event("cib", version=str(outcome.after))
-            if not self._role.repair_member_entries(outcome) and not message.expected:
+            if not self._role.restore_members_missing_from_cib(outcome) and not message.expected:
                 why = f"the {'configuration' if is_configuration else 'status'} changed ({outcome.before} -> {outcome.after})"
                 self._role.on_cluster_changed(why, is_status=not is_configuration)
 
@@ -455,7 +458,7 @@ class Controller:
                 self._on_manager_event(message.sender, entry.event)
             if entry.action and is_mine and self.is_coordinator:
                 self._role.on_action_done(entry.action)
-        self._node.orders.request_confirmation()
+        self._node.orders.request_membership_confirmation()
 
     def _on_manager_event(self, sender: NodeId, event: ManagerEvent) -> None:
         match event:

@@ -95,9 +95,9 @@ class CoordinatorRole:
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start, present.came_with)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
-        self.on_presence_changed()
+        self.on_present_managers_changed()
 
-    def on_presence_changed(self) -> None:
+    def on_present_managers_changed(self) -> None:
         if self._managers.is_coordinator:
             self.claim_role()
         else:
@@ -155,7 +155,7 @@ class CoordinatorRole:
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
         if before != self._managers.coordinator:
             self.fencing.resend_to_new_coordinator()
-            for token in self._out.answers.idle_waiter_tokens:
+            for token in self._out.answers.idle_waiter_request_ids:
                 self._out.propose(event=manager_messages.AwaitSettled(token))
 
     def abandon_plan(self) -> None:
@@ -168,7 +168,7 @@ class CoordinatorRole:
     def on_cluster_changed(self, reason: str, *, is_status: bool = False) -> None:
         self._perform_effects(self._coordinator.on_cluster_changed(self._out.now.us, reason, is_status=is_status))
 
-    def repair_member_entries(self, outcome: ChangeOutcome) -> bool:
+    def restore_members_missing_from_cib(self, outcome: ChangeOutcome) -> bool:
         """Put cluster members back into the CIB if a change removed them from the node list or the status section.
 
         Return True if such a repair was proposed. It must come before the next plan, because a plan without nodes neither
@@ -210,7 +210,7 @@ class CoordinatorRole:
         asked for the plan, so it is sent to that tool instead.
         """
         if event.address_starts is not None:
-            self.takeover.on_address_starts(event.number, event.address_starts)
+            self.takeover.on_planned_ip_starts(event.number, event.address_starts)
             return
         made = self.scheduler.on_reply(event)
         if made is None:
@@ -370,7 +370,7 @@ class CoordinatorRole:
                     self.scheduler.request_plan(number, keep=True)
                 case planning_loop.ExecuteAction(action):
                     root = self._replica.cib.root
-                    if self.cloud_wait.delay_if_needed(root, effect) or self._stop_wait.delay_if_needed(root, effect):
+                    if self.cloud_wait.delay_start_if_needed(root, effect) or self._stop_wait.delay_if_needed(root, effect):
                         self._coordinator.suspend_action_deadline(action.id)
                     else:
                         self._execute_action(effect)
@@ -428,13 +428,13 @@ class CoordinatorRole:
 
         In a direct handover, the old and the new node agree between themselves on the moment of the move
         (agents/ip/direct_handover.py). The start on the new node must follow the stop at once, and must not probe for address
-        conflicts. OpenStack rules a direct handover out, because a start there may have to wait for the cloud.
+        conflicts. OpenStackNodeMachine rules a direct handover out, because a start there may have to wait for the cloud.
         """
         if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.level < DIRECT_HANDOVER_PROTOCOL_LEVEL:
             return 0
         if self._out.now.us < self._stop_wait.until_us or cib_queries.openstack_mode(self._replica.cib.root):
             return 0
-        start = self._coordinator.start_waiting_only_for_stop(stop)
+        start = self._coordinator.start_action_unblocked_by(stop)
         if start is None or start.node == stop.node or not start.uses_builtin_ipaddr2:
             return 0
         is_unchanged = action_requests.resource_parameters(start) == action_requests.resource_parameters(stop)
@@ -527,7 +527,7 @@ class SchedulerRequests:
         self._sent_version = outcome.after
         self._out.add(Follow(outcome.before, outcome.after, change))
 
-    def on_cib_agreed(self, version: Version, *, replaced: bool) -> None:
+    def on_cib_sync_finished(self, version: Version, *, replaced: bool) -> None:
         """Update the scheduler process's copy of the CIB after the cluster members have agreed on whose CIB to use.
 
         `replaced` is True if another node's CIB has replaced this node's. The next plan request then sends the whole CIB.

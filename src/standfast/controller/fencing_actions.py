@@ -37,7 +37,7 @@ from standfast.controller.manager_messages import (
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Requester
 from standfast.controller.planning_loop import Feedback, FencingFailed, PlanAgain
-from standfast.controller.present_managers import FencingGrace, PresentManagers
+from standfast.controller.present_managers import FencingGracePeriod, PresentManagers
 from standfast.engine.engine_contract import LostNodes
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
@@ -60,8 +60,8 @@ disk may stall for seconds.
 GRAPH, CLIENT = "graph", "client"
 DEFAULT_FENCING_ATTEMPTS_MAX = 10
 """The default value of the stonith-max-attempts cluster option."""
-SHARED_HISTORY_RECORDS_MAX = 200
-FENCING_TARGETS_MAX = 1024
+BROADCAST_HISTORY_RECORDS_MAX = 200
+FAILURE_COUNT_TARGETS_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class FencingActions:
         self._out = out
         self._is_under_way = is_under_way
         self._requests = Requests(boot)
-        self._grace = FencingGrace(managers)
+        self._grace = FencingGracePeriod(managers)
         self._planned: dict[str, _PlannedFencing] = {}
         self._failures: dict[str, int] = {}
         self._against_this_node: set[str] = set()
@@ -144,7 +144,7 @@ class FencingActions:
         Continue this node's own fencing operations, and mark as failed those that the previous coordinator left unfinished.
         """
         self._drop_unstarted_jobs()
-        self._fail_abandoned_records()
+        self._mark_abandoned_fencing_failed()
         self._broadcast_history()
         self._step_fencing_requests(fencing_effects.FencingExecutorsChanged(self._present_node_names()))
         return self._take_planning_feedback()
@@ -173,7 +173,7 @@ class FencingActions:
         self._requests.drop_all_requests()
         self._planned.clear()
 
-    def _fail_abandoned_records(self) -> None:
+    def _mark_abandoned_fencing_failed(self) -> None:
         """Mark pending fencing records from a previous coordinator as failed, unless a present node is still running the job."""
         nodes = self._requests.ordered.node_by_fencing_operation()
         present = self._present_node_names()
@@ -195,13 +195,13 @@ class FencingActions:
             self._out.add(fencing_effects.CancelUnstartedFencingJob("", "another node has become coordinator"))
 
     def _broadcast_history(self) -> None:
-        records = self.history.records()[:SHARED_HISTORY_RECORDS_MAX]
+        records = self.history.records()[:BROADCAST_HISTORY_RECORDS_MAX]
         if records:
             self._out.propose(event=FencingKnown(records))
 
     def execute_action(self, action: Action, key: TransitionKey) -> tuple[Feedback, ...]:
         """Start the fencing operation for a plan's `stonith` action, or fail the action if the target may not be fenced yet."""
-        is_unseen = action.node_id.isdecimal() and not cib_queries.expected_state(
+        is_unseen = action.node_id.isdecimal() and not cib_queries.expected_node_state(
             self._replica.cib.root, NodeId(int(action.node_id))
         )
         if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
@@ -282,7 +282,7 @@ class FencingActions:
                 self.history.merge(records)
                 self._managers.mark_fenced(self.history.last_fenced_manager_ids())
                 if coordinates:
-                    self._fail_abandoned_records()
+                    self._mark_abandoned_fencing_failed()
             case FencingForgotten(target):
                 self.history.delete_finished_records(target)
 
@@ -290,7 +290,7 @@ class FencingActions:
 
     def _on_job_result(self, node: str, job_result: fencing_effects.FencingJobResult) -> None:
         if operation_id_of_job(job_result.job) in self._requests.pending_request_ids:
-            self._step_fencing_requests(fencing_effects.JobReported(node, job_result))
+            self._step_fencing_requests(fencing_effects.FencingJobReported(node, job_result))
         else:
             self._on_former_coordinators_job_result(node, job_result)
 
@@ -314,7 +314,7 @@ class FencingActions:
                 if record.action == "on":
                     self._out.propose(event=event)
                 else:
-                    self._out.propose(self._node_down_operations(record.target, record.start), event=event)
+                    self._out.propose(self._cib_updates_for_fenced_node(record.target, record.start), event=event)
 
     def _on_fencing_recorded(self, record: fencing_effects.Record, replies: tuple[tuple[NodeId, int], ...]) -> None:
         self.history.add_or_update_record(record)
@@ -332,7 +332,7 @@ class FencingActions:
         )
         for token in [token for node, token in replies if node == self._managers.local]:
             self._open_requests.pop(token, None)
-            self._out.answer(self._out.answers.on_fencing_result(token, _fencing_failure_refusal(record), record.delegate))
+            self._out.answer(self._out.answers.on_fencing_result(token, _error_if_fencing_failed(record), record.delegate))
 
         if record.target != self._managers.name(self._managers.local) or record.action == "on":
             return
@@ -380,7 +380,7 @@ class FencingActions:
             return
         self._step_fencing_requests(fencing_effects.NodeConfirmedDown(request.target))
         self._failures.pop(request.target, None)
-        down = self._node_down_operations(request.target, self._managers.manager_process_id_of(request.target))
+        down = self._cib_updates_for_fenced_node(request.target, self._managers.manager_process_id_of(request.target))
         self._out.propose(down, event=FencingRecorded(record, ((sender, request.token),)))
 
     # ---- Performing the fencing package's decisions ----
@@ -388,9 +388,11 @@ class FencingActions:
     def _step_fencing_requests(self, event: fencing_effects.RequestInput) -> None:
         for effect in self._requests.step(self._out.now.us, event):
             match effect:
-                case fencing_effects.AssignJob(node, job) if (target := self._managers.present_node_id_by_name(node)) is not None:
+                case fencing_effects.AssignFencingJob(node, job) if (
+                    target := self._managers.present_node_id_by_name(node)
+                ) is not None:
                     self._out.propose(order=RunFencing(target, job))
-                case fencing_effects.CancelJob(node, name, reason) if (
+                case fencing_effects.CancelFencingJob(node, name, reason) if (
                     target := self._managers.present_node_id_by_name(node)
                 ) is not None:
                     self._out.propose(order=CancelFencing(target, name, reason))
@@ -437,9 +439,9 @@ class FencingActions:
                 self._feedback.append(FencingFailed(mine.key.action, reason, again=True))
                 return
             operations = (
-                self._unfencing_operations(want.target, planned)
+                self._cib_updates_for_unfenced_node(want.target, planned)
                 if is_on
-                else self._node_down_operations(want.target, want.start, planned)
+                else self._cib_updates_for_fenced_node(want.target, want.start, planned)
             )
             done = mine.key.action if mine is not None else 0
             self._out.propose(operations, event=FencingRecorded(record, replies), expected=mine is not None, action=done)
@@ -455,7 +457,7 @@ class FencingActions:
         if ended.lapsed:
             return FencingFailed(planned.key.action, reason, again=True)
         count = self._failures.get(target, 0) + 1
-        if len(self._failures) < FENCING_TARGETS_MAX or target in self._failures:
+        if len(self._failures) < FAILURE_COUNT_TARGETS_MAX or target in self._failures:
             self._failures[target] = count
         root = self._replica.cib.root
         text = cib_queries.cluster_option(
@@ -473,7 +475,7 @@ class FencingActions:
 
     # ---- Recording fencing results in the CIB ----
 
-    def _node_down_operations(
+    def _cib_updates_for_fenced_node(
         self, target: str, incarnation_id: str, planned: Iterable[_PlannedFencing] = ()
     ) -> tuple[Operation, ...]:
         if self._has_target_restarted(target, incarnation_id):
@@ -494,7 +496,7 @@ class FencingActions:
         """
         return self._managers.manager_process_id_of(target) not in ("", incarnation_id)
 
-    def _unfencing_operations(self, target: str, planned: list[_PlannedFencing]) -> tuple[Operation, ...]:
+    def _cib_updates_for_unfenced_node(self, target: str, planned: list[_PlannedFencing]) -> tuple[Operation, ...]:
         key = cib_queries.node_id(self._replica.cib.root, target) or target
         values = {"#node-unfenced": str(self._out.now.wall_s)}
         for each in planned:
@@ -517,7 +519,7 @@ def effective_fencing_config(planned: FencingConfiguration, root: Element) -> Fe
 
     The built-in watchdog device is added if it applies. An agent such as `external/sbd` is replaced by its equivalent.
     """
-    devices = tuple(_with_substitute_agent(device) for device in planned.devices)
+    devices = tuple(_device_with_effective_agent(device) for device in planned.devices)
     own = watchdog_fencing.watchdog_device(*cib_queries.watchdog_timeouts(root), devices)
     devices = tuple(device for device in devices if device.agent != FENCE_WATCHDOG)
     if own is not None:
@@ -525,7 +527,7 @@ def effective_fencing_config(planned: FencingConfiguration, root: Element) -> Fe
     return replace(planned, devices=devices)
 
 
-def _with_substitute_agent(device: FenceDevice) -> FenceDevice:
+def _device_with_effective_agent(device: FenceDevice) -> FenceDevice:
     """Return the device with the agent and parameters to actually run. `external/sbd` is replaced by an equivalent agent."""
     special = tuple((node, parameters_for_agent(device.agent, pairs)) for node, pairs in device.special)
     common = parameters_for_agent(device.agent, device.parameters)
@@ -537,7 +539,7 @@ def _parse_client_id(client_id: str) -> tuple[NodeId, int]:
     return NodeId(int(node)), int(token)
 
 
-def _fencing_failure_refusal(record: fencing_effects.Record) -> Refused | None:
+def _error_if_fencing_failed(record: fencing_effects.Record) -> Refused | None:
     if record.phase is Phase.SUCCESS:
         return None
     what = f"{record.target} was not fenced"

@@ -73,7 +73,8 @@ class KeeperRequests:
             case AddressMoved(_, node):
                 if node != self._controller.identity.name:
                     return
-                # OpenStack has just allowed the address on this node, and dropped earlier gratuitous ARPs. So send them again.
+                # OpenStackNodeMachine has just allowed the address on this node, and dropped earlier gratuitous ARPs. So
+                # send them again.
                 request = AnnounceAgain()
         yield ToKeeper(request)
 
@@ -172,7 +173,7 @@ class KeeperRequests:
 
     def _recheck_failed_starts(self, now_us: int) -> Iterator[Effect]:
         for resource in self._starts.resources:
-            if not self._controller.is_banned(resource):
+            if not self._controller.is_banned_by_failed_start(resource):
                 self._starts.stop_rechecking(resource)
             elif self._starts.is_address_in_use_elsewhere(resource) and self._controller.runs_elsewhere(resource):
                 yield StartMayBeRetried(resource, "the cluster now manages its address")

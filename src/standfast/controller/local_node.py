@@ -25,7 +25,7 @@ from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import action_requests, cib_queries, node_commands, node_effects, status_records
-from standfast.controller.batch_and_migration_limits import QUEUE_DEPTH_FACTOR
+from standfast.controller.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.keeper_policy import address_keeper_settings
 from standfast.controller.manager_messages import (
@@ -40,7 +40,7 @@ from standfast.controller.manager_messages import (
     StopNode,
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.own_status import LocalOperations, OwnAttributes
+from standfast.controller.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.controller.status_records import HOLD_DOWN_S, HOLD_DOWN_S_MAX
 from standfast.engine.engine_contract import Leave, View
@@ -55,7 +55,7 @@ from standfast.fencing.fencing_effects import (
     RequestFencingApproval,
     RunFencingJob,
 )
-from standfast.openstack.openstack_effects import PORTS_ATTRIBUTE, SERVER_ATTRIBUTE, format_nics_attribute
+from standfast.openstack.openstack_effects import PORTS_NODE_ATTRIBUTE, SERVER_ID_NODE_ATTRIBUTE, format_nics_attribute
 from standfast.openstack.openstack_node import PublishCloudIdentity
 from standfast.remote.remote_effects import (
     RemoteHostStopping,
@@ -64,7 +64,7 @@ from standfast.remote.remote_effects import (
     RemoteOperationFinished,
 )
 
-RESULT_BATCHING_QUEUE_DEPTH_FACTOR = QUEUE_DEPTH_FACTOR // 2
+RESULT_BATCHING_QUEUE_DEPTH_FACTOR = OUTSTANDING_ACTIONS_PER_SLOT_MAX // 2
 """Decides when a node is busy enough to hold back its operation results and report several in one message.
 
 The node batches results while its pending operations exceed this factor times the number that it may run in parallel. The
@@ -109,8 +109,8 @@ class LocalNode:
         self._replica = replica
         self._out = out
         self._fencing = fencing
-        self._operations = LocalOperations()
-        self.attributes = OwnAttributes(identity.id, identity.name, self._operations)
+        self._operations = LocalOperationHistory()
+        self.attributes = OwnAttributeBackup(identity.id, identity.name, self._operations)
         self.orders = node_commands.StaleCommandGuard(managers, out)
         self.remote = node_commands.RemoteNodeRelay(managers, replica, out)
 
@@ -152,12 +152,12 @@ class LocalNode:
                         self.orders.submit(request)
                     else:
                         self._force_probe(request)
-                self.orders.request_confirmation()
+                self.orders.request_membership_confirmation()
             case RequestFencingApproval(job) if self.managers.view is None or job.id in self._stale_keys:
                 self._out.add(FencingDenied(job.id, "this node was cut off after it received the order"))
             case RequestFencingApproval(job):
                 self.orders.submit(FencingApproved(job.id))
-                self.orders.request_confirmation()
+                self.orders.request_membership_confirmation()
             case RemoteNodeConnected() | RemoteNodeDisconnected() | RemoteHostStopping() | RemoteOperationFinished():
                 self.remote.on_connection_event(event)
             case PublishCloudIdentity() | SetAttribute() | node_effects.WatchdogStatus():
@@ -178,18 +178,19 @@ class LocalNode:
             self._force_probe(request)
             return
         result = node_commands.result_to_report(self._replica.cib.root, own.id, result)
-        report = node_commands.report_operation(own.id, own.name, result, self._operations.record_result(result, own.name))
+        report = node_commands.build_operation_report(own.id, own.name, result, self._operations.record_result(result, own.name))
         if report is not None:
             may_wait = (
                 self._operations.pending_count > RESULT_BATCHING_QUEUE_DEPTH_FACTOR * own.at_a_time
-                and node_commands.can_be_batched(result)
+                and node_commands.can_report_be_delayed(result)
             )
             self._out.propose(report.operations, event=report.operation_ended, expected=True, may_wait=may_wait)
 
     def _record_node_info_in_cib(self, event: PublishCloudIdentity | SetAttribute | node_effects.WatchdogStatus) -> None:
-        """Record a fact about this node in the CIB: its OpenStack identity, a health check result, or its watchdog state."""
+        """Record a fact about this node in the CIB: its OpenStackNodeMachine identity, a health check result, or its
+        watchdog state."""
         if isinstance(event, SetAttribute):
-            self.attributes.on_check_result(event.name, event.value)
+            self.attributes.on_health_check_result(event.name, event.value)
         if not self._replica.is_synced:
             return
         own = self.identity
@@ -203,15 +204,15 @@ class LocalNode:
                 )
             due += status_records.set_watchdog_timeout(root, own.name, event.resets_in_s)
         elif isinstance(event, PublishCloudIdentity):
-            values = {PORTS_ATTRIBUTE: format_nics_attribute(event.identity.nics)}
+            values = {PORTS_NODE_ATTRIBUTE: format_nics_attribute(event.identity.nics)}
             if event.identity.server:
-                values[SERVER_ATTRIBUTE] = event.identity.server
+                values[SERVER_ID_NODE_ATTRIBUTE] = event.identity.server
             due = status_records.set_permanent_attributes(own.id, own.name, values)
         elif (cib_queries.transient_attribute(root, own.id, event.name) or "") != event.value:
             if event.value:
                 due = (self._set_own_attribute_operation(event.name, event.value),)
             else:
-                due = (status_records.forget_attribute(own.id, event.name),)
+                due = (status_records.delete_transient_attribute(own.id, event.name),)
         if due:
             self._out.propose(due)
 
@@ -220,7 +221,7 @@ class LocalNode:
         local = self.identity.id
         if self._replica.is_synced and cib_queries.has_fail_count(self._replica.cib.root, local, resource, "start", "0"):
             forgotten = (
-                status_records.forget_history(local, resource),
+                status_records.delete_resource_history(local, resource),
                 *action_requests.fail_count_delete_operations(local, resource),
             )
             self._out.propose(forgotten, order=Forget(((local, resource),)))
@@ -283,7 +284,7 @@ class LocalNode:
                     self._operations.record_pending(request, self.identity.name, self._out.now.wall_s)
                     self.orders.submit(request)
                 elif request.successor == local:
-                    self._expect_handover(request)
+                    self._prepare_to_take_over_ip(request)
                 self._out.publish_operation(target, (request.resource, request.action, request.interval_ms), state="started")
             case Cancel(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))
@@ -297,7 +298,7 @@ class LocalNode:
             case CancelFencing(target, name, reason) if target == local:
                 self._out.add(CancelUnstartedFencingJob(name, reason))
 
-    def _expect_handover(self, stop: Request) -> None:
+    def _prepare_to_take_over_ip(self, stop: Request) -> None:
         """Prepare this node to take over a failover IP as soon as the current holder has stopped it.
 
         `stop` is the holder's stop operation. Preparing is safe even if that operation is outdated and never runs, because
@@ -329,7 +330,7 @@ class LocalNode:
 
         Called when the membership has changed or the cluster has excluded this manager.
         """
-        self.remote.needs_resend |= self._out.drop_remote_results()
+        self.remote.needs_resend |= self._out.drop_remote_node_results()
         for void in self.orders.drop_all():
             match void:
                 case Request() as request:
@@ -343,7 +344,7 @@ class LocalNode:
         """Erase the history of the request's resource, so that the cluster probes it to learn its real state."""
         self._out.add(*self._operations.withdraw(request))
         if self._replica.is_synced:
-            self._out.propose((status_records.forget_history(self.identity.id, request.resource),))
+            self._out.propose((status_records.delete_resource_history(self.identity.id, request.resource),))
 
     # ---- Losing contact and rejoining ----
 
@@ -362,7 +363,7 @@ class LocalNode:
         if len(view.members) > 1 and view.transitional == (self.identity.id,) and not is_next:
             self.on_excluded_from_cluster(coordinated=coordinated)
         elif self._was_stalled or not quorate:
-            self._mark_pending_as_stale()
+            self._mark_pending_work_as_stale()
 
         # After partitions merge, services move back to a rejoining node only after a delay.
         # This node counts as rejoining if the others had a membership without it, and its side is no majority now.
@@ -370,7 +371,7 @@ class LocalNode:
             is_minority = 2 * len(view.transitional) <= len(view.members)
             self._has_rejoined |= is_minority and any(former != last.id for former in view.came_from)
 
-        stood_still = self._was_stalled or (last is not None and _was_excluded_unnoticed(last, view))
+        stood_still = self._was_stalled or (last is not None and _was_excluded_while_frozen(last, view))
         if stood_still or not self._has_announced:
             self._previous_partition_size = 0
         else:
@@ -394,11 +395,11 @@ class LocalNode:
         means that this node was the coordinator.
         """
         self._was_out_of_contact = True
-        self._mark_pending_as_stale()
+        self._mark_pending_work_as_stale()
         if not coordinated:
-            self._out.answer(self._out.answers.on_excluded())
+            self._out.answer(self._out.answers.on_excluded_from_cluster())
 
-    def _mark_pending_as_stale(self) -> None:
+    def _mark_pending_work_as_stale(self) -> None:
         """Mark all pending operations and fencing jobs as stale, so that those that have not started yet never start."""
         self._stale_keys = self._operations.pending_transition_keys | {job.id for job in self._fencing.local_fencing_jobs}
 
@@ -428,7 +429,7 @@ class LocalNode:
         self._was_out_of_contact = False
         is_new_start = is_first and not own.is_node_started
 
-        records = self._own_state_operations(is_new_start=is_new_start, forgets_failures=is_back or is_first)
+        records = self._cib_operations_for_own_status(is_new_start=is_new_start, forgets_failures=is_back or is_first)
         if not is_first:
             records += self.attributes.operations_to_restore_attributes(cib.root, forgets_failures=is_back)
         if not is_new_start:
@@ -476,10 +477,15 @@ class LocalNode:
         # Restore this node's deleted status, unless the cluster deleted it because it considers this node absent.
         if is_lost and self.identity.id in self.managers.present_node_ids:
             self._out.propose(
-                (*self._own_state_operations(), *self.attributes.operations_to_restore_attributes(root, forgets_failures=False))
+                (
+                    *self._cib_operations_for_own_status(),
+                    *self.attributes.operations_to_restore_attributes(root, forgets_failures=False),
+                )
             )
 
-    def _own_state_operations(self, *, is_new_start: bool = False, forgets_failures: bool = False) -> tuple[Operation, ...]:
+    def _cib_operations_for_own_status(
+        self, *, is_new_start: bool = False, forgets_failures: bool = False
+    ) -> tuple[Operation, ...]:
         own = self.identity
         history = self._operations.history_xml()
         origin = RESTARTED_MANAGER_ORIGIN if own.is_node_started else ""
@@ -507,7 +513,7 @@ class LocalNode:
         self._was_asked_to_stop = True
         self._begin_node_shutdown(again=again)
 
-    def stop_with_engine(self) -> None:
+    def on_engine_stopping(self) -> None:
         """Begin this node's shutdown because the cluster engine is stopping. Do nothing if the shutdown has begun already.
 
         Unlike a second call of `terminate`, a second call of this method never forces the node to leave at once.
@@ -524,7 +530,7 @@ class LocalNode:
         if has_never_joined or (is_alone and again) or not may_run_services:
             self._leave_cluster()
             return
-        if again and (failed := cib_queries.failed_stops(self._replica.cib.root, self.identity.id)):
+        if again and (failed := cib_queries.resources_with_failed_stop(self._replica.cib.root, self.identity.id)):
             what = f"stopping although {', '.join(failed)} may still run here"
             remedy = "check for its processes before it starts elsewhere"
             self._out.log(warning("controller.stopped-regardless", what, "the stop failed", remedy))
@@ -581,7 +587,7 @@ class LocalNode:
         self.is_stopped = True
 
 
-def _was_excluded_unnoticed(previous_view: View, view: View) -> bool:
+def _was_excluded_while_frozen(previous_view: View, view: View) -> bool:
     """Return True if the new membership `view` shows that this node was frozen while the other nodes went on without it.
 
     Its services may then be running elsewhere. `previous_view` is the last membership that this node saw.

@@ -12,7 +12,7 @@ from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.controller import cib_queries
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import Coordinator, ExecuteAction, Feedback, StartReleased, StartWithdrawn
+from standfast.controller.planning_loop import Coordinator, DelayedStartCancelled, DelayedStartReleased, ExecuteAction, Feedback
 from standfast.controller.present_managers import PresentManagers
 from standfast.scheduler.plan_result import Action, ActionKind
 
@@ -81,7 +81,7 @@ class LostHostStartGate:
         """
         self._forwarding_since_us = self._out.now.us if is_forwarding else None
         if self._held:
-            self._set_release_timer()
+            self._set_timer_for_delayed_starts()
 
     @property
     def _is_isolated(self) -> bool:
@@ -98,7 +98,7 @@ class LostHostStartGate:
             return self._is_cut_off
         return not PEER_CONTACT_WAIT_US <= self._out.now.us - self._forwarding_since_us <= SWITCH_PORT_SETTLING_US
 
-    def _set_release_timer(self) -> None:
+    def _set_timer_for_delayed_starts(self) -> None:
         """Set the timer at which the delayed resource starts may go ahead.
 
         No timer is set while this host is cut off and no other host has answered on its link. The starts then wait for the
@@ -120,7 +120,7 @@ class LostHostStartGate:
 
         A delayed start is queued until `release_due_starts` releases or withdraws it.
         """
-        is_early = self._out.now.us < self.until_us and not self._lost_hosts_keep_running(root)
+        is_early = self._out.now.us < self.until_us and not self._would_lost_hosts_keep_services(root)
         if (
             not (is_early or self._is_isolated_or_rejoining)
             or not _is_service_start_or_promote(start.action)
@@ -128,7 +128,7 @@ class LostHostStartGate:
         ):
             return False
         self._held[start.action.id] = start
-        self._set_release_timer()
+        self._set_timer_for_delayed_starts()
         return True
 
     def release_due_starts(self) -> tuple[Feedback, ...]:
@@ -139,17 +139,17 @@ class LostHostStartGate:
                 del self._held[number]
             elif self._coordinator.is_transition_aborting:
                 del self._held[number]
-                out.append(StartWithdrawn(number, f"{start.action.resource} is replanned before it has started"))
+                out.append(DelayedStartCancelled(number, f"{start.action.resource} is replanned before it has started"))
             elif self._out.now.us >= self.until_us and not self._is_isolated_or_rejoining:
                 del self._held[number]
-                out.append(StartReleased(start))
+                out.append(DelayedStartReleased(start))
         return tuple(out)
 
     def check(self) -> None:
         assert all(number == start.action.id for number, start in self._held.items())
         assert not self._held or self._is_cut_off or max(self.until_us, self._rejoin_until_us) > 0
 
-    def _lost_hosts_keep_running(self, root: Element) -> bool:
+    def _would_lost_hosts_keep_services(self, root: Element) -> bool:
         """Return True if a missing host would keep its services running without quorum, so that waiting for it is pointless."""
         quorum = self._managers.quorum
         return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or cib_queries.keeps_running_without_quorum(root)
@@ -160,7 +160,7 @@ class LostHostStartGate:
         if view is None:
             return False
         missing = [node for node, _ in cib_queries.configured_nodes(root) if node not in view.members]
-        return any(cib_queries.expected_state(root, node) == "member" for node in missing)
+        return any(cib_queries.expected_node_state(root, node) == "member" for node in missing)
 
 
 def _is_service_start_or_promote(action: Action) -> bool:

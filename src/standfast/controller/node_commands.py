@@ -15,19 +15,19 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import Cancel, Execute, Forget, OperationEnded, RemoteOperationEnded
 from standfast.controller.node_effects import ClientRequested
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.own_status import RemoteAttributes
+from standfast.controller.own_status import RemoteAttributeBackup
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.fencing.fencing_effects import FencingApproved
 from standfast.remote.remote_effects import (
-    AnswerShutdown,
     RemoteHostStopping,
     RemoteNodeConnected,
     RemoteNodeDisconnected,
     RemoteNodeReady,
     RemoteOperationFinished,
+    RemoteShutdownDecided,
     ReportConnectionsAgain,
     RequestRemoteOperation,
     ResourceHistoryDeleted,
@@ -95,7 +95,7 @@ class StaleCommandGuard:
             waiting += batch.orders
         return (*waiting, *self._unsent)
 
-    def request_confirmation(self) -> None:
+    def request_membership_confirmation(self) -> None:
         """Broadcast one message to verify that this node is still a member, on behalf of all commands queued since the last
         call.
         """
@@ -131,10 +131,10 @@ class StaleCommandGuard:
         return void
 
     def _execute_confirmed_commands(self) -> None:
-        while self._batches and self._is_confirmed(self._batches[0].seq):
+        while self._batches and self._is_membership_confirmed(self._batches[0].seq):
             self._out.add(*self._batches.pop(0).orders)
 
-    def _is_confirmed(self, seq: int | None) -> bool:
+    def _is_membership_confirmed(self, seq: int | None) -> bool:
         if seq is None or self._managers.view is None:
             return False
         return seq <= self._stable_seq or self._managers.view.id.coordinator != self._managers.local
@@ -174,7 +174,7 @@ class OperationReport:
     operation_ended: OperationEnded
 
 
-def can_be_batched(result: Result) -> bool:
+def can_report_be_delayed(result: Result) -> bool:
     """Return True if an operation's result may wait, to be reported to the cluster together with others.
 
     Failures and results for failover IPs must be reported at once.
@@ -215,7 +215,7 @@ def _runs_elsewhere(root: Element, node: NodeKey, resource: str) -> bool:
     return False
 
 
-def report_operation(
+def build_operation_report(
     node: NodeId, node_name: str, result: Result, entries: tuple[lrm_rsc_op.LrmRscOp, ...], remote: str = ""
 ) -> OperationReport | None:
     """Build the CIB changes and the event for an operation result. Return None if there is nothing to report.
@@ -246,7 +246,7 @@ def report_operation(
         note = OperationEnded(*where, "cancel", request.interval_ms, key, lrm_rsc_op.expected_rc(key), int(OpStatus.DONE), "")
         deletions = (
             status_records.delete_history_entry(place, request.resource, request.key),
-            status_records.delete_degraded_entries(place, request.resource, request.key),
+            status_records.delete_degraded_history_entries(place, request.resource, request.key),
         )
         return OperationReport(deletions, note)
 
@@ -263,7 +263,7 @@ def remote_tool_request(tool_request: AskManager, admin_gid: int | None) -> Clie
 
     A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else. The
     request gets a negative connection id, so that it cannot collide with local clients. The Answer is sent back as
-    ToolAnswered.
+    ManagerRepliedToTool.
     """
     groups: tuple[str, ...]
     if tool_request.user == "root":
@@ -291,7 +291,7 @@ class RemoteNodeRelay:
         """True if a report about a remote node, or a command for one, was dropped. The remote state must then be reported
         again.
         """
-        self._attributes = RemoteAttributes()
+        self._attributes = RemoteAttributeBackup()
 
     # ---- Events from remote connections ----
 
@@ -308,7 +308,7 @@ class RemoteNodeRelay:
             case RemoteNodeConnected(node, is_new, again):
                 # If the CIB has operation history for this remote node, the scheduler has planned with that history.
                 # In that case report the connection as an unexpected change, so that the scheduler runs again.
-                is_known = status_records.has_history(root, node)
+                is_known = status_records.has_resource_history(root, node)
                 attributes: tuple[StatusChange, ...] = ()
                 if again and not is_new:
                     attributes = tuple(self._attributes.operations_to_restore_attributes(root, node))
@@ -324,7 +324,7 @@ class RemoteNodeRelay:
                 if is_ours:
                     stops = status_records.set_transient_attribute(node, node, "shutdown", str(self._out.now.wall_s))
                     self._out.propose((stops,))
-                self._out.add(AnswerShutdown(node, is_ours))
+                self._out.add(RemoteShutdownDecided(node, is_ours))
             case RemoteOperationFinished():
                 self._on_operation_ended(event)
 
@@ -332,7 +332,7 @@ class RemoteNodeRelay:
         node = event.node
         result = result_to_report(self._replica.cib.root, node, event.result)
         entries = lrm_rsc_op.history_entries_for_result(result, node, result.metadata)
-        report = report_operation(self._managers.local, node, result, entries, node)
+        report = build_operation_report(self._managers.local, node, result, entries, node)
         if report is not None:
             self._out.propose(report.operations, event=RemoteOperationEnded(node, report.operation_ended), expected=True)
 
@@ -347,7 +347,7 @@ class RemoteNodeRelay:
         `replaced` is True if another node's CIB was chosen. The report also restarts the recurring monitors on the remote
         nodes. Without the monitors, a service that failed in the meantime would never be recovered.
         """
-        self._attributes.on_cib_agreed(has_met=self._managers.is_merging)
+        self._attributes.on_cib_synced(has_met=self._managers.is_merging)
         if replaced or self.needs_resend:
             self._resend_state()
 

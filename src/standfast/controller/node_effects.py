@@ -20,7 +20,7 @@ from standfast.engine.engine_contract import ClientEvent, ClientRequest
 from standfast.executor.executor_effects import RunUnit, WatchProcess
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied
 from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
-from standfast.remote.remote_effects import ForLine, FromLine, ToolAnswered
+from standfast.remote.remote_effects import ForLine, FromLine, ManagerRepliedToTool
 from standfast.remote.tool_sessions import AskManager
 from standfast.scheduler.plan_result import Action, Plan
 
@@ -139,7 +139,14 @@ class Terminate(Struct, frozen=True):
 
 
 FromHelper = (
-    AgentExited | KeeperAnswer | KeeperConnected | CheckResult | CloudApiReplied | CloudIdentityRead | FromLine | ToolAnswered
+    AgentExited
+    | KeeperAnswer
+    | KeeperConnected
+    | CheckResult
+    | CloudApiReplied
+    | CloudIdentityRead
+    | FromLine
+    | ManagerRepliedToTool
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
 Disk = DiskFailed | DiskRecovered | SetAttribute

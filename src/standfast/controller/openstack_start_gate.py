@@ -1,4 +1,4 @@
-"""Delays resource starts until OpenStack is ready, and sends the desired address assignments to the openstack package.
+"""Delays resource starts until OpenStackNodeMachine is ready, and sends the desired address assignments to the openstack package.
 
 A delayed start belongs to the running transition and counts as in progress. If the plan changes, the start is withdrawn.
 """
@@ -20,7 +20,14 @@ from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import Coordinator, ExecuteAction, Feedback, PlanAgain, StartReleased, StartWithdrawn
+from standfast.controller.planning_loop import (
+    Coordinator,
+    DelayedStartCancelled,
+    DelayedStartReleased,
+    ExecuteAction,
+    Feedback,
+    PlanAgain,
+)
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.openstack import wanted_addresses
 from standfast.openstack.neutron_api import canonical_address
@@ -31,7 +38,7 @@ from standfast.scheduler.plan_result import Action
 
 START_DELAY_US_MAX = 60 * US_PER_S
 SLOW_START_LOG_AFTER_US = 10 * US_PER_S
-"""After a start has waited this long for OpenStack, the reason is logged as an error."""
+"""After a start has waited this long for OpenStackNodeMachine, the reason is logged as an error."""
 SLOW_START_LOG_INTERVAL_US = 600 * US_PER_S
 
 
@@ -43,7 +50,7 @@ class _DelayedStart:
 
 
 class _OpenstackStartBlocker(Enum):
-    """The condition in OpenStack that keeps a failover IP from starting."""
+    """The condition in OpenStackNodeMachine that keeps a failover IP from starting."""
 
     NOT_ON_PORT = auto()
     NOT_BLOCKED = auto()
@@ -51,8 +58,8 @@ class _OpenstackStartBlocker(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class _WaitReason:
-    """The reason why the start of the failover IP `address` must wait for OpenStack.
+class _StartDelayReason:
+    """The reason why the start of the failover IP `address` must wait for OpenStackNodeMachine.
 
     Depending on `code`, `subject` names the node that is to start the IP, the lost nodes, or whoever else uses the address.
     """
@@ -62,7 +69,7 @@ class _WaitReason:
     subject: str
 
     def __str__(self) -> str:
-        """Return the end of the sentence "It waits until OpenStack ..."."""
+        """Return the end of the sentence "It waits until OpenStackNodeMachine ..."."""
         match self.code:
             case _OpenstackStartBlocker.NOT_ON_PORT:
                 return f"shows {self.address} as an address of {self.subject}'s port"
@@ -73,15 +80,15 @@ class _WaitReason:
 
 
 class CloudStartGate:
-    """Delays the start of a failover IP until OpenStack is ready for it. The condition depends on the mode:
+    """Delays the start of a failover IP until OpenStackNodeMachine is ready for it. The condition depends on the mode:
 
         mode fenced      the address is blocked at the ports of all lost nodes
         mode exclusive   the address is a fixed IP of the starting node's port
         any mode         nothing else in the cloud uses the address
 
-    There is no bypass. While the OpenStack API is unreachable the address stays down, which is the purpose of these modes.
-    After START_DELAY_US_MAX the start is withdrawn with an error, and a new plan is requested once the cloud confirms. A
-    node does not count as lost if a device fenced it, if it left cleanly, or after `crm node clearstate`.
+    There is no bypass. While the OpenStackNodeMachine API is unreachable the address stays down, which is the purpose of
+    these modes. After START_DELAY_US_MAX the start is withdrawn with an error, and a new plan is requested once the cloud
+    confirms. A node does not count as lost if a device fenced it, if it left cleanly, or after `crm node clearstate`.
 
     Invariant (`check`): each delayed start is stored under its action id, so the size of a transition limits their number.
     """
@@ -99,7 +106,7 @@ class CloudStartGate:
         self._needs_replan = False
 
     def on_cloud_report(self, event: BlockedPorts | AddressOwners | AddressesInUseElsewhere) -> None:
-        """Store OpenStack's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
+        """Store OpenStackNodeMachine's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
         if isinstance(event, AddressesInUseElsewhere):
             self._used_elsewhere = dict(event.addresses)
             return
@@ -111,14 +118,14 @@ class CloudStartGate:
 
     @property
     def starts_awaiting_openstack(self) -> tuple[tuple[str, str], ...]:
-        """Return (failover IP, node) for each start that is delayed until OpenStack lets that node use the address.
+        """Return (failover IP, node) for each start that is delayed until OpenStackNodeMachine lets that node use the address.
 
         A start whose action timed out or was aborted meanwhile is still included.
         """
         return tuple(sorted(self._since_us))
 
-    def delay_if_needed(self, root: Element, start: ExecuteAction) -> bool:
-        """Hold back the start of a failover IP if OpenStack is not ready for it, and return True in that case.
+    def delay_start_if_needed(self, root: Element, start: ExecuteAction) -> bool:
+        """Hold back the start of a failover IP if OpenStackNodeMachine is not ready for it, and return True in that case.
 
         The start stays queued until `release_due_starts` releases or withdraws it.
         """
@@ -134,7 +141,8 @@ class CloudStartGate:
         if wanted:
             self._record_waiting_address(root, action, waits_for)
         else:
-            # OpenStack cannot confirm an invalid address. The start still waits, because an agent might accept the value.
+            # OpenStackNodeMachine cannot confirm an invalid address. The start still waits, because an agent might accept
+            # the value.
             what = f"{action.resource} is not started: its parameter ip is not an IP address"
             remedy = f"crm resource param {quoted(action.resource)} set ip ADDRESS"
             self._out.log(error("openstack.not-started", what, "OpenStack must confirm the address first", remedy))
@@ -144,7 +152,7 @@ class CloudStartGate:
         self._set_timer()
         return True
 
-    def _record_waiting_address(self, root: Element, action: Action, waits_for: _WaitReason) -> None:
+    def _record_waiting_address(self, root: Element, action: Action, waits_for: _StartDelayReason) -> None:
         """Record since when the action's node has waited for the address, and log the beginning of the wait."""
         wanted = waits_for.address
         for other_address, other_node in list(self._since_us):
@@ -156,7 +164,8 @@ class CloudStartGate:
             self._out.log(notice("openstack.held", what, f"openstack-mode is {cib_queries.openstack_mode(root)}"))
 
     def release_due_starts(self, root: Element) -> tuple[Feedback, ...]:
-        """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose transition was aborted."""
+        """Release the starts that OpenStackNodeMachine is ready for, and withdraw those that timed out or whose
+        transition was aborted."""
         if not (self._held or self._since_us or self._blocked_addresses or self._owned or self._used_elsewhere):
             return ()
         self._drop_outdated_state(root)
@@ -170,12 +179,12 @@ class CloudStartGate:
                 del self._held[key]
             elif not self._reason_start_must_wait(root, held.address, held.start.action.node):
                 del self._held[key]
-                out.append(StartReleased(held.start))
+                out.append(DelayedStartReleased(held.start))
             elif self._coordinator.is_transition_aborting or self._out.now.us >= held.until_us:
                 del self._held[key]
                 self._needs_replan = not self._coordinator.is_transition_aborting
                 reason = f"{held.start.action.resource} cannot be started yet: it waits for OpenStack"
-                out.append(StartWithdrawn(key, reason))
+                out.append(DelayedStartCancelled(key, reason))
             self._log_slow_start(root, held)
 
         self._set_timer()
@@ -184,25 +193,25 @@ class CloudStartGate:
     def check(self) -> None:
         assert all(key == held.start.action.id for key, held in self._held.items())
 
-    def _reason_start_must_wait(self, root: Element, wanted: str, node: str) -> _WaitReason | None:
-        """Return why the address cannot start on the node yet, or None if OpenStack is ready."""
+    def _reason_start_must_wait(self, root: Element, wanted: str, node: str) -> _StartDelayReason | None:
+        """Return why the address cannot start on the node yet, or None if OpenStackNodeMachine is ready."""
         mode = cib_queries.openstack_mode(root)
         if mode == "exclusive" and (wanted, node) not in self._owned:
-            return _WaitReason(_OpenstackStartBlocker.NOT_ON_PORT, wanted, node)
+            return _StartDelayReason(_OpenstackStartBlocker.NOT_ON_PORT, wanted, node)
         open_nodes = []
         if mode == "fenced":
             open_nodes = [name for name in sorted(lost_node_names(root)) if (name, wanted) not in self._blocked_addresses]
         if open_nodes:
-            return _WaitReason(_OpenstackStartBlocker.NOT_BLOCKED, wanted, ", ".join(open_nodes))
+            return _StartDelayReason(_OpenstackStartBlocker.NOT_BLOCKED, wanted, ", ".join(open_nodes))
         if mode and wanted in self._used_elsewhere:
-            return _WaitReason(_OpenstackStartBlocker.TAKEN, wanted, self._used_elsewhere[wanted])
+            return _StartDelayReason(_OpenstackStartBlocker.TAKEN, wanted, self._used_elsewhere[wanted])
         return None
 
     def _drop_outdated_state(self, root: Element) -> None:
-        """Forget the stored OpenStack reports and waiting times that no longer apply.
+        """Forget the stored OpenStackNodeMachine reports and waiting times that no longer apply.
 
         A blocked port no longer matters once its node has returned. Which port owns an address matters only if openstack-mode
-        is exclusive. A start's waiting time is forgotten once OpenStack is ready for that start.
+        is exclusive. A start's waiting time is forgotten once OpenStackNodeMachine is ready for that start.
         """
         mode = cib_queries.openstack_mode(root)
         gone = lost_node_names(root) if mode == "fenced" else frozenset()
@@ -260,13 +269,13 @@ Starting = tuple[tuple[str, str], ...]
 
 CLUSTER_ID_CHARS = 8
 CLUSTER_ID_RETRY_US = 5 * US_PER_S
-"""How long to wait before writing the cluster's OpenStack id to the CIB again, in case a membership change lost the first
-write.
+"""How long to wait before writing the cluster's OpenStackNodeMachine id to the CIB again, in case a membership change lost
+the first write.
 """
 
 
-class OpenstackUpdates:
-    """Tells the code that updates OpenStack which node should have which failover IP, whenever that changes.
+class DesiredCloudStateTracker:
+    """Tells the code that updates OpenStackNodeMachine which node should have which failover IP, whenever that changes.
 
     If the cluster property `openstack-cloud` is not set, this class costs only one property lookup per configuration change.
     """
@@ -283,10 +292,11 @@ class OpenstackUpdates:
     def refresh(
         self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
     ) -> tuple[CloudConfigured, ...]:
-        """Return a `CloudConfigured` event if what the cluster needs from OpenStack has changed since the last call.
+        """Return a `CloudConfigured` event if what the cluster needs from OpenStackNodeMachine has changed since the last call.
 
-        If the CIB has no id for this cluster in OpenStack yet, the callback `propose` is used to write one. `starting` lists
-        (failover IP, node) for each start that waits for OpenStack.
+        If the CIB has no id for this cluster in OpenStackNodeMachine yet, the callback `propose` is used to write one.
+        `starting` lists
+        (failover IP, node) for each start that waits for OpenStackNodeMachine.
         """
         if (
             self._config_without_cloud is not None

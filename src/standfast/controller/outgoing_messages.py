@@ -13,7 +13,7 @@ from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused, Report, error
-from standfast.base.side_messages import MANAGER_MESSAGE
+from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_effects import Message, encode_message
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -22,7 +22,7 @@ from standfast.controller.manager_messages import MINIMUM_LEVEL, Attachment, Man
 from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine
 from standfast.controller.pending_answers import JournalConfirmations, Line, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
-from standfast.controller.status_records import StatusChange, as_operations
+from standfast.controller.status_records import StatusChange, status_changes_to_operations
 from standfast.engine.engine_contract import Broadcast
 from standfast.executor.executor_effects import ExecutorInput
 from standfast.fencing.fencing_effects import (
@@ -36,7 +36,7 @@ from standfast.openstack.openstack_node import CloudInput
 from standfast.remote.remote_effects import RemoteInput
 
 CIB_MESSAGE_PREFIX = b"C"
-"""The first byte of a broadcast that replicates the CIB. Every other broadcast starts with the byte MANAGER_MESSAGE."""
+"""The first byte of a broadcast that replicates the CIB. Every other broadcast starts with the byte MANAGER_MESSAGE_PREFIX."""
 
 FLUSH_TIMER = "send"
 """The name of the timer that broadcasts the queued CIB changes, commands and events."""
@@ -170,7 +170,7 @@ class OutgoingMessages:
         """Drop the queued commands, because this node is no longer the coordinator (DC) or has aborted its transition."""
         self._proposals = [proposal for proposal in self._proposals if proposal.entry.order is None]
 
-    def drop_remote_results(self) -> bool:
+    def drop_remote_node_results(self) -> bool:
         """Drop the queued operation results from Pacemaker Remote nodes. Return True if there were any.
 
         The results may be stale: while this node was out of contact, another node may have taken over those remote nodes.
@@ -179,13 +179,13 @@ class OutgoingMessages:
         self._proposals = [each for each in self._proposals if not isinstance(each.entry.event, RemoteOperationEnded)]
         return len(self._proposals) < before
 
-    def on_cib_agreed(self) -> None:
+    def skip_used_message_numbers(self) -> None:
         """After a CIB sync, make this node's message numbers continue above the last one that the cluster has seen.
 
         A host that was restored from a snapshot would otherwise reuse numbers, and its messages would be dropped as
         duplicates.
         """
-        self._number = max(self._number, self._replica.last_own_change_number)
+        self._number = max(self._number, self._replica.last_processed_own_change_number)
 
     def forget_batch(self, message_number: int) -> None:
         """Forget the batch that was sent as message `message_number`, because it will not need to be resent."""
@@ -199,17 +199,17 @@ class OutgoingMessages:
         for proposal in self._sent_batches.pop(message_number, ()):
             self._send_batch((proposal,))
 
-    def change_origin(self, user: str = "hacluster", client: str = "crmd") -> Origin:
+    def cib_change_origin(self, user: str = "hacluster", client: str = "crmd") -> Origin:
         return Origin(user, client, self._name, self.now.wall_s, self._managers.level)
 
     def _send_batch(self, proposals: tuple[_Proposal, ...]) -> None:
         changes: list[StatusChange] = []
         for proposal in proposals:
             changes += proposal.changes
-        operations = as_operations(changes)
+        operations = status_changes_to_operations(changes)
         first, *more = (proposal.entry for proposal in proposals)
         try:
-            change = Change(operations, self.change_origin()) if operations else None
+            change = Change(operations, self.cib_change_origin()) if operations else None
             number = self._send(change, first, tuple(more), expected=proposals[0].expected)
         except Refused as refusal:
             if len(proposals) > 1:  # The batch is too large, so send each proposal separately.
@@ -250,9 +250,9 @@ class OutgoingMessages:
     ) -> int:
         data = encode_change(change) if change is not None else b""
         content = (data, entry.order, entry.event, expected, entry.action, base, self.journals.version_to_report(), asks, more)
-        return self.send_numbered(ManagerMessage(self._managers.local, 0, 0, *content))
+        return self.number_and_broadcast(ManagerMessage(self._managers.local, 0, 0, *content))
 
-    def send_numbered(self, message: ManagerMessage) -> int:
+    def number_and_broadcast(self, message: ManagerMessage) -> int:
         """Give `message` the next message number and the current membership's id, and broadcast it. Return the number.
 
         Receivers drop a CIB change as a duplicate if they have already seen a higher number from this node. After a manager
@@ -262,16 +262,16 @@ class OutgoingMessages:
         assert self._managers.view is not None, "nothing is sent without a view"
         self._number = (self._number or self.now.us) + 1
         numbered = msgspec.structs.replace(message, number=self._number, view=self._managers.view.id.seq)
-        self.add(ToEngine(Broadcast(MANAGER_MESSAGE + manager_messages.encode(numbered))))
+        self.add(ToEngine(Broadcast(MANAGER_MESSAGE_PREFIX + manager_messages.encode(numbered))))
         return self._number
 
-    def broadcast_journal_progress(self) -> None:
+    def broadcast_saved_cib_version(self) -> None:
         """Tell the other nodes that this node has saved a new CIB version to disk.
 
         Every manager message carries that information, so no extra message is sent if a batch is about to go out.
         """
         is_leaving = self._flush_at_us is not None and self._flush_at_us <= self.now.us
-        if self.journals.is_report_due and not is_leaving:
+        if self.journals.is_saved_version_report_due and not is_leaving:
             self.journals.report_in_transit = self.send(None)
 
     def send_cib_message(self, message: Message) -> None:
@@ -299,13 +299,13 @@ class OutgoingMessages:
             self.answer(self.answers.take_confirmed_replies(self.now.us, self.journals.decide_reply_for_change), confirms=True)
 
     def reply_to_overdue_requests(self) -> None:
-        self.answer(self.answers.take_timed_out_replies(self.now.us))
+        self.answer(self.answers.take_idle_timeout_replies(self.now.us))
         self.confirm_saved_changes()
         if self.answers.take_due_journal_request(self.now.us) and self._replica.is_synced:
             self.send(None, asks=True)
-        self.set_answer_timer()
+        self.set_reply_deadline_timer()
 
-    def set_answer_timer(self) -> None:
+    def set_reply_deadline_timer(self) -> None:
         """Set a timer for the earliest deadline of the client requests that await a reply.
 
         No new timer is needed if that deadline has already passed, as can happen on a busy host, because the existing timer is
@@ -317,7 +317,7 @@ class OutgoingMessages:
 
     def publish_event(self, kind: str, **fields: Any) -> None:
         """Send an event to all clients that have subscribed to events."""
-        self.answer(self.answers.publish(kind, **fields))
+        self.answer(self.answers.publish_event(kind, **fields))
 
     def publish_operation(self, node: NodeId, operation: tuple[str, str, int], remote: str = "", **state: Any) -> None:
         """Tell the clients that subscribe to events that a resource operation has started or ended.

@@ -72,7 +72,7 @@ def _independent_subgraph(graph: Graph, in_progress: Collection[Action], unorder
         for action in graph.actions:
             if _is_resource_operation(action) and _primitive_id(action) not in free:
                 own.add(action.id)
-    return _without_actions(graph, _blocked_actions(graph, own | _prerequisites(graph, own)))
+    return _without_actions(graph, _blocked_actions(graph, own | _prerequisite_operation_ids(graph, own)))
 
 
 def _without_actions(graph: Graph, action_ids: Collection[int]) -> Graph:
@@ -110,7 +110,7 @@ def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
     )
 
 
-def _prerequisites(graph: Graph, ids: set[int]) -> set[int]:
+def _prerequisite_operation_ids(graph: Graph, ids: set[int]) -> set[int]:
     """Return the ids of the resource operations that the actions in `ids` depend on, directly or indirectly.
 
     The caller holds these prerequisites back, because an earlier transition has already started some of the actions in `ids`.
@@ -165,7 +165,7 @@ Monitor is among them because some agents (Redis) set the promotion score only d
 """
 
 
-def recovered_primaries(graph: Graph) -> frozenset[Primary]:
+def instances_demoted_and_repromoted(graph: Graph) -> frozenset[Primary]:
     """Return the clone instances that the plan demotes and then promotes again on the same node."""
     return _instances_with_operation(graph, "demote") & _instances_with_operation(graph, "promote")
 
@@ -197,7 +197,7 @@ def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Prim
     changes = {action_id for action_id, operation in left_out.items() if operation in ("start", "promote")}
     waits = {
         action.id
-        for action in _dependents_ignoring_promote(graph, changes, clone)
+        for action in _dependents_if_promoted_early(graph, changes, clone)
         if action.resource not in (clone, start.resource)
     }
     rest = [action for action in graph.actions if action.id not in left_out]
@@ -223,7 +223,7 @@ def _without_dependencies_on(action: Action, removed_ids: Collection[int]) -> Ac
     return replace(action, inputs=tuple(needed for needed in action.inputs if needed not in removed_ids))
 
 
-def _dependents_ignoring_promote(graph: Graph, ids: Iterable[int], clone: str) -> list[Action]:
+def _dependents_if_promoted_early(graph: Graph, ids: Iterable[int], clone: str) -> list[Action]:
     """Return the actions that wait for the actions `ids`, directly or indirectly, if `clone` may be promoted early.
 
     Normally the promotion of a clone waits until all its instances have started. This function ignores that one dependency.

@@ -10,7 +10,7 @@ from standfast.cib.change_format import Change, Operation, OpKind
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
 from standfast.cib.cib_effects import KeepDropped, Past, Reapplied
 from standfast.cib.document_choice import advice_to_restore_overwritten_cib
-from standfast.cib.merge_documents import MergeSource, reapply_changes
+from standfast.cib.merge_documents import MergeSource, configuration_with_merged_changes
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.node_effects import SaveDroppedCib
 from standfast.controller.outgoing_messages import OutgoingMessages
@@ -74,20 +74,20 @@ class OverwrittenChangeReplay:
         cib = self._replica.cib
         due = self._replica.overwritten_cibs_to_reapply[0]
         self._attempts = self._attempts + 1
-        merged = reapply_changes(
+        merged = configuration_with_merged_changes(
             cib,
             self._managers.name(NodeId(due.owner)),
             due.common,
             MergeSource(self._oldest_overwritten_cib(), Past(), self._name),
         )
         if merged is None:
-            self._continue_with_next_config()
+            self._reapply_next_lost_configuration()
             return
         if self._attempts > REAPPLY_ATTEMPTS_MAX:
             self._abandon_replay("other changes to the configuration kept interfering")
             return
         operation = Operation(OpKind.REPLACE, "configuration", xml=compact_xml(merged).decode())
-        change = Change((operation,), self._out.change_origin())
+        change = Change((operation,), self._out.cib_change_origin())
         try:
             self._number = self._out.send(change, base=f"{cib.version.admin_epoch}.{cib.version.epoch}")
         except Refused as refusal:
@@ -117,7 +117,7 @@ class OverwrittenChangeReplay:
         if message_number == self._number:
             what = "the changes made on this node during the split have been reapplied"
             self._out.log(notice("controller.repeated", what, "a node with an older release had overwritten them"))
-            self._continue_with_next_config()
+            self._reapply_next_lost_configuration()
 
     def _oldest_overwritten_cib(self) -> Cib:
         return Cib(parse_xml(self._replica.overwritten_cibs_to_reapply[0].xml, "cib"))
@@ -129,9 +129,9 @@ class OverwrittenChangeReplay:
                 "controller.not-repeated", what, why, advice_to_restore_overwritten_cib(self._oldest_overwritten_cib().version)
             )
         )
-        self._continue_with_next_config()
+        self._reapply_next_lost_configuration()
 
-    def _continue_with_next_config(self) -> None:
+    def _reapply_next_lost_configuration(self) -> None:
         self._attempts = 0
         self._step(Reapplied())
         self.reapply_oldest_lost_configuration()

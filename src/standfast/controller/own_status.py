@@ -24,7 +24,7 @@ PROMOTION_SCORE_PREFIX = "master-"
 """The name prefix of the node attributes in which agents store promotion scores."""
 
 
-class LocalOperations:
+class LocalOperationHistory:
     """This node's own record of its resource operations, from which it writes its part of the CIB's status section.
 
     The record is kept in memory only, so resources are probed after a manager restart. executor/lrm_rsc_op.py defines the
@@ -137,7 +137,7 @@ class LocalOperations:
 
     def changes_to_restore_history(self, node: NodeId, node_name: str, resource: str) -> tuple[status_records.StatusChange, ...]:
         """Return the CIB changes that replace a resource's history with this node's own copy."""
-        forgotten = status_records.forget_history(node, resource)
+        forgotten = status_records.delete_resource_history(node, resource)
         entries = self._entries.get(resource)
         if not entries:
             return (forgotten,)
@@ -180,7 +180,7 @@ _ATTRIBUTES_REWRITTEN_ON_JOIN = (FAILBACK_AFTER_ATTRIBUTE, OUT_OF_CLUSTER_ATTRIB
 """The node attributes that this node sets afresh whenever it joins, if they still apply. Their old values are not restored."""
 
 
-class OwnAttributes:
+class OwnAttributeBackup:
     """Saves this node's transient attributes, such as promotion scores, and restores them if the CIB loses them.
 
     When the cluster splits, each partition deletes the attributes of the nodes that it has lost. If another partition's CIB
@@ -194,7 +194,7 @@ class OwnAttributes:
     Invariant: the saved attributes come from the last CIB that contained this node's own state.
     """
 
-    def __init__(self, node: NodeId, name: str, operations: LocalOperations) -> None:
+    def __init__(self, node: NodeId, name: str, operations: LocalOperationHistory) -> None:
         self._node = node
         self._name = name
         self._operations = operations
@@ -214,7 +214,7 @@ class OwnAttributes:
         lost while the members resynchronized the CIB.
         """
 
-    def on_check_result(self, name: str, verdict: str) -> None:
+    def on_health_check_result(self, name: str, verdict: str) -> None:
         self._check_results[name] = verdict
         if self._reported is not None:
             self._reported[name] = verdict
@@ -252,7 +252,7 @@ class OwnAttributes:
         self._is_written = True
         self._reported = None
         self._saved = there | lost
-        return self._set_attributes_operations(lost)
+        return self._operations_to_set_attributes(lost)
 
     def is_online_state_removed(self, root: Element, change: bytes) -> bool:
         """Return True if the CIB no longer shows this node as online after `change`, as after `cibadmin --replace -o status`.
@@ -293,12 +293,12 @@ class OwnAttributes:
             if key not in there or (key in promoted and there[key] != value):
                 lacking[key] = value
         lacking |= {name: verdict for name, verdict in self._check_results.items() if there.get(name, "") != verdict}
-        return self._set_attributes_operations(lacking)
+        return self._operations_to_set_attributes(lacking)
 
-    def _set_attributes_operations(self, values: Mapping[str, str]) -> tuple[Operation, ...]:
+    def _operations_to_set_attributes(self, values: Mapping[str, str]) -> tuple[Operation, ...]:
         operations = []
         for key, value in values.items():
-            operations.append(status_records.forget_attribute(self._node, key))
+            operations.append(status_records.delete_transient_attribute(self._node, key))
             if value:
                 operations.append(status_records.set_transient_attribute(self._node, self._name, key, value))
         return tuple(operations)
@@ -331,17 +331,17 @@ class OwnAttributes:
 
 
 @dataclass(frozen=True, slots=True)
-class _RemoteSnapshot:
+class _RemoteAttributeSnapshot:
     """A snapshot of one remote node's attributes. `promoted` names the score attributes of its promoted resources."""
 
     attributes: Mapping[str, str]
     promoted: frozenset[str]
 
 
-EMPTY_SNAPSHOT = _RemoteSnapshot({}, frozenset())
+EMPTY_SNAPSHOT = _RemoteAttributeSnapshot({}, frozenset())
 
 
-class RemoteAttributes:
+class RemoteAttributeBackup:
     """Saves the transient attributes of Pacemaker Remote nodes, and restores them after a split cluster has merged.
 
     In a merge, one partition's CIB replaces the others. That CIB may hold a remote node's values from before the split,
@@ -355,8 +355,8 @@ class RemoteAttributes:
     """
 
     def __init__(self) -> None:
-        self._saved: Mapping[str, _RemoteSnapshot] = {}
-        self._common: Mapping[str, _RemoteSnapshot] | None = None
+        self._saved: Mapping[str, _RemoteAttributeSnapshot] = {}
+        self._common: Mapping[str, _RemoteAttributeSnapshot] | None = None
         """The remote nodes' attributes from just before the cluster split. None while the cluster is not split."""
         self._has_merged = False
 
@@ -373,7 +373,7 @@ class RemoteAttributes:
         if is_parted and self._common is None:
             self._common = self._saved
 
-    def on_cib_agreed(self, *, has_met: bool) -> None:
+    def on_cib_synced(self, *, has_met: bool) -> None:
         """Record that a CIB synchronization has finished.
 
         `has_met` is True if it merged partitions. The next `save` then drops the backup from before their split, which is no
@@ -392,17 +392,17 @@ class RemoteAttributes:
         for key, value in kept.attributes.items():
             is_ours = key not in there or key in kept.promoted or there[key] == common.get(key)
             if is_ours and value != there.get(key) and not key.startswith(FAILURE_ATTRIBUTE_PREFIXES):
-                yield status_records.forget_attribute(node, key)
+                yield status_records.delete_transient_attribute(node, key)
                 yield status_records.set_transient_attribute(node, node, key, value)
         for key, value in there.items():
             if key not in kept.attributes and value == common.get(key):
-                yield status_records.forget_attribute(node, key)
+                yield status_records.delete_transient_attribute(node, key)
 
 
-def _remote_snapshot(root: Element, state: Element) -> _RemoteSnapshot:
+def _remote_snapshot(root: Element, state: Element) -> _RemoteAttributeSnapshot:
     promoted = set()
     for resource in state.iterfind("lrm/lrm_resources/lrm_resource"):
         name = resource.get("id", "")
         if name and any(map(is_promoted, children_with_id([resource], "lrm_rsc_op", f"{name}_last_0"))):
             promoted.add(f"{PROMOTION_SCORE_PREFIX}{name}")
-    return _RemoteSnapshot(cib_queries.transient_attributes(root, state.get("id", "")), frozenset(promoted))
+    return _RemoteAttributeSnapshot(cib_queries.transient_attributes(root, state.get("id", "")), frozenset(promoted))

@@ -16,7 +16,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_OLD_VERSION
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, Report, error, warning
-from standfast.base.side_messages import MANAGER_MESSAGE
+from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import NO_RECORD, Record, ReplicatedCib
 from standfast.controller import cib_queries, manager_messages
@@ -102,7 +102,7 @@ class PendingAnswers:
 
         Raise Refused if too many requests are waiting.
         """
-        self._allocate_token()
+        self._allocate_request_id()
         self._changes[message_number] = _ChangeAwaitingReply(requester, dict(answer))
 
     def is_change_awaited(self, message_number: int) -> bool:
@@ -211,7 +211,7 @@ class PendingAnswers:
 
         The id is negative, which tells the run apart from those that the coordinator (the DC) starts to manage the cluster.
         """
-        self._allocate_token()
+        self._allocate_request_id()
         self._plans[-self._token] = (requester, render)
         return -self._token
 
@@ -229,7 +229,7 @@ class PendingAnswers:
 
         Return the request id to send to the coordinator (the DC) in an AwaitSettled message.
         """
-        self._allocate_token()
+        self._allocate_request_id()
         self._settled[self._token] = (requester, now_us + int(timeout_s * US_PER_S))
         return self._token
 
@@ -240,7 +240,7 @@ class PendingAnswers:
         return [asker.success_reply(stable=True)]
 
     @property
-    def idle_waiter_tokens(self) -> tuple[int, ...]:
+    def idle_waiter_request_ids(self) -> tuple[int, ...]:
         """Return the request ids of the clients that wait for an idle cluster, so that the requests can be resent to a new
         coordinator.
         """
@@ -251,13 +251,13 @@ class PendingAnswers:
         dues = [due_us for change in self._changes.values() if (due_us := change.due_us()) is not None]
         return min((*(at_us for _, at_us in self._settled.values()), *dues), default=None)
 
-    def take_timed_out_replies(self, now_us: int) -> list[Line]:
+    def take_idle_timeout_replies(self, now_us: int) -> list[Line]:
         late = [token for token, (_, at_us) in self._settled.items() if now_us >= at_us]
         return [self._settled.pop(token)[0].success_reply(stable=False) for token in late]
 
     def register_fencing_waiter(self, requester: Requester) -> int:
         """Register a client that waits for a fencing result. Return the request id to put into its FencingRequested message."""
-        self._allocate_token()
+        self._allocate_request_id()
         self._fences[self._token] = requester
         return self._token
 
@@ -273,11 +273,11 @@ class PendingAnswers:
         return [asker.success_reply(delegate=delegate)]
 
     def subscribe(self, requester: Requester) -> list[Line]:
-        self._allocate_token()
+        self._allocate_request_id()
         self._subscribers[requester.connection] = requester
         return [requester.success_reply(event={"kind": "hello"}, end=False)]
 
-    def publish(self, kind: str, **fields: Any) -> list[Line]:
+    def publish_event(self, kind: str, **fields: Any) -> list[Line]:
         event = {"kind": kind, **fields}
         return [a.success_reply(event=event, end=False) for a in self._subscribers.values()]
 
@@ -321,7 +321,7 @@ class PendingAnswers:
         self._changes.clear()
         return out + self._fail_fencing_requests(refusal)
 
-    def on_excluded(self) -> list[Line]:
+    def on_excluded_from_cluster(self) -> list[Line]:
         """Return failure replies for all pending fencing requests, because the cluster may have carried on without this node.
 
         The requests may be outdated: a node that was to be fenced may have rejoined in the meantime.
@@ -340,7 +340,7 @@ class PendingAnswers:
     def _waiting_request_count(self) -> int:
         return sum(len(each) for each in (self._changes, self._plans, self._settled, self._fences, self._subscribers))
 
-    def _allocate_token(self) -> None:
+    def _allocate_request_id(self) -> None:
         """Allocate an id for a new request that awaits a reply. Raise Refused if too many requests are waiting."""
         if self._waiting_request_count >= WAITING_REQUESTS_MAX:
             raise Refused(error("api.busy", f"{WAITING_REQUESTS_MAX} requests are already waiting", "", "try again in a moment"))
@@ -428,7 +428,7 @@ class JournalConfirmations:
         return (lineage, version.admin_epoch, version.epoch, version.num_updates)
 
     @property
-    def is_report_due(self) -> bool:
+    def is_saved_version_report_due(self) -> bool:
         """Return True if this node has saved a CIB version that it has not yet reported to the other members, and no report is
         in transit.
         """
@@ -470,7 +470,7 @@ class JournalConfirmations:
             message = asker.failure_reply(added)[1] if isinstance(added, Refused) else effect.message | (added or {})
             return msgspec.structs.replace(effect, message=message, confirms=False)
         payload = getattr(effect.request, "payload", b"")
-        if payload[:1] != MANAGER_MESSAGE:
+        if payload[:1] != MANAGER_MESSAGE_PREFIX:
             return effect
         said = msgspec.structs.replace(manager_messages.decode(payload[1:]), holds=UNWRITABLE_JOURNAL_VERSION)
         return ToEngine(Broadcast(payload[:1] + manager_messages.encode(said)))
@@ -520,21 +520,23 @@ class JournalConfirmations:
         members = self._managers.members
         lacking = [node for node in members if not self._has_saved(node, version)]
         if self._replica.is_synced and len(members) - len(lacking) >= self._replica.managers_needed:
-            if self._may_lose_merge:
+            if self._may_lose_changes_in_merge:
                 return {"reports": [_report_to_json(_no_quorum_warning())]}
             return {}
         without = self._managers.without_journal
         away = [node for node in lacking if node in self._replica.members_without_manager or node in without]
         if without and len(lacking) == len(members):
             if is_late or len(away) == len(members):
-                return Refused(_unsaved_error([self._managers.name(node) for node in without]))
+                return Refused(_saved_by_no_node_error([self._managers.name(node) for node in without]))
             return None
         if is_late or (self._replica.is_synced and len(members) - len(away) < self._replica.managers_needed):
-            return {"reports": [_report_to_json(_too_few_journals_report([self._managers.name(node) for node in lacking]))]}
+            return {
+                "reports": [_report_to_json(_saved_by_too_few_nodes_warning([self._managers.name(node) for node in lacking]))]
+            }
         return None
 
     @property
-    def _may_lose_merge(self) -> bool:
+    def _may_lose_changes_in_merge(self) -> bool:
         """Return True if a CIB change made here could be lost when partitions merge, because this partition lacks quorum."""
         quorum = self._managers.quorum
         return (
@@ -553,7 +555,7 @@ class JournalConfirmations:
         assert all(node in self._managers.members for node in self._peer_records)
 
 
-def _too_few_journals_report(nodes: list[str]) -> Report:
+def _saved_by_too_few_nodes_warning(nodes: list[str]) -> Report:
     names = ", ".join(nodes) or "the others"
     return warning(
         "cib.unconfirmed",
@@ -563,7 +565,7 @@ def _too_few_journals_report(nodes: list[str]) -> Report:
     )
 
 
-def _unsaved_error(nodes: list[str]) -> Report:
+def _saved_by_no_node_error(nodes: list[str]) -> Report:
     return error(
         "cib.in-no-journal",
         "the change is applied, but no node could save it: it will be lost when they restart",

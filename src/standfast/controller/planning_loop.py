@@ -17,13 +17,13 @@ from standfast.controller.overlapping_transitions import (
     FENCING_OPERATION,
     Primary,
     independent_actions_graph,
-    recovered_primaries,
+    instances_demoted_and_repromoted,
 )
 from standfast.controller.running_transition import (
     AbandonedTransitions,
     RunningTransition,
     RunState,
-    can_outlive_transition,
+    can_overlap_next_transition,
     renew_deadlines,
     resource_operations_of,
     result_deadline_us,
@@ -113,21 +113,21 @@ class FencingFailed:
 
 
 @dataclass(frozen=True, slots=True)
-class StartReleased:
+class DelayedStartReleased:
     """Tells the coordinator that a resource start, which was held back on purpose, may now be executed."""
 
     start: ExecuteAction
 
 
 @dataclass(frozen=True, slots=True)
-class StartWithdrawn:
+class DelayedStartCancelled:
     """Tells the coordinator that a resource start, which was held back on purpose, will not be executed."""
 
     action_id: int
     reason: str
 
 
-Feedback = PlanAgain | FencingFailed | StartReleased | StartWithdrawn
+Feedback = PlanAgain | FencingFailed | DelayedStartReleased | DelayedStartCancelled
 """Messages to the coordinator about fencing (fencing_actions.py) and about delayed starts (lost_host_start_delay.py,
 openstack_start_gate.py).
 """
@@ -279,7 +279,7 @@ class Coordinator:
         starting = {action.resource for action in under_way if action.operation == "start"}
         primaries: frozenset[Primary] = frozenset()
         if starting:
-            primaries = self._primaries | recovered_primaries(plan.graph)
+            primaries = self._primaries | instances_demoted_and_repromoted(plan.graph)
         self._primaries = frozenset(primary for primary in primaries if primary[0] in starting)
         graph = self._runnable_part_of_plan(plan, unordered)
         if not graph.actions:
@@ -302,7 +302,7 @@ class Coordinator:
         """Handle an operation result. A result that is unexpected, or not part of the running transition, triggers a new plan."""
         if self.state is CoordinatorState.IDLE:
             return ()
-        key = _parse_key_or_none(ended.transition_key)
+        key = _parse_transition_key_or_none(ended.transition_key)
         if self._run is None or key is None or not self._run.is_action_in_progress(key):
             reason = f"{ended.resource} {ended.action} on its node ended outside the plan (rc {ended.rc})"
             told = tuple(
@@ -311,7 +311,7 @@ class Coordinator:
             )
             return (*told, *self.on_cluster_changed(now_us, reason))
 
-        self._note_progress(now_us, key.action)
+        self._record_action_end(now_us, key.action)
         self._was_aborted_by_status = self._was_aborted_by_status and ended.action == "notify"
         is_good = ended.status == 0 and ended.rc == key.target_rc
         if is_good or self._run.ignores_failure(key.action):
@@ -328,7 +328,7 @@ class Coordinator:
 
     def ignores_failure(self, ended: OperationEnded) -> bool:
         """Return True if the transition continues even though this operation failed."""
-        key = _parse_key_or_none(ended.transition_key)
+        key = _parse_transition_key_or_none(ended.transition_key)
         if key is None:
             return False
         run = self._run
@@ -370,11 +370,11 @@ class Coordinator:
                 if later and self.state is not CoordinatorState.IDLE:
                     self._schedule_replan_no_later_than(now_us + FENCE_RETRY_US)
                 return self.on_action_failed(now_us, action_id, reason)
-            case StartReleased(start):
+            case DelayedStartReleased(start):
                 assert self._run is not None
                 self._deadline_us[start.action.id] = result_deadline_us(now_us, self._run, start.action)
                 return (start, *self._next_timer(now_us))
-            case StartWithdrawn(action_id, reason):
+            case DelayedStartCancelled(action_id, reason):
                 assert self._run is not None
                 self._run.on_action_failed(action_id, reason)
                 return self._continue_transition(now_us)
@@ -389,9 +389,9 @@ class Coordinator:
         """Return True if the running transition was aborted and is waiting for its last actions to finish."""
         return self._run is not None and self._run.state is RunState.ENDING
 
-    def start_waiting_only_for_stop(self, stop: Action) -> Action | None:
+    def start_action_unblocked_by(self, stop: Action) -> Action | None:
         """Return the running transition's start action whose only unfinished prerequisite is the action `stop`, or None."""
-        return None if self._run is None else self._run.start_waiting_only_for_stop(stop)
+        return None if self._run is None else self._run.start_action_unblocked_by(stop)
 
     def is_action_in_progress(self, key: TransitionKey) -> bool:
         """Return True if `key` identifies an action of the running transition that is in progress."""
@@ -527,7 +527,7 @@ class Coordinator:
             )
         return (*out, *self._finish_transition_if_over(now_us))
 
-    def _note_progress(self, now_us: int, action_id: int) -> None:
+    def _record_action_end(self, now_us: int, action_id: int) -> None:
         assert self._run is not None
         self._last_progress_us = now_us
         self._deadline_us.pop(action_id, None)
@@ -547,7 +547,7 @@ class Coordinator:
 
         goes_on = ""
         if not run.is_over:
-            if not self._can_abandon_transition or now_us < self._last_progress_us + run.abandon_after_us:
+            if not self._can_abandon_transition or now_us < self._last_progress_us + run.wait_before_abandoning_us:
                 return self._next_timer(now_us)
             self._earlier.track_abandoned_transition(run, self._deadline_us)
             goes_on = ", ".join(
@@ -580,12 +580,12 @@ class Coordinator:
         run = self._run
         if run is None or run.state is not RunState.ENDING or not self._replan_reason:
             return False
-        return can_outlive_transition(run.actions_in_flight, self._deadline_us)
+        return can_overlap_next_transition(run.actions_in_flight, self._deadline_us)
 
     def _next_timer(self, now_us: int) -> tuple[Effect, ...]:
         times = [*self._deadline_us.values(), *self._earlier.deadlines_us]
         if self._run is not None and self._can_abandon_transition:
-            times.append(self._last_progress_us + self._run.abandon_after_us)
+            times.append(self._last_progress_us + self._run.wait_before_abandoning_us)
         if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None:
             times.append(self._recheck_at_us)
         if self.state is CoordinatorState.HOLDING:
@@ -599,7 +599,7 @@ class Coordinator:
         self._deadline_us.clear()
 
 
-def _parse_key_or_none(text: str) -> TransitionKey | None:
+def _parse_transition_key_or_none(text: str) -> TransitionKey | None:
     """Parse a transition key. Return None if it is malformed, for example because a tool made it up."""
     try:
         return parse_transition_key(text)

@@ -62,7 +62,7 @@ class PreparedTakeover:
         is kept, or the peer and quorum are both lost. Only the first is remembered. It is right with two_node, and with
         no-quorum-policy=ignore. With other settings, no takeover is prepared.
 
-        On OpenStack nothing is remembered, because the start of a failover IP may have to wait for the cloud.
+        On OpenStackNodeMachine nothing is remembered, because the start of a failover IP may have to wait for the cloud.
         """
         view = self._managers.view
         cib = self._replica.cib
@@ -74,7 +74,7 @@ class PreparedTakeover:
             self._asked_suspicion = suspicion_number
             self._out.add(AskPlan(suspicion_number, self._out.now.wall_s, after_change=self._loss.change))
 
-    def on_address_starts(self, suspicion_number: int, starts: tuple[Action, ...]) -> None:
+    def on_planned_ip_starts(self, suspicion_number: int, starts: tuple[Action, ...]) -> None:
         """Pass the scheduler's answer on to the address keeper: the failover IPs to add on this node if the peer is lost.
 
         The answer is dropped if the cluster has changed since the scheduler was asked.
@@ -86,7 +86,7 @@ class PreparedTakeover:
         addresses = tuple(PreparedAddress(start.resource, resource_parameters(start)) for start in own_starts)
         self._out.add(PrepareTakeover(suspicion_number, addresses))
 
-    def withdraw_if_outdated(self) -> None:
+    def cancel_takeover_if_outdated(self) -> None:
         """Cancel the prepared takeover of failover IPs if the membership or the CIB has changed since it was planned."""
         if self._loss is None or self._is_scenario_current(self._loss):
             return

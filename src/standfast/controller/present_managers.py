@@ -145,12 +145,12 @@ class PresentManagers:
         else:
             self.is_merging = view.transitional != view.members
         self.set_quorum(quorum)
-        self.reset_presence(now_us)
+        self.forget_present_managers(now_us)
 
     def set_quorum(self, quorum: Quorum) -> None:
-        self.quorum = replace(quorum, reason=self.with_node_names(quorum.reason))
+        self.quorum = replace(quorum, reason=self.text_with_node_names(quorum.reason))
 
-    def reset_presence(self, now_us: int) -> None:
+    def forget_present_managers(self, now_us: int) -> None:
         """Forget which managers have joined and which is the coordinator.
 
         This is called when the members begin to synchronize their CIBs. Each manager announces itself again afterwards.
@@ -266,7 +266,7 @@ class PresentManagers:
         return tuple(n for n in self.members if n not in self._present)
 
     @property
-    def saved_copies_required(self) -> int:
+    def members_required_to_save_change(self) -> int:
         """Return how many members must save a CIB change to disk so that every future quorate partition has a copy of it.
 
         That is a majority of the cluster, or all current members if there are fewer. With weighted votes or a quorum device,
@@ -279,7 +279,7 @@ class PresentManagers:
             return count
         return min(count, self.quorum.expected_votes // 2 + 1)
 
-    def has_manager_missing_from_list(self, present: tuple[NodeId, ...] | None) -> bool:
+    def knows_present_manager_not_in(self, present: tuple[NodeId, ...] | None) -> bool:
         """Return True if `present`, another node's list of joined managers, lacks one that this node knows of.
 
         Return False if `present` is None.
@@ -306,7 +306,7 @@ class PresentManagers:
             return name
         return self.engine_names.get(node) or name
 
-    def with_node_names(self, text: str) -> str:
+    def text_with_node_names(self, text: str) -> str:
         """Return `text` with node ids and addresses replaced by node names."""
         text = _NODE_ID_IN_TEXT.sub(
             lambda found: name if (name := self.log_label(NodeId(int(found[1])))) != found[1] else found[0], text
@@ -319,9 +319,9 @@ class PresentManagers:
     def report_with_node_names(self, report: Report) -> Report:
         """Return `report` with node ids and addresses replaced by node names."""
         return report._replace(
-            what=self.with_node_names(report.what),
-            why=self.with_node_names(report.why),
-            remedy=self.with_node_names(report.remedy),
+            what=self.text_with_node_names(report.what),
+            why=self.text_with_node_names(report.why),
+            remedy=self.text_with_node_names(report.remedy),
         )
 
     def check(self) -> None:
@@ -337,7 +337,7 @@ def _is_address(text: str) -> bool:
     return True
 
 
-class FencingGrace:
+class FencingGracePeriod:
     """Delays the fencing of a missing node until the cluster engine reports it as lost (engine/embedded/lost_nodes.py).
 
     An engine that sends no such reports is assumed to have waited long enough already. A node that is still a member gets no
@@ -356,7 +356,7 @@ class FencingGrace:
         """
         said = self._last_report
         key = NodeId(int(node)) if node.isdecimal() else None
-        if said is None or key is None or not self._is_missing(key) or (key in said.nodes and not said.cut_off):
+        if said is None or key is None or not self._is_outside_membership(key) or (key in said.nodes and not said.cut_off):
             return ""
         self._awaited[key] = None
         if said.cut_off:
@@ -380,7 +380,7 @@ class FencingGrace:
             return ()
         lost = () if self._last_report.cut_off else self._last_report.nodes
         known = {**self._managers.configured_names, **self._managers.names}
-        return tuple(name for node, name in known.items() if node not in lost and self._is_missing(node))
+        return tuple(name for node, name in known.items() if node not in lost and self._is_outside_membership(node))
 
-    def _is_missing(self, node: NodeId) -> bool:
+    def _is_outside_membership(self, node: NodeId) -> bool:
         return self._managers.view is not None and node not in self._managers.view.members

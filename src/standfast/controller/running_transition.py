@@ -119,7 +119,7 @@ class RunningTransition:
                 self._in_flight[action_id] = action
                 self.limits.acquire(action)
                 if action.kind is ActionKind.PSEUDO and not action.downed:
-                    self._confirm_action(action_id)
+                    self._mark_action_succeeded(action_id)
                 else:
                     out.append(action)
 
@@ -133,7 +133,7 @@ class RunningTransition:
         """Return True if `key` identifies an action of this transition that is in progress."""
         return key.uuid == self.uuid and key.transition == self.number and key.action in self._in_flight
 
-    def start_waiting_only_for_stop(self, stop: Action) -> Action | None:
+    def start_action_unblocked_by(self, stop: Action) -> Action | None:
         """Return the action that starts the resource again after `stop`, if `stop` is all that it still waits for.
 
         Pseudo actions may lie between the two. Return None if there is no such start action.
@@ -164,7 +164,7 @@ class RunningTransition:
 
     def on_action_succeeded(self, action_id: int) -> tuple[Action, ...]:
         """Mark the action as successful, and return the actions that can start as a result."""
-        self._confirm_action(action_id)
+        self._mark_action_succeeded(action_id)
         return self.start_ready_actions()
 
     def on_unexpected_result(self, action_id: int, reason: str) -> None:
@@ -196,12 +196,12 @@ class RunningTransition:
         return self.state is RunState.RUNNING and all(action.operation == "notify" for action in self._in_flight.values())
 
     @property
-    def abandon_after_us(self) -> int:
+    def wait_before_abandoning_us(self) -> int:
         """Return how long the next plan waits for this transition's operations after an abort, if none of them finishes."""
         if any(action.agent[0] != "stonith" for action in self._in_flight.values()):
             return ABORTED_TRANSITION_WAIT_US
         has_stopped_resource = any(self._by_id[action_id].operation in ("stop", "demote") for action_id in self._started)
-        return FENCE_DEVICE_WAIT_US if has_stopped_resource else ABORTED_TRANSITION_WAIT_US
+        return ABORTED_FENCE_DEVICE_OPS_WAIT_US if has_stopped_resource else ABORTED_TRANSITION_WAIT_US
 
     @property
     def is_over(self) -> bool:
@@ -222,7 +222,7 @@ class RunningTransition:
         if self.is_over:
             assert not self._in_flight, "over, and something is still in flight"
 
-    def _confirm_action(self, action_id: int) -> None:
+    def _mark_action_succeeded(self, action_id: int) -> None:
         action = self._in_flight.pop(action_id, None)
         if action is None:
             return
@@ -279,7 +279,7 @@ ABORTED_TRANSITION_WAIT_US = US_PER_S
 Most operations finish sooner, and the next plan can then run in full. After this time, only the part of the next plan that
 does not depend on those operations is started.
 """
-FENCE_DEVICE_WAIT_US = 100 * US_PER_MS
+ABORTED_FENCE_DEVICE_OPS_WAIT_US = 100 * US_PER_MS
 """How long the next plan waits for an aborted transition in which only fence device operations are still running.
 
 This shorter wait replaces ABORTED_TRANSITION_WAIT_US if the transition has stopped or demoted a resource, so that a service
@@ -439,7 +439,7 @@ def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, 
             deadline_us[action.id] = result_deadline_us(now_us, run, action)
 
 
-def can_outlive_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
+def can_overlap_next_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
     """Return True if a new transition may begin while `actions` of the old one are still running.
 
     Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions and delayed starts have no

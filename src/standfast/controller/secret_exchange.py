@@ -128,7 +128,7 @@ class SecretExchange:
         self._asks = True
         self._sent.clear()
 
-    def on_files_read(self, now_us: int, versions: Mapping[SecretKey, SecretVersion]) -> None:
+    def on_secret_files_read(self, now_us: int, versions: Mapping[SecretKey, SecretVersion]) -> None:
         """Record the versions of this node's intact secrets, and announce them if they have changed."""
         if self.is_encrypted:
             own = dict(versions)
@@ -180,7 +180,7 @@ class SecretExchange:
             attempts, next_us = self._sent.get(key, (0, 0))
             if attempts >= SECRET_SEND_ATTEMPTS_MAX or now_us < next_us or len(due) == BATCH_SECRETS_MAX:
                 continue
-            if self._is_needed_by_another_node(key) and self._sender_of(key) == self._local:
+            if self._is_needed_by_another_node(key) and self._node_that_sends_secret(key) == self._local:
                 self._sent[key] = (attempts + 1, now_us + RESEND_INTERVAL_US)
                 due.append(key)
         return tuple(due)
@@ -189,7 +189,7 @@ class SecretExchange:
         own = self._versions[self._local].get(key)
         return own is not None and any(_is_older(known.get(key), own) for known in self._versions.values())
 
-    def _sender_of(self, key: SecretKey) -> NodeId:
+    def _node_that_sends_secret(self, key: SecretKey) -> NodeId:
         return min((-known[key].stamp_us, node) for node, known in self._versions.items() if key in known)[1]
 
     # ---- queries ----

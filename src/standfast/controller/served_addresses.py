@@ -30,7 +30,7 @@ Changes = tuple[tuple[ServedAddress, bool], ...]
 """Pairs of a failover IP and its new state: True if it has come up, False if it has gone down."""
 
 
-class ServedAddresses:
+class ServedAddressTracker:
     """Detects when a failover IP comes up or goes down on this node. A temporarily removed address counts as down.
 
     Memory stays bounded: an operation is stored only until it is answered or cancelled, and an address only until it stops.
@@ -46,7 +46,7 @@ class ServedAddresses:
             case RunIpOperation(action="start" | "monitor"):
                 self._operations[request.run] = request
             case RunIpOperation(action="stop"):
-                return self._set_state(request.resource, None, Rc.NOT_RUNNING)
+                return self._update_address_state(request.resource, None, Rc.NOT_RUNNING)
             case CancelNativeOperation():
                 self._operations.pop(request.run, None)
         return ()
@@ -54,13 +54,13 @@ class ServedAddresses:
     def on_answer(self, answer: NativeOperationDone | NativeResourceChanged) -> Changes:
         if isinstance(answer, NativeOperationDone):
             operation = self._operations.pop(answer.run, None)
-            return () if operation is None else self._set_state(operation.resource, _address_of(operation), answer.rc)
+            return () if operation is None else self._update_address_state(operation.resource, _address_of(operation), answer.rc)
         # This report concerns a copy of the address that another program has added, not the state of the resource.
         if has_reason_code(answer.reason, ReasonCode.COPY_FOUND):
             return ()
-        return self._set_state(answer.resource, self._started.get(answer.resource), answer.rc)
+        return self._update_address_state(answer.resource, self._started.get(answer.resource), answer.rc)
 
-    def _set_state(self, resource: str, address: ServedAddress | None, rc: int) -> Changes:
+    def _update_address_state(self, resource: str, address: ServedAddress | None, rc: int) -> Changes:
         self._started.pop(resource, None)
         before = self._up.pop(resource, None)
         if address is not None and rc in (Rc.OK, Rc.DEGRADED):

@@ -46,7 +46,7 @@ def _modify_operation(scope: str, xml: str) -> Operation:
     return Operation(OpKind.MODIFY, scope, xml=xml, allow_create=True)
 
 
-def _delete_operation(*paths: str) -> tuple[Operation, ...]:
+def _delete_operations(*paths: str) -> tuple[Operation, ...]:
     return tuple(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in paths)
 
 
@@ -91,8 +91,8 @@ def set_node_state(node: NodeKey, name: str, **values: str) -> Operation:
     return _modify_operation("status", f"<node_state{format_xml_attributes({'id': str(node), 'uname': name, **values})}/>")
 
 
-def forget_node(node: NodeKey) -> tuple[Operation, ...]:
-    return _delete_operation(f"/cib/configuration/nodes/node[@id='{node}']", _node_state_xpath(node))
+def delete_node_and_its_state(node: NodeKey) -> tuple[Operation, ...]:
+    return _delete_operations(f"/cib/configuration/nodes/node[@id='{node}']", _node_state_xpath(node))
 
 
 def node_join_operations(
@@ -130,7 +130,7 @@ def node_join_operations(
     operations = [_modify_operation("nodes", xml_element_text("node", id=node, uname=node_name))]
     if is_new_start and standby:
         operations += set_permanent_attributes(node, node_name, {"standby": standby})
-    operations += _delete_operation(*drop)
+    operations += _delete_operations(*drop)
     operations.append(_modify_operation("status", node_state(node, node_name, lrm, member=True, manager=True)))
     return tuple(operations)
 
@@ -148,19 +148,19 @@ def set_permanent_attributes(node: NodeKey, node_name: str, attributes: Mapping[
     where = f"/cib/configuration/nodes/node[@id='{node}']/instance_attributes/nvpair"
     others = [f"{where}[@name='{key}' and @id!='{own}']" for key, own in ids.items()]
     return (
-        *_delete_operation(*others),
+        *_delete_operations(*others),
         _modify_operation("nodes", xml_element_text("node", content, id=node, uname=node_name)),
     )
 
 
-def mark_absent(node: NodeKey, node_name: str, *, member: bool, expected: str = "down") -> tuple[Operation, ...]:
+def mark_manager_offline(node: NodeKey, node_name: str, *, member: bool, expected: str = "down") -> tuple[Operation, ...]:
     """Return the operations that mark a node's manager as offline and delete the node's transient attributes.
 
     `member` is True if the node itself is still a cluster member. Unless `expected` is "down", the scheduler treats the node
     as unclean and fences it.
     """
     xml = node_state(node, node_name, member=member, manager=False, expected=expected)
-    return _modify_operation("status", xml), *_delete_operation(f"{_node_state_xpath(node)}/transient_attributes")
+    return _modify_operation("status", xml), *_delete_operations(f"{_node_state_xpath(node)}/transient_attributes")
 
 
 def mark_fenced(node: str, node_name: str, *, member: bool) -> tuple[Operation, ...]:
@@ -175,12 +175,12 @@ def mark_fenced(node: str, node_name: str, *, member: bool) -> tuple[Operation, 
         values = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
     if not node.isdecimal():  # A non-numeric id means a remote node, which has no cluster membership fields.
         values = {"in_ccm": "false", "node_fenced": "1"}
-    return set_node_state(node, node_name, **values), *_delete_operation(
+    return set_node_state(node, node_name, **values), *_delete_operations(
         f"{_node_state_xpath(node)}/lrm", f"{_node_state_xpath(node)}/transient_attributes"
     )
 
 
-def mark_leaving(node: NodeKey, node_name: str) -> Operation:
+def mark_shutting_down(node: NodeKey, node_name: str) -> Operation:
     """Return an operation that marks a node as shutting down cleanly, so that it is not fenced when it disappears."""
     return set_node_state(node, node_name, expected="down")
 
@@ -199,11 +199,11 @@ class HistoryRecord:
 StatusChange = Operation | HistoryRecord
 """A change to the CIB's status section: either a ready CIB operation, or new resource history entries (`HistoryRecord`).
 
-`as_operations` combines consecutive history records into fewer CIB operations.
+`status_changes_to_operations` combines consecutive history records into fewer CIB operations.
 """
 
 
-def as_operations(changes: Iterable[StatusChange]) -> tuple[Operation, ...]:
+def status_changes_to_operations(changes: Iterable[StatusChange]) -> tuple[Operation, ...]:
     """Convert `changes` to CIB operations, merging consecutive history records into one update per node.
 
     Separate updates would each have to search all of the node's resources.
@@ -226,11 +226,11 @@ def as_operations(changes: Iterable[StatusChange]) -> tuple[Operation, ...]:
 def _history_update_operations(records: dict[tuple[NodeKey, str], HistoryRecord]) -> list[Operation]:
     operations: list[Operation] = []
     for node in dict.fromkeys(node for node, _ in records):
-        operations += _node_history_operation([record for record in records.values() if record.node == node])
+        operations += _history_operations_for_node([record for record in records.values() if record.node == node])
     return operations
 
 
-def _node_history_operation(records: list[HistoryRecord]) -> tuple[Operation, ...]:
+def _history_operations_for_node(records: list[HistoryRecord]) -> tuple[Operation, ...]:
     node = records[0].node
     name = records[0].name
     resources = "".join(lrm_resource(r.resource, r.agent, (e.xml() for e in r.entries)) for r in records)
@@ -251,7 +251,7 @@ def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[s
     return f"<lrm_resource{written}>{''.join(entries)}</lrm_resource>"
 
 
-def forget_history(node: NodeKey, resource: str) -> Operation:
+def delete_resource_history(node: NodeKey, resource: str) -> Operation:
     return Operation(OpKind.DELETE, xpath=f"{_node_state_xpath(node)}/lrm/lrm_resources/lrm_resource[@id='{resource}']")
 
 
@@ -260,7 +260,7 @@ def delete_history_entry(node: NodeKey, resource: str, entry_id: str) -> Operati
     return Operation(OpKind.DELETE, xpath=where, multiple=True)
 
 
-def delete_degraded_entries(node: NodeKey, resource: str, operation_key: str) -> Operation:
+def delete_degraded_history_entries(node: NodeKey, resource: str, operation_key: str) -> Operation:
     """Return a CIB operation that deletes the history entries in which a resource operation returned a "degraded" exit code.
 
     The entries must go when that resource operation is cancelled. Otherwise an old entry would become the resource's latest
@@ -282,13 +282,13 @@ def set_attribute(location: AttributeSetLocation, key: str, value: str) -> Opera
     return _modify_operation(location.scope, set_attribute_xml(location, key, value))
 
 
-def forget_attribute(node: NodeKey, name: str) -> Operation:
+def delete_transient_attribute(node: NodeKey, name: str) -> Operation:
     """Return an operation that deletes a transient attribute of a node."""
     where = f"{_node_state_xpath(node)}/transient_attributes/instance_attributes"
     return Operation(OpKind.DELETE, xpath=f"{where}/nvpair[@name='{name}']", multiple=True)
 
 
-def forget_attributes(node: NodeKey, prefix: str) -> Operation:
+def delete_transient_attributes_by_prefix(node: NodeKey, prefix: str) -> Operation:
     """Return an operation that deletes all of a node's transient attributes whose names start with `prefix`."""
     where = f"{_node_state_xpath(node)}/transient_attributes/instance_attributes"
     return Operation(OpKind.DELETE, xpath=f"{where}/nvpair[starts-with(@name,'{prefix}')]", multiple=True)
@@ -387,12 +387,12 @@ def mark_remote_online(node_name: str, *, is_new: bool) -> tuple[Operation, ...]
         drop = [_node_state_xpath(node_name)]
     return (
         _add_remote_node(node_name),
-        *_delete_operation(*drop),
+        *_delete_operations(*drop),
         set_node_state(node_name, node_name, remote_node="true", in_ccm="true", node_fenced="0"),
     )
 
 
-def has_history(root: Element, node_name: str) -> bool:
+def has_resource_history(root: Element, node_name: str) -> bool:
     """Return True if the CIB has any resource history for the remote node `node_name`."""
     found = element_lookup.node_state(root, node_name)
     return found is not None and found.find("lrm/lrm_resources/lrm_resource") is not None
@@ -404,8 +404,8 @@ def mark_remote_offline(node_name: str, *, is_removed: bool) -> tuple[Operation,
     If its connection resource was deleted from the configuration (`is_removed`), the node is deleted entirely.
     """
     if is_removed:
-        return forget_node(node_name)
-    return *_delete_operation(f"{_node_state_xpath(node_name)}/transient_attributes"), set_node_state(
+        return delete_node_and_its_state(node_name)
+    return *_delete_operations(f"{_node_state_xpath(node_name)}/transient_attributes"), set_node_state(
         node_name, node_name, in_ccm="false"
     )
 
@@ -429,7 +429,7 @@ def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
         elif name in known and not cib_queries.has_connection_resource(root, name):
             histories = root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource")
             if not (is_here and any(history.get("id") == name for history in histories)):
-                out += forget_node(name)
+                out += delete_node_and_its_state(name)
     return tuple(out)
 
 
@@ -473,16 +473,16 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
                 str(node), name, member=False
             )  # The node was fenced, yet the CIB shows it as online again, so mark it as fenced once more.
         elif node not in managers.present_node_ids and not cib_queries.is_offline(root, node, member=member):
-            expected = cib_queries.expected_state(root, node)
+            expected = cib_queries.expected_node_state(root, node)
             if not (option_value(root, "fencing-enabled") == "true" or cib_queries.openstack_mode(root) == "fenced"):
                 # Fencing is off, so a lost node may still be running, and its `expected` state in the CIB must stay as it is.
                 # DRBD's fence-peer handler would mistake expected="down" for a clean shutdown.
                 if member or not expected:
                     expected = "down"
-                out += mark_absent(node, name, member=member, expected=expected)
+                out += mark_manager_offline(node, name, member=member, expected=expected)
             # A node that was never seen gets no node_state element, so that the startup-fencing option applies to it.
             elif expected:
-                out += mark_absent(node, name, member=member, expected=expected)
+                out += mark_manager_offline(node, name, member=member, expected=expected)
 
     quorate = managers.quorum is not None and managers.quorum.quorate
     out.append(Operation(OpKind.MODIFY, "cib", xml=xml_element_text("cib", have_quorum=int(quorate), dc_uuid=managers.local)))
@@ -500,7 +500,7 @@ def _update_out_of_cluster_attribute(root: Element, managers: PresentManagers) -
         return
     for node, _ in cib_queries.configured_nodes(root):
         if cib_queries.transient_attribute(root, node, OUT_OF_CLUSTER_ATTRIBUTE) is not None:
-            yield forget_attribute(node, OUT_OF_CLUSTER_ATTRIBUTE)
+            yield delete_transient_attribute(node, OUT_OF_CLUSTER_ATTRIBUTE)
 
 
 def repair_node_list(root: Element, managers: PresentManagers) -> tuple[Operation, ...]:
@@ -517,7 +517,7 @@ def repair_node_list(root: Element, managers: PresentManagers) -> tuple[Operatio
             continue  # The node's name is unknown until its manager joins, and that manager then adds the node's entry itself.
         for other, other_name in known.items():
             if other_name == name and other != node:
-                out += forget_node(other)
+                out += delete_node_and_its_state(other)
         if known.get(node) != name:
             out.append(_modify_operation("nodes", xml_element_text("node", id=node, uname=name)))
     return (*out, *_restore_lost_nodes(root, managers, known))

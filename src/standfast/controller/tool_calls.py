@@ -45,12 +45,12 @@ from standfast.controller.pending_answers import Json
 from standfast.controller.tool_requests import ApiRequest
 
 ARGUMENTS_MAX = 32
-SEARCHED_STATUS_BYTES_MAX = 1 << 18
+STATUS_BYTES_MAX_FOR_LOCATE = 1 << 18
 """The largest cluster status, in bytes, for which the manager itself answers `crm_resource --locate`.
 
 That is about 800 resources, parsed in 2 ms. A larger status would block the manager, so the Python tool handles it.
 """
-RENDERED_STATUS_BYTES_MAX = 1 << 16
+STATUS_BYTES_MAX_FOR_CRM_MON = 1 << 16
 """The largest cluster status that the manager renders as crm_mon XML: about 150 resources, which takes 12 ms."""
 CIB_CHARS_MAX = 1 << 19
 """The largest CIB XML that the manager prints or parses for a tool call."""
@@ -120,10 +120,10 @@ def execute_tool_call(request: ApiRequest) -> None:
     """Execute a simple tool call inside the manager. Raise Refused if the call needs the Python tool."""
     words = request.fields.get("words")
     if not isinstance(words, list) or not 0 < len(words) <= ARGUMENTS_MAX or not all(isinstance(word, str) for word in words):
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     tool = words[0]
     if tool not in _HANDLERS:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     resource = str(request.fields.get("resource") or "")
     cib = request.fields.get("cib")
     given = None if cib is None else str(cib)
@@ -157,7 +157,7 @@ def _parse_options(tool: str, words: list[str], resource: str) -> dict[str, str]
                 elif rest:
                     value = rest.pop()
         if key is None or key in found or not value:
-            raise _unsupported_call()
+            raise _unsupported_call_error()
         found[key] = value
     return found
 
@@ -169,13 +169,13 @@ def _run_crm_attribute(request: ApiRequest, call: _ToolCommandLine) -> None:
         promoted = promoted or call.resource
     name = f"master-{promoted}" if promoted else call.option("name")
     if not name or promoted.startswith("-") or {"promotion", "name"} <= call.options.keys():
-        raise _unsupported_call()
+        raise _unsupported_call_error()
 
     section = _attribute_section(call, is_promotion=bool(promoted))
-    attribute = _attribute_of(request, call, section, name)
+    attribute = _locate_attribute(request, call, section, name)
     if "set" in call.options:
         if section != "crm_config":
-            raise _unsupported_call()
+            raise _unsupported_call_error()
         attribute = _attribute_in_property_set(attribute, call.option("set"))
 
     action = _requested_action(call, "query")
@@ -183,12 +183,12 @@ def _run_crm_attribute(request: ApiRequest, call: _ToolCommandLine) -> None:
         if section != "status" and (action == "delete" or call.tool == "crm_master"):
             # The Python tool must delete permanent attributes, because it prints an extra message then.
             # It must also make the permanent changes of crm_master, whose messages carry another tool's name.
-            raise _unsupported_call()
+            raise _unsupported_call_error()
         if section == "crm_config" and len(names_of_option(name)) > 1:
             # This cluster option also has a legacy name.
             # Leave the call to the Python tool, which updates the option under both names.
-            raise _unsupported_call()
-        _set_or_delete(request, call, attribute, call.option("update"))
+            raise _unsupported_call_error()
+        _set_or_delete_attribute(request, call, attribute, call.option("update"))
         return
 
     values = _attribute_values(request, attribute)
@@ -207,7 +207,7 @@ def _attribute_section(call: _ToolCommandLine, *, is_promotion: bool) -> str:
     section = call.option("section")
     lifetime = call.option("lifetime")
     if section not in {"", "crm_config", "nodes", "status"} or lifetime not in {"", "reboot", "forever"}:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     if section == "crm_config" or not (section or is_promotion or lifetime or "node" in call.options):
         return "crm_config"
     if lifetime == "reboot":
@@ -222,9 +222,9 @@ def _run_attrd_updater(request: ApiRequest, call: _ToolCommandLine) -> None:
     action = _requested_action(call, "")
     name = call.option("name")
     if not action or not name:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
 
-    attribute = _attribute_of(request, call, "status", name)
+    attribute = _locate_attribute(request, call, "status", name)
     if action == "query":
         node_id = dict(attribute.place.levels[0][1])["id"]
         attribute = attribute._replace(place=transient_attribute_location(attribute.node_name, node_id, "*"))
@@ -240,15 +240,15 @@ def _run_attrd_updater(request: ApiRequest, call: _ToolCommandLine) -> None:
     elif action == "update" and present[:1] == [call.option("update")]:
         request.answer(**_tool_reply())
     elif action == "update" and call.option("delay") not in {"", "0"}:
-        raise _unsupported_call()  # A delayed update (--delay) needs a process that waits, so leave it to the Python tool.
+        raise _unsupported_call_error()  # A delayed update (--delay) needs a process that waits, so leave it to the Python tool.
     else:
-        _set_or_delete(request, call, attribute, call.option("update"))
+        _set_or_delete_attribute(request, call, attribute, call.option("update"))
 
 
 def _run_crm_node(request: ApiRequest, call: _ToolCommandLine) -> None:
     """Handle `crm_node -n`, which prints the name of the local node."""
     if "local" not in call.options:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     request.answer(**_tool_reply(out=f"{call.node or request.managers.name(request.managers.local)}\n"))
 
 
@@ -273,10 +273,10 @@ def _run_crm_resource(request: ApiRequest, call: _ToolCommandLine) -> None:
     """Handle `crm_resource --locate` for a primitive resource that is not part of a clone."""
     name = call.option("resource")
     if not name or "locate" not in call.options:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
 
     def render(situation: bytes) -> Json:
-        if len(situation) > SEARCHED_STATUS_BYTES_MAX:
+        if len(situation) > STATUS_BYTES_MAX_FOR_LOCATE:
             return {}
         resources = _DECODE_LOCATIONS(situation).resources
         members: list[_ResourceLocation] = []
@@ -299,11 +299,11 @@ def _run_crm_resource(request: ApiRequest, call: _ToolCommandLine) -> None:
 def _run_crm_mon(request: ApiRequest, call: _ToolCommandLine) -> None:
     """Handle `crm_mon -1 --output-as=xml`, for the live cluster or for a CIB that the agent supplied."""
     if "once" not in call.options or call.option("form") != "xml":
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     given = None if call.cib is None else _parse_supplied_cib(call.cib)
 
     def render(situation: bytes) -> Json:
-        if len(situation) > RENDERED_STATUS_BYTES_MAX:
+        if len(situation) > STATUS_BYTES_MAX_FOR_CRM_MON:
             return {}
         if given is None:
             reply = request.status(situation)
@@ -319,10 +319,10 @@ def _run_crm_mon(request: ApiRequest, call: _ToolCommandLine) -> None:
 def _parse_supplied_cib(xml: str) -> Cib:
     """Parse a CIB that the caller supplied. Raise Refused if it is too large, invalid, or needs a schema upgrade."""
     if len(xml) > CIB_CHARS_MAX:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     cib = Cib.parse(xml.encode(), "the given CIB")
     if str(cib.root.get("validate-with")).startswith(("pacemaker-1.", "pacemaker-2.")):
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     return cib
 
 
@@ -330,7 +330,7 @@ def _run_cibadmin(request: ApiRequest, call: _ToolCommandLine) -> None:
     """Handle `cibadmin --query`, which prints the CIB or a part of it."""
     # Leave `--scope all` to the Python tool, which reports it as an error.
     if "query" not in call.options or call.option("scope") == "all":
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     try:
         xml = query(request.cib, call.option("scope"), call.option("xpath"))
     except Refused as refused:
@@ -340,7 +340,7 @@ def _run_cibadmin(request: ApiRequest, call: _ToolCommandLine) -> None:
         request.answer(**_tool_reply(err=why, exit_code=EXIT_NO_SUCH_OBJECT))
         return
     if len(xml) > CIB_CHARS_MAX:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     request.answer(**_tool_reply(out=xml))
 
 
@@ -360,7 +360,7 @@ class _Attribute(NamedTuple):
         return new_nvpair_id(self.place.set_id, self.name)
 
 
-def _attribute_of(request: ApiRequest, call: _ToolCommandLine, section: str, name: str) -> _Attribute:
+def _locate_attribute(request: ApiRequest, call: _ToolCommandLine, section: str, name: str) -> _Attribute:
     if section == "crm_config":
         return _Attribute(option_set_location(section), name)
     node, node_name = _target_node(request, call)
@@ -376,7 +376,7 @@ def _attribute_in_property_set(attribute: _Attribute, set_id: str) -> _Attribute
     """
     usual = attribute.place
     if not _PLAIN_XML_ID_PATTERN.fullmatch(set_id):
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     return attribute._replace(
         place=AttributeSetLocation(usual.scope, f"{usual.path}[@id='{set_id}']", usual.levels, usual.set_tag, set_id)
     )
@@ -386,7 +386,7 @@ def _requested_action(call: _ToolCommandLine, default: str) -> str:
     """Return the requested action ("query", "update" or "delete"), or `default`. Raise Refused if several are given."""
     found = [key for key in ("query", "update", "delete") if key in call.options]
     if len(found) > 1:
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     if not found:
         return default
     return found[0]
@@ -400,7 +400,7 @@ def _target_node(request: ApiRequest, call: _ToolCommandLine) -> tuple[str, str]
     for node, known in element_lookup.nodes(request.cib.root).items():
         if known == name:
             return node, name
-    raise _unsupported_call()
+    raise _unsupported_call_error()
 
 
 def _attribute_sets(request: ApiRequest, location: AttributeSetLocation) -> list[Element]:
@@ -432,11 +432,11 @@ def _attribute_exists(request: ApiRequest, attribute: _Attribute) -> bool:
                 ids.add((block.get("id"), pair.get("id")))
     has_usual_set = not sets or set_id in [block.get("id") for block in sets]
     if not has_usual_set or not ids <= {(set_id, attribute.id)} or not _PLAIN_XML_ID_PATTERN.fullmatch(attribute.id):
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     return bool(ids)
 
 
-def _set_or_delete(request: ApiRequest, call: _ToolCommandLine, attribute: _Attribute, value: str) -> None:
+def _set_or_delete_attribute(request: ApiRequest, call: _ToolCommandLine, attribute: _Attribute, value: str) -> None:
     """Set the attribute to `value`, or delete it if `value` is empty."""
     place = attribute.place
     client = "attrd_updater" if call.tool == "attrd_updater" else "crm_attribute"
@@ -447,10 +447,10 @@ def _set_or_delete(request: ApiRequest, call: _ToolCommandLine, attribute: _Attr
     ):
         # The target node is unclean, so a transient attribute set on it would be lost.
         # Leave the call to the Python tool, which explains the problem to the user.
-        raise _unsupported_call()
+        raise _unsupported_call_error()
     is_set = _attribute_exists(request, attribute)
     if value.endswith("++") or "+=" in value:
-        raise _unsupported_call()  # An increment is not idempotent, so leave it to the Python tool.
+        raise _unsupported_call_error()  # An increment is not idempotent, so leave it to the Python tool.
     if value:
         operation = status_records.set_attribute(attribute.place, attribute.name, value)
     elif is_set:
@@ -468,7 +468,7 @@ def _tool_reply(*, out: str = "", err: str = "", exit_code: int = 0) -> Json:
     return {"exit_code": exit_code, "out": out, "err": err}
 
 
-def _unsupported_call() -> Refused:
+def _unsupported_call_error() -> Refused:
     return Refused(error("tool.not-plain", "the manager does not answer this call", "", "run the tool itself"))
 
 

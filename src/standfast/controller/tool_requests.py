@@ -49,7 +49,7 @@ class _CibNotYetAgreed(Refused):
     """Raised when a request needs the CIB while the members are still choosing a common one after a membership change."""
 
 
-class ToolRequests:
+class ToolRequestDispatcher:
     """Dispatches each API request to the handler for its verb.
 
     After a membership change, requests that need the CIB wait until the members have synchronized it. Invariant: at most
@@ -77,7 +77,7 @@ class ToolRequests:
         except Refused as refusal:
             if may_wait and isinstance(refusal, _CibNotYetAgreed) and len(self._deferred) < DEFERRED_REQUESTS_MAX:
                 self._deferred.append((self.out.now.us + CIB_SYNC_TIMEOUT_US, event))
-                self._set_timer()
+                self._set_deferred_request_timer()
             else:
                 self.out.answer([asker.failure_reply(refusal)])
 
@@ -87,7 +87,7 @@ class ToolRequests:
         del self._deferred[: len(over)]
         for event in over:
             self.on_request(event, may_wait=False)
-            self._set_timer()
+            self._set_deferred_request_timer()
 
     def on_failure_prediction(self, event: FailureProofUpdated) -> None:
         self.proof = event.proof
@@ -97,7 +97,7 @@ class ToolRequests:
         self.out.answers.on_disconnect(connection)
         self._deferred = [(until_us, event) for until_us, event in self._deferred if event.connection != connection]
 
-    def _set_timer(self) -> None:
+    def _set_deferred_request_timer(self) -> None:
         if self._deferred:
             self.out.add(SetTimer(max(self._deferred[0][0], self.out.now.us), "early-requests"))
 
@@ -108,7 +108,7 @@ class ApiRequest:
     `cib` contains only the parts of the CIB that the caller may read.
     """
 
-    def __init__(self, tools: ToolRequests, requester: Requester, event: ClientRequested) -> None:
+    def __init__(self, tools: ToolRequestDispatcher, requester: Requester, event: ClientRequested) -> None:
         refusal = permissions.permission_error_for_verb(
             str(event.request.get("verb")), event.uid, event.gid, tools.node.identity.admin_gid
         )
@@ -179,8 +179,8 @@ class ApiRequest:
         """
         if self.is_restricted:
             user = self._caller.user
-            base = self._acl_checked_version(base)
-            wanted = Change(operations, self.out.change_origin(user, client))
+            base = self._config_version_for_acl_check(base)
+            wanted = Change(operations, self.out.cib_change_origin(user, client))
             check_change_limits(wanted)
             operations = permitted_operations(self._tools.replica.cib, wanted, self._caller)
         self.require_synced_cib()
@@ -191,14 +191,14 @@ class ApiRequest:
 
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))
         number = self.out.send(
-            Change(operations, self.out.change_origin(user, client)), order=Forget(own) if own else None, base=base
+            Change(operations, self.out.cib_change_origin(user, client)), order=Forget(own) if own else None, base=base
         )
         for remote, resource in forgotten:
             if isinstance(remote, str):
                 self.out.propose(order=RemoteOrder(remote, Forget(((NodeId(0), resource),))))
         self.out.answers.register_change_waiter(number, self.asker, answer)
 
-    def _acl_checked_version(self, base_version: str) -> str:
+    def _config_version_for_acl_check(self, base_version: str) -> str:
         """Return the current configuration version, against which a change's ACLs are checked.
 
         The change may be applied only to that version, because the check holds for no other. Raise Refused if the caller

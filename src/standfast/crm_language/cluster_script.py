@@ -242,11 +242,14 @@ def _parse_action(item: Yaml, script: str) -> ScriptAction:
     if not kind:
         raise _invalid_script_error(script, f"an action is none of {', '.join(SCRIPT_ACTION_KINDS)}: {', '.join(map(str, item))}")
     return ScriptAction(
-        kind, _action_argument(item[kind], item), _yaml_scalar_text(item.get("shortdesc")), _yaml_scalar_text(item.get("when"))
+        kind,
+        _action_argument_text(item[kind], item),
+        _yaml_scalar_text(item.get("shortdesc")),
+        _yaml_scalar_text(item.get("when")),
     )
 
 
-def _action_argument(value: Any, item: Yaml) -> str:
+def _action_argument_text(value: Any, item: Yaml) -> str:
     """Format an action's argument as one line of text. Lists are joined by commas, and services become `NAME: STATE`."""
     if isinstance(value, Sequence) and not isinstance(value, str):
         return ", ".join(map(_list_entry_text, value))
@@ -349,7 +352,7 @@ def placeholder_value(path: str, values: Mapping[str, Value]) -> Value | None:
     return values.get(names[-1])
 
 
-def join_continuations(text: str) -> str:
+def add_continuation_backslashes(text: str) -> str:
     """Add a backslash to each line that is continued by an indented line.
 
     Cluster scripts mark a continuation line by indentation alone, but the parser of crm syntax requires the backslash.
@@ -367,7 +370,7 @@ def join_continuations(text: str) -> str:
 # ---- crmsh forms -----------------------------------------------------------------------------------------------------
 
 
-GENERATE_MARKER = "%generate"
+TEMPLATE_BODY_MARKER = "%generate"
 _FORM_PLACEHOLDER_PATTERN = re.compile(r"(=?)%([\w-]+:[\w-]+)")
 
 
@@ -376,8 +379,8 @@ def expand_template_form(text: str, name: str) -> str:
 
     Raise Refused, listing all required values that are missing.
     """
-    head, _, body = text.partition(GENERATE_MARKER)
-    values, missing = _parse_form_header(head)
+    head, _, body = text.partition(TEMPLATE_BODY_MARKER)
+    values, missing = _parse_template_values(head)
     if missing:
         raise Refused(*(error("template.missing", f"{key} is missing in {name}", "", f"%% {key} VALUE") for key in missing))
     pieces = [[line for line in piece.splitlines() if line.strip()] for piece in re.split(r"\n\s*\n", body)]
@@ -385,10 +388,10 @@ def expand_template_form(text: str, name: str) -> str:
     for piece in pieces:
         lines = [_fill_template_line(line.strip(), values) for line in piece if not line.startswith("#")]
         statements.append("\n\t".join(line for line in lines if line))
-    return join_continuations("\n".join(filter(None, statements)))
+    return add_continuation_backslashes("\n".join(filter(None, statements)))
 
 
-def _parse_form_header(header: str) -> tuple[dict[str, str], list[str]]:
+def _parse_template_values(header: str) -> tuple[dict[str, str], list[str]]:
     """Parse the part of a crmsh template in which the user fills in values.
 
     Return the values, keyed by `PREFIX:NAME`, and the names of the required values that are missing.

@@ -314,7 +314,7 @@ ID_SUFFIX_NUMBER_MAX = 100_000
 def used_ids(root: etree._Element) -> set[str]:
     """Return all ids defined in `root`, ignoring `id` attributes that refer to other objects."""
     return {
-        str(element.get("id")) for element in root.iter(etree.Element) if "id" in element.attrib and not _is_reference(element)
+        str(element.get("id")) for element in root.iter(etree.Element) if "id" in element.attrib and not _is_id_reference(element)
     }
 
 
@@ -327,7 +327,7 @@ def assign_unique_ids(element: etree._Element, ids_in_use: set[str], previous: e
     _inherit_ids(element, previous)
     for child in element.iter(etree.Element):
         ident = child.get("id")
-        if ident and not _is_reference(child):
+        if ident and not _is_id_reference(child):
             ids_in_use.add(ident)
     _generate_ids(element, element.get("uname") or element.get("id") or "", ids_in_use, {})
 
@@ -352,15 +352,15 @@ def _inherit_ids(element: etree._Element, previous: etree._Element | None) -> No
         element.set("id", previous.get("id", ""))
     free = [child for child in previous if isinstance(child.tag, str)]
     for child in element.iterchildren(etree.Element):
-        if _is_reference(child):
+        if _is_id_reference(child):
             continue
-        pair = next((old for old in free if _is_matching_child(child, old)), None)
+        pair = next((old for old in free if _is_new_version_of(child, old)), None)
         if pair is not None:
             free.remove(pair)
             _inherit_ids(child, pair)
 
 
-def _is_matching_child(new: etree._Element, old: etree._Element) -> bool:
+def _is_new_version_of(new: etree._Element, old: etree._Element) -> bool:
     if new.tag != old.tag or (new.get("id") is not None and new.get("id") != old.get("id")):
         return False
     keys = grammar_tables.IDENTIFYING_ATTRIBUTES_BY_TAG.get(str(new.tag), ())
@@ -375,7 +375,7 @@ def _generate_ids(element: etree._Element, prefix: str, ids_in_use: set[str], ne
     if element.get("id") is None and element.get("id-ref") is None and element.tag not in grammar_tables.TAGS_WITHOUT_OWN_ID:
         element.set("id", _id_with_free_suffix(_preferred_id(element, prefix), ids_in_use, next_suffix_by_id))
         ids_in_use.add(element.get("id", ""))
-    inner = prefix if _is_reference(element) else element.get("uname") or element.get("id") or prefix
+    inner = prefix if _is_id_reference(element) else element.get("uname") or element.get("id") or prefix
     for child in element.iterchildren(etree.Element):
         _generate_ids(child, inner, ids_in_use, next_suffix_by_id)
 
@@ -409,7 +409,7 @@ def _id_with_free_suffix(preferred_id: str, ids_in_use: set[str], next_suffix_by
     raise AssertionError(f"{ID_SUFFIX_NUMBER_MAX} ids start with {preferred_id}")
 
 
-def _is_reference(element: etree._Element) -> bool:
+def _is_id_reference(element: etree._Element) -> bool:
     """Return True if the element's `id` attribute refers to another object."""
     if element.tag == "role":
         parent = element.getparent()

@@ -33,7 +33,7 @@ Key = tuple[str, str, str]
 
 COMMIT_ATTEMPTS_MAX = 8
 """How often a commit is attempted while other clients keep changing the configuration."""
-CHANGES_PER_SECTION_MAX = 200
+SINGLE_CHANGES_PER_SECTION_MAX = 200
 """The most changes to one CIB section that a commit sends one by one. With more, replacing the whole section is faster."""
 
 _SECTIONS_REPLACED_WHOLE = frozenset(("fencing-topology",))
@@ -52,7 +52,7 @@ _AUTOMATIC_NODE_ATTRIBUTES = frozenset(("id", "uname", "type"))
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class ObjectDifference:
     """A top-level object before and after a change. None means that the object does not exist."""
 
     key: Key
@@ -60,12 +60,12 @@ class Difference:
     after: etree._Element | None
 
 
-def differences(before: Configuration, after: Configuration) -> tuple[Difference, ...]:
+def differences(before: Configuration, after: Configuration) -> tuple[ObjectDifference, ...]:
     """Return the top-level objects that differ: deletions first, then changes, then additions."""
     old, new = _top_level_objects_by_key(before), _top_level_objects_by_key(after)
-    gone = [Difference(key, element, None) for key, element in old.items() if key not in new]
+    gone = [ObjectDifference(key, element, None) for key, element in old.items() if key not in new]
     changed = [
-        Difference(key, old.get(key), element)
+        ObjectDifference(key, old.get(key), element)
         for key, element in new.items()
         if key not in old
         or not is_same_configuration(old[key], element)
@@ -93,7 +93,7 @@ def cib_operations_between(before: Configuration, after: Configuration) -> list[
     renamed = _sections_with_only_renames(before, after) if changes and before.version else set()
     existing = {str(section.tag) for section in before.configuration.iterchildren(etree.Element)}
     counts = Counter(item.key[0] for item in changes if item.key[1])
-    many = {name for name, count in counts.items() if count > CHANGES_PER_SECTION_MAX and before.version}
+    many = {name for name, count in counts.items() if count > SINGLE_CHANGES_PER_SECTION_MAX and before.version}
     whole = {name for name in many | renamed if name in existing}
     out: list[Json] = []
     made: dict[str, etree._Element] = {}
@@ -190,7 +190,7 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
         if item.key in their_changes:
             from standfast.cib.merge_configurations import Conflict, merge_object  # rarely needed, and slow to import
 
-            before = item.before if item.before is not None else _merge_base_for_cluster_values(found)
+            before = item.before if item.before is not None else _merge_base_of_cluster_made_object(found)
             both = merge_object(before, element, found, _is_same_ignoring_cluster_writes)
             if isinstance(both, Conflict):
                 conflicts.append(ident or section)
@@ -235,7 +235,7 @@ def _serialize_element(element: etree._Element) -> str:
     return etree.tostring(clean, encoding="unicode")
 
 
-def _merge_base_for_cluster_values(new: etree._Element | None) -> etree._Element | None:
+def _merge_base_of_cluster_made_object(new: etree._Element | None) -> etree._Element | None:
     """Return a common ancestor for merging the object `new`, which the cluster created by itself, with a user's version of it.
 
     An example is a `node` entry that both added at the same time. The ancestor is a copy of `new` without the values that the

@@ -75,7 +75,7 @@ GLUE_PLUGIN_REPLACEMENTS = {
 """Maps the old fencing plugins of cluster-glue, which tutorials still use, to a hint at the fence agent to use instead."""
 _CLUSTER_SUPPLIED_FENCE_PARAMETERS = ("port", "plug", "nodename", "action")
 """Fence agent parameters that the cluster supplies, so that users need not set them."""
-_CLUSTER_FENCE_PARAMETERS = ("priority", "provides", "stonith-timeout")
+_FENCE_PARAMETERS_READ_BY_CLUSTER = ("priority", "provides", "stonith-timeout")
 """The fencing device parameters that are meant for the cluster and not for the agent, besides the pcmk_ ones."""
 _IMPLICIT_FENCE_DEVICE_ACTIONS = ("start", "stop", "monitor")
 """The operations that every fencing device has, although fence agents do not advertise them."""
@@ -85,7 +85,7 @@ DLM_FILESYSTEMS = ("gfs2", "ocfs2")
 _PROMOTABLE_ROLES = ("Promoted", "Unpromoted", "Master", "Slave")
 TYPO_SIMILARITY_MIN = 0.8
 """A word with at least this similarity (0 to 1) to a known word is treated as a typo."""
-_UNADVERTISED_OPERATIONS = ("notify", "reload", "reload-agent", "migrate_to", "migrate_from", "meta-data", "validate-all")
+_OPERATIONS_OPTIONAL_IN_METADATA = ("notify", "reload", "reload-agent", "migrate_to", "migrate_from", "meta-data", "validate-all")
 ALWAYS, PROMOTABLE = ("start", "stop"), ("promote", "demote")
 """The operations that `set_advised_timeouts` adds to a resource if they are missing.
 
@@ -257,7 +257,7 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: Agents) 
     yield from check_operations(item, element)
     kind, provider, agent_type = (element.get(name) or "" for name in ("class", "provider", "type"))
     if agent_type in ADDRESS_AGENTS:
-        yield from _check_address_is_not_a_hosts_own(context, item, element)
+        yield from _check_ip_is_not_a_host_address(context, item, element)
     if needs_dlm(item.element):
         yield _dlm_unsupported_report(item)
     metadata = agents(kind, provider, agent_type)
@@ -302,7 +302,7 @@ def _missing_agent_report(item: ConfigObject, agent_class: str, name: str) -> Re
     return error("crm.no-agent", f"{item.ident}: no such resource agent {name}", "it returns no meta-data on this host", remedy)
 
 
-def _check_address_is_not_a_hosts_own(context: CheckContext, item: ConfigObject, element: etree._Element) -> Iterator[Report]:
+def _check_ip_is_not_a_host_address(context: CheckContext, item: ConfigObject, element: etree._Element) -> Iterator[Report]:
     """Yield an error if the resource manages a host's own IP address, because stopping the resource would cut that host off."""
     given = parameters_of(element)
     address = (given.get("ip") or given.get("ipv6addr") or "").partition("/")[0].strip()
@@ -378,7 +378,7 @@ def _check_parameter_names(
         alternative = name.replace("-", "_")
         if name in known or name.startswith(("pcmk_", "trace_", "crm_feature_set")) or (free and not known):
             continue
-        if agent_class == "stonith" and name in _CLUSTER_FENCE_PARAMETERS:
+        if agent_class == "stonith" and name in _FENCE_PARAMETERS_READ_BY_CLUSTER:
             continue
         remedy = did_you_mean(alternative, known, f"it knows: {', '.join(known)}" if len(known) <= 12 else "")
         yield error("crm.unknown-parameter", f'{item.ident}: parameter "{name}" is not known to the agent', "", remedy)
@@ -392,7 +392,7 @@ def _check_timeouts(
     configured = {op.get("name") or "": op for op in element.iterfind("operations/op")}
     for name, op in configured.items():
         action = "monitor" if name == "status" else name
-        is_implied = action in _UNADVERTISED_OPERATIONS or (
+        is_implied = action in _OPERATIONS_OPTIONAL_IN_METADATA or (
             element.get("class") == "stonith" and action in _IMPLICIT_FENCE_DEVICE_ACTIONS
         )
         if metadata.actions and action not in advised and not is_implied:

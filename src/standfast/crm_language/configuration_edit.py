@@ -88,7 +88,7 @@ def apply_definition_in_place(draft: WorkingCopy, definition: Definition) -> tup
         if item is not None:
             remedy = f"crm configure edit {quoted(part.ident)}, or delete it first"
             _raise_definition_error(part.where, f"{part.ident} is already in use by a {item.keyword}", remedy=remedy)
-        _refuse_unknown_names(draft, part)
+        _refuse_unknown_resources(draft, part)
 
     draft.notices = list(notices)
     for part in sorted(parts, key=_load_order_key):
@@ -320,12 +320,12 @@ def _build_element(draft: WorkingCopy, definition: Definition, previous: ConfigO
     if previous is not None and previous.keyword != definition.keyword:
         _raise_definition_error(definition.where, f"{definition.ident} is already in use by a {previous.keyword}")
     if previous is not None and keeps and definition.keyword in (*grammar_tables.PROPERTY_SET_KEYWORDS, "node"):
-        _refuse_rule_on_shared_set(definition, previous)
+        _refuse_rule_affecting_other_options(definition, previous)
         element = _merge_attributes(previous.element, element)
         if definition.keyword == "property":
             _update_option_aliases(draft, element, definition.element)
 
-    _resolve_references(draft, element, definition.where)
+    _resolve_id_refs(draft, element, definition.where)
     return element
 
 
@@ -446,7 +446,7 @@ def _add_monitor_operation(draft: WorkingCopy, definition: Definition) -> None:
     assign_unique_ids(element, draft.used, None)
 
 
-def _resolve_references(draft: WorkingCopy, element: etree._Element, where: str) -> None:
+def _resolve_id_refs(draft: WorkingCopy, element: etree._Element, where: str) -> None:
     """Make each `id-ref` in `element` point to an attribute set, as the CIB requires.
 
     The crm syntax lets `$id-ref` name a whole object, such as a resource. Such a reference is changed to the id of that
@@ -488,7 +488,7 @@ def _check_references(configuration: Configuration, source_position_by_id: dict[
         raise Refused(*reports)
 
 
-def _refuse_unknown_names(draft: WorkingCopy, definition: Definition) -> None:
+def _refuse_unknown_resources(draft: WorkingCopy, definition: Definition) -> None:
     """Raise Refused if `definition` refers to a resource or template that does not exist in the configuration `draft`."""
     names = referenced_resource_ids(definition.element) if definition.keyword in grammar_tables.CONSTRAINT_KEYWORDS else []
     if definition.keyword == "primitive" and definition.element.get("template"):
@@ -509,7 +509,7 @@ def _raise_definition_error(where: str, message: str, why: str = "", remedy: str
     raise Refused(error("crm.meaning", message, why, remedy, where))
 
 
-def _refuse_rule_on_shared_set(definition: Definition, previous: ConfigObject) -> None:
+def _refuse_rule_affecting_other_options(definition: Definition, previous: ConfigObject) -> None:
     """Raise Refused if `definition` adds a rule to an option set (`previous`) that also holds other options.
 
     A rule applies to its whole set, so it would restrict options that the user did not mention.

@@ -136,7 +136,7 @@ def is_simple_object(item: ConfigObject) -> bool:
     if item.keyword in _SIMPLE_CONSTRAINT_ATTRIBUTES:
         return _is_simple_constraint(item)
     if item.keyword in ("group", "clone"):
-        return _is_simple_container(item.element)
+        return _is_simple_group_or_clone(item.element)
     return item.keyword == "primitive" and _is_simple_primitive(item)
 
 
@@ -156,7 +156,7 @@ def _is_simple_constraint(item: ConfigObject) -> bool:
     )
 
 
-def _is_simple_container(element: etree._Element) -> bool:
+def _is_simple_group_or_clone(element: etree._Element) -> bool:
     members = [child for child in element if child.tag in grammar_tables.CONTAINER_MEMBER_TAGS]
     others = [child for child in element if child.tag not in grammar_tables.CONTAINER_MEMBER_TAGS]
     return (

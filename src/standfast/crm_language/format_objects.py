@@ -14,12 +14,12 @@ from lxml import etree
 
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
-from standfast.base.secret_values import ALERT_RECIPIENT_NAME, SECRET_MASK, masked_value
+from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 from standfast.crm_language import grammar_tables
-from standfast.crm_language.parse_objects import Providers, default_heartbeat_provider, split_agent
+from standfast.crm_language.parse_objects import Providers, default_heartbeat_provider, split_agent_spec
 
 UNQUOTED_VALUE_PATTERN = re.compile(r"[\w.-]+")
-NAME_CACHE_SIZE = 1024
+ATTRIBUTE_NAME_CACHE_SIZE = 1024
 """The maximum number of entries in the caches of `_quote_name` and `_matches_mask_pattern`.
 
 The caches are keyed by attribute name, and even ten thousand resources use only a few distinct names.
@@ -88,16 +88,16 @@ def value_masked_by_patterns(name: str, value: str, patterns: tuple[str, ...]) -
 
 def name_for_secret_masking(element: etree._Element) -> str:
     """Return the name that decides whether the value of an nvpair or alert recipient is masked as a secret."""
-    return ALERT_RECIPIENT_NAME if element.tag == "recipient" else element.get("name") or ""
+    return ALERT_RECIPIENT_SETTING_NAME if element.tag == "recipient" else element.get("name") or ""
 
 
-@lru_cache(NAME_CACHE_SIZE)
+@lru_cache(ATTRIBUTE_NAME_CACHE_SIZE)
 def _matches_mask_pattern(name: str, patterns: tuple[str, ...]) -> bool:
     """Return True if the attribute name matches one of the masking patterns."""
     return any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)
 
 
-@lru_cache(NAME_CACHE_SIZE)
+@lru_cache(ATTRIBUTE_NAME_CACHE_SIZE)
 def _quote_name(name: str) -> str:
     """Quote a name if it would not otherwise parse as a single word."""
     return quote(name) if re.search(r"[\s'\"\\]", name) else name
@@ -256,7 +256,7 @@ def format_agent(element: etree._Element, context: FormatContext) -> str:
         return f"@{element.get('template')}"
     parts = (element.get("class"), element.get("provider"), element.get("type"))
     bare = parts[2] or ""
-    if parts[:2] == ("ocf", "heartbeat") and split_agent(bare, context.providers) == parts:
+    if parts[:2] == ("ocf", "heartbeat") and split_agent_spec(bare, context.providers) == parts:
         return bare
     return ":".join(part for part in parts if part)
 
@@ -287,11 +287,11 @@ def _statement_first_line(keyword: str, element: etree._Element, context: Format
         case "alert":
             words = [quote(element.get("path") or "")]
         case _:
-            words = _constraint_words(keyword, element) if keyword in grammar_tables.CONSTRAINT_KEYWORDS else []
+            words = _format_constraint_arguments(keyword, element) if keyword in grammar_tables.CONSTRAINT_KEYWORDS else []
     return " ".join([keyword, ident, *words])
 
 
-def _constraint_words(keyword: str, element: etree._Element) -> list[str]:
+def _format_constraint_arguments(keyword: str, element: etree._Element) -> list[str]:
     """Return the words that follow the id in a constraint's statement."""
 
     def settings(*names: str) -> list[str]:
@@ -377,12 +377,14 @@ def _format_acl_entry(child: etree._Element) -> str:
         if child.get("description"):
             parts.append(format_name_value("description", child.get("description")))
         parts.extend(
-            _format_acl_spec(name, child.get(key)) for key, name in grammar_tables.ACL_SPEC_NAMES if child.get(key) is not None
+            _format_acl_spec(name, child.get(key))
+            for key, name in grammar_tables.ACL_XML_ATTRIBUTE_KEYWORD_PAIRS
+            if child.get(key) is not None
         )
         return " ".join(parts)
     if child.tag in ("role", "role_ref"):
         return child.get("id", "") if child.tag == "role" else f"role:{child.get('id')}"
-    specs = (_format_acl_spec(name, child.get(name)) for name in grammar_tables.ACL_RULE_SPECS if child.get(name))
+    specs = (_format_acl_spec(name, child.get(name)) for name in grammar_tables.LEGACY_ACL_RULE_KEYWORDS if child.get(name))
     return " ".join([str(child.tag), *specs])
 
 
@@ -416,7 +418,7 @@ def _alert_child_lines(child: etree._Element, context: FormatContext) -> list[st
     if child.tag != "recipient":
         return []
 
-    parts = [quote(value_masked_by_patterns(ALERT_RECIPIENT_NAME, child.get("value") or "", context.obscured))]
+    parts = [quote(value_masked_by_patterns(ALERT_RECIPIENT_SETTING_NAME, child.get("value") or "", context.obscured))]
     if child.get("description"):
         parts.append(format_name_value("description", child.get("description")))
     sets = child.iterchildren("instance_attributes", "meta_attributes")

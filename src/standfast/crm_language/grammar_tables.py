@@ -61,7 +61,7 @@ CONSTRAINT_KEYWORDS = frozenset(("location", "colocation", "order", "rsc_ticket"
 CONSTRAINT_TAGS = frozenset(("rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket"))
 CONTAINER_MEMBER_TAGS = frozenset(("primitive", "group"))
 
-ATTRIBUTE_TERMINATORS = frozenset(
+ATTRIBUTE_LIST_END_KEYWORDS = frozenset(
     ("params", "meta", "utilization", "operations", "op", "op_params", "op_meta", "rule", "attributes")
 )
 """The keywords that end a list of name=value pairs. The parser never takes one for an attribute name without a value."""
@@ -75,7 +75,7 @@ OP_ATTRIBUTES = frozenset((
 ROLES = ("Stopped", "Started", "Promoted", "Unpromoted", "Master", "Slave")
 CONSTRAINT_ACTIONS = ("start", "promote", "demote", "stop")
 ORDER_KINDS = ("Optional", "Mandatory", "Serialize")
-LOSS_POLICIES = ("stop", "demote", "fence", "freeze")
+TICKET_LOSS_POLICIES = ("stop", "demote", "fence", "freeze")
 RESOURCE_DISCOVERY_MODES = ("always", "never", "exclusive")
 EXPRESSION_TYPES = ("string", "integer", "number", "version")
 BINARY_OPERATIONS = ("lt", "gt", "lte", "gte", "eq", "ne")
@@ -124,7 +124,7 @@ IDENTIFYING_ATTRIBUTES_BY_TAG = {
 """For each XML tag, the attributes that identify the same element before and after an edit, so that it can keep its id."""
 
 ACL_RIGHTS = ("read", "write", "deny")
-ACL_SPECS = {
+ACL_XML_ATTRIBUTE_BY_KEYWORD = {
     "xpath": "xpath",
     "ref": "reference",
     "reference": "reference",
@@ -133,8 +133,8 @@ ACL_SPECS = {
     "attr": "attribute",
     "attribute": "attribute",
 }
-ACL_SPEC_NAMES = (("xpath", "xpath"), ("reference", "ref"), ("attribute", "attr"), ("object-type", "type"))
-ACL_RULE_SPECS = ("xpath", "ref", "tag", "attribute")
+ACL_XML_ATTRIBUTE_KEYWORD_PAIRS = (("xpath", "xpath"), ("reference", "ref"), ("attribute", "attr"), ("object-type", "type"))
+LEGACY_ACL_RULE_KEYWORDS = ("xpath", "ref", "tag", "attribute")
 ACL_SHORTCUTS: dict[str, tuple[str, ...]] = {
     "meta": ("//primitive[@id='@@']/meta_attributes", "/nvpair[@name='@@']"),
     "params": ("//primitive[@id='@@']/instance_attributes", "/nvpair[@name='@@']"),

@@ -142,7 +142,7 @@ class KeepalivedConf:
     others: tuple[tuple[str, str], ...] = ()
 
 
-INSTANCE_KEYWORDS = frozenset((
+ACCEPTED_VRRP_INSTANCE_KEYWORDS = frozenset((
     "state", "interface", "virtual_router_id", "advert_int", "authentication", "priority", "unicast_src_ip", "unicast_peer",
     "mcast_src_ip", "dont_track_primary", "track_interface", "preempt", "nopreempt", "virtual_ipaddress",
     "virtual_ipaddress_excluded", "track_script", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop",
@@ -151,8 +151,10 @@ INSTANCE_KEYWORDS = frozenset((
 ))  # fmt: skip
 """The vrrp_instance keywords that the import accepts without a warning, because they are converted or unnecessary."""
 
-SCRIPT_KEYWORDS = frozenset(("script", "interval", "timeout", "fall", "rise", "weight", "init_fail"))
-GROUP_KEYWORDS = frozenset(("group", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop", "smtp_alert"))
+ACCEPTED_VRRP_SCRIPT_KEYWORDS = frozenset(("script", "interval", "timeout", "fall", "rise", "weight", "init_fail"))
+ACCEPTED_SYNC_GROUP_KEYWORDS = frozenset(
+    ("group", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop", "smtp_alert")
+)
 
 
 IGNORED_GLOBAL_KEYWORDS = frozenset((
@@ -218,9 +220,9 @@ def _command_pitfall_remarks(statement: Statement) -> Iterator[str]:
 
 def _unconverted_statements(statements: Sequence[Statement]) -> Iterator[tuple[str, str]]:
     known = {
-        "vrrp_instance": INSTANCE_KEYWORDS,
-        "vrrp_script": SCRIPT_KEYWORDS,
-        "vrrp_sync_group": GROUP_KEYWORDS,
+        "vrrp_instance": ACCEPTED_VRRP_INSTANCE_KEYWORDS,
+        "vrrp_script": ACCEPTED_VRRP_SCRIPT_KEYWORDS,
+        "vrrp_sync_group": ACCEPTED_SYNC_GROUP_KEYWORDS,
         "global_defs": IGNORED_GLOBAL_KEYWORDS,
     }
     for one in statements:
@@ -401,7 +403,7 @@ class _Preprocessor:
     def _expand_line(self, line: str, line_number: str, depth: int = 0) -> Iterator[tuple[str, str]]:
         if depth > NESTING_DEPTH_MAX:
             what = f"the variables are nested deeper than the limit of {NESTING_DEPTH_MAX}"
-            raise Refused(error("keepalived.names", what, "", _SELF_REFERENCE_HINT, f"line {line_number}"))
+            raise Refused(error("keepalived.names", what, "", _RECURSIVE_VARIABLE_HINT, f"line {line_number}"))
         condition = _HOST_CONDITION_PATTERN.match(line)
         if condition is not None:
             self._conditions.setdefault(condition[2], line_number)
@@ -436,16 +438,16 @@ class _Preprocessor:
         self._chars += chars
         if self._count > LINES_MAX or self._chars > TOTAL_CHARS_MAX:
             what = f"the files and their variables exceed the limit of {LINES_MAX} lines or {TOTAL_CHARS_MAX} characters"
-            raise Refused(error("keepalived.names", what, "", _SELF_REFERENCE_HINT, position))
+            raise Refused(error("keepalived.names", what, "", _RECURSIVE_VARIABLE_HINT, position))
 
 
-_SELF_REFERENCE_HINT = "look for a variable that names itself"
+_RECURSIVE_VARIABLE_HINT = "look for a variable that names itself"
 
 
 def _refuse_overlong_line(chars: int, position: str) -> None:
     if chars > LINE_CHARS_MAX:
         what = f"with its variables, the line is longer than the limit of {LINE_CHARS_MAX} characters"
-        raise Refused(error("keepalived.names", what, "", _SELF_REFERENCE_HINT, position))
+        raise Refused(error("keepalived.names", what, "", _RECURSIVE_VARIABLE_HINT, position))
 
 
 def _format_source_position(source: str, line: str) -> str:
@@ -574,13 +576,13 @@ class _KeepalivedConverter:
                 yield f"colocation {self._unique_id(f'{group.name}-together')} inf: {together}"
             if members:
                 of_group = [one for one in self._conf.instances if one.name in members]
-                yield from self._notify_alert(group.notify, ("group", group.name), self._last[members[0]], of_group)
+                yield from self._notify_alert_statements(group.notify, ("group", group.name), self._last[members[0]], of_group)
 
         for script in self._conf.scripts:
             if script.name not in self._checks:
                 self._remarks.append(f"line {script.line}: the check {script.name} is defined, and no instance tracks it")
 
-        self._remarks += [f"line {line}: {_unsupported_remark(words)}" for line, words in self._conf.others]
+        self._remarks += [f"line {line}: {_remark_on_unsupported_statement(words)}" for line, words in self._conf.others]
         if self._remarks:
             yield ""
             yield "# Notes, and settings without an equivalent:"
@@ -622,14 +624,14 @@ class _KeepalivedConverter:
                 command = f"grep -q 1 /sys/class/net/{quoted(tracked.name)}/carrier"
                 cable = CheckScript(f"{tracked.name}-carrier", instance.line, command, weight=tracked.weight or 0)
                 yield from self._track_script_statements(instance, base, cable, tracked)
-        yield from self._notify_alert(instance.notify, ("instance", instance.name), members[-1], [instance])
+        yield from self._notify_alert_statements(instance.notify, ("instance", instance.name), members[-1], [instance])
 
     def _preferred_host_constraint(self, instance: VrrpInstance, resource_id: str) -> Iterator[str]:
         """Yield a location constraint that makes the failover IP `resource_id` prefer the host with the highest VRRP priority.
 
         If that host has keepalived's `nopreempt` option, the score is so low that it decides only where the IP first starts.
         """
-        everywhere = dict(self._instance_per_host(instance))
+        everywhere = dict(self._matching_instance_on_each_host(instance))
         ranks = sorted(everywhere, key=lambda host: everywhere[host].priority, reverse=True)
         if len(ranks) > 1 and everywhere[ranks[0]].priority > everywhere[ranks[1]].priority:
             score = NOPREEMPT_SCORE if everywhere[ranks[0]].is_nopreempt else PREFERRED_HOST_SCORE
@@ -651,28 +653,28 @@ class _KeepalivedConverter:
         wanted = 0 if is_reverse else 1
         location_id = self._unique_id(f"{resource_id}-where-{check}")
         yield f"location {location_id} {resource_id} rule {HEALTH_CHECK_LOCATION_SCORE}: {check} eq {wanted}"
-        self._remarks += self._check_difference_remarks(
+        self._remarks += self._health_check_behaviour_remarks(
             instance, script, script.weight if tracked.weight is None else tracked.weight
         )
 
-    def _check_difference_remarks(self, instance: VrrpInstance, script: CheckScript, weight: int) -> Iterator[str]:
+    def _health_check_behaviour_remarks(self, instance: VrrpInstance, script: CheckScript, weight: int) -> Iterator[str]:
         """Yield remarks on where Standfast reacts differently from keepalived when the health check `script` fails."""
         where, name = f"line {script.line}", instance.name
         if not weight:
             stays = f"while {script.name} fails everywhere, {name} stays where it is"
             yield f"{where}: {stays}. With keepalived it went down: {BAN_ON_FAILED_CHECK_HINT}"
             return
-        priorities = sorted((one.priority for _, one in self._instance_per_host(instance)), reverse=True)
+        priorities = sorted((one.priority for _, one in self._matching_instance_on_each_host(instance)), reverse=True)
         gap = priorities[0] - priorities[1] if len(priorities) > 1 else -1
         if gap >= abs(weight):
             why = f"its weight {weight} does not outweigh the difference of the priorities, {gap}"
             yield f"{where}: with keepalived {script.name} could not move {name}: {why}. Here it does"
-        staying = [host for host, one in self._instance_per_host(instance) if one.is_nopreempt]
+        staying = [host for host, one in self._matching_instance_on_each_host(instance) if one.is_nopreempt]
         if staying:
             why = f"with nopreempt {' and '.join(staying)} takes nothing from a host that is alive, and a weight leaves it alive"
             yield f"{where}: with keepalived {script.name} could not move {name}: {why}. Here it does"
 
-    def _notify_alert(
+    def _notify_alert_statements(
         self, notify: Sequence[tuple[str, str]], owner: tuple[str, str], resource: str, instances: Sequence[VrrpInstance]
     ) -> Iterator[str]:
         if notify:
@@ -680,7 +682,11 @@ class _KeepalivedConverter:
             tracked = [weights.get(it.name, 1) if it.weight is None else it.weight for one in instances for it in one.tracked]
             scripts = " ".join(format_name_value(event, command) for event, command in notify)
             fault = " failed_check=FAULT" if 0 in tracked else ""
-            ranks = {host: one.priority for host, one in self._instance_per_host(instances[0])} if owner[0] == "instance" else {}
+            ranks = (
+                {host: one.priority for host, one in self._matching_instance_on_each_host(instances[0])}
+                if owner[0] == "instance"
+                else {}
+            )
             rank = f" {format_name_value('priority', self._format_host_priorities(ranks))}" if len(ranks) > 1 else ""
             attributes = f"attributes resource={resource} {format_name_value(*owner)}{rank}{fault} {scripts}"
             yield f"alert {self._unique_id(f'{owner[1]}-notify')} {self._notify_agent} {attributes}"
@@ -713,7 +719,7 @@ class _KeepalivedConverter:
         if host in self._guessed and remark not in self._remarks:
             self._remarks.append(remark)
 
-    def _instance_per_host(self, instance: VrrpInstance) -> Iterator[tuple[str, VrrpInstance]]:
+    def _matching_instance_on_each_host(self, instance: VrrpInstance) -> Iterator[tuple[str, VrrpInstance]]:
         """Yield (host name, VRRP instance) for each host that has this instance.
 
         The hosts may name the instance differently, so it is also matched by its addresses.
@@ -751,7 +757,7 @@ def _health_check_lines(name: str, script: CheckScript) -> Iterator[str]:
     yield f"clone {name}-everywhere {name}"
 
 
-def _unsupported_remark(statement_text: str) -> str:
+def _remark_on_unsupported_statement(statement_text: str) -> str:
     if statement_text.startswith("virtual_server"):
         return f"{statement_text}: keep keepalived for LVS, or use a load balancer such as HAProxy"
     if statement_text.startswith("use_vmac"):

@@ -20,7 +20,7 @@ from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 
 TEXT_CHARS_MAX = 8 * 1024 * 1024
-TOKENS_MAX = 50_000
+TOKENS_PER_STATEMENT_MAX = 50_000
 STATEMENTS_MAX = 50_000
 NAME_CHARS_MAX = 255
 """The maximum length of an id. Agents use ids as file names."""
@@ -195,8 +195,10 @@ def statement_from_words(words: Sequence[str], source: str = "command line") -> 
             refuse(source, 1, column, f"the character U+{ord(bad.group()):04X} is not allowed in a configuration")
         tokens.append(Token(word, 1, column))
         column += len(word) + 1
-    if not tokens or len(tokens) > TOKENS_MAX:
-        refuse(source, 1, 1, "nothing was given" if not tokens else f"more than {TOKENS_MAX} words in one statement")
+    if not tokens or len(tokens) > TOKENS_PER_STATEMENT_MAX:
+        refuse(
+            source, 1, 1, "nothing was given" if not tokens else f"more than {TOKENS_PER_STATEMENT_MAX} words in one statement"
+        )
     return Statement(tuple(tokens), " ".join(words), source, (1, column))
 
 
@@ -236,8 +238,8 @@ def _iter_tokens(logical_line: _LogicalLine, source: str) -> Iterator[Token]:
             offset += 1
             continue
         count += 1
-        if count > TOKENS_MAX:
-            refuse(source, *logical_line.position(offset), f"more than {TOKENS_MAX} words in one statement")
+        if count > TOKENS_PER_STATEMENT_MAX:
+            refuse(source, *logical_line.position(offset), f"more than {TOKENS_PER_STATEMENT_MAX} words in one statement")
         word, following = _read_word(logical_line, source, offset)
         yield Token(word, *logical_line.position(offset))
         offset = following
@@ -321,7 +323,7 @@ class Cursor:
         return self.index < len(self.tokens)
 
     @property
-    def remaining(self) -> int:
+    def remaining_word_count(self) -> int:
         return len(self.tokens) - self.index
 
     def peek(self) -> str | None:

@@ -50,7 +50,7 @@ def missing_data_protection_warnings(configuration: Configuration) -> Iterator[R
             if agent == "mysql" or given.get("rep_mode") in _PGSQL_REPLICATION_MODES:
                 yield from _check_clone_notify(parent)
             if agent == "mysql":
-                yield from _check_replica_lag(configuration, item, element, given)
+                yield from _check_replica_lag_settings(configuration, item, element, given)
 
 
 def _check_mariadb_start_timeout(configuration: Configuration, item: ConfigObject, element: etree._Element) -> Iterator[Report]:
@@ -94,7 +94,7 @@ def _check_clone_notify(clone: etree._Element) -> Iterator[Report]:
         yield warning("crm.no-notify", what, why, f"crm resource meta {quoted(clone.get('id'))} set notify true")
 
 
-def _check_replica_lag(
+def _check_replica_lag_settings(
     configuration: Configuration, item: ConfigObject, element: etree._Element, parameters: Mapping[str, str]
 ) -> Iterator[Report]:
     wanted = {"max_slave_lag": "1", "reader_attribute": f"{item.ident}-follows", "test_table": "mysql.user"}

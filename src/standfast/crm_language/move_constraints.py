@@ -105,7 +105,7 @@ def build_move_request(
     return MoveOrBanRequest(resource, node, only if is_banned else "", until, role)
 
 
-def move_source_nodes(is_promoted_by_node: Mapping[str, bool], role: str = "Started") -> list[str]:
+def nodes_to_move_away_from(is_promoted_by_node: Mapping[str, bool], role: str = "Started") -> list[str]:
     """Return the nodes that a move takes the resource away from.
 
     `is_promoted_by_node` has an entry for each node on which the resource runs. Normally all those nodes are returned. If an

@@ -365,7 +365,7 @@ def modernise_properties(definition: Definition, *, drops: bool) -> tuple[tuple[
             pair.set("name", successor)
             pair.attrib.pop("id", None)
             moved[keyword].append(pair)
-            reports.append(_rename_notice(definition, f"{written} is {keyword} {successor} now, and was set there"))
+            reports.append(_renamed_property_notice(definition, f"{written} is {keyword} {successor} now, and was set there"))
         elif name in OBSOLETE_PROPERTIES:
             what = f"{written} is no longer a property"
             if not drops:
@@ -376,12 +376,14 @@ def modernise_properties(definition: Definition, *, drops: bool) -> tuple[tuple[
             )
         elif name in RENAMED_PROPERTIES or (written != name and name in PROPERTIES):
             pair.set("name", RENAMED_PROPERTIES.get(name, name))
-            reports.append(_rename_notice(definition, f"{written} is called {pair.get('name')} now, and was set under that name"))
+            reports.append(
+                _renamed_property_notice(definition, f"{written} is called {pair.get('name')} now, and was set under that name")
+            )
 
     own = Definition(definition.keyword, definition.ident, element, definition.where, definition.comments)
     others = tuple(Definition(keyword, found.get("id") or "", found, definition.where) for keyword, found in moved.items())
     return ((own, *others) if len(element) or not others else others), tuple(reports)
 
 
-def _rename_notice(definition: Definition, message: str) -> Report:
+def _renamed_property_notice(definition: Definition, message: str) -> Report:
     return Report("crm.old-option", Severity.NOTICE, message, where=definition.where)

@@ -40,7 +40,7 @@ def read_description(cursor: Cursor, element: etree._Element) -> None:
 
 
 def read_name_value_pairs(
-    cursor: Cursor, terminators: Collection[str] = grammar_tables.ATTRIBUTE_TERMINATORS, *, needs_values: bool = False
+    cursor: Cursor, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS, *, needs_values: bool = False
 ) -> list[etree._Element]:
     """Parse consecutive `name=value`, `name`, `$id[:name]=value` and `@id[:name]` words into nvpair elements.
 
@@ -72,7 +72,7 @@ def read_name_value_pairs(
 
 
 def read_attribute_set(
-    cursor: Cursor, tag: str, terminators: Collection[str] = grammar_tables.ATTRIBUTE_TERMINATORS
+    cursor: Cursor, tag: str, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS
 ) -> etree._Element:
     """Parse one attribute set into a `tag` element. An `$id-ref` is resolved against the CIB later."""
     element = etree.Element(tag)
@@ -98,7 +98,7 @@ def read_attribute_sets(
     out: etree._Element,
     names: Mapping[str, str],
     implicit: str = "",
-    terminators: Collection[str] = grammar_tables.ATTRIBUTE_TERMINATORS,
+    terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS,
 ) -> None:
     """Parse attribute sets that each begin with a keyword such as `params` or `meta`, and append them to `out`.
 

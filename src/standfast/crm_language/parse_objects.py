@@ -49,7 +49,7 @@ TEMPLATE_REFERENCE_PATTERN = re.compile(r"@(.+)")
 AGENT = re.compile(r"[A-Za-z0-9_:./-]+(?:@[^\s=]+)?")
 
 PRIMITIVE_SET_TAG_BY_KEYWORD = {"params": "instance_attributes", "meta": "meta_attributes", "utilization": "utilization"}
-CONTAINER_SET_TAG_BY_KEYWORD = {"params": "instance_attributes", "meta": "meta_attributes"}
+GROUP_CLONE_SET_TAG_BY_KEYWORD = {"params": "instance_attributes", "meta": "meta_attributes"}
 NODE_SET_TAG_BY_KEYWORD = {"attributes": "instance_attributes", "utilization": "utilization"}
 OP_SET_TAG_BY_KEYWORD = {"op_params": "instance_attributes", "op_meta": "meta_attributes"}
 
@@ -112,7 +112,7 @@ def read_group(cursor: Cursor) -> etree._Element:
     """Parse a `group` statement. Its members must precede its attributes."""
     element = new_element("group", id=cursor.expect_id("an id"))
     members: list[str] = []
-    while (word := cursor.peek()) is not None and "=" not in word and word.lower() not in CONTAINER_SET_TAG_BY_KEYWORD:
+    while (word := cursor.peek()) is not None and "=" not in word and word.lower() not in GROUP_CLONE_SET_TAG_BY_KEYWORD:
         name = cursor.expect_resource()
         if name in members:
             cursor.refuse_previous_word(f"{name} is listed more than once")
@@ -120,8 +120,8 @@ def read_group(cursor: Cursor) -> etree._Element:
     if not members:
         cursor.refuse("a group needs at least one member")
     read_description(cursor, element)
-    read_attribute_sets(cursor, element, CONTAINER_SET_TAG_BY_KEYWORD, "params")
-    cursor.expect_end(CONTAINER_SET_TAG_BY_KEYWORD)
+    read_attribute_sets(cursor, element, GROUP_CLONE_SET_TAG_BY_KEYWORD, "params")
+    cursor.expect_end(GROUP_CLONE_SET_TAG_BY_KEYWORD)
     element.extend(new_element("member", id=name) for name in members)
     return element
 
@@ -131,8 +131,8 @@ def read_clone(cursor: Cursor, tag: str) -> etree._Element:
     element = new_element(tag, id=cursor.expect_id("an id"))
     child = cursor.expect_resource()
     read_description(cursor, element)
-    read_attribute_sets(cursor, element, CONTAINER_SET_TAG_BY_KEYWORD, "params")
-    cursor.expect_end(CONTAINER_SET_TAG_BY_KEYWORD)
+    read_attribute_sets(cursor, element, GROUP_CLONE_SET_TAG_BY_KEYWORD, "params")
+    cursor.expect_end(GROUP_CLONE_SET_TAG_BY_KEYWORD)
     element.append(new_element("member", id=child))
     return element
 
@@ -166,7 +166,7 @@ def read_monitor(cursor: Cursor) -> etree._Element:
     return element
 
 
-def split_agent(name: str, providers: Providers) -> tuple[str, str, str]:
+def split_agent_spec(name: str, providers: Providers) -> tuple[str, str, str]:
     """Split an agent name `[CLASS:[PROVIDER:]]TYPE` into (class, provider, type), or three empty strings if it is malformed.
 
     If an OCF agent's provider is omitted, choose one that has the agent, preferring heartbeat and then pacemaker. If no
@@ -189,7 +189,7 @@ def split_agent(name: str, providers: Providers) -> tuple[str, str, str]:
 
 def _read_agent(cursor: Cursor, element: etree._Element, providers: Providers) -> None:
     name = cursor.expect(AGENT, "an agent ([CLASS:[PROVIDER:]]TYPE)").group()
-    kind, provider, agent_type = split_agent(name, providers)
+    kind, provider, agent_type = split_agent_spec(name, providers)
     if not agent_type:
         cursor.refuse_previous_word(f"{name!r} is not [CLASS:[PROVIDER:]]TYPE", remedy="for example ocf:heartbeat:IPaddr2")
     element.attrib.update({name: part for name, part in (("class", kind), ("provider", provider), ("type", agent_type)) if part})
@@ -239,7 +239,7 @@ RESOURCE_REGEX_PATTERN = re.compile(r"/(.+)/", re.DOTALL)
 LOCATION_OPTION_PATTERN = re.compile(r"\$?(role|resource-discovery)=(.+)", re.IGNORECASE)
 SYMMETRICAL_OPTION_PATTERN = re.compile(r"symmetrical=(true|false|yes|no|on|off)", re.IGNORECASE)
 NODE_ATTRIBUTE_OPTION_PATTERN = re.compile(r"node-attribute=(.+)", re.IGNORECASE)
-LOSS_POLICY_OPTION_PATTERN = re.compile(rf"loss-policy=({'|'.join(grammar_tables.LOSS_POLICIES)})", re.IGNORECASE)
+LOSS_POLICY_OPTION_PATTERN = re.compile(rf"loss-policy=({'|'.join(grammar_tables.TICKET_LOSS_POLICIES)})", re.IGNORECASE)
 RESOURCE_SET_OPTION_PATTERN = re.compile(r"(sequential|require-all)=(.*)", re.IGNORECASE)
 
 BOOLEAN_BY_WORD = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
@@ -341,9 +341,11 @@ def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifie
     `attribute_names` are the attributes of the constraint's simple form, such as `first` and `then`. It is used if there is
     exactly one resource per attribute, and no bracket. Otherwise the resources become resource sets.
     """
-    if cursor.remaining == 0:
+    if cursor.remaining_word_count == 0:
         cursor.refuse("resources expected")
-    if cursor.remaining == len(attribute_names) and not any(token.text[0:1] in "([" for token in cursor.tokens[cursor.index :]):
+    if cursor.remaining_word_count == len(attribute_names) and not any(
+        token.text[0:1] in "([" for token in cursor.tokens[cursor.index :]
+    ):
         for name in attribute_names:
             _read_constraint_resource(cursor, element, qualifier, name)
     else:

@@ -85,7 +85,7 @@ def redirect_constraints(draft: WorkingCopy, member: str, container: str) -> Non
 _CONSTRAINT_RELATION_TEXT = {"order": "comes before", "colocation": "runs with"}
 
 
-def _transfer_constraints(draft: WorkingCopy, container: str, members: Sequence[str]) -> None:
+def _transfer_constraints_to_members(draft: WorkingCopy, container: str, members: Sequence[str]) -> None:
     """Give the constraints of a deleted group or clone to its members.
 
     Without this, an application that was ordered after a deleted database group could start before the database.
@@ -115,7 +115,7 @@ def _remove_object(draft: WorkingCopy, item: ConfigObject, *, quietly: bool) -> 
         for child in children:
             element.addprevious(child)
         if children and not quietly:
-            _transfer_constraints(draft, item.ident, [child.get("id") or "" for child in children])
+            _transfer_constraints_to_members(draft, item.ident, [child.get("id") or "" for child in children])
     section = element.getparent()
     detach(element)
     draft.document.remove_from_index(item)
@@ -163,7 +163,7 @@ _RESOURCE_ATTRIBUTES_BY_TAG = {"rsc_colocation": (("rsc", "rsc-role"), ("with-rs
          "rsc_location": (("rsc", "role"),),
          "rsc_ticket": (("rsc", "rsc-role"),)}  # fmt: skip
 """For each kind of constraint, the XML attributes that name a resource, each paired with the one for its role or action."""
-_SET_QUALIFIER_BY_TAG = {"rsc_order": "action"}
+_ROLE_OR_ACTION_ATTRIBUTE_BY_TAG = {"rsc_order": "action"}
 
 
 def constrained_resource_pairs(element: etree._Element) -> Pairs:
@@ -245,7 +245,7 @@ def _convert_to_resource_sets(constraint: etree._Element) -> None:
         groups = [(names[::-1] if constraint.tag == "rsc_colocation" else names, ends[0][1])]
     for names, quality in reversed(groups):
         found = etree.Element(
-            "resource_set", {_SET_QUALIFIER_BY_TAG.get(str(constraint.tag), "role"): quality} if quality else {}
+            "resource_set", {_ROLE_OR_ACTION_ATTRIBUTE_BY_TAG.get(str(constraint.tag), "role"): quality} if quality else {}
         )
         found.extend(etree.Element("resource_ref", {"id": name}) for name in names)
         constraint.insert(0, found)
@@ -267,7 +267,7 @@ def _simplify_sets(constraint: etree._Element) -> None:
         holder = reference.getparent()
         assert holder is not None
         constraint.set(name, reference.get("id") or "")
-        value = holder.get(_SET_QUALIFIER_BY_TAG.get(str(constraint.tag), "role"))
+        value = holder.get(_ROLE_OR_ACTION_ATTRIBUTE_BY_TAG.get(str(constraint.tag), "role"))
         if value:
             constraint.set(quality, value)
     for found in sets:

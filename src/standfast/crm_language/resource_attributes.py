@@ -109,7 +109,7 @@ def set_resource_attribute(
     """
     _print_ambiguous_attributes(resource, selector, print_message)
     if selector.kind == "instance_attributes" and not selector.is_forced:
-        _refuse_meta_attribute_name(outermost_container(resource), selector.name)
+        _refuse_if_meta_attribute_exists(outermost_container(resource), selector.name)
     owners = _resources_to_modify(resource, selector, "update", print_message)
     if selector.set_id or selector.pair_id:
         owners = owners[-1:]
@@ -184,7 +184,7 @@ def _print_matching_attributes(matches: list[Element], name: str, print_message:
     print_message("")
 
 
-def _refuse_meta_attribute_name(top_level_resource: Element, name: str) -> None:
+def _refuse_if_meta_attribute_exists(top_level_resource: Element, name: str) -> None:
     """Raise Refused if the resource has a meta attribute called `name`.
 
     A user who sets a parameter of that name probably meant to change the meta attribute.

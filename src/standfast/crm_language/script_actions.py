@@ -22,8 +22,8 @@ from standfast.crm_language.cluster_script import (
     ScriptAction,
     ScriptParameter,
     Value,
+    add_continuation_backslashes,
     expand_placeholders,
-    join_continuations,
     placeholder_value,
 )
 from standfast.crm_language.configuration_check import is_single_host_filesystem
@@ -162,7 +162,7 @@ def _expand_action(action: ScriptAction, values: Mapping[str, Value]) -> ScriptS
     text = expand_placeholders(action.text, values)
     return ScriptStep(
         action.kind,
-        join_continuations(text) if action.kind in ("cib", "crm") else text,
+        add_continuation_backslashes(text) if action.kind in ("cib", "crm") else text,
         expand_placeholders(action.shortdesc, values),
     )
 
@@ -197,13 +197,13 @@ def _validate_value(parameter: ScriptParameter, value: str, prefix: str, faults:
         for allowed in parameter.values:
             if allowed.lower() == value.lower():
                 return allowed
-    expected = _expected_type_text(parameter, value)
+    expected = _expected_type_if_invalid(parameter, value)
     if expected:
         faults.append(error("script.value", f"{prefix}{parameter.name}={value}", f"{expected} is expected", parameter.shortdesc))
     return value
 
 
-def _expected_type_text(parameter: ScriptParameter, value: str) -> str:
+def _expected_type_if_invalid(parameter: ScriptParameter, value: str) -> str:
     """Return a description of the expected type if `value` does not match it, otherwise ""."""
     match parameter.type:
         case "boolean":

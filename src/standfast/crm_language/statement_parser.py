@@ -137,7 +137,10 @@ def _read_permissions(cursor: Cursor) -> list[etree._Element]:
     ident = cursor.group(1) if cursor.accept(SET_ID_PATTERN) else ""
     text = cursor.description()
     specs: dict[str, str] = {}
-    while (cursor.peek() or "").partition(":")[0] in (*grammar_tables.ACL_SPECS, *grammar_tables.ACL_SHORTCUTS):
+    while (cursor.peek() or "").partition(":")[0] in (
+        *grammar_tables.ACL_XML_ATTRIBUTE_BY_KEYWORD,
+        *grammar_tables.ACL_SHORTCUTS,
+    ):
         match = cursor.expect(ACL_SPECIFIER_PATTERN, "TYPE:SPEC")
         name, value = match.group(1), match.group(2) or ""
         if name in grammar_tables.ACL_SHORTCUTS:
@@ -145,7 +148,7 @@ def _read_permissions(cursor: Cursor) -> list[etree._Element]:
         elif not value:
             cursor.refuse_previous_word(f"{name} needs a value", remedy=f"{name}:...")
         else:
-            specs[grammar_tables.ACL_SPECS[name]] = value
+            specs[grammar_tables.ACL_XML_ATTRIBUTE_BY_KEYWORD[name]] = value
 
     found = []
     for name in ("xpath", "reference", "object-type"):
@@ -167,7 +170,7 @@ def _read_legacy_acl_rule(cursor: Cursor) -> etree._Element:
     if right is None:
         cursor.refuse(f"role:ROLE or {' / '.join(grammar_tables.ACL_RIGHTS)} expected")
     element = etree.Element(right)
-    while (cursor.peek() or "").partition(":")[0] in (*grammar_tables.ACL_RULE_SPECS, *grammar_tables.ACL_SHORTCUTS):
+    while (cursor.peek() or "").partition(":")[0] in (*grammar_tables.LEGACY_ACL_RULE_KEYWORDS, *grammar_tables.ACL_SHORTCUTS):
         name, _, value = cursor.take("a specification").partition(":")
         if name in grammar_tables.ACL_SHORTCUTS:
             name, value = "xpath", _expand_acl_shortcut(cursor, name, value)
@@ -215,7 +218,7 @@ def _read_alert(cursor: Cursor) -> etree._Element:
 def _read_alert_select(cursor: Cursor) -> etree._Element:
     element = etree.Element("select")
     while cursor.peek_is(*grammar_tables.ALERT_SELECTIONS):
-        following = cursor.tokens[cursor.index + 1].text if cursor.remaining > 1 else ""
+        following = cursor.tokens[cursor.index + 1].text if cursor.remaining_word_count > 1 else ""
         if cursor.peek_is("attributes") and following != "{":
             break  # Only `attributes {` belongs to an alert's `select` list. A bare `attributes` starts the alert's parameters.
         name = cursor.take("a selection").lower()
@@ -315,7 +318,7 @@ def parse(statement: Statement, providers: Providers = default_heartbeat_provide
     else:
         cursor.refuse("unknown keyword", remedy=did_you_mean(written, sorted(KEYWORDS), "crm configure help"), at=0)
     if keyword == "xml":
-        return _xml_definition(cursor, element)
+        return _definition_from_raw_xml(cursor, element)
     return Definition(keyword, _definition_id(keyword, element), element, statement.where, statement.comments)
 
 
@@ -334,7 +337,7 @@ def _definition_id(keyword: str, element: etree._Element) -> str:
     return element.get("id") or element.get("id-ref") or ""
 
 
-def _xml_definition(cursor: Cursor, element: etree._Element) -> Definition:
+def _definition_from_raw_xml(cursor: Cursor, element: etree._Element) -> Definition:
     tag = str(element.tag)
     keyword = grammar_tables.KEYWORD_OF_TAG.get(tag, "")
     if tag in ("rsc_defaults", "op_defaults"):

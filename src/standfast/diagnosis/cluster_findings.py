@@ -28,7 +28,7 @@ from standfast.compat.status_text_resources import (
     resource_state_flags,
 )
 from standfast.diagnosis.explain.english_grammar import english_list, join_without_repeating_subject
-from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice, Headline, QuotedFailure
+from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice, OutageHeadline, QuotedFailure
 from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
     SET_CLOCKS_REMEDY,
@@ -38,10 +38,10 @@ from standfast.diagnosis.fault_reports import (
     clock_skew_warnings,
     disk_fault_reports,
     engine_network_faults,
-    fault_reports,
     faults_of_absent_nodes,
+    network_fault_reports,
     partition_causes,
-    unwritable_disk_join_report,
+    reports_if_disk_prevents_joining,
 )
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
 
 PROMOTED_ROLE_NAMES = ("Promoted", "Master")
 LISTED_NAMES_MAX = 3
-_PHYSICAL_ACCESS_NOTE = "it takes a person at the host or the switch"
+_NEEDS_PHYSICAL_ACCESS_NOTE = "it takes a person at the host or the switch"
 _NO_COMMAND_REASON_BY_CODE = {"cib.disk-full": "only you know which files may go", "links.address-taken": NON_CLUSTER_HOST_NOTE}
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
@@ -179,7 +179,7 @@ def headline(status: Mapping[str, Any], situation: ObservedClusterState, problem
     here, found, problems = str(status["local_node"]), unavailable_services(situation), len(problem_findings)
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""
-        return f"{_service_names_phrase(down)} not running{place}"
+        return f"{_service_names_with_is_or_are(down)} not running{place}"
     services = [each for top in situation.resources for each in (top.children if top.kind == "group" else (top,))]
     if suspended := [
         each.id for each in services if any(nodes_with_suspended_ip(leaf.id, situation) for leaf in all_primitives([each]))
@@ -189,13 +189,13 @@ def headline(status: Mapping[str, Any], situation: ObservedClusterState, problem
         return english_list([f"{lack.resource} {lack.what}" for lack in found[:LISTED_NAMES_MAX]])
     if off := resources_limited_by_target_role(situation):
         word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
-        runs = f"{_service_names_phrase([each.id for each in off])} {word} by an administrator"
+        runs = f"{_service_names_with_is_or_are([each.id for each in off])} {word} by an administrator"
     else:
         runs = "All services are running" if services else "No services are configured"
     return f"{runs}; {problems} {'problem needs' if problems == 1 else 'problems need'} attention" if problems else runs
 
 
-def _service_names_phrase(names: Sequence[str]) -> str:
+def _service_names_with_is_or_are(names: Sequence[str]) -> str:
     if len(names) > LISTED_NAMES_MAX:
         return f"{len(names)} services are"
     return f"{english_list(names)} {'is' if len(names) == 1 else 'are'}"
@@ -225,7 +225,7 @@ def outage_findings(
 
     `cib` is a function that fetches the CIB. It is called only if a cause must be looked up.
     """
-    if unwritable_disk_join_report(status):
+    if reports_if_disk_prevents_joining(status):
         return ()
     adviser = _lazy_advisor(status, cib)
     found = [*_outage_findings(situation, adviser)]
@@ -241,9 +241,9 @@ def _outage_findings(situation: ObservedClusterState, adviser: Adviser) -> tuple
     first = {name: some[0] for name, some in found.items()}  # A group's outage is explained by its first stopped member.
     explained = [lack.resource for lack in first.values()][:EXPLAINED_OUTAGES_MAX]
     reasons = {name: advisor.advise_on_outage(name) for name in explained if (advisor := adviser())}
-    shared: dict[tuple[str, Headline, str, Advice], list[str]] = {}
+    shared: dict[tuple[str, OutageHeadline, str, Advice], list[str]] = {}
     for name, lack in first.items():
-        shared.setdefault((lack.what, *reasons.get(lack.resource, (Headline(), "", Advice()))), []).append(name)
+        shared.setdefault((lack.what, *reasons.get(lack.resource, (OutageHeadline(), "", Advice()))), []).append(name)
     out = []
     for (what, cause, why, advice), causes in shared.items():
         names = [
@@ -291,7 +291,7 @@ def lacks_fence_device(cib: etree._Element, now_s: int) -> bool:
     return cluster.fencing_enabled and not cluster.have_fencing
 
 
-def seconds_until_rejoin(engine: Mapping[str, Any] | None) -> dict[str, int]:
+def seconds_until_rejoin_by_node_id(engine: Mapping[str, Any] | None) -> dict[str, int]:
     """Return, by node id, how many more seconds each flapping node must stay reachable before it may rejoin.
 
     `engine` is EngineStatus as JSON, or None if the cluster layer provides no status.
@@ -338,7 +338,7 @@ def node_status_notes(situation: ObservedClusterState, engine: Mapping[str, Any]
 
     They say that this host is isolated, that a node is rejoining, or that a database replica could not take over.
     """
-    back_in_s, fault = seconds_until_rejoin(engine), str((engine or {}).get("cut_off") or "")
+    back_in_s, fault = seconds_until_rejoin_by_node_id(engine), str((engine or {}).get("cut_off") or "")
     out = [_isolated_host_message(fault)] if fault else []
     lost = [node for node in sorted(situation.nodes, key=lambda node: node.name) if not node.online and node.id in back_in_s]
     out += [_flapping_node_message(node.name, back_in_s[node.id]) for node in lost]
@@ -364,7 +364,7 @@ def findings(
     `readiness` lists the problems that would keep a standby node from taking over (evidence.py). By default, that list is
     taken from `status`.
     """
-    for disk in unwritable_disk_join_report(status):
+    for disk in reports_if_disk_prevents_joining(status):
         yield Finding.from_advice(disk.what, disk.why, Advice(disk.remedy))._replace(code=disk.code, is_outage=True)
         return
     known = [*partition_causes(status, engine)]
@@ -372,7 +372,7 @@ def findings(
         ids = {node for apart in known for node in apart.ids}
         engine = {**engine, "faults": [fault for fault in engine_network_faults(engine) if str(fault["node"]) not in ids]}
     adviser = _lazy_advisor(status, cib)
-    found = [*_findings(status, situation, engine, adviser)]
+    found = [*_findings_from_status(status, situation, engine, adviser)]
     for apart in known:
         found = _with_partition_cause_first(apart, found, status, adviser)
     yield from found
@@ -433,12 +433,15 @@ def _with_failback_interruptions(adviser: Adviser, nodes: Sequence[str], advice:
     return advice._replace(interrupts=advisor.services_interrupted_by_failback(nodes)) if (advisor := adviser()) else advice
 
 
-def _findings(
+def _findings_from_status(
     status: Mapping[str, Any], situation: ObservedClusterState, engine: Mapping[str, Any] | None, adviser: Adviser
 ) -> Iterator[Finding]:
     yield from _outage_findings(situation, adviser)
     policy = dict(situation.options).get("no-quorum-policy", "")
-    reports = (*disk_fault_reports(status), *fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy))
+    reports = (
+        *disk_fault_reports(status),
+        *network_fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy),
+    )
     for report in reports:
         advice = Advice(report.remedy, no_command=_NO_COMMAND_REASON_BY_CODE.get(report.code, ""))
         yield Finding.from_advice(report.what, report.why, advice)._replace(code=report.code)
@@ -446,7 +449,7 @@ def _findings(
         what = RUNS_WITHOUT_QUORUM_TEXT if policy == "ignore" else "no quorum"
         yield Finding(what, "bring back the missing nodes; crm corosync status quorum counts the votes", code="quorum.none")
     if fault := str((engine or {}).get("cut_off") or ""):
-        advice = Advice("check this host's cable and switch", no_command=_PHYSICAL_ACCESS_NOTE)
+        advice = Advice("check this host's cable and switch", no_command=_NEEDS_PHYSICAL_ACCESS_NOTE)
         yield Finding.from_advice(_isolated_host_message(fault), "", advice)._replace(code="links.cut-off")
     yield from _node_findings(situation, engine, adviser)
     yield from (Finding(sentence, SET_CLOCKS_REMEDY) for sentence in clock_skew_warnings(status))
@@ -457,22 +460,22 @@ def _findings(
     yield from _unusable_replica_findings(situation)
     for each in status.get("conflicts", ()):
         from standfast.cib.merge_conflicts import (
-            CONFLICTS_KEEP_COMMAND,  # Imported here because it loads lxml, which `crm status` does not need.
+            KEEP_WINNING_VALUE_COMMAND,  # Imported here because it loads lxml, which `crm status` does not need.
         )
 
-        remedy = f"{each['remedy']}; {CONFLICTS_KEEP_COMMAND} {each['id']} keeps it as it is"
+        remedy = f"{each['remedy']}; {KEEP_WINNING_VALUE_COMMAND} {each['id']} keeps it as it is"
         yield Finding(f"changed on both sides while the nodes were apart: {each['text']}", remedy)
 
 
 def _node_findings(situation: ObservedClusterState, engine: Mapping[str, Any] | None, adviser: Adviser) -> Iterator[Finding]:
-    back_in_s, absences = seconds_until_rejoin(engine), faults_of_absent_nodes(engine)
+    back_in_s, absences = seconds_until_rejoin_by_node_id(engine), faults_of_absent_nodes(engine)
     hosts = {node: host for host, node in absent_node_ids_by_address(engine).items()}
     for node in situation.nodes:
         absence = absences.get(node.id, {})
         held = [leaf.id for leaf in all_primitives(situation.resources) if node.name in leaf.nodes] if node.unclean else []
         if node.unclean and not node.online and (advisor := adviser()):
             why, advice = advisor.advise_on_lost_nodes()
-            waits = f"what ran there ({_names_or_count(held)}) starts nowhere else until then" if held else ""
+            waits = f"what ran there ({_service_names_or_count(held)}) starts nowhere else until then" if held else ""
             what = f"the lost node {node.name} cannot be fenced" if why else f"node {node.name} is lost and not fenced yet"
             yield Finding.from_cause_and_effect(why, what, waits, advice, node=node.name)._replace(is_outage=bool(held))
         elif node.unclean:
@@ -527,12 +530,16 @@ def _offline_node_finding(
     return Finding.from_advice(what, "", start._replace(first="check that the host is on and plugged in"), node=node_name)
 
 
-def _names_or_count(names: Sequence[str]) -> str:
+def _service_names_or_count(names: Sequence[str]) -> str:
     return english_list(names) if len(names) <= LISTED_NAMES_MAX else f"{len(names)} services"
 
 
 def _advice_to_leave_node_state(adviser: Adviser, node: str, state: str, command: str) -> Advice:
-    return advisor.advise_on_node_state(node, state, command) if (advisor := adviser()) else Advice(commands=(command,))
+    return (
+        advisor.advise_ending_standby_or_maintenance(node, state, command)
+        if (advisor := adviser())
+        else Advice(commands=(command,))
+    )
 
 
 def _resource_findings(situation: ObservedClusterState, adviser: Adviser) -> Iterator[Finding]:
@@ -549,7 +556,7 @@ def _resource_findings(situation: ObservedClusterState, adviser: Adviser) -> Ite
                 suspended.add(place)
                 remedy = f"check cable, switch port, VLAN and firewall of {failure.node}; it recovers by itself once they work"
                 what = f"{failure.node} does not serve {failure.resource}: {failure.exit_reason}"
-                advice = Advice(remedy, no_command=_PHYSICAL_ACCESS_NOTE)
+                advice = Advice(remedy, no_command=_NEEDS_PHYSICAL_ACCESS_NOTE)
                 yield Finding.from_advice(what, "", advice, failure.resource, failure.node)._replace(is_outage=True)
             continue
         if ReasonCode.CHECK_FAILED in reason.codes:
@@ -628,13 +635,13 @@ def _findings_without_failed_operation(situation: ObservedClusterState, adviser:
                     yield Finding.from_cause_and_effect(
                         cause, f"{name} cannot run there", reason_text, advisor.advise_on_failure(name), name, node
                     )
-            elif not op.interval_ms and op.rc == 0 and _was_surplus_copy_stopped_after_probe(op, operations):
-                is_own_start = (advisor := adviser()) and advisor.has_restarted_manager(node)
+            elif not op.interval_ms and op.rc == 0 and _was_running_at_boot_then_stopped(op, operations):
+                is_own_start = (advisor := adviser()) and advisor.was_manager_restarted(node)
                 if not is_own_start:
                     yield _started_outside_cluster_finding(name, agents[name], node)
 
 
-def _was_surplus_copy_stopped_after_probe(probe: OperationStatus, node_history: Sequence[OperationStatus]) -> bool:
+def _was_running_at_boot_then_stopped(probe: OperationStatus, node_history: Sequence[OperationStatus]) -> bool:
     """Return True if a resource was already running when its node started up, and the cluster stopped it soon after.
 
     `probe` is the probe that found the resource running. `node_history` is the operation history of the same node.

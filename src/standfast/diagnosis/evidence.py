@@ -85,7 +85,7 @@ class TakeoverEvidence:
         """Return the reasons why the node's running clone instance could not serve the clients of an instance that is lost."""
         return [each for each in self._all_obstacles_on_node(resource, node_name) if each.code in _RUNNING_INSTANCE_FAULT_CODES]
 
-    def obstacles_after_loss_of(self, node_name: str) -> Iterator[TakeoverObstacle]:
+    def database_risks_if_node_is_lost(self, node_name: str) -> Iterator[TakeoverObstacle]:
         """Yield the reasons why a database would lose data or stop serving if the node `node_name` were lost.
 
         These reasons apply even if every resource could move to another node.
@@ -102,17 +102,17 @@ class TakeoverEvidence:
                 followers = [
                     other
                     for other, (rsc, *_) in self._instances.items()
-                    if checks.get(name) in self.checks.checks_followed_by(rsc)
+                    if checks.get(name) in self.checks.checks_used_by_location_rules(rsc)
                 ]
                 yield from (obstacle._replace(resource=each) for each in followers or [name])
 
-    def is_untested(self, resource: str, node_name: str) -> bool:
+    def lacks_readiness_results(self, resource: str, node_name: str) -> bool:
         """Return True if the node could test whether it can run the resource, but has not tested the current configuration."""
         rsc = self.primitive_instance(resource)
         node = self.cluster.find_node(node_name)
         if rsc is None or node is None:
             return False
-        return readiness_plan.is_testable(rsc, node) and self._readiness_result(rsc, node) is None
+        return readiness_plan.are_readiness_tests_enabled(rsc, node) and self._readiness_result(rsc, node) is None
 
     def _all_obstacles_on_node(self, resource: str, node_name: str) -> list[TakeoverObstacle]:
         if (resource, node_name) not in self._objections:
@@ -137,7 +137,7 @@ class TakeoverEvidence:
             if objection.weight == EvidenceSeverity.DOUBT:
                 return f"{objection.text} (crm doctor)"
         result = self._readiness_result(rsc, node)
-        is_testable = readiness_plan.is_testable(rsc, node)
+        is_testable = readiness_plan.are_readiness_tests_enabled(rsc, node)
         has_run = result is not None and result.has_run
         has_run = has_run or any(
             readiness_plan.has_run_with_current_parameters(self.cluster, each, node) for each in self._instances[resource]
@@ -146,7 +146,7 @@ class TakeoverEvidence:
             # A fence device counts as tried even if it never ran on this node.
             # Starting a device only logs in to it, and `crm cluster readiness` tests the same login.
             has_run = True
-        if not has_run and self.checks.follows_leader(rsc):
+        if not has_run and self.checks.is_tied_to_elected_leader(rsc):
             return f"{resource} has never run on {node_name} (switch the leader over once)"
         if not has_run:
             return f"{resource} has never run on {node_name} (crm drill {quoted(resource)})"
@@ -208,7 +208,7 @@ class TakeoverEvidence:
 
         Only the health checks that the resource's location rules refer to are considered.
         """
-        for check in self.checks.checks_followed_by(rsc):
+        for check in self.checks.checks_used_by_location_rules(rsc):
             if not self.checks.fails_on(check, node) or not any(map(check.succeeds_on, rsc.active_nodes)):
                 continue
             if check.is_ping:
@@ -234,20 +234,20 @@ class TakeoverEvidence:
             return
         is_comparable = self._checksum_key_id(holder) == self._checksum_key_id(node)
         has_shared_files = bool(result.user_ids) and any(
-            each.agent[2] == "Filesystem" for each in readiness_plan.prerequisites(rsc)
+            each.agent[2] == "Filesystem" for each in readiness_plan.resource_dependencies(rsc)
         )
         faults = [
-            *readiness_faults.file_differences(result, held, node.name, holder.name, is_comparable=is_comparable),
-            *readiness_faults.access_differences(result, held, node.name, holder.name),
-            *readiness_faults.user_differences(result, held, node.name, holder.name, has_shared_files=has_shared_files),
-            *readiness_faults.routing_differences(result, held, node.name, holder.name),
+            *readiness_faults.file_faults(result, held, node.name, holder.name, is_comparable=is_comparable),
+            *readiness_faults.file_access_faults(result, held, node.name, holder.name),
+            *readiness_faults.user_account_faults(result, held, node.name, holder.name, has_shared_files=has_shared_files),
+            *readiness_faults.routing_faults(result, held, node.name, holder.name),
             *readiness_faults.port_faults(result, held, node.name, self._ports_of_related_resources(rsc, node)),
         ]
         yield from faults
         # A fatal fault usually makes the agent's `validate-all` fail too, and should not be reported twice.
         # So compare the two nodes' `validate-all` results only if there is no fatal fault.
         if all(weight != EvidenceSeverity.FAILS for weight, *_ in faults):
-            yield from readiness_faults.validation_difference(result, held, node.name)
+            yield from readiness_faults.agent_validation_faults(result, held, node.name)
 
     def _checksum_key_id(self, node: Node) -> str:
         report = self._reports[node.name]
@@ -258,7 +258,7 @@ class TakeoverEvidence:
 
         Related resources are those that `rsc` depends on, and those that must not run on the same node as `rsc`.
         """
-        related = readiness_plan.prerequisites(rsc)
+        related = readiness_plan.resource_dependencies(rsc)
         for colocation in (*rsc.outermost_parent().this_with, *rsc.outermost_parent().with_this):
             if colocation.score < 0:
                 related += [colocation.primary, colocation.dependent]
@@ -274,7 +274,7 @@ class TakeoverEvidence:
         second, _, text = node.attrs.get(attribute, "").partition(" ")
         if not second.isdecimal():
             return
-        history = readiness_plan.history_of(self.cluster, rsc, node)
+        history = readiness_plan.operation_history_on_node(self.cluster, rsc, node)
         if any(entry.task in ("start", "stop") and not entry.rc and entry.last_change_s > int(second) for entry in history):
             return
         remedy = f"repair the cause, then run: crm drill {quoted(rsc.xml_id)}"
@@ -303,7 +303,7 @@ def no_readiness_results_text(resource: str, node: str) -> str:
     return f"{node} has not tested {resource} yet ({READINESS_TEST_COMMAND})"
 
 
-def findings_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, Any], ...]:
+def takeover_obstacles_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, Any], ...]:
     """Return, as JSON, all known reasons why a resource might not work after a failover, the most serious first.
 
     cluster_findings.py reads this format.

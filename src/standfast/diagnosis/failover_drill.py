@@ -49,7 +49,7 @@ MOVE_TIMEOUT_MARGIN_S = 60
 
 The location constraint that causes the move expires later still, by the same margin.
 """
-NO_STATUS_TIMEOUT_S = 30.0
+MANAGER_SILENCE_TIMEOUT_S = 30.0
 PINGED_ADDRESSES_MAX = 8
 FAILURE_CLEANUPS_MAX = 3
 """How many times a drill runs a resource cleanup on the node that it moved a service to.
@@ -80,7 +80,7 @@ class ServiceRoundTrip(NamedTuple):
     within_s: int
 
 
-class _Forecast(NamedTuple):
+class _SimulatedMoveResult(NamedTuple):
     """The simulated result of a move: the cluster's final state, and the primitives that are stopped or demoted on the way."""
 
     root: Element
@@ -137,11 +137,13 @@ def _plan_round_trip(
         return "it does not run on one host alone"
 
     target = host_by_service(
-        _forecast(scheduler_input, scheduler_input.root, MoveOrBanRequest(resource.id, off=home).constraints()).situation
+        _simulate_with_constraints(
+            scheduler_input, scheduler_input.root, MoveOrBanRequest(resource.id, off=home).constraints()
+        ).situation
     )[resource.id]
     if target in ("", home):
         return "no other node may run it"
-    there = _forecast(scheduler_input, scheduler_input.root, _drill_move_constraints("", {resource.id: target}))
+    there = _simulate_with_constraints(scheduler_input, scheduler_input.root, _drill_move_constraints("", {resource.id: target}))
     after = host_by_service(there.situation)
     if after[resource.id] != target:
         return f"its constraints or its stickiness keep it on {home}"
@@ -149,16 +151,22 @@ def _plan_round_trip(
         return f"with it on {target}, {lost[0].resource} {lost[0].what}"
 
     homes = {name: node for name, node in before.items() if node and after[name] != node}
-    back = _forecast(scheduler_input, there.root, _drill_move_constraints("", homes))
-    if any(host_by_service(end.situation) != before for end in (back, _forecast(scheduler_input, back.root, ()))):
+    back = _simulate_with_constraints(scheduler_input, there.root, _drill_move_constraints("", homes))
+    if any(
+        host_by_service(end.situation) != before for end in (back, _simulate_with_constraints(scheduler_input, back.root, ()))
+    ):
         return f"not everything would come back from {target}"
 
     stopped = there.stopped | back.stopped
-    touched = [each for each in situation.resources if each.id in homes or not stopped.isdisjoint(_primitive_base_ids([each]))]
+    touched = [
+        each
+        for each in situation.resources
+        if each.id in homes or not stopped.isdisjoint(_primitive_ids_without_clone_suffix([each]))
+    ]
     addresses = [
         address
         for name, address in failover_ips_by_resource(scheduler_input.root).items()
-        if address and name in _primitive_base_ids(touched)
+        if address and name in _primitive_ids_without_clone_suffix(touched)
     ]
     within_s = max(there.timeouts_s, back.timeouts_s) + MOVE_TIMEOUT_MARGIN_S
     return ServiceRoundTrip(
@@ -182,11 +190,13 @@ def host_by_service(cluster_state: ObservedClusterState) -> dict[str, str]:
     return found
 
 
-def _primitive_base_ids(resources: Iterable[ResourceStatus]) -> set[str]:
+def _primitive_ids_without_clone_suffix(resources: Iterable[ResourceStatus]) -> set[str]:
     return {part.id.partition(":")[0] for part in all_primitives(resources)}
 
 
-def _forecast(scheduler_input: SchedulerInput, root: Element, constraints: Iterable[Element]) -> _Forecast:
+def _simulate_with_constraints(
+    scheduler_input: SchedulerInput, root: Element, constraints: Iterable[Element]
+) -> _SimulatedMoveResult:
     """Predict the cluster's state after replacing any drill constraints with `constraints`."""
     # These imports are deferred, because the manager daemon loads this module only to check whether a drill is due.
     from standfast.diagnosis.explain.what_if import simulate_until_settled
@@ -199,7 +209,7 @@ def _forecast(scheduler_input: SchedulerInput, root: Element, constraints: Itera
     plans, end, _ = simulate_until_settled(scheduler_input, copy)
     actions = [action for each in plans for action in each.graph.actions if action.agent[2]]
     stopped = frozenset(action.resource.partition(":")[0] for action in actions if action.operation in ("stop", "demote"))
-    return _Forecast(
+    return _SimulatedMoveResult(
         end, observed_cluster_state(scheduler_input.unpack(end)), stopped, sum(action.timeout_ms for action in actions) // 1000
     )
 
@@ -304,7 +314,7 @@ class DrillFinished(NamedTuple):
     away: Mapping[str, str]
 
 
-class _Phase(Enum):
+class _DrillPhase(Enum):
     BEFORE = auto()  # Before a move, the drill starts pinging the services and checks the cluster's health once more.
     THERE = auto()
     TURN = auto()  # The service is on the target node, and the drill waits until it is safe to move it back.
@@ -328,7 +338,7 @@ class Drill:
         self._cleanups = 0
         self._mark, self._given = f"{mark}-", tuple(probes)
         self._configuration = self._configuration_fingerprint(root)
-        self._phase, self._abort_reason = _Phase.BEFORE, ""
+        self._phase, self._abort_reason = _DrillPhase.BEFORE, ""
         self._wanted: tuple[Element, ...] = ()
         self._moves = self._interruptions = 0
         self._is_written = self._has_moved = False
@@ -350,7 +360,7 @@ class Drill:
 
     def check(self) -> None:
         assert self._trips, "the last trip stays, for what is said at the end"
-        assert self._wanted or not self._moves or self._phase is _Phase.END
+        assert self._wanted or not self._moves or self._phase is _DrillPhase.END
         assert self._heard >= self._silent_since_s.keys()
 
     def step(
@@ -360,14 +370,14 @@ class Drill:
             self._began_s = self._seen_s = now_s
         if isinstance(event, ClusterSnapshot):
             self._seen_s = now_s
-            return tuple(self._on_status(now_s, event))
+            return tuple(self._on_cluster_snapshot(now_s, event))
         self._abort_reason = self._abort_reason or event.reason
         self._interruptions += isinstance(event, DrillInterrupted)
-        if self._interruptions > 1 and self._phase is not _Phase.END:
-            self._enter_phase(now_s, _Phase.END)
-        return (self._drill_finished_event(),) if now_s - self._seen_s > NO_STATUS_TIMEOUT_S else ()
+        if self._interruptions > 1 and self._phase is not _DrillPhase.END:
+            self._enter_phase(now_s, _DrillPhase.END)
+        return (self._drill_finished_event(),) if now_s - self._seen_s > MANAGER_SILENCE_TIMEOUT_S else ()
 
-    def _on_status(
+    def _on_cluster_snapshot(
         self, now_s: float, snapshot: ClusterSnapshot
     ) -> Iterator[ReplaceDrillConstraints | CleanUpFailures | MoveFinished | DrillFinished]:
         own = {
@@ -382,9 +392,9 @@ class Drill:
         is_at_rest = snapshot.is_at_rest and self._is_written
         self._rests_since_s = _condition_true_since(self._rests_since_s, now_s, holds=is_at_rest)
         self._well_since_s = _condition_true_since(
-            self._well_since_s, now_s, holds=is_at_rest and not self._unmet_phase_condition(snapshot)
+            self._well_since_s, now_s, holds=is_at_rest and not self._reason_to_keep_waiting(snapshot)
         )
-        if self._phase is not _Phase.END:
+        if self._phase is not _DrillPhase.END:
             is_removed = was_written and not self._is_written
             self._abort_reason = self._abort_reason or (
                 "its constraint was removed" if is_removed else self._find_abort_reason(now_s, snapshot)
@@ -394,14 +404,20 @@ class Drill:
         failed = self._failures_on_target_node(snapshot) if self._has_moved else {}
         for resource, reason in failed.items():
             self.verdicts[resource, self._trips[0].target] = self.verdicts.get((resource, self._trips[0].target)) or reason
-        if failed and self._phase is _Phase.BACK and self._is_written and is_at_rest and self._cleanups < FAILURE_CLEANUPS_MAX:
+        if (
+            failed
+            and self._phase is _DrillPhase.BACK
+            and self._is_written
+            and is_at_rest
+            and self._cleanups < FAILURE_CLEANUPS_MAX
+        ):
             self._cleanups += 1
             self._rests_since_s = self._well_since_s = None
             yield CleanUpFailures(tuple(failed), self._trips[0].target)
 
-        if self._phase is _Phase.END and (not own or self._is_phase_overdue(now_s)):
+        if self._phase is _DrillPhase.END and (not own or self._is_phase_overdue(now_s)):
             yield self._drill_finished_event()
-        elif not self._is_written and self._phase is not _Phase.TURN:
+        elif not self._is_written and self._phase is not _DrillPhase.TURN:
             yield ReplaceDrillConstraints(tuple(sorted(own)), self._wanted)
 
     def _advance_phase(self, now_s: float, snapshot: ClusterSnapshot) -> Iterator[MoveFinished]:
@@ -409,26 +425,26 @@ class Drill:
         is_over = bool(self._abort_reason) and (
             self._is_phase_overdue(now_s) or _has_condition_lasted(self._rests_since_s, now_s, SERVICE_RECOVERY_TIMEOUT_S)
         )
-        if self._abort_reason and (self._phase is _Phase.BEFORE or not self._has_moved):
-            self._enter_phase(now_s, _Phase.END)
-        elif self._phase is _Phase.BEFORE and is_steady:
-            self._enter_phase(now_s, _Phase.THERE, {trip.service: trip.target}, snapshot.question.now_s)
-        elif self._phase is _Phase.THERE and (is_steady or self._abort_reason):
-            self._record_target_result(snapshot, has_worked=is_steady and not self._abort_reason)
+        if self._abort_reason and (self._phase is _DrillPhase.BEFORE or not self._has_moved):
+            self._enter_phase(now_s, _DrillPhase.END)
+        elif self._phase is _DrillPhase.BEFORE and is_steady:
+            self._enter_phase(now_s, _DrillPhase.THERE, {trip.service: trip.target}, snapshot.question.now_s)
+        elif self._phase is _DrillPhase.THERE and (is_steady or self._abort_reason):
+            self._record_if_service_worked_on_target(snapshot, has_worked=is_steady and not self._abort_reason)
             yield self._move_finished_event(now_s, trip.homes[trip.service], trip.target)
-            self._phase, self._began_s = _Phase.TURN, now_s
+            self._phase, self._began_s = _DrillPhase.TURN, now_s
             self._rests_since_s = self._well_since_s = None
             yield from self._advance_phase(now_s, snapshot)
-        elif self._phase is _Phase.TURN and self._is_safe_to_move_back(snapshot):
-            self._enter_phase(now_s, _Phase.BACK, trip.homes, snapshot.question.now_s)
-        elif self._phase is _Phase.TURN and (is_over or self._is_phase_overdue(now_s)):
-            self._enter_phase(now_s, _Phase.END)
-        elif self._phase is _Phase.BACK and (is_steady or is_over):
+        elif self._phase is _DrillPhase.TURN and self._is_safe_to_move_back(snapshot):
+            self._enter_phase(now_s, _DrillPhase.BACK, trip.homes, snapshot.question.now_s)
+        elif self._phase is _DrillPhase.TURN and (is_over or self._is_phase_overdue(now_s)):
+            self._enter_phase(now_s, _DrillPhase.END)
+        elif self._phase is _DrillPhase.BACK and (is_steady or is_over):
             yield self._move_finished_event(now_s, trip.target, trip.homes[trip.service])
             is_last = bool(self._abort_reason) or len(self._trips) == 1
             if not is_last:
                 del self._trips[0]
-            self._enter_phase(now_s, _Phase.END if is_last else _Phase.BEFORE)
+            self._enter_phase(now_s, _DrillPhase.END if is_last else _DrillPhase.BEFORE)
 
     def _interrupted_primitives(self, snapshot: ClusterSnapshot) -> list[str]:
         """Return the primitives that are stopped or restarted by the move that is in progress."""
@@ -444,7 +460,7 @@ class Drill:
                 found.setdefault(name, failure.exit_reason or f"its {failure.task} ended with exit code {failure.rc}")
         return found
 
-    def _record_target_result(self, snapshot: ClusterSnapshot, *, has_worked: bool) -> None:
+    def _record_if_service_worked_on_target(self, snapshot: ClusterSnapshot, *, has_worked: bool) -> None:
         """Record in `verdicts` whether the moved service worked on the target node.
 
         An aborted drill does not always mean that the target node is at fault. So a failure is recorded only if the service
@@ -455,26 +471,26 @@ class Drill:
         if has_worked:
             self.verdicts |= {(name, trip.target): "" for name in names}
         elif self._abort_reason == self._unanswered_probe_message() and not self._misplaced_service_message():
-            moved = _primitive_base_ids(top for top in snapshot.situation.resources if top.id == trip.service)
+            moved = _primitive_ids_without_clone_suffix(top for top in snapshot.situation.resources if top.id == trip.service)
             self.verdicts[[name for name in names if name in moved][-1], trip.target] = self._abort_reason
 
-    def _enter_phase(self, now_s: float, phase: _Phase, nodes: Mapping[str, str] | None = None, wall_s: int = 0) -> None:
+    def _enter_phase(self, now_s: float, phase: _DrillPhase, nodes: Mapping[str, str] | None = None, wall_s: int = 0) -> None:
         if nodes is not None:
             self._moves += 1
             until = format_time(wall_s + self._trips[0].within_s + MOVE_TIMEOUT_MARGIN_S)
             self._wanted = tuple(_drill_move_constraints(f"{self._mark}{self._moves}-", nodes, until))
-        elif phase is _Phase.END:
+        elif phase is _DrillPhase.END:
             self._wanted = ()
-        if phase is _Phase.THERE:
+        if phase is _DrillPhase.THERE:
             self._silent_s.clear()
             self._pause_s.clear()
-        self._is_written &= phase is _Phase.BEFORE
+        self._is_written &= phase is _DrillPhase.BEFORE
         self._phase, self._began_s = phase, now_s
         self._rests_since_s = self._well_since_s = None
 
     def _is_phase_overdue(self, now_s: float) -> bool:
         return _has_condition_lasted(
-            self._began_s, now_s, NO_STATUS_TIMEOUT_S if self._phase is _Phase.END else self._trips[0].within_s
+            self._began_s, now_s, MANAGER_SILENCE_TIMEOUT_S if self._phase is _DrillPhase.END else self._trips[0].within_s
         )
 
     def _find_abort_reason(self, now_s: float, snapshot: ClusterSnapshot) -> str:
@@ -482,7 +498,7 @@ class Drill:
 
         A stopped service or a lagging replica is normal during a move, and is then no reason to abort.
         """
-        is_moving = self._phase is not _Phase.BEFORE and not snapshot.situation.failures
+        is_moving = self._phase is not _DrillPhase.BEFORE and not snapshot.situation.failures
         grave = [each for each in snapshot.findings if not (is_moving and each.resource and not each.node)]
         if grave:
             return next((each for each in grave if each.node), grave[0]).what
@@ -497,13 +513,13 @@ class Drill:
         if self._is_phase_overdue(now_s):
             what = (
                 "there is no safe way back"
-                if self._phase is _Phase.TURN
-                else self._unmet_phase_condition(snapshot) or "the cluster is busy"
+                if self._phase is _DrillPhase.TURN
+                else self._reason_to_keep_waiting(snapshot) or "the cluster is busy"
             )
             return f"{what} after {format_duration(1000 * self._trips[0].within_s)}"
         return ""
 
-    def _unmet_phase_condition(self, snapshot: ClusterSnapshot) -> str:
+    def _reason_to_keep_waiting(self, snapshot: ClusterSnapshot) -> str:
         """Describe what the drill is still waiting for before its next step, or return "" if it can go on.
 
         Once the drill is aborted, general cluster problems are ignored, so that the services can move back.
@@ -513,7 +529,7 @@ class Drill:
 
     def _misplaced_service_message(self) -> str:
         trip = self._trips[0]
-        wanted = {trip.service: trip.target} if self._phase in (_Phase.THERE, _Phase.TURN) else trip.homes
+        wanted = {trip.service: trip.target} if self._phase in (_DrillPhase.THERE, _DrillPhase.TURN) else trip.homes
         return next((f"{name} is not on {node}" for name, node in wanted.items() if self._places.get(name) != node), "")
 
     def _unanswered_probe_message(self) -> str:
@@ -542,8 +558,8 @@ class Drill:
             return False
         cleaned = deepcopy(root)
         for resource in self._failures_on_target_node(snapshot):
-            suggested_changes.clean_up(resource, self._trips[0].target)(cleaned)
-        end = _forecast(snapshot.question, cleaned, _drill_move_constraints("", homes)).situation
+            suggested_changes.clean_up_resource(resource, self._trips[0].target)(cleaned)
+        end = _simulate_with_constraints(snapshot.question, cleaned, _drill_move_constraints("", homes)).situation
         return homes.items() <= host_by_service(end).items() and {*unavailable_services(end)} <= {
             *unavailable_services(snapshot.situation)
         }
@@ -641,7 +657,7 @@ def next_weekly_occurrence(weekly_time: str, now_s: int, zone: tzinfo | None = N
     return (then if zone else then.astimezone()).isoformat()
 
 
-def next_weekly_drill_s(schedule: Mapping[str, str]) -> int | None:
+def next_weekly_drill_time_s(schedule: Mapping[str, str]) -> int | None:
     """Return the time of the next weekly drill, in seconds since the epoch.
 
     The property `drill-next` holds that date, and `drill-at` holds the weekday and time. Return None if the two disagree, as
@@ -660,6 +676,6 @@ def next_weekly_drill_s(schedule: Mapping[str, str]) -> int | None:
 def is_drill_or_cleanup_due(root: Element, now_s: int) -> bool:
     """Return True if the weekly drill is due, or if a crashed drill has left expired constraints to remove."""
     weekly = weekly_drill_schedule(root)
-    return (bool(weekly) and (next_weekly_drill_s(weekly) or 0) <= now_s) or any(
+    return (bool(weekly) and (next_weekly_drill_time_s(weekly) or 0) <= now_s) or any(
         end_s <= now_s for end_s in drill_constraint_expiries(root).values()
     )

@@ -27,16 +27,16 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
 from standfast.base.primitive_settings import merge_attribute_sets
 from standfast.diagnosis.cluster_findings import LISTED_NAMES_MAX, unavailable_services
-from standfast.diagnosis.evidence import TakeoverEvidence, TakeoverObstacle, findings_to_json, no_readiness_results_text
+from standfast.diagnosis.evidence import TakeoverEvidence, TakeoverObstacle, no_readiness_results_text, takeover_obstacles_to_json
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, Clause, join_clauses
 from standfast.diagnosis.explain.remedies import Advisor
 from standfast.diagnosis.explain.what_if import simulate_monitor_failures, simulate_until_settled
 from standfast.diagnosis.followed_checks import FollowedChecks
-from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, outage_step_of
+from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, recovery_step_of
 from standfast.diagnosis.readiness_faults import EvidenceSeverity
-from standfast.diagnosis.readiness_plan import instances_by_id, prerequisites
+from standfast.diagnosis.readiness_plan import instances_by_id, resource_dependencies
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import rsc_params
@@ -60,7 +60,7 @@ DETECTION_TIMEOUT_ROUNDING_MS = 25
 
 Without rounding, every small change of that timeout would trigger a new simulation.
 """
-FREEZE_OUTAGE_SHOWN_RATIO_MIN = 1.25
+FREEZE_TO_CRASH_OUTAGE_RATIO_MIN = 1.25
 """How many times longer than after a power cut the outage after a host freezes must be, to be reported separately."""
 SUMMARY_FAULTS_PER_KIND_MAX = 32
 """The maximum number of harmful faults of each kind in the summary, which is part of every status reply."""
@@ -238,7 +238,7 @@ def _outage_text(predictions: Sequence[FaultPrediction], label: str = "outage") 
     bound = "at least " if any(loss.unmeasured for loss in predictions) else ""
     text = f"{label} {bound}{_seconds_text(worst_ms)}"
     frozen_ms = max(loss.frozen_cost_ms or 0 for loss in predictions)
-    if frozen_ms > worst_ms * FREEZE_OUTAGE_SHOWN_RATIO_MIN:
+    if frozen_ms > worst_ms * FREEZE_TO_CRASH_OUTAGE_RATIO_MIN:
         return f"{text}, or {_seconds_text(frozen_ms)} if it freezes"
     return text
 
@@ -318,14 +318,14 @@ def simulate_single_faults(
     evidence = TakeoverEvidence(scheduler_input) if uses_evidence else None
     start = _FaultSimulator(scheduler_input, fencings, evidence)
     down = _services_down(scheduler_input) if uses_evidence else ()
-    findings = () if evidence is None else findings_to_json(evidence)
+    findings = () if evidence is None else takeover_obstacles_to_json(evidence)
     if not start.services:
         return SingleFaultAnalysis((), (), down, findings)
     members = _online_members(start.cluster)
     if {split.subject for split in partitions_by_fault if split.kind == HOST} != set(members):
         partitions_by_fault = [_partitions_by_vote_count(start.cluster, name) for name in members]
     trials: dict[Fault, Callable[[], FaultPrediction]] = {
-        (split.kind, split.subject): partial(start.predict_partition_effect, split) for split in partitions_by_fault
+        (split.kind, split.subject): partial(start.predict_host_or_link_failure, split) for split in partitions_by_fault
     }
     trials |= {(SERVICE, name): partial(start.predict_resource_failure, name, rsc) for name, rsc in start.primitives.items()}
     wanted = [fault for fault in trials if only is None or fault in only]
@@ -405,7 +405,7 @@ class _FaultSimulator:
         self, scheduler_input: SchedulerInput, fencings: Sequence[Mapping[str, Any]], evidence: TakeoverEvidence | None
     ) -> None:
         self._evidence = evidence
-        # On OpenStack no outage duration is estimated, because the time to move a failover IP there is unknown.
+        # On OpenStackNodeMachine no outage duration is estimated, because the time to move a failover IP there is unknown.
         self._is_in_cloud = scheduler_input.root.find("configuration/crm_config//nvpair[@name='openstack-cloud']") is not None
         self._question = replace(scheduler_input, root=simulate_until_settled(scheduler_input, scheduler_input.root)[1])
         self.cluster = self._question.unpack()
@@ -433,7 +433,7 @@ class _FaultSimulator:
             limits[node.name] = report.action_limit if report is not None and is_own else configured
         return limits
 
-    def predict_partition_effect(self, partitions: PartitionsAfterFault) -> FaultPrediction:
+    def predict_host_or_link_failure(self, partitions: PartitionsAfterFault) -> FaultPrediction:
         fault = FaultPrediction(partitions.kind, partitions.subject)
         if not partitions.sides:
             return replace(fault, effect=DOWN, resources=tuple(self.services), why="no other host is online")
@@ -442,7 +442,7 @@ class _FaultSimulator:
             # A partition with quorum fences all others, so only one partition survives.
             # If two partitions have quorum, the survivor is the one that fences first.
             sides = sides[:1]
-        endings = [self._outcome_without_other_nodes(side) for side in sides]
+        endings = [self._simulate_isolated_partition(side) for side in sides]
         loss = self._with_worst_effect_on_services(fault, endings, partitions.addresses)
         if loss.effect or partitions.kind != HOST:
             return loss
@@ -504,7 +504,7 @@ class _FaultSimulator:
             found |= independent.keys() - set(together.resources)
         return found
 
-    def _outcome_without_other_nodes(self, partition: Partition) -> _PartitionOutcome:
+    def _simulate_isolated_partition(self, partition: Partition) -> _PartitionOutcome:
         root = deepcopy(self._question.root)
         lost = [name for name in _online_members(self.cluster) if name not in partition.nodes]
         for name in lost:
@@ -523,13 +523,13 @@ class _FaultSimulator:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
         doubts = []
         for plan, target in _planned_fencings(root, ending.plans):
-            obstacle, doubt = self._fencing_obstacle_and_doubt(plan, target, partition)
+            obstacle, doubt = self._check_partition_can_fence(plan, target, partition)
             if obstacle:
                 return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
             doubts.append(doubt)
         return ending._replace(doubts=tuple(filter(None, doubts)))
 
-    def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
+    def _check_partition_can_fence(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
         """Check whether the nodes of `partition` can fence the node `target`.
 
         Return (why fencing would fail, why it is unknown whether fencing works). Both are "" if fencing is known to work.
@@ -537,7 +537,7 @@ class _FaultSimulator:
         ways = []
         for chain in fencing_alternatives(plan.fencing, target, "reboot"):
             devices = [
-                [self._fence_device_obstacle_and_doubt(each.id, node) for node in each.nodes if node in partition.nodes]
+                [self._check_fence_device_on_node(each.id, node) for node in each.nodes if node in partition.nodes]
                 for each, _ in chain
             ]
             if all(devices):
@@ -549,7 +549,7 @@ class _FaultSimulator:
         obstacle, doubt = min(ways)
         return obstacle and f"{target} cannot be fenced: {obstacle}", doubt
 
-    def _fence_device_obstacle_and_doubt(self, device: str, node: str) -> tuple[str, str]:
+    def _check_fence_device_on_node(self, device: str, node: str) -> tuple[str, str]:
         if self._evidence is None:
             return "", ""
         for objection in self._evidence.obstacles_on_node(device, node):
@@ -568,11 +568,11 @@ class _FaultSimulator:
         """
         if self._evidence is None:
             return prediction
-        steps = [(outage_step_of(action), action.node) for plan in outcome.plans for action in plan.graph.actions]
+        steps = [(recovery_step_of(action), action.node) for plan in outcome.plans for action in plan.graph.actions]
         takeovers = list(dict.fromkeys((step[0], node) for step, node in steps if step and step[1] in _TAKEOVER_OPERATIONS))
-        instances = self._clone_instances_relied_on(self._evidence, takeovers)
+        instances = self._clone_instances_needed_for_takeover(self._evidence, takeovers)
         objections: list[TakeoverObstacle] = [
-            *self._evidence.obstacles_after_loss_of(prediction.subject),
+            *self._evidence.database_risks_if_node_is_lost(prediction.subject),
             *(objection for name, node in takeovers for objection in self._evidence.obstacles_on_node(name, node)),
             *(each for name, node in instances for each in self._evidence.obstacles_of_running_instance(name, node)),
         ]
@@ -588,12 +588,16 @@ class _FaultSimulator:
         doubts = (
             *(self._evidence.missing_evidence_message(name, node) for name, node in takeovers),
             *(f"{each.text} (crm doctor)" for each in objections if each.weight == EvidenceSeverity.DOUBT),
-            *(no_readiness_results_text(name, node) for name, node in needed if self._evidence.is_untested(name, node)),
+            *(
+                no_readiness_results_text(name, node)
+                for name, node in needed
+                if self._evidence.lacks_readiness_results(name, node)
+            ),
             *outcome.doubts,
         )
         return replace(prediction, unproven=tuple(dict.fromkeys(filter(None, doubts)))[:LISTED_NAMES_MAX])
 
-    def _clone_instances_relied_on(
+    def _clone_instances_needed_for_takeover(
         self, evidence: TakeoverEvidence, takeovers: Sequence[tuple[str, str]]
     ) -> list[tuple[str, str]]:
         """Return (primitive id, node) for each running clone instance that a resource needs on the node to which it fails
@@ -613,7 +617,7 @@ class _FaultSimulator:
             rsc = evidence.primitive_instance(moved)
             if rsc is None:
                 continue
-            needed = [each.xml_id for each in prerequisites(rsc) if each.xml_id in clones]
+            needed = [each.xml_id for each in resource_dependencies(rsc) if each.xml_id in clones]
             if rsc.agent[2] in ADDRESS_AGENTS and rsc.parent is None and not _is_colocated(rsc):
                 needed = loose_clones
             found |= {(name, node): None for name in needed if node in self.services.get(name, ())}
@@ -646,13 +650,13 @@ class _FaultSimulator:
             promoted = [node for places in sides for node, is_promoted in places.items() if is_promoted]
             if not sides or (any(before.values()) and not promoted):
                 found[DOWN].append(name)
-            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._follows_ip_on_other_network(
+            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._depends_on_ip_on_other_network(
                 name, link_addresses
             ):
                 found[TWICE].append(name)
         effect, names = next(((effect, names) for effect, names in found.items() if names), ("", []))
         if effect == DOWN and fault.subject:
-            whys[DOWN] = outcomes[0].obstacle or _outage_reason(outcomes[0].question, names[0], fault.subject)
+            whys[DOWN] = outcomes[0].obstacle or _why_resource_is_down(outcomes[0].question, names[0], fault.subject)
         return replace(fault, effect=effect, resources=tuple(names), why=whys.get(effect, ""))
 
     def _would_run_twice(self, resource_id: str, partition_count: int, promoted_count: int) -> bool:
@@ -664,7 +668,7 @@ class _FaultSimulator:
             return partition_count > 1 and not rsc.uses_builtin_ipaddr2
         return partition_count > 1 and promoted_count > sum(self.services[resource_id].values()) > 0
 
-    def _follows_ip_on_other_network(self, resource_id: str, link_addresses: Sequence[str]) -> bool:
+    def _depends_on_ip_on_other_network(self, resource_id: str, link_addresses: Sequence[str]) -> bool:
         """Return True if the service depends on a failover IP whose network is not affected by the failed cluster link.
 
         Such a service does not run twice in a split brain. The other partition still gets ARP replies for the failover IP, so
@@ -673,8 +677,10 @@ class _FaultSimulator:
         rsc = self.primitives.get(resource_id) if self._evidence is None else self._evidence.primitive_instance(resource_id)
         if rsc is None or not link_addresses or rsc.outermost_parent().clone is not None:
             return False
-        for address in prerequisites(rsc, is_mandatory=True):
-            if address.agent == FAILOVER_IP and not _may_share_network(rsc_params(self.cluster, address, None), link_addresses):
+        for address in resource_dependencies(rsc, is_mandatory=True):
+            if address.agent == FAILOVER_IP and not _may_ip_share_network_with(
+                rsc_params(self.cluster, address, None), link_addresses
+            ):
                 return True
         return False
 
@@ -696,7 +702,7 @@ def _is_colocated(rsc: Resource | None) -> bool:
     return rsc is not None and bool(rsc.outermost_parent().this_with or rsc.outermost_parent().with_this)
 
 
-def _may_share_network(parameters: Mapping[str, str], addresses: Sequence[str]) -> bool:
+def _may_ip_share_network_with(parameters: Mapping[str, str], addresses: Sequence[str]) -> bool:
     """Return True if the failover IP with these parameters shares a network with one of `addresses`.
 
     Also return True if the network of the failover IP is unknown.
@@ -728,7 +734,7 @@ def _running_service_primitives(cluster: Cluster) -> Iterator[Resource]:
             yield rsc
 
 
-def _outage_reason(scheduler_input: SchedulerInput, resource: str, failed_node: str) -> str:
+def _why_resource_is_down(scheduler_input: SchedulerInput, resource: str, failed_node: str) -> str:
     """Return why the resource is down, leaving out the obvious fact that the failed node is offline."""
     obvious = Clause(OFFLINE_PHRASE, (failed_node,))
     return join_clauses(clause for clause in Advisor(scheduler_input).why_unavailable(resource) if clause != obvious)
@@ -757,5 +763,5 @@ def _planned_fencings(root: etree._Element, plans: Sequence[Plan]) -> list[tuple
         (plan, action.node)
         for plan in plans
         for action in plan.graph.actions
-        if outage_step_of(action) == (action.node, "fencing")
+        if recovery_step_of(action) == (action.node, "fencing")
     ]

@@ -159,12 +159,12 @@ def _copy_file_advice(file: str, hosts: Collection[str], *, is_quorate: bool) ->
     return Advice(commands=tuple(commands), outcome=outcome)
 
 
-def quorum_policy(status: Mapping[str, Any]) -> str:
+def no_quorum_policy_from_status(status: Mapping[str, Any]) -> str:
     """Return the no-quorum-policy option from the manager's status reply."""
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
 
 
-def fault_reports(engine: Engine, node_names_by_id: Mapping[str, str], no_quorum_policy: str = "") -> tuple[Report, ...]:
+def network_fault_reports(engine: Engine, node_names_by_id: Mapping[str, str], no_quorum_policy: str = "") -> tuple[Report, ...]:
     """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX.
 
     `node_names_by_id` maps node ids to names, and `no_quorum_policy` is the value of no-quorum-policy.
@@ -206,7 +206,7 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
         for node in status.get("situation", {}).get("nodes", ())
         if (folder := dict(node["attributes"]).get(DISK_FULL_ATTRIBUTE))
     )
-    return unwritable_disk_join_report(status) or full + tuple(
+    return reports_if_disk_prevents_joining(status) or full + tuple(
         Report(
             "cib.no-journal",
             Severity.ERROR,
@@ -218,7 +218,7 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
     )
 
 
-def unwritable_disk_join_report(status: Mapping[str, Any]) -> tuple[Report, ...]:
+def reports_if_disk_prevents_joining(status: Mapping[str, Any]) -> tuple[Report, ...]:
     """Return a report if this node cannot join the cluster because its disk is unwritable.
 
     The cluster engine must save a membership's number to disk before it joins that membership. While the node cannot join, the

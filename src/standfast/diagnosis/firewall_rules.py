@@ -14,7 +14,7 @@ CHAIN_JUMP_DEPTH_MAX = 16
 _ACCEPT = "accept"
 _DROP = "drop"
 _RETURN = "return"
-_IPTABLES_MATCHES_OF_OTHER_TRAFFIC = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
+_IPTABLES_MATCHES_NOT_FOR_NEW_TCP = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
 """The iptables match extensions (`-m NAME`) that are assumed never to match a new TCP connection.
 
 nft does not show their arguments, so they cannot be evaluated. Rules normally use them for established connections or for
@@ -73,7 +73,7 @@ class Firewall:
     def _statement_verdict(self, table: tuple[str, str], statement: Json, port: int, depth: int) -> str:
         """Return the statement's verdict, or "" if the packet continues with the next statement."""
         if "vmap" in statement:
-            return self._mapped_verdict(table, statement["vmap"], port, depth)
+            return self._vmap_verdict(table, statement["vmap"], port, depth)
         if "jump" in statement:
             verdict = self._chain_verdict(table, statement["jump"]["target"], port, depth + 1)
             return "" if verdict == _RETURN else verdict
@@ -83,8 +83,8 @@ class Firewall:
             return _DROP
         return next((verdict for verdict in (_ACCEPT, _DROP, _RETURN) if verdict in statement), "")
 
-    def _mapped_verdict(self, table: tuple[str, str], vmap: Json, port: int, depth: int) -> str:
-        values = self._packet_values(vmap["key"], port)
+    def _vmap_verdict(self, table: tuple[str, str], vmap: Json, port: int, depth: int) -> str:
+        values = self._packet_field_values(vmap["key"], port)
         if values is None or not isinstance(vmap["data"], dict):
             return _ACCEPT
         for key, statement in vmap["data"]["set"]:
@@ -98,11 +98,11 @@ class Firewall:
             extension = statement["xt"] or {}
             if extension.get("type") == "target" or extension.get("name") == "comment":
                 return True
-            return False if extension.get("name") in _IPTABLES_MATCHES_OF_OTHER_TRAFFIC else None
+            return False if extension.get("name") in _IPTABLES_MATCHES_NOT_FOR_NEW_TCP else None
         if "match" not in statement:
             return None if "limit" in statement else True
         match = statement["match"]
-        values = self._packet_values(match["left"], port)
+        values = self._packet_field_values(match["left"], port)
         if values is None or match["op"] not in ("==", "!=", "in"):
             return None
         if not values:
@@ -110,7 +110,7 @@ class Firewall:
         is_equal = any(self._rule_value_matches(table, match["right"], value) for value in values)
         return not is_equal if match["op"] == "!=" else is_equal
 
-    def _packet_values(self, field: Any, port: int) -> tuple[str | int, ...] | None:
+    def _packet_field_values(self, field: Any, port: int) -> tuple[str | int, ...] | None:
         """Return the value that the first packet of a TCP connection to `port` has in the nftables `field`.
 
         The result lists every way in which a rule may write that value, such as ("tcp", 6) for the protocol. Return () if the

@@ -58,17 +58,17 @@ class FollowedChecks:
             if ReasonCode.CHECK_FAILED in exit_reasons.parse(failure.entry.exit_reason).codes
         }
 
-    def checks_followed_by(self, rsc: Resource) -> list[FollowedCheck]:
+    def checks_used_by_location_rules(self, rsc: Resource) -> list[FollowedCheck]:
         """Return the checks that the location rules of the resource, its group or its clone refer to."""
         locations = [location.id for part in self_and_ancestors(rsc) for location in part.locations] if self.checks else []
         return [each for each in self.checks if any(each.attribute in self._attributes_by_rule.get(id_, ()) for id_ in locations)]
 
-    def follows_leader(self, rsc: Resource) -> bool:
+    def is_tied_to_elected_leader(self, rsc: Resource) -> bool:
         """Return True if a location rule of the resource refers to a check that succeeds only on an elected leader.
 
         Such a rule may ban the resource from the other nodes, but only until another leader is elected.
         """
-        return any(check.finds_leader for check in self.checks_followed_by(rsc))
+        return any(check.finds_leader for check in self.checks_used_by_location_rules(rsc))
 
     def fails_on(self, check: FollowedCheck, node: Node) -> bool:
         """Return True if the check fails on the node.

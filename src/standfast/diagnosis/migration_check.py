@@ -26,7 +26,7 @@ from standfast.crm_language.configuration_check import needs_dlm
 from standfast.diagnosis import migration_state
 from standfast.scheduler.verify_configuration import verify
 
-COROSYNC_TOKEN_MS = 3000
+COROSYNC_DEFAULT_TOKEN_MS = 3000
 COROSYNC_CONSENSUS_FACTOR = 1.2
 """Corosync 3.1's default consensus timeout as a multiple of its token timeout (corosync.conf(5))."""
 LISTED_NAMES_MAX = 8
@@ -58,7 +58,7 @@ class NodeFacts:
     """True on Debian-based hosts. Unlike on RPM hosts, removing Pacemaker there keeps the ocf:pacemaker agents."""
 
 
-def findings_for_standfast(facts: NodeFacts) -> list[Report]:
+def check_migration_to_standfast(facts: NodeFacts) -> list[Report]:
     """Return the findings for a move from Pacemaker to Standfast."""
     found = [
         *_engine_findings(facts),
@@ -76,7 +76,7 @@ def findings_for_standfast(facts: NodeFacts) -> list[Report]:
     return [*found, *_cluster_state_findings(facts)]
 
 
-def findings_for_pacemaker(facts: NodeFacts) -> list[Report]:
+def check_migration_to_pacemaker(facts: NodeFacts) -> list[Report]:
     """Return the findings for a move from Standfast back to Pacemaker."""
     return [
         *_engine_findings(facts),
@@ -102,7 +102,7 @@ def _authkey_findings(facts: NodeFacts) -> Iterator[Report]:
     if facts.key_faults:
         yield from facts.key_faults
         return
-    totem = _totem_keys(facts.config)
+    totem = _totem_settings(facts.config)
     is_used = totem.get("secauth") == "on" or totem.get("crypto_hash", "none") != "none"
     if is_used or facts.config.totem.key:
         yield notice("migrate.key", "the key is usable, and Corosync already uses it")
@@ -115,7 +115,7 @@ def _authkey_findings(facts: NodeFacts) -> Iterator[Report]:
     )
 
 
-def _totem_keys(config: ClusterConfig) -> dict[str, str]:
+def _totem_settings(config: ClusterConfig) -> dict[str, str]:
     return {item.key: item.value for section in config.tree.sections("totem") for item in section.pairs()}
 
 
@@ -125,9 +125,9 @@ def _failure_timeout_findings(facts: NodeFacts) -> Iterator[Report]:
     if config.own.engine != "embedded":
         yield notice("migrate.times", "Corosync stays, and declares a silent node down as before")
         return
-    totem = _totem_keys(config)
+    totem = _totem_settings(config)
     coefficient_ms = int(totem.get("token_coefficient", COROSYNC_TOKEN_COEFFICIENT_MS))
-    base_ms = int(totem.get("token", COROSYNC_TOKEN_MS))
+    base_ms = int(totem.get("token", COROSYNC_DEFAULT_TOKEN_MS))
     token_ms = base_ms + max(0, len(config.nodelist) - 2) * coefficient_ms
     corosync_ms = token_ms + int(totem.get("consensus", COROSYNC_CONSENSUS_FACTOR * token_ms))
     shortest_ms = min(config.tolerated_node_silence_ms or config.own.silence_floor_ms, config.effective_token_ms)
@@ -167,7 +167,7 @@ def _corosync_client_findings(facts: NodeFacts) -> Iterator[Report]:
 
 def _agent_findings(facts: NodeFacts) -> Iterator[Report]:
     primitives = list(facts.cib.iterfind("configuration/resources//primitive"))
-    faults = [report for primitive in primitives for report in _agent_faults(facts, primitive)]
+    faults = [report for primitive in primitives for report in _unusable_agent_findings(facts, primitive)]
     yield from faults
     if not faults:
         devices = len(fencing_devices(facts.cib))
@@ -202,7 +202,7 @@ def _pacemaker_agent_findings(facts: NodeFacts) -> Iterator[Report]:
         yield warning("migrate.pacemaker-agents", what, why, remedy)
 
 
-def _agent_faults(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
+def _unusable_agent_findings(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
     name = primitive.get("id") or ""
     standard, provider, agent_type = agent_of(primitive)
     agent = ":".join(part for part in (standard, provider, agent_type) if part)
@@ -210,7 +210,7 @@ def _agent_faults(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
         why = f"Standfast runs the classes {', '.join(AgentClass)}"
         yield error("migrate.agent-class", f"{name} uses {agent}", why, f"replace {name} with an OCF agent or a systemd unit")
     elif uses_builtin_ipaddr2(primitive):
-        yield from _address_faults(name, primitive)
+        yield from _ipaddr2_parameter_findings(name, primitive)
     elif facts.has_agent(standard, provider, agent_type):
         return
     elif standard == AgentClass.STONITH:
@@ -222,7 +222,7 @@ def _agent_faults(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
         yield warning("migrate.no-agent", f"{name} cannot run on this node", why, f"install the agent if {name} may run here")
 
 
-def _address_faults(resource_id: str, primitive: Element) -> Iterator[Report]:
+def _ipaddr2_parameter_findings(resource_id: str, primitive: Element) -> Iterator[Report]:
     parameters = parameters_of(primitive)
     if "ip" not in parameters:
         # Without `ip`, the parameters presumably come from an id-ref, which only the scheduler resolves. Skip the check.
@@ -282,7 +282,7 @@ def _cluster_state_findings(facts: NodeFacts) -> Iterator[Report]:
     if migration_state.migration_marker(cib):
         yield notice("migrate.begun", "the move has begun, and the cluster is in maintenance mode")
         return
-    if migration_state.is_empty(cib):
+    if migration_state.is_cib_empty(cib):
         yield error("migrate.empty", "the cluster has no resources", "there is nothing to take over", "just replace the packages")
         return
     online = migration_state.online_members(cib, facts.now_s)

@@ -5,7 +5,7 @@ The nodes coordinate only through the CIB, because Pacemaker could not carry oth
 1. The cluster enters maintenance mode. Before that, MIGRATION_MARKER_OPTION records whether to leave that mode at the end.
    no-quorum-policy becomes freeze, so that the nodes that migrate last keep their addresses without quorum.
 2. Each node saves the CIB, stops the old software, and starts the new software with an empty CIB.
-3. Each node restores its transient attributes, and then publishes the version of its saved CIB in CIB_OFFER_ATTRIBUTE.
+3. Each node restores its transient attributes, and then publishes the version of its saved CIB in SAVED_CIB_VERSION_ATTRIBUTE.
 4. When all nodes have done so, the node with the newest CIB loads it. Each node that sees that CIB deletes its attribute.
 5. When these attributes are gone and the probes have found everything in place, any node ends maintenance mode.
    That node also deletes MIGRATION_MARKER_OPTION.
@@ -38,7 +38,7 @@ MARKER_KEEP_MAINTENANCE = "keeps-maintenance"
 
 It is used if the administrator had turned on maintenance mode before the migration began.
 """
-CIB_OFFER_ATTRIBUTE = "standfast-migration-offer"
+SAVED_CIB_VERSION_ATTRIBUTE = "standfast-migration-offer"
 MAINTENANCE_MODE_OPTION = "maintenance-mode"
 QUORUM_POLICY_OPTION = "no-quorum-policy"
 SAVED_QUORUM_POLICY_OPTION = "standfast-migration-policy"
@@ -46,7 +46,7 @@ SAVED_QUORUM_POLICY_OPTION = "standfast-migration-policy"
 
 _BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
 _OLD_STACK_NODE_ATTRIBUTES = frozenset(
-    ("shutdown", "terminate", "probe_complete", "#feature-set", OUT_OF_CLUSTER_ATTRIBUTE, CIB_OFFER_ATTRIBUTE)
+    ("shutdown", "terminate", "probe_complete", "#feature-set", OUT_OF_CLUSTER_ATTRIBUTE, SAVED_CIB_VERSION_ATTRIBUTE)
 )
 """The transient node attributes that are not copied in a migration, because they only concern the cluster software being left."""
 _NON_DISRUPTIVE_CHANGE_VERBS = ("Start", "Promote")
@@ -73,7 +73,7 @@ def migration_marker_to_set(cib: Element) -> str:
     return MARKER_KEEP_MAINTENANCE if is_in_maintenance(cib) else MARKER_END_MAINTENANCE
 
 
-def quorum_policy_to_suspend(cib: Element) -> str:
+def quorum_policy_to_override(cib: Element) -> str:
     """Return the value of no-quorum-policy if the migration must override it, or "" if it can stay.
 
     It must be overridden if it would make a node without quorum give up its addresses or fence itself.
@@ -91,7 +91,7 @@ def is_in_maintenance(cib: Element) -> bool:
     return option_value(cib, MAINTENANCE_MODE_OPTION) == "true"
 
 
-def is_empty(cib: Element) -> bool:
+def is_cib_empty(cib: Element) -> bool:
     """Return True if this is the empty CIB with which the new cluster software starts, before the saved CIB is loaded."""
     return not migration_marker(cib) and cib.find("configuration/resources/*") is None
 
@@ -127,11 +127,11 @@ def transient_attributes_to_migrate(cib: Element, node: str) -> dict[str, str]:
 def saved_cib_version_by_node(cib: Element) -> dict[str, Version]:
     """Return the version of the CIB that each node saved before it stopped the old cluster software.
 
-    Each node publishes that version in the node attribute CIB_OFFER_ATTRIBUTE. Nodes that have not done so are left out.
+    Each node publishes that version in the node attribute SAVED_CIB_VERSION_ATTRIBUTE. Nodes that have not done so are left out.
     """
     found = {}
     for node in members(cib):
-        if text := _transient_attributes(cib, node).get(CIB_OFFER_ATTRIBUTE):
+        if text := _transient_attributes(cib, node).get(SAVED_CIB_VERSION_ATTRIBUTE):
             admin_epoch, _, epoch = text.partition(".")
             found[node] = (parse_int_or(admin_epoch, 0), parse_int_or(epoch, 0))
     return found

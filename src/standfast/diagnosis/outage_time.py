@@ -69,7 +69,7 @@ class OutageEstimator:
         for plan in plans:
             spans = self._simulate_action_times(plan, begin_ms, delays)
             for action, start_ms, end_ms in spans:
-                step = outage_step_of(action)
+                step = recovery_step_of(action)
                 if step is None:
                     continue
                 name, operation = step
@@ -97,18 +97,18 @@ class OutageEstimator:
                 heapq.heappush(ready, (max((begin_ms, *(done_ms[other] for other in actions[number].inputs))), number))
             ready_ms, number = heapq.heappop(ready)
             action = actions[number]
-            done_ms[number] = self._end_ms(action, ready_ms, delays, busy_until_ms.setdefault(action.node, []))
+            done_ms[number] = self._simulate_action_end_ms(action, ready_ms, delays, busy_until_ms.setdefault(action.node, []))
             spans.append((action, ready_ms, done_ms[number]))
             order.done(number)
         return spans
 
-    def _end_ms(self, action: Action, ready_ms: int, delays: FailoverDelays, busy_until_ms: list[int]) -> int:
+    def _simulate_action_end_ms(self, action: Action, ready_ms: int, delays: FailoverDelays, busy_until_ms: list[int]) -> int:
         """Return the simulated time at which `action` ends, given that its prerequisites are complete at `ready_ms`.
 
         A node runs only a limited number of operations at once, so the action may have to wait for a free slot.
         `busy_until_ms` is a heap of the end times of the operations on that node.
         """
-        step = outage_step_of(action)
+        step = recovery_step_of(action)
         if step is None:
             return ready_ms
         took_ms = self._took_ms.get(step, 0)
@@ -124,7 +124,7 @@ class OutageEstimator:
         return start_ms + took_ms
 
 
-def outage_step_of(action: Action) -> Step | None:
+def recovery_step_of(action: Action) -> Step | None:
     """Return the recovery step that an action performs, or None if the action does not prolong an outage.
 
     A step is (resource, operation) or (node, "fencing").

@@ -33,7 +33,7 @@ problem, the problem is a false alarm.
 """
 _EXEMPTION_HINT = f"if it differs on purpose, add it to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
 _READ_AND_EXECUTE = 0o5
-_ALL_RIGHTS = 0o7
+_READ_WRITE_AND_EXECUTE = 0o7
 
 
 class EvidenceSeverity(IntEnum):
@@ -99,7 +99,7 @@ def single_node_faults(
             )
 
 
-def file_differences(
+def file_faults(
     result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, is_comparable: bool
 ) -> Iterator[Fault]:
     """Yield a fault for each file that exists on the resource's active node, but is missing or different on the standby node."""
@@ -154,7 +154,7 @@ def port_faults(result: ResourceResult, active_result: ResourceResult, node: str
             yield EvidenceSeverity.FAILS, "readiness.listen-address", text, remedy
 
 
-def validation_difference(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
+def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
     """Yield a fault if the agent's `validate-all` action fails on the standby `node`.
 
     Some agents fail that action on every host. So a failure is ignored if the active node has had the same failure ever since
@@ -176,7 +176,7 @@ def closed_port_faults(result: ResourceResult, active_result: ResourceResult, no
             yield EvidenceSeverity.FAILS, PORT_CLOSED_CODE, f"the firewall of {node} closes port {port.number}", remedy
 
 
-def access_differences(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
+def file_access_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
     """Yield a fault for each file or directory that the resource may be unable to use on the standby `node`.
 
     The cause is stricter permissions than on the active node `holder`, or a full or read-only file system.
@@ -189,9 +189,11 @@ def access_differences(result: ResourceResult, active_result: ResourceResult, no
         if file.is_unwritable and not other.is_unwritable:
             text = f"the file system of {file.path} is full or read-only on {node}"
             yield EvidenceSeverity.DOUBT, "readiness.disk-full", text, f"free some space on {node}, or mount it for writing"
-        if _standby_grants_fewer_rights(file.access, other.access, _ALL_RIGHTS if file.is_output else _READ_AND_EXECUTE):
-            text = f"{file.path} has {_access_text(file.access)} on {node}"
-            remedy = f"give it {_access_text(other.access)}, as on {holder}; {_EXEMPTION_HINT}"
+        if _standby_grants_fewer_rights(
+            file.access, other.access, _READ_WRITE_AND_EXECUTE if file.is_output else _READ_AND_EXECUTE
+        ):
+            text = f"{file.path} has {_owner_and_mode_text(file.access)} on {node}"
+            remedy = f"give it {_owner_and_mode_text(other.access)}, as on {holder}; {_EXEMPTION_HINT}"
             yield EvidenceSeverity.DOUBT, "readiness.file-access", text, remedy
 
 
@@ -212,11 +214,11 @@ def _standby_grants_fewer_rights(standby_access: FileAccess, active_access: File
     return bool(lost & rights) or is_no_longer_executable
 
 
-def _access_text(access: FileAccess) -> str:
+def _owner_and_mode_text(access: FileAccess) -> str:
     return f"owner {access.owner}:{access.group} and mode {access.mode:03o}"
 
 
-def user_differences(
+def user_account_faults(
     result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, has_shared_files: bool
 ) -> Iterator[Fault]:
     """Yield a fault for each user account that the resource needs and the standby `node` lacks.
@@ -235,7 +237,7 @@ def user_differences(
             yield EvidenceSeverity.DOUBT, "readiness.user", text, "give it the same id on all nodes, because its files move"
 
 
-def routing_differences(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
+def routing_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
     """Yield a fault if the standby `node` lacks a default route or IP forwarding that the active node `holder` has."""
     exemption = f"if that is on purpose, add {{}} to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
     if active_result.has_default_route and result.has_default_route is False:

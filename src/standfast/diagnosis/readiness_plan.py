@@ -87,25 +87,27 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
         for rsc, *_ in instances.values()
         if rsc.agent[2] == "Filesystem" and (directory := rsc_params(cluster, rsc, node).get("directory", "").rstrip("/"))
     )
-    cluster_addresses = frozenset(address_of(cluster, rsc) for rsc, *_ in instances.values())
+    cluster_addresses = frozenset(ip_managed_by_resource(cluster, rsc) for rsc, *_ in instances.values())
     has_managed_routes = any(rsc.agent[2] == "Route" for rsc, *_ in instances.values())
     for name, copies in instances.items():
         rsc = next((each for each in copies if node in each.active_nodes), copies[0])
         is_here = node in rsc.active_nodes
-        if not is_here and (not could_take_over(rsc, node, checks) or _is_stopped_on_purpose(rsc)):
+        if not is_here and (not could_take_over(rsc, node, checks) or _has_target_role_stopped(rsc)):
             continue
-        needed = prerequisites(rsc)
-        starts_s = [entry.last_change_s for entry in history_of(cluster, rsc, node) if entry.task in _LIFECYCLE_TASKS]
+        needed = resource_dependencies(rsc)
+        starts_s = [
+            entry.last_change_s for entry in operation_history_on_node(cluster, rsc, node) if entry.task in _LIFECYCLE_TASKS
+        ]
         yield ResourceUnderTest(
             name,
             rsc.agent,
             dict(rsc_params(cluster, rsc, node)),
-            definition_digest(cluster, rsc, node),
+            agent_and_parameters_digest(cluster, rsc, node),
             readiness_test_input_digest(cluster, rsc, node),
             {key: value for key, value in rsc.meta.items() if ":" not in key and "#" not in key},
             started_s=max(starts_s, default=0) if is_here and not rsc.failed else None,
             has_run=has_run_with_current_parameters(cluster, rsc, node),
-            is_enabled=is_testable(rsc, node),
+            is_enabled=are_readiness_tests_enabled(rsc, node),
             is_replica=is_here and rsc.role == Role.UNPROMOTED and any(each.role == Role.PROMOTED for each in copies),
             is_promoted=is_here and rsc.role == Role.PROMOTED,
             mounts=mounts,
@@ -113,9 +115,11 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
                 each.agent[2] in STORAGE_AGENTS and not _is_serving_on_node(instances.get(each.xml_id, []), node)
                 for each in needed
             ),
-            addresses=tuple(filter(None, (address_of(cluster, each) for each in (*needed, *primitives(rsc.outermost_parent()))))),
+            addresses=tuple(
+                filter(None, (ip_managed_by_resource(cluster, each) for each in (*needed, *primitives(rsc.outermost_parent()))))
+            ),
             cluster_addresses=cluster_addresses,
-            later_addresses=tuple(filter(None, (address_of(cluster, each) for each in _later_group_members(rsc)))),
+            later_addresses=tuple(filter(None, (ip_managed_by_resource(cluster, each) for each in _later_group_members(rsc)))),
             has_managed_routes=has_managed_routes,
         )
 
@@ -135,7 +139,7 @@ def instances_by_id(cluster: Cluster) -> dict[str, list[Resource]]:
     return found
 
 
-def is_testable(rsc: Resource, node: Node) -> bool:
+def are_readiness_tests_enabled(rsc: Resource, node: Node) -> bool:
     """Return True if the node runs readiness tests for the resource. Remote nodes and bundles have none."""
     if node.kind != "member" or rsc.bundle() is not None or rsc.agent[2] == FENCE_WATCHDOG:
         return False
@@ -148,7 +152,7 @@ def could_take_over(rsc: Resource, node: Node, checks: FollowedChecks) -> bool:
     A location rule may keep a resource with the current leader of other software, such as Patroni. Such a resource can move to
     any node that may be elected leader.
     """
-    return not is_banned(rsc, node) or (node.id in rsc.allowed and checks.follows_leader(rsc))
+    return not is_banned(rsc, node) or (node.id in rsc.allowed and checks.is_tied_to_elected_leader(rsc))
 
 
 def is_banned(rsc: Resource, node: Node) -> bool:
@@ -165,7 +169,7 @@ def is_banned(rsc: Resource, node: Node) -> bool:
     return score <= -INFINITY
 
 
-def _is_stopped_on_purpose(rsc: Resource) -> bool:
+def _has_target_role_stopped(rsc: Resource) -> bool:
     return rsc.meta.get("target-role", "").lower() == "stopped"
 
 
@@ -173,7 +177,7 @@ def _is_serving_on_node(instances: list[Resource], node: Node) -> bool:
     return any(node in rsc.active_nodes and rsc.role != Role.UNPROMOTED for rsc in instances)
 
 
-def prerequisites(rsc: Resource, *, is_mandatory: bool = False) -> list[Resource]:
+def resource_dependencies(rsc: Resource, *, is_mandatory: bool = False) -> list[Resource]:
     """Return the primitives that the resource depends on, directly or indirectly.
 
     These are the earlier members of its group, and the resources that it is colocated with. With `is_mandatory`, only
@@ -182,14 +186,14 @@ def prerequisites(rsc: Resource, *, is_mandatory: bool = False) -> list[Resource
     found: dict[Resource, None] = {}
     waiting = [rsc]
     while waiting:
-        for each in _direct_prerequisites(waiting.pop(), INFINITY if is_mandatory else 1):
+        for each in _direct_dependencies(waiting.pop(), INFINITY if is_mandatory else 1):
             if each not in found and each is not rsc:
                 found[each] = None
                 waiting.append(each)
     return list(found)
 
 
-def _direct_prerequisites(rsc: Resource, score_min: int) -> Iterator[Resource]:
+def _direct_dependencies(rsc: Resource, score_min: int) -> Iterator[Resource]:
     if rsc.parent is not None and rsc.parent.variant == Variant.GROUP:
         place = rsc.parent.children.index(rsc)
         yield from rsc.parent.children[max(0, place - 1) : place]
@@ -201,7 +205,7 @@ def _direct_prerequisites(rsc: Resource, score_min: int) -> Iterator[Resource]:
         part = part.parent
 
 
-def address_of(cluster: Cluster, rsc: Resource) -> str:
+def ip_managed_by_resource(cluster: Cluster, rsc: Resource) -> str:
     """Return the IP address that an address resource, such as IPaddr2, manages. Return "" for any other resource."""
     if rsc.agent[2] not in ADDRESS_AGENTS:
         return ""
@@ -209,13 +213,15 @@ def address_of(cluster: Cluster, rsc: Resource) -> str:
     return parameters.get("ip") or parameters.get("ipv6addr", "")
 
 
-def _operation_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
+def _resource_parameters_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
     return parameters_digest(parameters_covered_by_digest(rsc_params(cluster, rsc, node)))
 
 
-def definition_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
+def agent_and_parameters_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
     """Return a short digest of the resource's agent and of its parameters on the node."""
-    return parameters_digest({"agent": ":".join(rsc.agent), "parameters": _operation_digest(cluster, rsc, node)})[:_DIGEST_CHARS]
+    return parameters_digest({"agent": ":".join(rsc.agent), "parameters": _resource_parameters_digest(cluster, rsc, node)})[
+        :_DIGEST_CHARS
+    ]
 
 
 def readiness_test_input_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
@@ -227,10 +233,10 @@ def readiness_test_input_digest(cluster: Cluster, rsc: Resource, node: Node) -> 
         name: rsc.meta.get(name, "")
         for name in (READINESS_ENABLED_SETTING, READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, READINESS_COMMAND_SETTING)
     }
-    return parameters_digest({**settings, "definition": definition_digest(cluster, rsc, node)})[:_DIGEST_CHARS]
+    return parameters_digest({**settings, "definition": agent_and_parameters_digest(cluster, rsc, node)})[:_DIGEST_CHARS]
 
 
-def history_of(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:
+def operation_history_on_node(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:
     """Return the recorded operations of the resource on the node."""
     for name in (rsc.history_id, rsc.id, rsc.xml_id):
         if entries := cluster.history.get((node.name, name)):
@@ -244,7 +250,7 @@ def has_run_with_current_parameters(cluster: Cluster, rsc: Resource, node: Node)
     The CIB keeps only the last start or stop. A recorded stop therefore counts as evidence of an earlier run, unless it
     followed a failed start or probe.
     """
-    entries = history_of(cluster, rsc, node)
+    entries = operation_history_on_node(cluster, rsc, node)
     if node in rsc.active_nodes and not rsc.failed and not rsc.pending_action:
         return True
     if any(not entry.interval_ms and entry.rc not in (RC_OK, RC_NOT_RUNNING, RC_PROMOTED) for entry in entries):
@@ -252,4 +258,4 @@ def has_run_with_current_parameters(cluster: Cluster, rsc: Resource, node: Node)
     done = [entry for entry in entries if entry.task in _LIFECYCLE_TASKS]
     if any((entry.rc, entry.status) != (RC_OK, DONE) for entry in done):
         return False
-    return any(entry.digest == _operation_digest(cluster, rsc, node) for entry in done)
+    return any(entry.digest == _resource_parameters_digest(cluster, rsc, node) for entry in done)

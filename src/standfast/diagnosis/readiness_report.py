@@ -16,12 +16,12 @@ from msgspec import Struct
 
 from standfast.base.decoding import DECODE_ERRORS
 
-ATTRIBUTE_BYTES_MAX = 64 * 1024
+ENCODED_REPORT_BYTES_MAX = 64 * 1024
 """The size limit of an encoded readiness report. Results that do not fit are left out.
 
 The limit is needed because the reports are stored in the CIB of every node.
 """
-JSON_BYTES_MAX = 8 * 1024 * 1024
+DECOMPRESSED_REPORT_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of a decompressed report, so that a damaged attribute cannot exhaust the memory."""
 FILE_MISSING = "missing"
 FILE_PRESENT = "present"
@@ -140,7 +140,7 @@ def encode_report(report: ReadinessReport) -> str:
     """Encode the report as the value of a node attribute. If it is too large, leave out the results of the last resources."""
     while True:
         text = base64.b64encode(zlib.compress(msgspec.json.encode(report))).decode()
-        if len(text) <= ATTRIBUTE_BYTES_MAX or not report.results:
+        if len(text) <= ENCODED_REPORT_BYTES_MAX or not report.results:
             return text
         kept = list(report.results.items())[: len(report.results) * 3 // 4]
         report = msgspec.structs.replace(report, results=dict(kept))
@@ -149,7 +149,7 @@ def encode_report(report: ReadinessReport) -> str:
 def decode_report(text: str) -> ReadinessReport | None:
     """Return the report in a node attribute, or None if the value is empty or damaged."""
     try:
-        data = zlib.decompressobj().decompress(base64.b64decode(text), JSON_BYTES_MAX)
+        data = zlib.decompressobj().decompress(base64.b64decode(text), DECOMPRESSED_REPORT_BYTES_MAX)
         return msgspec.json.decode(data, type=ReadinessReport)
     except (*DECODE_ERRORS, ValueError, zlib.error):
         return None

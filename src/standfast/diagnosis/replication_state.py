@@ -181,7 +181,7 @@ def patroni_problems(leader: PatroniStatus, cluster: PatroniCluster, settings: P
         yield Problem(ProblemCode.LOSS_ENDS_SERVICE, "Patroni is paused, so it promotes no replica", "run: patronictl resume")
         return
     remedy = "provide a replica that may be promoted; to see the members, run: patronictl list"
-    obstacles = {each.name: _election_obstacle(each, settings) for each in cluster.members if each.role != "leader"}
+    obstacles = {each.name: _why_member_cannot_be_promoted(each, settings) for each in cluster.members if each.role != "leader"}
     candidates = [name for name, obstacle in obstacles.items() if not obstacle]
     streaming = {each.application_name for each in leader.replication if each.state == "streaming"}
     if not obstacles:
@@ -193,7 +193,7 @@ def patroni_problems(leader: PatroniStatus, cluster: PatroniCluster, settings: P
         yield Problem(ProblemCode.LOSS_LOSES_DATA, f"Patroni's replica {candidates[0]} does not follow the leader", remedy)
 
 
-def _election_obstacle(member: PatroniMember, settings: PatroniSettings) -> str:
+def _why_member_cannot_be_promoted(member: PatroniMember, settings: PatroniSettings) -> str:
     """Return why Patroni would not promote the member, or "" if it would."""
     if is_true(str(member.tags.get("nofailover"))):
         return "has the tag nofailover"

@@ -13,8 +13,8 @@ One conformance suite tests these guarantees for every provider:
   before the view without the peer.
 * `MembershipConfirmed(until_us)` lets the client act as a member until that time, and the client must stop acting then. The
   time is CLOCK_MONOTONIC, which all processes of a host share. A node that is paused, or that the others stop acknowledging,
-  gets no confirmation. `ConfirmedBy` says how early a view without this node can be agreed, provided that the members' clocks
-  run correctly: not before `until_us` with LEASED, and at most one lease duration earlier with ACKNOWLEDGED.
+  gets no confirmation. `MembershipConfirmationBasis` says how early a view without this node can be agreed, provided that
+  the members' clocks run correctly: not before `until_us` with LEASED, and at most one lease duration earlier with ACKNOWLEDGED.
 
 The types show what a provider cannot guarantee: `View.transitional` is None if the provider has no transitional views.
 `EngineGuarantees` lists the differences between providers. The module docstrings of membership_lease.py, corosync_engine.py and
@@ -280,7 +280,7 @@ class PeerStatus:
 
 
 @dataclass(frozen=True, slots=True)
-class DeviceStatus:
+class QuorumDeviceStatus:
     """The status of a quorum device of `model: net`, as `corosync-qdevice-tool` shows it.
 
     `state` is Connected, Connecting or Connect failed. `vote` is the server's latest vote on the current view. `fault` is the
@@ -313,7 +313,7 @@ class NetworkFault:
     lasts_ms: int
 
     @classmethod
-    def from_layer_report(cls, report: Report) -> NetworkFault:
+    def from_corosync_or_etcd_report(cls, report: Report) -> NetworkFault:
         """Convert a report about Corosync or etcd as a whole into a NetworkFault that names no node and no link."""
         return cls(NodeId(0), 0, report.code, str(report.severity), report.what, report.why, report.remedy, 0)
 
@@ -334,7 +334,7 @@ class EngineStatus:
     client_attached: bool
     counters: tuple[tuple[str, int], ...] = ()
     cmap: tuple[tuple[str, str, str], ...] = ()
-    device: DeviceStatus | None = None
+    device: QuorumDeviceStatus | None = None
     level: int = 0
     """The version of the built-in engine's protocol that the cluster uses. It is 0 with Corosync or etcd."""
     faults: tuple[NetworkFault, ...] = ()
@@ -346,7 +346,7 @@ class EngineStatus:
     """The UDP port of link 0. It is 0 with Corosync or etcd."""
 
 
-class ConfirmedBy(StrEnum):
+class MembershipConfirmationBasis(StrEnum):
     """The basis on which an engine promises, in a MembershipConfirmed event, that this node stays a member for some time.
 
     ACKNOWLEDGED: other members have recently answered this node's heartbeat. They stop answering before they form a view
@@ -360,7 +360,7 @@ class ConfirmedBy(StrEnum):
     LEASED = "leased"
 
 
-class StableMeans(StrEnum):
+class StableMessageGuarantee(StrEnum):
     """How safe a broadcast message is from being lost once an engine has reported it as stable.
 
     HELD: every member with a participating manager has the message in memory.
@@ -384,18 +384,28 @@ class EngineGuarantees:
     """
 
     engine: str
-    confirmed_by: ConfirmedBy
-    stable: StableMeans
+    confirmed_by: MembershipConfirmationBasis
+    stable: StableMessageGuarantee
     transitional: bool
     one_view: bool
     tells_absence: bool
 
 
 EMBEDDED_GUARANTEES = EngineGuarantees(
-    "embedded", ConfirmedBy.ACKNOWLEDGED, StableMeans.HELD, transitional=True, one_view=False, tells_absence=True
+    "embedded",
+    MembershipConfirmationBasis.ACKNOWLEDGED,
+    StableMessageGuarantee.HELD,
+    transitional=True,
+    one_view=False,
+    tells_absence=True,
 )
 COROSYNC_GUARANTEES = dataclasses.replace(EMBEDDED_GUARANTEES, engine="corosync")
 ETCD_GUARANTEES = EngineGuarantees(
-    "etcd", ConfirmedBy.LEASED, StableMeans.LOGGED, transitional=False, one_view=True, tells_absence=False
+    "etcd",
+    MembershipConfirmationBasis.LEASED,
+    StableMessageGuarantee.LOGGED,
+    transitional=False,
+    one_view=True,
+    tells_absence=False,
 )
 GUARANTEES_BY_ENGINE = {promises.engine: promises for promises in (EMBEDDED_GUARANTEES, COROSYNC_GUARANTEES, ETCD_GUARANTEES)}

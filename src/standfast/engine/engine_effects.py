@@ -412,7 +412,7 @@ class MembershipSummary:
         """Record whether the peers are being told that this node's cluster manager is gone. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, is_manager_absent=absent))
 
-    def set_suspects(self, suspicion_us: int, *, has_suspects: bool) -> bool:
+    def set_has_suspected_peers(self, suspicion_us: int, *, has_suspects: bool) -> bool:
         """Record whether a silent peer may be about to be declared down. Return True if that is a change.
 
         `suspicion_us` is the shortest time from suspecting a peer to declaring it down.
@@ -505,7 +505,7 @@ class StepOutput:
             self._effects.append(ToClient(event))
             self.client_event_count += not isinstance(event, MembershipConfirmed)
 
-    def confirm_to_keeper_only(self, event: MembershipConfirmed) -> None:
+    def confirm_membership_to_keeper(self, event: MembershipConfirmed) -> None:
         """Confirm this node's membership to the process that holds the failover IPs, so that it may keep them longer.
 
         The cluster manager is not told, so that it can stay asleep.
@@ -521,12 +521,12 @@ class StepOutput:
         if self._membership.set_manager_absent(absent=absent):
             self._effects.append(ToKeeper(self._membership.current))
 
-    def set_suspects(self, suspicion_us: int, *, has_suspects: bool) -> None:
+    def report_suspected_peers(self, suspicion_us: int, *, has_suspects: bool) -> None:
         """Tell the process that holds the failover IPs whether a silent peer may be about to be declared down.
 
         That process can then prepare a takeover. It is told only when `has_suspects` changes.
         """
-        if self._membership.set_suspects(suspicion_us, has_suspects=has_suspects):
+        if self._membership.set_has_suspected_peers(suspicion_us, has_suspects=has_suspects):
             self._effects.append(ToKeeper(self._membership.current))
 
     def mark_excluded_from_view(self) -> None:

@@ -50,7 +50,7 @@ MEMBERSHIP_CONFIRM_INTERVAL_US = 400 * US_PER_MS
 Without these confirmations, the failover IPs would expire in the kernel.
 """
 
-CONFIRMATION_VALIDITY_US = 1_500 * US_PER_MS
+OUTAGE_MEMBERSHIP_VALIDITY_US = 1_500 * US_PER_MS
 """The longest time for which this node's membership is confirmed in advance during an outage of Corosync or etcd."""
 
 VIEW_POLL_INTERVAL_US = 500 * US_PER_MS
@@ -149,7 +149,7 @@ class ClusterLayerOutage:
             case Requested(request):
                 self._on_request(request)
             case TimerFired() if self.phase is OutagePhase.WAITING:
-                self._continue_or_end_waiting(now_us, is_connected=is_connected)
+                self._check_outage_deadline(now_us, is_connected=is_connected)
         out = tuple(self._out)
         self._out = []
         return out
@@ -191,7 +191,7 @@ class ClusterLayerOutage:
         if self.phase is OutagePhase.WAITING and lost.was_stopped:
             self._kept_until_us = 0
             self._back_until_us = 0
-            self._continue_or_end_waiting(now_us, is_connected=False)
+            self._check_outage_deadline(now_us, is_connected=False)
         if self.phase is not OutagePhase.JOINED:
             return  # Corosync or etcd came back and failed again before this node had rejoined, so this is still the same outage.
         self._reason = lost.reason
@@ -206,13 +206,13 @@ class ClusterLayerOutage:
             self._kept_until_us = 0
             self._back_until_us = 0
         self._is_quorate = False
-        self._continue_or_end_waiting(now_us, is_connected=False)
+        self._check_outage_deadline(now_us, is_connected=False)
 
-    def _continue_or_end_waiting(self, now_us: int, *, is_connected: bool) -> None:
+    def _check_outage_deadline(self, now_us: int, *, is_connected: bool) -> None:
         if is_connected and now_us < self._kept_until_us:
             self._kept_until_us = max(self._kept_until_us, self._back_until_us)
         if now_us < self._kept_until_us:
-            self._out.append(ToClient(MembershipConfirmed(min(now_us + CONFIRMATION_VALIDITY_US, self._kept_until_us))))
+            self._out.append(ToClient(MembershipConfirmed(min(now_us + OUTAGE_MEMBERSHIP_VALIDITY_US, self._kept_until_us))))
             self._out.append(SetTimer(min(now_us + MEMBERSHIP_CONFIRM_INTERVAL_US, self._kept_until_us)))
         elif self._deferred_events:
             self._end_outage(self._reason)
@@ -427,7 +427,7 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
             self._congestion = congestion
             self._notify_client(congestion)
 
-    def _count_malformed(self, code: str, what: str, problem: Malformed) -> None:
+    def _report_malformed_message(self, code: str, what: str, problem: Malformed) -> None:
         self._malformed += 1
         if self._malformed.bit_count() == 1:  # log only the 1st, 2nd, 4th, 8th, ... so that a flood cannot fill the log
             self._out.append(

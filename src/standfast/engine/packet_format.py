@@ -289,10 +289,10 @@ HEAD = struct.Struct("!BQ")
 RECORD_HEADER = struct.Struct("!BI")
 REACHABILITY_ROWS_MAX = 2 * NODES_MAX
 MISSING_RANGES_PER_ACK_MAX = 8
-FILE_BYTES_MAX = 1 << 20
+COROSYNC_CONF_BYTES_MAX = 1 << 20
 """The largest corosync.conf that a record may carry. The same limit applies when the file is read at startup."""
 
-FAULT_TEXT_BYTES_MAX = 1000
+FILE_READ_ERROR_BYTES_MAX = 1000
 
 VIEW_NUMBER_MAX = 1 << 60
 """The highest view number accepted from a peer, so that a faulty sender cannot cause an overflow.
@@ -308,7 +308,7 @@ _ENTRY_STRUCT = struct.Struct("!QIQIQBB")
 _ACK_STRUCT = struct.Struct("!QIQB")
 _SEQ_RANGE_STRUCT = struct.Struct("!QQ")
 _VIEW_ID_STRUCT = struct.Struct("!QI")
-_INCARNATION = struct.Struct("!IQ")
+_INCARNATION_STRUCT = struct.Struct("!IQ")
 
 LINK_OVERHEAD_BYTES = 64
 """The bytes that encryption and its header add to a packet, rounded up.
@@ -341,8 +341,8 @@ def _read_heartbeat(body: bytes) -> Heartbeat:
     if len(body) != _HEARTBEAT_STRUCT.size:
         raise Malformed("beat", f"{len(body)} bytes instead of {_HEARTBEAT_STRUCT.size}")
     wants, sent_us, echo_us, held_us, vs, vc, ps, pc, digest = _HEARTBEAT_STRUCT.unpack(body)
-    view = _view_id(vs, vc)
-    promised = view if ps == vs and pc == vc else _view_id(ps, pc)
+    view = _validated_view_id(vs, vc)
+    promised = view if ps == vs and pc == vc else _validated_view_id(ps, pc)
     return Heartbeat(_parse_flag("beat.answer", wants), sent_us, echo_us, held_us, view, promised, digest)
 
 
@@ -352,7 +352,9 @@ def _write_submit(record: Submit) -> bytes:
 
 def _read_submit(reader: Reader) -> Submit:
     seq, coordinator, number, kind, is_last = _SUBMIT_STRUCT.unpack(reader.take("submit", _SUBMIT_STRUCT.size))
-    return Submit(_view_id(seq, coordinator), number, _parse_entry_kind(kind), _parse_flag("submit.last", is_last), reader.rest())
+    return Submit(
+        _validated_view_id(seq, coordinator), number, _parse_entry_kind(kind), _parse_flag("submit.last", is_last), reader.rest()
+    )
 
 
 def _write_entry(record: Entry) -> bytes:
@@ -367,7 +369,13 @@ def _write_entry(record: Entry) -> bytes:
 def _read_entry(reader: Reader) -> Entry:
     vs, vc, seq, sender, number, kind, is_last = _ENTRY_STRUCT.unpack(reader.take("entry", _ENTRY_STRUCT.size))
     return Entry(
-        _view_id(vs, vc), seq, NodeId(sender), number, _parse_entry_kind(kind), _parse_flag("entry.last", is_last), reader.rest()
+        _validated_view_id(vs, vc),
+        seq,
+        NodeId(sender),
+        number,
+        _parse_entry_kind(kind),
+        _parse_flag("entry.last", is_last),
+        reader.rest(),
     )
 
 
@@ -381,7 +389,7 @@ def _read_ack(reader: Reader) -> Ack:
     if count > MISSING_RANGES_PER_ACK_MAX:
         raise Malformed("ack.holes", f"{count} is over the limit of {MISSING_RANGES_PER_ACK_MAX}")
     holes = tuple(_SEQ_RANGE_STRUCT.unpack(reader.take("ack.hole", _SEQ_RANGE_STRUCT.size)) for _ in range(count))
-    return Ack(_view_id(seq, coordinator), held, holes)
+    return Ack(_validated_view_id(seq, coordinator), held, holes)
 
 
 def _parse_flag(field: str, value: int) -> bool:
@@ -410,22 +418,22 @@ def _write_view(writer: Writer, view: ViewId) -> Writer:
 
 def _read_view(reader: Reader) -> ViewId:
     seq, coordinator = _VIEW_ID_STRUCT.unpack(reader.take("view", _VIEW_ID_STRUCT.size))
-    return _view_id(seq, coordinator)
+    return _validated_view_id(seq, coordinator)
 
 
 @lru_cache(maxsize=16)  # nearly all packets refer to the same one or two views
-def _view_id(seq: int, coordinator: int) -> ViewId:
+def _validated_view_id(seq: int, coordinator: int) -> ViewId:
     if seq > VIEW_NUMBER_MAX:
         raise Malformed("view.seq", f"{seq} is over the limit of {VIEW_NUMBER_MAX}")
     return ViewId(seq, NodeId(coordinator))
 
 
 def _write_incarnation(writer: Writer, incarnation: Incarnation) -> Writer:
-    return writer.raw(_INCARNATION.pack(incarnation.node, incarnation.boot))
+    return writer.raw(_INCARNATION_STRUCT.pack(incarnation.node, incarnation.boot))
 
 
 def _read_incarnation(reader: Reader) -> Incarnation:
-    node, boot = _INCARNATION.unpack(reader.take("life", _INCARNATION.size))
+    node, boot = _INCARNATION_STRUCT.unpack(reader.take("life", _INCARNATION_STRUCT.size))
     return Incarnation(NodeId(node), boot)
 
 
@@ -463,18 +471,21 @@ def _read_gossip(reader: Reader) -> Gossip:
     lives = [_read_incarnation(reader) for _ in range(reader.u16("gossip.lives", REACHABILITY_ROWS_MAX))]
     _require_ascending("gossip.lives", lives)
     width = (len(lives) + 7) // 8
-    views = [(_read_view(reader), _read_bitmap(lives, width, reader)) for _ in range(reader.u16("gossip.views", len(lives)))]
+    views = [
+        (_read_view(reader), _read_incarnation_bitmap(lives, width, reader))
+        for _ in range(reader.u16("gossip.views", len(lives)))
+    ]
     rows = []
     for _ in range(reader.u16("gossip.rows", len(lives))):
         at = reader.u16("gossip.row", len(lives) - 1)
         version = reader.u32("gossip.version")
         view = reader.u16("gossip.view", len(views) - 1)
-        rows.append(ReachabilityRow(lives[at], version, _read_bitmap(lives, width, reader), *views[view]))
+        rows.append(ReachabilityRow(lives[at], version, _read_incarnation_bitmap(lives, width, reader), *views[view]))
     _require_ascending("gossip.rows", [row.incarnation for row in rows])
     return Gossip(tuple(rows))
 
 
-def _read_bitmap(incarnations: Sequence[Incarnation], width: int, reader: Reader) -> tuple[Incarnation, ...]:
+def _read_incarnation_bitmap(incarnations: Sequence[Incarnation], width: int, reader: Reader) -> tuple[Incarnation, ...]:
     """Read a bitmap of `width` bytes and return the incarnations whose bits are set."""
     bits = int.from_bytes(reader.take("gossip.bits", width), "big")
     if bits >> len(incarnations):
@@ -512,7 +523,7 @@ def _write_accept(record: Accept) -> bytes:
     )
 
 
-def _read_level(reader: Reader) -> int:
+def _read_protocol_version(reader: Reader) -> int:
     """Read the protocol version at the end of a record, or return 1 if there is none.
 
     Release 0.3.0 omits the field as long as its cluster uses version 1.
@@ -537,7 +548,7 @@ def _read_install(reader: Reader) -> Install:
         for _ in range(count)
     ]
     _validate_members("install.origins", view, [origin.incarnation.node for origin in origins])
-    return Install(view, tuple(origins), _read_level(reader))
+    return Install(view, tuple(origins), _read_protocol_version(reader))
 
 
 def _validate_members(field: str, view: ViewId, nodes: list[NodeId]) -> None:
@@ -582,7 +593,7 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
 _READERS: dict[int, Callable[[Reader], Record]] = {
     2: _read_gossip,
     3: _read_propose,
-    4: lambda r: Accept(_read_view(r), _read_view(r), r.u64("accept.held"), read_peer_votes(r), _read_level(r)),
+    4: lambda r: Accept(_read_view(r), _read_view(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)),
     5: lambda r: Refuse(_read_view(r), _read_view(r)),
     6: lambda r: Recover(_read_view(r), _read_view(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
     7: lambda r: Ready(_read_view(r)),
@@ -594,10 +605,10 @@ _READERS: dict[int, Callable[[Reader], Record]] = {
     13: lambda r: Progress(_read_view(r), r.u64("progress.stable")),
     14: lambda r: Leaving(_read_flag(r, "leaving.answer")),
     15: lambda r: FileVersionNotice(*_read_file_version(r), _read_flag(r, "file.asks"), _read_flag(r, "file.wanted")),
-    16: lambda r: FileTransfer(*_read_file_version(r), r.text("file.text", FILE_BYTES_MAX)),
+    16: lambda r: FileTransfer(*_read_file_version(r), r.text("file.text", COROSYNC_CONF_BYTES_MAX)),
     17: lambda r: FileRequest(r.u64("file.number")),
     18: lambda r: FileReply(
-        r.u64("file.number"), r.text("file.text", FILE_BYTES_MAX), r.text("file.fault", FAULT_TEXT_BYTES_MAX)
+        r.u64("file.number"), r.text("file.text", COROSYNC_CONF_BYTES_MAX), r.text("file.fault", FILE_READ_ERROR_BYTES_MAX)
     ),
 }
 

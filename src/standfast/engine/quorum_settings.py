@@ -89,10 +89,12 @@ def resolve_quorum_rules(settings: QuorumSettings, votes_by_node: Mapping[NodeId
         tracks_expected_votes=settings.expected_votes_tracking or settings.allow_downscale,
         device_votes=device_votes,
     )
-    return _without_contradictions(rules, votes_by_node)
+    return _resolve_contradictory_rules(rules, votes_by_node)
 
 
-def _without_contradictions(rules: QuorumRules, votes_by_node: Mapping[NodeId, int]) -> tuple[QuorumRules, tuple[Report, ...]]:
+def _resolve_contradictory_rules(
+    rules: QuorumRules, votes_by_node: Mapping[NodeId, int]
+) -> tuple[QuorumRules, tuple[Report, ...]]:
     reports: list[Report] = []
     # With a quorum device, votequorum ignores two_node and does not allow auto_tie_breaker or last_man_standing.
     if rules.device_votes:
@@ -139,7 +141,7 @@ _VALID_FLAGS_MASK = _FLAG_QUORATE | _FLAG_LEAVING | _FLAG_WAIT_FOR_ALL | _FLAG_H
 """All flag bits that a node's vote announcement may have. The first three equal NODE_FLAGS_* in Corosync."""
 
 QUORUM_FILE = "quorum"
-_STORED_VERSION = 1
+_QUORUM_FILE_FORMAT_VERSION = 1
 
 
 LOST_NODE_STOP_WAIT_US_MAX = 2 * 3600 * US_PER_S
@@ -240,15 +242,15 @@ class StoredQuorum:
     highest_expected_votes: int
 
 
-def write_stored_quorum(stored: StoredQuorum) -> bytes:
-    return Writer().u8(_STORED_VERSION).u32(stored.highest_expected_votes).done()
+def encode_stored_quorum(stored: StoredQuorum) -> bytes:
+    return Writer().u8(_QUORUM_FILE_FORMAT_VERSION).u32(stored.highest_expected_votes).done()
 
 
-def read_stored_quorum(data: bytes) -> StoredQuorum:
-    """Decode the output of `write_stored_quorum`. Raise Malformed if it is invalid."""
+def decode_stored_quorum(data: bytes) -> StoredQuorum:
+    """Decode the output of `encode_stored_quorum`. Raise Malformed if it is invalid."""
     reader = Reader(data)
     version = reader.u8("version")
-    if version != _STORED_VERSION:
+    if version != _QUORUM_FILE_FORMAT_VERSION:
         raise Malformed("version", f"{version} is unknown")
     remembered = StoredQuorum(reader.u32("highest_expected_votes", VOTES_MAX))
     reader.end()
@@ -260,7 +262,7 @@ def load_stored_quorum_file(data: bytes | None) -> StoredQuorum | None:
     if data is None:
         return None
     try:
-        return read_stored_quorum(data)
+        return decode_stored_quorum(data)
     except Malformed as bad:
         what = f"the file {QUORUM_FILE} in the engine's state directory is damaged"
         remedy = "remove it if the votes in corosync.conf are correct"

@@ -43,14 +43,14 @@ class ViewNumbers:
         """Record that view number `seq` is about to be used, and reserve a new block on disk if necessary."""
         self.seq = max(self.seq, seq)
         if self.seq > self.limit:
-            self._reserve()
+            self._reserve_next_block()
 
     def reserve_ahead(self) -> None:
         """Reserve a new block of view numbers if few are left, so that a later view change need not wait for the disk."""
         if self.limit - self.seq < RESERVED_NUMBERS_LOW_WATER_MARK:
-            self._reserve()
+            self._reserve_next_block()
 
-    def _reserve(self) -> None:
+    def _reserve_next_block(self) -> None:
         self.limit = self.seq + RESERVATION_BLOCK_SIZE
         self._persist(VIEW_NUMBER_FILE, encode_view_number_file(self.limit))
 

@@ -17,7 +17,7 @@ from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import printable_line
 from standfast.executor.exit_status import LOG_TO_STDERR_ENV_VARIABLE, REASON_PREFIX, Outcome, is_filesystem_write_test
 
-VALUE_BYTES_MAX = 64 * 1024
+PARAMETER_VALUE_BYTES_MAX = 64 * 1024
 """The maximum size of one parameter value. The kernel allows 128 KiB per environment string."""
 
 PARAMETERS_MAX = 1024
@@ -37,7 +37,7 @@ _ACTION_NAME_PATTERN = re.compile(r"[a-z][a-z_-]{0,63}", re.ASCII)
 UNIT_SUFFIXES = (".service", ".socket", ".mount", ".timer", ".path")
 """The systemd unit types that can be resources (Pacemaker's systemd_unit_extension). A name without a suffix is a service."""
 
-_UNIT_VERBS = {"start": "start", "stop": "stop", "monitor": "status", "status": "status", "restart": "restart"}
+_SYSTEMD_VERB_BY_ACTION = {"start": "start", "stop": "stop", "monitor": "status", "status": "status", "restart": "restart"}
 
 _AGENT_PACKAGE_HINTS = {
     "heartbeat": "resource-agents",
@@ -98,7 +98,7 @@ def build_agent_invocation(request: Request, settings: Settings) -> ProcessInvoc
     if agent.standard is AgentClass.OCF:
         return ProcessInvocation((agent_path(agent, settings), request.action), ocf_environment(request, settings))
     if agent.standard is AgentClass.SYSTEMD:
-        return unit_invocation(request)
+        return systemd_unit_invocation(request)
     if agent.standard in (AgentClass.LSB, AgentClass.SERVICE):
         action = "status" if request.action == "monitor" else request.action
         return ProcessInvocation((agent_path(agent, settings), action), base_environment(settings))
@@ -139,11 +139,11 @@ def fence_agent_stdin(request: Request) -> bytes:
     return "".join(f"{name}={value}\n" for name, value in lines.items()).encode()
 
 
-def unit_invocation(request: Request) -> SystemdUnitInvocation:
+def systemd_unit_invocation(request: Request) -> SystemdUnitInvocation:
     """Return the systemd unit and verb for the operation. Raise Refused for an invalid unit name or an unsupported action."""
     name = request.agent.type
     _check_name("unit", _UNIT_NAME_PATTERN, name, str(request.agent))
-    verb = _UNIT_VERBS.get(request.action)
+    verb = _SYSTEMD_VERB_BY_ACTION.get(request.action)
     if verb is None:
         what = f"Action {request.action} not implemented for systemd resources"
         raise Refused(error("executor.action", what, where=request.resource))
@@ -248,8 +248,8 @@ def _check_parameter(resource: str, name: str, value: str) -> None:
         raise _invalid_parameter_error(resource, f"the value of {name} is not valid Unicode") from bad
     if "\0" in value:
         raise _invalid_parameter_error(resource, f"the value of {name} contains a NUL character")
-    if length > VALUE_BYTES_MAX:
-        raise _invalid_parameter_error(resource, f"the value of {name} is longer than {VALUE_BYTES_MAX} bytes")
+    if length > PARAMETER_VALUE_BYTES_MAX:
+        raise _invalid_parameter_error(resource, f"the value of {name} is longer than {PARAMETER_VALUE_BYTES_MAX} bytes")
 
 
 def _invalid_parameter_error(resource: str, problem: str) -> Refused:

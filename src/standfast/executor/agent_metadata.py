@@ -86,13 +86,13 @@ class AgentMetadata:
         settled: set[str] = set()
         for parameter in sorted(self.parameters, key=lambda each: each.deprecated):
             if parameter.required and parameter.name not in settled:
-                names = self._all_names(parameter)
+                names = self._name_and_aliases(parameter)
                 settled |= names
                 if names.isdisjoint(given_names):
                     missing.append(parameter)
         return missing
 
-    def _all_names(self, parameter: Parameter) -> set[str]:
+    def _name_and_aliases(self, parameter: Parameter) -> set[str]:
         """Return every name of a parameter, which may have been renamed more than once."""
         families = [{each.name, *each.other_names} for each in self.parameters if each.other_names]
         names = {parameter.name}
@@ -162,7 +162,7 @@ def parse(xml: bytes) -> AgentMetadata:
 def _parse_parameters(root: etree._Element) -> Iterator[Parameter]:
     seen: set[str] = set()
     for element in _children(root, "parameters", "parameter", PARAMETERS_MAX):
-        name = _name_attribute(element)
+        name = _validated_name_attribute(element)
         if name in seen:
             continue
         seen.add(name)
@@ -197,7 +197,7 @@ def _parameter_aliases(parameter: etree._Element) -> tuple[str, ...]:
 def _parse_actions(root: etree._Element) -> Iterator[Action]:
     for element in _children(root, "actions", "action", ACTIONS_MAX):
         yield Action(
-            name=_name_attribute(element),
+            name=_validated_name_attribute(element),
             timeout=_shortened_text(element.get("timeout", "")),
             interval=_shortened_text(element.get("interval", "")),
             role=_shortened_text(element.get("role", "")),
@@ -213,7 +213,7 @@ def _children(root: etree._Element, group: str, tag: str, limit: int) -> list[et
     return found
 
 
-def _name_attribute(element: etree._Element) -> str:
+def _validated_name_attribute(element: etree._Element) -> str:
     name = element.get("name", "")
     if not name or len(name) > NAME_CHARS_MAX or printable_line(name) != name:
         raise Malformed(str(element.tag), f"line {element.sourceline}: {printable_line(name, 40)!r} is not a name")

@@ -48,7 +48,7 @@ TERM_GRACE_MS = 1_000
 SIGKILL_REPEAT_INTERVAL_MS = 10_000
 """The interval for repeating SIGKILL, which a process in uninterruptible sleep survives."""
 
-STALL_THRESHOLD_MS = 1_000
+EXECUTOR_STALL_THRESHOLD_MS = 1_000
 """How late the executor's timer may fire before the executor counts as having stalled.
 
 An operation that timed out during such a stall gets this much extra time, once.

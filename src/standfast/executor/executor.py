@@ -44,7 +44,7 @@ from standfast.base.operations import (
 from standfast.base.report import LogReport, Refused, Report, error, notice, warning
 from standfast.executor import agent_environment, agent_timeouts, exit_status
 from standfast.executor.agent_metadata import printable_line
-from standfast.executor.agent_timeouts import STALL_THRESHOLD_MS, next_kill_time_us, unkillable_process_report
+from standfast.executor.agent_timeouts import EXECUTOR_STALL_THRESHOLD_MS, next_kill_time_us, unkillable_process_report
 from standfast.executor.executor_effects import (
     CancelRecurring,
     DelayedStartsDropped,
@@ -159,7 +159,7 @@ class Executor:
         touched = self._resource_of_event(event)
         self._dispatch(event, due)
         for resource in (*due, touched):
-            self._update_schedule(resource)
+            self._reschedule_resource(resource)
         while self._start_due_jobs():
             # A job that completes without running an agent frees its resource for the next job, so start jobs repeatedly.
             # Each iteration removes a job from a queue, so the loop ends.
@@ -194,7 +194,7 @@ class Executor:
             case _:
                 return ""
 
-    def _update_schedule(self, resource: str) -> None:
+    def _reschedule_resource(self, resource: str) -> None:
         self._agenda.reschedule_resource(self._now_us, resource, self._queues.get(resource))
 
     def _dispatch(self, event: ExecutorInput, due_resources: list[str]) -> None:
@@ -219,7 +219,7 @@ class Executor:
                 self._on_timer(due_resources)
 
     def _enqueue(self, request: Request) -> None:
-        request = self._started.with_implementation_of_start(request)
+        request = self._started.with_ip_agent_used_at_start(request)
         job = QueuedOperation(
             request,
             self._allocate_call_id(),
@@ -229,7 +229,7 @@ class Executor:
         queue = self._queues.get(request.resource)
         if queue is None:
             if len(self._queues) >= RESOURCES_MAX:
-                self._refuse_job(job, f"more than {RESOURCES_MAX} resources have operations in progress")
+                self._refuse_job_over_limit(job, f"more than {RESOURCES_MAX} resources have operations in progress")
                 return
             queue = OperationQueue(request.resource)
             self._queues[request.resource] = queue
@@ -238,7 +238,7 @@ class Executor:
         elif request.action not in READ_ONLY_ACTIONS:
             self._cancel_superseded_jobs(queue, _CANCELLED_BY_STOP if request.action == "stop" else frozenset())
         if len(queue.waiting) >= QUEUED_PER_RESOURCE_MAX:
-            self._refuse_job(job, f"{QUEUED_PER_RESOURCE_MAX} operations of {request.resource} are already queued")
+            self._refuse_job_over_limit(job, f"{QUEUED_PER_RESOURCE_MAX} operations of {request.resource} are already queued")
             return
         queue.waiting.append(job)
 
@@ -300,7 +300,7 @@ class Executor:
         self._report_result_if_changed(job, Outcome(OpStatus.DONE, event.rc, reason), self._wall_s)
 
     def _on_timer(self, due: list[str]) -> None:
-        was_stalled = self._armed_us is not None and self._now_us - self._armed_us > STALL_THRESHOLD_MS * US_PER_MS
+        was_stalled = self._armed_us is not None and self._now_us - self._armed_us > EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
         self._armed_us = None
         for queue in [self._queues[resource] for resource in due]:
             run = queue.active
@@ -309,7 +309,7 @@ class Executor:
                     # The executor itself was stalled, so the agent's result may already be waiting to be read.
                     # Extend the operation's deadline once before declaring a timeout.
                     run.has_grace = True
-                    run.deadline_us = self._now_us + STALL_THRESHOLD_MS * US_PER_MS
+                    run.deadline_us = self._now_us + EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
                 else:
                     self._advance_run_state(run, RunStateEvent.DEADLINE)
             self._time_out_blocked_jobs(queue)
@@ -355,7 +355,7 @@ class Executor:
             # The monitor of a systemd unit has timed out, either because the unit is slow or because systemd hangs.
             # To find out which, send KillAgent: our D-Bus client then reports the cause at once.
             run.has_queried_systemd = True
-            run.deadline_us = self._now_us + STALL_THRESHOLD_MS * US_PER_MS
+            run.deadline_us = self._now_us + EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
             self._out.append(KillAgent(run.run, force=False))
             return
         # If the operation itself has finished and only the following meta-data query timed out, keep its outcome.
@@ -453,7 +453,7 @@ class Executor:
             recurring = job.request.interval_ms > 0
             if job.request.native or room[recurring] > 0:
                 is_started = self._start_job(queue, job)
-                self._update_schedule(queue.resource)
+                self._reschedule_resource(queue.resource)
                 if not is_started:
                     refused = True
                 elif not job.request.native:
@@ -486,7 +486,7 @@ class Executor:
                 effect = agent_environment.build_agent_invocation(request, self._settings)
                 kind = RunKind.UNIT if isinstance(effect, agent_environment.SystemdUnitInvocation) else RunKind.AGENT
             except Refused as refused:
-                refusal = exit_status.outcome_of_refusal(refused.reports[0])
+                refusal = exit_status.outcome_of_refused_operation(refused.reports[0])
 
         deadline_us = self._now_us + (request.timeout_ms + self._settings.patience_ms) * US_PER_MS
         queue_ms = (self._now_us - job.due_us) // US_PER_MS
@@ -516,10 +516,10 @@ class Executor:
 
     def _fall_back_to_systemd_unit(self, run: JobExecution) -> None:
         try:
-            unit = agent_environment.unit_invocation(run.pending_job.request)
+            unit = agent_environment.systemd_unit_invocation(run.pending_job.request)
         except Refused as refused:
             self._release_finished_run(run)
-            self._report_run_outcome(run, exit_status.outcome_of_refusal(refused.reports[0]))
+            self._report_run_outcome(run, exit_status.outcome_of_refused_operation(refused.reports[0]))
             return
         self._assign_new_run_id(run)
         run.kind = RunKind.UNIT
@@ -609,7 +609,7 @@ class Executor:
         if job.last_reported is None:
             self._report_result(job, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
 
-    def _refuse_job(self, job: QueuedOperation, reason: str) -> None:
+    def _refuse_job_over_limit(self, job: QueuedOperation, reason: str) -> None:
         what = f"{job.request.key} is refused"
         self._log(error("executor.full", what, reason, "wait for the operations in progress", job.request.resource))
         self._report_result(job, Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, reason), self._wall_s)

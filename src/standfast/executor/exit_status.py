@@ -103,7 +103,7 @@ _FAULTS: dict[ProcessFault, tuple[OpStatus, Rc]] = {
 }
 
 
-def outcome_of_refusal(report: Report) -> Outcome:
+def outcome_of_refused_operation(report: Report) -> Outcome:
     """Return the outcome of an operation that was refused, before its agent ran, for an invalid name or value.
 
     Such an operation would fail on any other node too.

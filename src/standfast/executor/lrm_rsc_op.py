@@ -130,7 +130,7 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
     """
     if result.request.action in UNRECORDED_OPERATIONS or result.status is OpStatus.CANCELLED:
         return ()
-    ids = _entry_ids(result)
+    ids = _history_entry_ids(result)
     has_remark = is_disk_full(result) or has_reason_code(result.reason, ReasonCode.ALSO_CLAIMED)
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_attributes(result, node, reason), *_digests(result.request, metadata))
@@ -180,7 +180,7 @@ def failure_entry_id_to_delete(result: Result) -> str | None:
     return None
 
 
-def _entry_ids(result: Result) -> tuple[str, ...]:
+def _history_entry_ids(result: Result) -> tuple[str, ...]:
     request = result.request
     if request.action in _MIGRATION_ACTIONS:
         return (request.key,)

@@ -10,7 +10,7 @@ from standfast.base.operations import Agent, AgentClass, AgentExited, OpStatus, 
 from standfast.executor.agent_metadata import AgentMetadata, parse
 from standfast.executor.exit_status import Outcome, is_running_exit_code
 
-_ACTIONS_WITH_LIVE_PARAMETERS = frozenset({"start", "monitor", "status", "reload", "reload-agent"})
+_ACTIONS_WHOSE_PARAMETERS_ARE_CACHED = frozenset({"start", "monitor", "status", "reload", "reload-agent"})
 
 
 class StartParameterCache:
@@ -28,7 +28,7 @@ class StartParameterCache:
         self._limit = limit
         self._known: dict[str, Request] = {}
 
-    def with_implementation_of_start(self, request: Request) -> Request:
+    def with_ip_agent_used_at_start(self, request: Request) -> Request:
         """Return `request`, changed to use the same implementation of IPaddr2 that started the failover IP.
 
         The meta-attribute `native` selects either the built-in agent or the shell agent, and may change while the IP is up. If
@@ -51,7 +51,9 @@ class StartParameterCache:
         """Remember the parameters of a resource that is now running, or forget them after a successful stop."""
         if request.action == "stop" and rc == Rc.OK:
             self._known.pop(request.resource, None)
-        elif request.action in _ACTIONS_WITH_LIVE_PARAMETERS and is_running_exit_code(rc) and len(self._known) < self._limit:
+        elif (
+            request.action in _ACTIONS_WHOSE_PARAMETERS_ARE_CACHED and is_running_exit_code(rc) and len(self._known) < self._limit
+        ):
             # A recurring monitor may have newer parameters than the start had, so it must not overwrite the stored ones.
             if request.interval_ms:
                 self._known.setdefault(request.resource, request)

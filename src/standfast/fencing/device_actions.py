@@ -40,7 +40,7 @@ from standfast.fencing.fencing_effects import (
     RunnerInput,
 )
 
-XML_BYTES_MAX = 1024 * 1024
+AGENT_METADATA_BYTES_MAX = 1024 * 1024
 SBIN = "/usr/sbin"
 _AGENT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}", re.ASCII)
 _CLUSTER_PARAMETER_PATTERN = re.compile(
@@ -68,7 +68,7 @@ class AgentCapabilities:
 def parse_capabilities(xml: bytes) -> AgentCapabilities | None:
     """Parse a fence agent's capabilities from its meta-data. Return None if the meta-data is unreadable or lists no actions."""
     parser = etree.XMLParser(resolve_entities=False, no_network=True, load_dtd=False, huge_tree=False, remove_comments=True)
-    if len(xml) > XML_BYTES_MAX:
+    if len(xml) > AGENT_METADATA_BYTES_MAX:
         return None
     try:
         root = etree.fromstring(xml.strip(), parser)
@@ -140,7 +140,7 @@ def target_port_name(job: Job) -> str:
 
 JOBS_MAX = 256
 JOB_RESULTS_KEPT_MAX = 256
-TERM_GRACE_US = 1_000_000
+SIGTERM_GRACE_US = 1_000_000
 RETRY_PAUSE_US = 1_000_000
 STATUS_CHECKS_MAX = 5
 """After an `off`, the status is checked up to this many times, a second apart. If the target is still on, the job fails."""
@@ -411,7 +411,7 @@ class FencingJobRunner:
             case FencingJobStage.ABILITIES:
                 self._on_metadata(work, event)
             case FencingJobStage.CHECK:
-                self._on_can_fence_result(work, event)
+                self._on_host_check_result(work, event)
             case FencingJobStage.ACT:
                 self._on_action_result(work, event)
             case _:
@@ -435,7 +435,7 @@ class FencingJobRunner:
         self._abilities[active_job.job.agent] = able
         self._check_device_can_fence(active_job)
 
-    def _on_can_fence_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
+    def _on_host_check_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
         names: tuple[str, ...] = ()
         if active_job.check_action == "list":
             names = fencing_devices.host_list(event.stdout.decode(errors="replace")) if event.rc == 0 else ()
@@ -494,7 +494,7 @@ class FencingJobRunner:
         for run, kill_us in self._kill_us.items():
             if self._now_us >= kill_us:
                 self._out.append(KillAgent(run, force=True))
-                self._kill_us[run] = self._now_us + 10 * TERM_GRACE_US
+                self._kill_us[run] = self._now_us + 10 * SIGTERM_GRACE_US
         for work in list(self._works.values()):
             if self._now_us >= work.deadline_us or (work.run and self._now_us >= work.limit_us):
                 self._fail_job_with_timeout(work)
@@ -521,14 +521,14 @@ class FencingJobRunner:
         reason = (
             failure_reasons.agent_timeout_reason(within)
             if stage is FencingJobStage.ACT
-            else failure_reasons.step_timeout_reason(doing)
+            else failure_reasons.agent_query_timeout_reason(doing)
         )
         self._finish_job(active_job, ok=False, reason=reason)
 
     def _terminate_agent(self, active_job: _ActiveJob) -> None:
         if active_job.run:
             self._out.append(KillAgent(active_job.run, force=False))
-            self._kill_us[active_job.run] = self._now_us + TERM_GRACE_US
+            self._kill_us[active_job.run] = self._now_us + SIGTERM_GRACE_US
             active_job.run = 0
 
     def _finish_job(

@@ -19,7 +19,7 @@ def agent_timeout_reason(timeout_ms: int) -> str:
     return f"Fence agent did not complete within {timeout_ms} ms"
 
 
-def step_timeout_reason(step: str) -> str:
+def agent_query_timeout_reason(step: str) -> str:
     """Return the failure message for a fence agent that did not return its meta-data, host list or status in time."""
     return f"no answer in time to {step}"
 

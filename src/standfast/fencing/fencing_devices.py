@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, Pairs
 
-HOSTS_MAX = 4096
+HOST_LIST_ENTRIES_MAX = 4096
 DEFAULT_ATTEMPTS = 2
 
 
@@ -62,14 +62,14 @@ def parse_duration_ms(text: str | None, default_ms: int) -> int:
 def host_list(text: str) -> tuple[str, ...]:
     """Split pcmk_host_list, or the output of an agent's `list` action, at whitespace, commas and semicolons."""
     if text.strip():
-        return tuple(re.split(r"[\s,;]+", text.strip())[:HOSTS_MAX])
+        return tuple(re.split(r"[\s,;]+", text.strip())[:HOST_LIST_ENTRIES_MAX])
     return ()
 
 
 def host_map(text: str) -> dict[str, str]:
     r"""Parse pcmk_host_map, such as `node1:1;node2:2,3`. A backslash escapes the next character (`node1:plug\;1`)."""
     found: dict[str, str] = {}
-    for entry in re.findall(r"(?:\\.|[^;\s\\])+", text)[:HOSTS_MAX]:
+    for entry in re.findall(r"(?:\\.|[^;\s\\])+", text)[:HOST_LIST_ENTRIES_MAX]:
         match = re.match(r"((?:\\.|[^:=\\])+)[:=](.*)", entry)
         if match:
             found[_unescape(match[1])] = _unescape(match[2])

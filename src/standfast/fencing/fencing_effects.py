@@ -106,7 +106,7 @@ class FenceRequested:
 
 
 @dataclass(frozen=True, slots=True)
-class JobReported:
+class FencingJobReported:
     """A node has reported the result of a fencing job."""
 
     node: str
@@ -167,14 +167,14 @@ class FencingDenied:
     reason: str
 
 
-RequestInput = FenceRequested | JobReported | FencingExecutorsChanged | NodesRejoining | NodeConfirmedDown | TimerFired
+RequestInput = FenceRequested | FencingJobReported | FencingExecutorsChanged | NodesRejoining | NodeConfirmedDown | TimerFired
 RunnerInput = RunFencingJob | CancelUnstartedFencingJob | FencingApproved | FencingDenied | AgentExited | TimerFired
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
-class AssignJob:
+class AssignFencingJob:
     """Ask `node` to run a fencing job."""
 
     node: str
@@ -182,7 +182,7 @@ class AssignJob:
 
 
 @dataclass(frozen=True, slots=True)
-class CancelJob:
+class CancelFencingJob:
     """Ask `node` to cancel a fencing job if it still can. The node reports the job's result either way."""
 
     node: str
@@ -236,16 +236,17 @@ class FencingJobFinished:
     ran: FencingJobResult
 
 
-RequestEffect = AssignJob | CancelJob | FencingOperationBegan | FencingOperationEnded | SetTimer | LogReport
+RequestEffect = AssignFencingJob | CancelFencingJob | FencingOperationBegan | FencingOperationEnded | SetTimer | LogReport
 RunnerEffect = RequestFencingApproval | RunAgent | KillAgent | FencingJobFinished | SetTimer | LogReport
 
 
-RECORDS_MAX = 500
+FENCING_RECORDS_MAX = 500
 """The maximum length of the fencing history, the same as Pacemaker's MAX_STONITH_HISTORY."""
 
 
 class FencingHistory:
-    """The history of fencing operations. Invariant (`check`): ids are unique, and there are at most RECORDS_MAX records."""
+    """The history of fencing operations. Invariant (`check`): ids are unique, and there are at most
+    FENCING_RECORDS_MAX records."""
 
     def __init__(self) -> None:
         self._records: dict[str, Record] = {}
@@ -256,8 +257,8 @@ class FencingHistory:
         if old is not None and old.phase is not Phase.PENDING and record.phase is Phase.PENDING:
             return
         self._records[record.id] = record if old is None else replace(record, began_s=min(old.began_s, record.began_s))
-        while len(self._records) > RECORDS_MAX:
-            del self._records[self._oldest_record()]
+        while len(self._records) > FENCING_RECORDS_MAX:
+            del self._records[self._record_id_to_evict()]
 
     def merge(self, records: Iterable[Record]) -> None:
         """Merge in the records from another node's fencing history."""
@@ -293,9 +294,9 @@ class FencingHistory:
         return tuple(record.start for record in last.values())
 
     def check(self) -> None:
-        assert len(self._records) <= RECORDS_MAX
+        assert len(self._records) <= FENCING_RECORDS_MAX
         assert all(key == record.id for key, record in self._records.items())
 
-    def _oldest_record(self) -> str:
+    def _record_id_to_evict(self) -> str:
         ended = [r for r in self._records.values() if r.phase is not Phase.PENDING] or list(self._records.values())
         return min(ended, key=lambda r: (r.completed_s, r.began_s, r.id)).id

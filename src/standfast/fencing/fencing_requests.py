@@ -24,15 +24,15 @@ from standfast.base.fencing_configuration import FenceDevice, FencingConfigurati
 from standfast.base.report import LogReport, Report, notice, warning
 from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, fencing_topology
 from standfast.fencing.fencing_effects import (
-    AssignJob,
-    CancelJob,
+    AssignFencingJob,
+    CancelFencingJob,
     FenceRequested,
     FencingExecutorsChanged,
+    FencingJobReported,
     FencingJobResult,
     FencingOperationBegan,
     FencingOperationEnded,
     Job,
-    JobReported,
     NodeConfirmedDown,
     NodesRejoining,
     RequestEffect,
@@ -41,7 +41,7 @@ from standfast.fencing.fencing_effects import (
 from standfast.fencing.fencing_topology import Step
 
 REQUESTS_MAX = 256
-REQUESTERS_MAX = 64
+REQUESTERS_PER_REQUEST_MAX = 64
 JOB_RESULT_TIMEOUT_MARGIN_MS = 2_000
 """The extra time allowed for a fencing job to reach its node, and for the result to come back.
 
@@ -51,7 +51,7 @@ MANUAL_CONFIRMATION_DELEGATE = "a human"
 
 
 @dataclass(slots=True)
-class _Request:
+class _FencingRequestState:
     """The progress of one request to fence a node.
 
     - `alternatives` are the ways to fence the target that are left, the current one first. Each is a list of device actions.
@@ -99,7 +99,7 @@ class Requests:
         self._entropy = entropy
         self._present: tuple[str, ...] = ()
         self._returning: tuple[str, ...] = ()
-        self._requests: dict[str, _Request] = {}
+        self._requests: dict[str, _FencingRequestState] = {}
         self._count = 0
         self._now_us = 0
         self._out: list[RequestEffect] = []
@@ -109,7 +109,7 @@ class Requests:
         match event:
             case FenceRequested():
                 self._on_request(event)
-            case JobReported(node, ran):
+            case FencingJobReported(node, ran):
                 self._on_job_result(node, ran)
             case FencingExecutorsChanged(present):
                 self._on_executor_nodes_changed(present)
@@ -149,7 +149,7 @@ class Requests:
 
     def _on_request(self, fence_request: FenceRequested) -> None:
         old = self._requests.get(fence_request.target)
-        if old is not None and old.want.action == fence_request.action and len(old.who) < REQUESTERS_MAX:
+        if old is not None and old.want.action == fence_request.action and len(old.who) < REQUESTERS_PER_REQUEST_MAX:
             old.who.append(fence_request.who)
             old.may_lapse &= fence_request.may_lapse
             old.was_away = fence_request.target not in self._present
@@ -183,23 +183,25 @@ class Requests:
         delays_ms = []
         for chain in alternatives:
             for device, action in chain:
-                total_ms += self._timeout_ms((device, action), fence_request)
-                delays_ms.append(fencing_delay.delay_ms(device.parameters, fence_request.target, 0) + self._delay_max_ms(device))
+                total_ms += self._device_action_timeout_ms((device, action), fence_request)
+                delays_ms.append(
+                    fencing_delay.delay_ms(device.parameters, fence_request.target, 0) + self._longest_fencing_delay_ms(device)
+                )
         most_ms = max(delays_ms)
         deadline_us = (
             self._now_us + (total_ms * 12 // 10 + fence_request.delay_ms + most_ms + JOB_RESULT_TIMEOUT_MARGIN_MS) * 1000
         )
-        request = _Request(
+        request = _FencingRequestState(
             name, fence_request, [fence_request.who], list(alternatives), deadline_us, may_lapse=fence_request.may_lapse
         )
         request.was_away = fence_request.target not in self._present
         self._requests[fence_request.target] = request
         under_way = self.ordered.latest_job_for_target(fence_request.target, fence_request.start)
-        if under_way is None or not self._adopt_job(request, under_way):
+        if under_way is None or not self._resume_earlier_job(request, under_way):
             self._out.append(FencingOperationBegan(name, fence_request))
             self._begin_device_action(request)
 
-    def _adopt_job(self, request: _Request, assigned_job: AssignedJob) -> bool:
+    def _resume_earlier_job(self, request: _FencingRequestState, assigned_job: AssignedJob) -> bool:
         """Resume `request` at a fencing job that a previous coordinator (DC) assigned, instead of fencing the target again.
 
         Return False if the job's node is gone, or if the job does not match any device action that `request` needs.
@@ -246,13 +248,13 @@ class Requests:
         self._present = present_nodes
         for request in list(self._requests.values()):
             if request.job is not None and request.node in present_nodes:
-                self._out.append(AssignJob(request.node, request.job))
+                self._out.append(AssignFencingJob(request.node, request.job))
             else:
                 self._on_device_action_failed(request, f"{request.node} was lost while it fenced {request.want.target}")
         for request in list(self._requests.values()):
             self._cancel_if_target_returned(request)
 
-    def _cancel_if_target_returned(self, request: _Request) -> None:
+    def _cancel_if_target_returned(self, request: _FencingRequestState) -> None:
         """Cancel the fencing job of `request` if the lost target node has come back before any device has acted on it."""
         if request.want.target not in (*self._present, *self._returning):
             request.was_away = True
@@ -260,7 +262,7 @@ class Requests:
         elif request.was_away and request.may_lapse and request.step == 0 and request.job is not None:
             request.is_cancelling = True
             reason = f"{request.want.target} came back before it was fenced"
-            self._out.append(CancelJob(request.node, request.job.id, reason))
+            self._out.append(CancelFencingJob(request.node, request.job.id, reason))
 
     def _on_node_confirmed_down(self, target: str) -> None:
         request = self._requests.pop(target, None)
@@ -282,7 +284,7 @@ class Requests:
 
     # ---- how a request goes on -----------------------------------------------------------------------------------
 
-    def _begin_device_action(self, request: _Request) -> None:
+    def _begin_device_action(self, request: _FencingRequestState) -> None:
         device, action = request.alternatives[0][request.step]
         if action == "on" and request.want.action == "reboot" and (device.unfences or device.id in request.took_access):
             self._on_device_action_done(request)
@@ -299,7 +301,7 @@ class Requests:
             request.nodes = itself
         self._assign_device_action_to_node(request)
 
-    def _assign_device_action_to_node(self, request: _Request) -> None:
+    def _assign_device_action_to_node(self, request: _FencingRequestState) -> None:
         device, action = request.alternatives[0][request.step]
         if not request.nodes:
             request.reasons.append(f"no online node may run {device.id}")
@@ -309,7 +311,7 @@ class Requests:
         node = request.nodes.pop(0)
         name = f"{request.id}.{self._entropy[:8]}-{self._count}"
         parameters = device.parameters_on(node)
-        timeout_ms = self._timeout_ms((device, action), request.want)
+        timeout_ms = self._device_action_timeout_ms((device, action), request.want)
         delay_ms = request.want.delay_ms
         if request.delayed or delay_ms < 0:
             delay_ms = -1
@@ -317,16 +319,21 @@ class Requests:
         start = request.want.start
         self._send_job(request, node, Job(name, device.id, device.agent, parameters, target, action, timeout_ms, delay_ms, start))
 
-    def _send_job(self, request: _Request, node: str, job: Job) -> None:
+    def _send_job(self, request: _FencingRequestState, node: str, job: Job) -> None:
         device, _ = request.alternatives[0][request.step]
         request.node = node
         request.job = job
-        patience_ms = job.timeout_ms * 12 // 10 + max(0, job.delay_ms) + self._delay_max_ms(device) + JOB_RESULT_TIMEOUT_MARGIN_MS
+        patience_ms = (
+            job.timeout_ms * 12 // 10
+            + max(0, job.delay_ms)
+            + self._longest_fencing_delay_ms(device)
+            + JOB_RESULT_TIMEOUT_MARGIN_MS
+        )
         request.answer_by_us = self._now_us + patience_ms * 1000
         request.delayed = True
-        self._out.append(AssignJob(node, job))
+        self._out.append(AssignFencingJob(node, job))
 
-    def _on_device_action_done(self, request: _Request) -> None:
+    def _on_device_action_done(self, request: _FencingRequestState) -> None:
         request.step += 1
         if request.step < len(request.alternatives[0]):
             self._begin_device_action(request)
@@ -335,7 +342,7 @@ class Requests:
         else:
             self._try_next_fencing_alternative(request)
 
-    def _on_device_action_failed(self, request: _Request, reason: str, *, unfit: bool = False) -> None:
+    def _on_device_action_failed(self, request: _FencingRequestState, reason: str, *, unfit: bool = False) -> None:
         if request.is_cancelling:
             self._finish_request(request, ok=False, reason=reason, lapsed=True)
             return
@@ -352,7 +359,7 @@ class Requests:
         else:
             self._try_next_fencing_alternative(request)
 
-    def _try_next_fencing_alternative(self, request: _Request) -> None:
+    def _try_next_fencing_alternative(self, request: _FencingRequestState) -> None:
         del request.alternatives[0]
         request.step = 0
         request.is_done = False
@@ -361,7 +368,7 @@ class Requests:
         else:
             self._finish_request(request, ok=False, reason="; ".join(request.reasons[-3:]))
 
-    def _finish_request(self, request: _Request, *, ok: bool, reason: str = "", lapsed: bool = False) -> None:
+    def _finish_request(self, request: _FencingRequestState, *, ok: bool, reason: str = "", lapsed: bool = False) -> None:
         del self._requests[request.want.target]
         if ok:
             self._out.append(LogReport(notice("fencing.done", f"{request.want.target} is fenced ({request.want.action})")))
@@ -369,12 +376,12 @@ class Requests:
         delegate = request.node if ok else ""
         self._out.append(FencingOperationEnded(request.id, request.want, who, ok, delegate, reason, lapsed=lapsed))
 
-    def _timeout_ms(self, step: Step, fence_request: FenceRequested) -> int:
+    def _device_action_timeout_ms(self, step: Step, fence_request: FenceRequested) -> int:
         device, action = step
         return fencing_devices.timeout_ms(device.parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms)
 
     @staticmethod
-    def _delay_max_ms(device: FenceDevice) -> int:
+    def _longest_fencing_delay_ms(device: FenceDevice) -> int:
         given = dict(device.parameters)
         base = [
             fencing_devices.parse_duration_ms(text, 0) for text in (given.get("pcmk_delay_base"), given.get("pcmk_delay_max"))
@@ -404,7 +411,7 @@ def no_device_warning(target: str) -> Report:
     )
 
 
-JOBS_MAX = 256
+ASSIGNED_JOBS_MAX = 256
 
 
 @dataclass(slots=True)
@@ -441,7 +448,7 @@ class AssignedJobs:
     A job counts only for the manager process that ran on the target when the job was assigned. A target that has restarted
     since then is fenced again.
 
-    Invariant (`check`): only the latest job of each fencing operation is stored, and there are at most JOBS_MAX.
+    Invariant (`check`): only the latest job of each fencing operation is stored, and there are at most ASSIGNED_JOBS_MAX.
     """
 
     def __init__(self) -> None:
@@ -456,7 +463,7 @@ class AssignedJobs:
             taken = {known.job.device} if known.ran is not None and known.ran.unfences else set()
             known = AssignedJob(node, job, known.took_access | taken)
         self._jobs[operation_id_of_job(job.id)] = known
-        while len(self._jobs) > JOBS_MAX:
+        while len(self._jobs) > ASSIGNED_JOBS_MAX:
             del self._jobs[next(iter(self._jobs))]
 
     def on_node_reported_jobs(self, node: str, jobs: Collection[Job]) -> None:
@@ -502,5 +509,5 @@ class AssignedJobs:
         return {name: ordered.node for name, ordered in self._jobs.items()}
 
     def check(self) -> None:
-        assert len(self._jobs) <= JOBS_MAX
+        assert len(self._jobs) <= ASSIGNED_JOBS_MAX
         assert all(key == ordered.fencing_operation_id for key, ordered in self._jobs.items())

@@ -9,7 +9,7 @@ from standfast.base.posix_regex import compile_posix_regex
 from standfast.fencing.fencing_devices import WATCHDOG_AGENT, usable_devices
 
 FENCING_ALTERNATIVES_MAX = 64
-PATTERN_CHARS_MAX = 512
+TARGET_PATTERN_CHARS_MAX = 512
 
 Step = tuple[FenceDevice, str]
 """A fencing device and the action that it must perform."""
@@ -70,6 +70,9 @@ def _level_matches_target(level: FenceLevel, target: str, attributes: dict[str, 
     if level.kind == "target-attribute":
         return attributes.get(level.key) == level.value
     try:
-        return len(level.key) <= PATTERN_CHARS_MAX and compile_posix_regex(level.key, re.IGNORECASE).search(target) is not None
+        return (
+            len(level.key) <= TARGET_PATTERN_CHARS_MAX
+            and compile_posix_regex(level.key, re.IGNORECASE).search(target) is not None
+        )
     except re.error:
         return False

@@ -17,8 +17,8 @@ BATCH_ROWS_MAX = 100
 BATCH_BYTES_MAX = 64 * 1024
 PAUSE_AFTER_VIEW_CHANGE_US = 3 * US_PER_S
 """The exchange pauses for this long after a view change, when members have more urgent messages to send."""
-SEND_PAUSE_US = US_PER_S
-DELIVERY_TIMEOUT_US = 15 * US_PER_S
+SEND_INTERVAL_US_MIN = US_PER_S
+BATCH_DELIVERY_TIMEOUT_US = 15 * US_PER_S
 """A batch of entries that has not been delivered within this time counts as lost or rejected."""
 
 
@@ -110,7 +110,7 @@ class EntryExchange:
             return
         node, last = self._gap
         is_anyone_silent = len(self._others) < len(self._members) - 1
-        if is_anyone_silent and now_us - self._since_us < DELIVERY_TIMEOUT_US:
+        if is_anyone_silent and now_us - self._since_us < BATCH_DELIVERY_TIMEOUT_US:
             return
         if all(known.get(node, 0) <= self.highest.get(node, 0) for known in self._others.values()):
             self._gap = None
@@ -142,7 +142,7 @@ class EntryExchange:
 
         Shortly after a view change, also return the members that have not yet announced which entries they have.
         """
-        is_early = now_us - self._since_us < DELIVERY_TIMEOUT_US
+        is_early = now_us - self._since_us < BATCH_DELIVERY_TIMEOUT_US
         return tuple(
             member
             for member in self._members
@@ -169,16 +169,16 @@ class EntryExchange:
         """
         if now_us < self._due_us or len(self._members) < 2:
             return None
-        self._due_us = now_us + SEND_PAUSE_US
+        self._due_us = now_us + SEND_INTERVAL_US_MIN
         self._finish_own_entry_recovery(now_us)
         if self._is_new or self._is_asked:
             asks, self._is_new, self._is_asked = self._is_new, False, False
             return Holdings(self.local, dict(self.highest), asks)
-        if self._under_way_us is not None and now_us - self._under_way_us < DELIVERY_TIMEOUT_US:
+        if self._under_way_us is not None and now_us - self._under_way_us < BATCH_DELIVERY_TIMEOUT_US:
             return None
         for node, number in sorted(self.highest.items()):
             least = min((known.get(node, 0) for known in self._others.values()), default=number)
-            if least < number and self._is_sender_for(node, number):
+            if least < number and self._must_send_entries_of(node, number):
                 self._under_way_us = now_us
                 return node, least
         return None
@@ -210,7 +210,7 @@ class EntryExchange:
         self.highest[message.node] = last
         return tuple(row for row in message.rows if row[0] == message.node and row[1] > mine)
 
-    def _is_sender_for(self, node: str, number: int) -> bool:
+    def _must_send_entries_of(self, node: str, number: int) -> bool:
         """Return True if this member is the one that must send the history entries of `node` to the others.
 
         The sender is the member that has the newest entry of `node`. If several members have it, the lowest node id sends.
@@ -220,7 +220,7 @@ class EntryExchange:
         return all(known.get(node, 0) < number or self.local < other for other, known in self._others.items())
 
 
-def batch_of_rows(sender: NodeId, node: str, after: int, rows: tuple[Row, ...]) -> Part:
+def build_entry_batch(sender: NodeId, node: str, after: int, rows: tuple[Row, ...]) -> Part:
     """Return a message with as many of the history entries `rows` as fit into one batch."""
     size, count = 0, 0
     for row in rows[:BATCH_ROWS_MAX]:

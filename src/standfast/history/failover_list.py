@@ -19,7 +19,7 @@ from standfast.history.history_entries import (
     HEALED,
     LOST,
     MOVED,
-    OUTAGE_BASIS_TEXTS,
+    OUTAGE_MEASUREMENT_TEXT_BY_CAUSE,
     PARTED,
     Entry,
     removed_object_ids,
@@ -36,7 +36,7 @@ The value allows for clock skew, and for the time that an isolated node takes to
 """
 
 METRIC_PERIODS_DAYS = (1, 30)
-METRIC_RETENTION_US = 600 * US_PER_S
+FAILOVER_METRIC_RETENTION_US = 600 * US_PER_S
 """How long a failover stays in the metrics after it happened, even if the same resource fails over again.
 
 Otherwise Prometheus would miss the first of two failovers between two scrapes.
@@ -122,7 +122,7 @@ def find_by_number_or_id(all_failovers: Sequence[Failover], number_or_id: str) -
     return names.get(number_or_id)
 
 
-def entries_around(entries: Iterable[Entry], failover: Failover) -> tuple[Entry, ...]:
+def entries_around_failover(entries: Iterable[Entry], failover: Failover) -> tuple[Entry, ...]:
     """Return the entries of all members from shortly before the failover until shortly after it."""
     first_us, last_us = failover.began_us - BEFORE_US, failover.entry.at_us + AFTER_US
     return tuple(entry for entry in entries if first_us <= entry.at_us <= last_us)
@@ -240,7 +240,7 @@ class PlacementReplay:
             if entry.kind == "ended":
                 self._stops.setdefault(entry.node, []).append(entry.at_us)
             elif entry.kind == "view":
-                for lost in _view_node_names(entry, "left"):
+                for lost in _node_names_in_membership_entry(entry, "left"):
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
             elif _shows_resource_stopped(entry):
                 self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
@@ -264,9 +264,9 @@ class PlacementReplay:
 
         yield entry
         if served is not None and (entry.kind == "failed" or _shows_resource_stopped(entry)):
-            yield from _on_service_ended(entry, served, is_clean_stop=self._is_clean_stop(entry))
+            yield from _on_resource_stopped_or_failed(entry, served, is_clean_stop=self._is_stop_for_node_shutdown(entry))
         elif entry.kind == "view":
-            self._on_view(entry)
+            self._on_membership_change(entry)
         elif entry.kind == "configuration":
             for name in removed_object_ids(entry.facts.get("changes")):
                 if name in self.resources:
@@ -307,9 +307,9 @@ class PlacementReplay:
             entry = replace(entry, facts={name: value for name, value in facts.items() if name != "phases"} | more)
         else:
             if source is None and state.ended is not None and not state.on and not state.is_clone:
-                is_merge = abs(state.ended.at_us - self._merged_us) < SIMULTANEITY_WINDOW_US and not self._is_clean_stop(
-                    state.ended
-                )
+                is_merge = abs(
+                    state.ended.at_us - self._merged_us
+                ) < SIMULTANEITY_WINDOW_US and not self._is_stop_for_node_shutdown(state.ended)
                 entry = _start_entry_with_outage(entry, state.ended, HEALED if is_merge else state.cause, state.fenced)
             state.on.pop(str(source), None)
             state.is_double = False
@@ -319,7 +319,7 @@ class PlacementReplay:
         state.address = str(facts.get("address", state.address))
         return entry
 
-    def _is_clean_stop(self, entry: Entry) -> bool:
+    def _is_stop_for_node_shutdown(self, entry: Entry) -> bool:
         """Return True if the history entry records that a node stopped a resource because the node was shutting down.
 
         Return False if the node stopped it for another reason, for example as a duplicate after a network partition ended.
@@ -329,19 +329,17 @@ class PlacementReplay:
 
     def _kept_running_while_partitioned(self, source: str, takeover: Entry) -> bool:
         """Return True if the supposedly lost node `source` was only partitioned and kept running the resource."""
-        was_there = _has_time_within_window(self._losses.get((source, takeover.node), ()), takeover.at_us)
-        return was_there and not _has_time_within_window(
-            self._ends.get((source, str(takeover.facts["resource"])), ()), takeover.at_us
-        )
+        was_there = _is_any_time_near(self._losses.get((source, takeover.node), ()), takeover.at_us)
+        return was_there and not _is_any_time_near(self._ends.get((source, str(takeover.facts["resource"])), ()), takeover.at_us)
 
-    def _on_view(self, view: Entry) -> None:
-        left, members = _view_node_names(view, "left"), _view_node_names(view, "members")
+    def _on_membership_change(self, view: Entry) -> None:
+        left, members = _node_names_in_membership_entry(view, "left"), _node_names_in_membership_entry(view, "members")
         for node in left:
             self._loss_views.setdefault(node, view)
         for node in members:
             if node != view.node:
                 self._loss_views.pop(node, None)
-        if _view_node_names(view, "joined") and len(members) > 1:
+        if _node_names_in_membership_entry(view, "joined") and len(members) > 1:
             self._merged_us = view.at_us
         elif not left:
             return
@@ -358,7 +356,7 @@ class PlacementReplay:
                 del self._lost[resource]
 
 
-def _view_node_names(view: Entry, field_name: str) -> tuple[str, ...]:
+def _node_names_in_membership_entry(view: Entry, field_name: str) -> tuple[str, ...]:
     """Return the node names that a history entry about a membership change lists under `field_name`, such as "members".
 
     Return no names if the value is not a list, because another release may have stored it differently.
@@ -367,14 +365,14 @@ def _view_node_names(view: Entry, field_name: str) -> tuple[str, ...]:
     return tuple(map(str, found)) if isinstance(found, list | tuple) else ()
 
 
-def _silence_before_view_ms(view: Entry, node: str) -> int:
+def _silence_before_node_loss_ms(view: Entry, node: str) -> int:
     """Return how long `node` had been silent before the membership change `view` removed it, or 0 if that was not recorded."""
     by_node = view.facts.get("silent_ms")
     silent_ms = by_node.get(node) if isinstance(by_node, dict) else None
     return silent_ms if isinstance(silent_ms, int) else 0
 
 
-def _has_time_within_window(times_us: Sequence[int], at_us: int) -> bool:
+def _is_any_time_near(times_us: Sequence[int], at_us: int) -> bool:
     """Return True if any of the ascending `times_us` is within SIMULTANEITY_WINDOW_US of `at_us`."""
     return bisect_right(times_us, at_us + SIMULTANEITY_WINDOW_US) > bisect_left(times_us, at_us - SIMULTANEITY_WINDOW_US)
 
@@ -386,7 +384,7 @@ def _shows_resource_stopped(entry: Entry) -> bool:
     return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_CODES
 
 
-def _on_service_ended(entry: Entry, state: ReplayedResourceState, *, is_clean_stop: bool) -> Iterator[Entry]:
+def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *, is_clean_stop: bool) -> Iterator[Entry]:
     if state.ended is not None and state.cause == MOVED and entry.kind == "failed":
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         why = {"reason": entry.facts.get("reason", "")}
@@ -416,10 +414,10 @@ def _start_entry_with_outage(entry: Entry, stop_entry: Entry, cause: str, fenced
     gap_ms = max(0, entry.at_us - stop_entry.at_us) / US_PER_MS
     basis = f"from its end on {stop_entry.node} to the service on {entry.node}, by the clocks of both"
     if cause == LOST:
-        silent_ms = _silence_before_view_ms(stop_entry, fenced_node)
+        silent_ms = _silence_before_node_loss_ms(stop_entry, fenced_node)
         basis = f"from the view without {fenced_node} to the service here"
         if silent_ms:
-            basis = OUTAGE_BASIS_TEXTS[LOST].format(node=fenced_node)
+            basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST].format(node=fenced_node)
         more = {"from": fenced_node, "cause": LOST, "unserved_ms": round(silent_ms + gap_ms, 1), "basis": basis}
         return replace(entry, facts={**entry.facts, **more})
     reason = {"reason": stop_entry.facts["reason"]} if cause == FAILED and stop_entry.facts.get("reason") else {}
@@ -446,7 +444,7 @@ def history_metrics(history: Sequence[Entry] | PlacementReplay, now_us: int) -> 
         yield "last_change_seconds", "Seconds since the last change", {"of": change}, max(0, now_us - at_us) / US_PER_S
     found = list(failovers(where))
     last: dict[str, Failover] = {failover.resource: failover for failover in found}
-    shown = [one for one in found if one is last[one.resource] or one.entry.at_us > now_us - METRIC_RETENTION_US]
+    shown = [one for one in found if one is last[one.resource] or one.entry.at_us > now_us - FAILOVER_METRIC_RETENTION_US]
     latest = {(one.resource, one.cause, one.source, one.target): one for one in shown}
     for failover in latest.values():
         labels = {"resource": failover.resource, "cause": failover.cause, "from": failover.source, "to": failover.target}

@@ -36,7 +36,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import US_PER_MS
-from standfast.base.secret_values import ALERT_RECIPIENT_NAME, SECRET_MASK, masked_value
+from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 
 FACTS_BYTES_MAX = 4096
 TEXT_CHARS_MAX = 500
@@ -73,7 +73,7 @@ The node's failover IPs were then released, but its other services kept running.
 ADDRESS_RELEASED_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
 
-OUTAGE_BASIS_TEXTS = {
+OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
     LOST: "from the last heartbeat of {node} to the service here",
     FAILED: "from the failure that was noticed on {node} to the service here; it may have begun before it was noticed",
     MOVED: "from the order to stop on {node} to the service here",
@@ -81,7 +81,7 @@ OUTAGE_BASIS_TEXTS = {
 }
 
 CHANGE_SUMMARY_TEXTS_MAX = 12
-XML_CHARS_MAX = 64 * 1024
+PARSED_CHANGE_XML_CHARS_MAX = 64 * 1024
 """The size limit for parsing the XML of a configuration change, so that describing the change causes no delay.
 
 For a larger change, the history records only which part of the CIB was changed.
@@ -234,7 +234,7 @@ class Takeover:
         facts |= {"from": self.outage.node, "cause": self.outage.cause}
         if self.outage.reason:
             facts["reason"] = self.outage.reason
-        basis = OUTAGE_BASIS_TEXTS[self.outage.cause].format(node=self.outage.node)
+        basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[self.outage.cause].format(node=self.outage.node)
         if self.outage.reason == NO_MANAGER_REASON and not self.address:
             return facts | {"unserved_ms": 0.0, "basis": f"assuming that it kept running on {self.outage.node} without a manager"}
         if self.outage.reason == NO_MANAGER_REASON:
@@ -242,10 +242,12 @@ class Takeover:
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
         facts |= {"unserved_ms": _us_to_rounded_ms(self.served_us - began_us), "basis": basis}
-        facts["phases"] = [[name, _us_to_rounded_ms(us)] for name, us in self._phases(began_us, known.lost_us if is_known else 0)]
+        facts["phases"] = [
+            [name, _us_to_rounded_ms(us)] for name, us in self._phase_durations(began_us, known.lost_us if is_known else 0)
+        ]
         return facts
 
-    def _phases(self, began_us: int, lost_us: int) -> Iterator[tuple[str, int]]:
+    def _phase_durations(self, began_us: int, lost_us: int) -> Iterator[tuple[str, int]]:
         """Yield the name and duration of each phase of the takeover.
 
         If the end of a phase is unknown, or precedes the outage, the phase is merged into the next one.
@@ -278,12 +280,12 @@ def summarize_cib_change(operations: Sequence[Any], root: etree._Element) -> lis
     told = [operation for operation in operations[:CHANGE_SUMMARY_TEXTS_MAX] if isinstance(operation, dict)]
     written = [element for operation in told if (element := _parse_change_xml(str(operation.get("xml") or ""))) is not None]
     kept = {str(item.get("id")) for element in written for item in element.iter() if item.get("id")}
-    found = [_without_xpath_values(text) for operation in told for text in _describe_operation(operation, root, kept)]
+    found = [_mask_xpath_values(text) for operation in told for text in _describe_operation(operation, root, kept)]
     found += [f"{len(operations) - CHANGE_SUMMARY_TEXTS_MAX} more changes"] if len(operations) > CHANGE_SUMMARY_TEXTS_MAX else []
     return list(dict.fromkeys(found))[:CHANGE_SUMMARY_TEXTS_MAX]
 
 
-def _without_xpath_values(text: str) -> str:
+def _mask_xpath_values(text: str) -> str:
     """Mask the values in the `@value=...` conditions of an XPath, because there is no way to tell whether they are secrets."""
     return _VALUE_IN_XPATH.sub(f"@value={SECRET_MASK}", text)
 
@@ -354,7 +356,7 @@ def _describe_patch(patch: etree._Element) -> Iterator[str]:
 
 
 def _parse_change_xml(xml: str) -> etree._Element | None:
-    if not xml or len(xml) > XML_CHARS_MAX:
+    if not xml or len(xml) > PARSED_CHANGE_XML_CHARS_MAX:
         return None
     try:
         return etree.fromstring(xml.encode(), etree.XMLParser(resolve_entities=False, no_network=True, remove_comments=True))
@@ -362,7 +364,7 @@ def _parse_change_xml(xml: str) -> etree._Element | None:
         return None
 
 
-def _previous_element(item: etree._Element, root: etree._Element) -> etree._Element | None:
+def _element_before_change(item: etree._Element, root: etree._Element) -> etree._Element | None:
     found = root.xpath("configuration//*[@id=$id]", id=item.get("id", ""))
     return found[0] if isinstance(found, list) and found and isinstance(found[0], etree._Element) else None  # noqa: SLF001
 
@@ -377,11 +379,11 @@ def resource_with_new_target_role(change: str) -> str | None:
 
 
 def _describe_difference(item: etree._Element, root: etree._Element, *, is_whole: bool) -> Iterator[str]:
-    before = _previous_element(item, root)
+    before = _element_before_change(item, root)
     members = [
         child
         for child in item.iterchildren("primitive", "group")
-        if before is None and _previous_element(child, root) is not None
+        if before is None and _element_before_change(child, root) is not None
     ]
     # If a new group contains existing resources, leave out their settings, because those settings have not changed.
     for child in members:
@@ -437,7 +439,7 @@ def _settings_of(item: etree._Element) -> dict[str, str]:
                 agent = ":".join(own.pop(part) for part in ("class", "provider", "type") if part in own)
                 own["agent"] = agent.removeprefix("ocf:heartbeat:")
             if element.tag == "recipient" and "value" in own:
-                own[ALERT_RECIPIENT_NAME] = own.pop("value")
+                own[ALERT_RECIPIENT_SETTING_NAME] = own.pop("value")
             found |= {f"{inside}{name}": value for name, value in own.items()}
     return found
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 
 MONITOR_OPERATION = "monitor"
-STATE_OPERATIONS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from", MONITOR_OPERATION)
+OPERATIONS_THAT_SHOW_RESOURCE_STATE = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from", MONITOR_OPERATION)
 
 Json = Mapping[str, Any]
 
@@ -98,9 +98,11 @@ def resource_facts_of(root: etree._Element, resource: str) -> ResourceFacts:
 
     The CIB keeps the last status of a lost node, so the result's `active_on` can include nodes that are down.
     """
-    records = _xpath(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
-    active_on = tuple(next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_running(record))
-    primitives = _xpath(root, "configuration/resources//primitive[@id=$id]", resource)
+    records = _xpath_for_resource_id(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
+    active_on = tuple(
+        next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_lrm_resource_running(record)
+    )
+    primitives = _xpath_for_resource_id(root, "configuration/resources//primitive[@id=$id]", resource)
     address = next((_failover_ip_of(primitive) for primitive in primitives if agent_of(primitive)[2] in ADDRESS_AGENTS), "")
     unmanaged_on = tuple(state.get("uname", "") for state in root.iterfind("status/node_state[@in_ccm='true'][@crmd='offline']"))
     return ResourceFacts(address, active_on, tuple(node_attributes.failing_checks_by_node(root, resource).items()), unmanaged_on)
@@ -119,17 +121,17 @@ def _failover_ip_of(primitive: etree._Element) -> str:
     return parameters.get("ip") or parameters.get("ipv6addr") or ""
 
 
-def _xpath(root: etree._Element, path: str, resource: str) -> Sequence[etree._Element]:
+def _xpath_for_resource_id(root: etree._Element, path: str, resource: str) -> Sequence[etree._Element]:
     """Find elements by XPath, which is much faster than a Python loop in a CIB with a thousand resources."""
     found: Any = root.xpath(path, id=resource)
     return tuple(found)
 
 
-def _is_running(lrm_resource: etree._Element) -> bool:
+def _is_lrm_resource_running(lrm_resource: etree._Element) -> bool:
     ended = [
         op
         for op in lrm_resource.iterfind("lrm_rsc_op")
-        if op.get("operation") in STATE_OPERATIONS and op.get("op-status") != "-1"
+        if op.get("operation") in OPERATIONS_THAT_SHOW_RESOURCE_STATE and op.get("op-status") != "-1"
     ]
     last = max(ended, key=lambda op: int(op.get("call-id") or 0), default=None)
     if last is None or last.get("operation") in ("stop", "migrate_to"):
@@ -138,7 +140,7 @@ def _is_running(lrm_resource: etree._Element) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class NewEntry:
+class PendingHistoryEntry:
     """A history entry that is about to be stored.
 
     `known` holds the fields that are already known. `about` names the lost nodes that the entry concerns. The method `facts`
@@ -207,12 +209,12 @@ class HistoryObserver:
         if event.get("state") == "started":
             return bool(event["operation"] == "stop")
         resource, operation, node = event["resource"], event["operation"], event["node"]
-        if _has_failed(event):
+        if _is_failure_event(event):
             return True
-        return self._is_local_event(event) and (operation == "start" or self._has_failed_on(resource, node))
+        return self._is_local_event(event) and (operation == "start" or self._is_down_after_failure_on(resource, node))
 
     # The shared default argument is safe, because ResourceFacts is immutable.
-    def on_event(self, now_us: int, event: Json, service: ResourceFacts = ResourceFacts()) -> tuple[NewEntry, ...]:  # noqa: B008
+    def on_event(self, now_us: int, event: Json, service: ResourceFacts = ResourceFacts()) -> tuple[PendingHistoryEntry, ...]:  # noqa: B008
         """Return the history entries for one event that the manager has published (EVENTS in api/api_protocol.py).
 
         `service` describes the event's resource. Pass it if `needs_resource_facts` returned True.
@@ -227,10 +229,10 @@ class HistoryObserver:
             case "action":
                 return self._on_action_ended(now_us, event, service)
             case "fencing" if self.is_first_member:
-                return (NewEntry("fencing", _event_facts(event)),)
+                return (PendingHistoryEntry("fencing", _history_fields_of_event(event)),)
         return ()
 
-    def on_report(self, now_us: int, report: Report) -> tuple[NewEntry, ...]:
+    def on_report(self, now_us: int, report: Report) -> tuple[PendingHistoryEntry, ...]:
         """Return the entry, if any, that records a report from this node's log."""
         if report.code == "controller.manager-absent":
             self._manager_lost_us = now_us
@@ -249,13 +251,13 @@ class HistoryObserver:
         _store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
         text = truncate_for_entry(report.as_one_line())
         about = {"resource": report.where} if report.code in ADDRESS_RELEASED_CODES else {}
-        return (NewEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
+        return (PendingHistoryEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
 
     def on_agent_failed(self, resource: str, operation: str, output: str) -> None:
         """Remember a failed agent's output, so that it can be added to the entry for the failure."""
         _store_in_bounded_cache(self._outputs, (resource, operation), truncate_for_entry(output.strip()))
 
-    def _on_view(self, now_us: int, event: Json) -> tuple[NewEntry, ...]:
+    def _on_view(self, now_us: int, event: Json) -> tuple[PendingHistoryEntry, ...]:
         self._members = tuple(event["members"])
         self._view_us = now_us
         left = tuple(node for node in event["left"] if node not in self._members)
@@ -267,7 +269,7 @@ class HistoryObserver:
             # At least half of the members are new to this node, so this node must have been cut off from them.
             # Forget the resource outages seen during that time, because the other members recorded what really happened.
             self._outages.clear()
-        return (NewEntry("view", _event_facts(event), left, seen_us=now_us),)
+        return (PendingHistoryEntry("view", _history_fields_of_event(event), left, seen_us=now_us),)
 
     def _on_action_started(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> None:
         resource, node = event["resource"], event["node"]
@@ -278,7 +280,7 @@ class HistoryObserver:
             _store_in_bounded_cache(self._sources, resource, node)
         elif (
             event["operation"] == "stop"
-            and self._has_failed_on(resource, node)
+            and self._is_down_after_failure_on(resource, node)
             and self._runs_on_other_member(resource_facts, node)
         ):
             # Cancel the outage that this node's failure report began, because the resource runs on another member.
@@ -296,9 +298,9 @@ class HistoryObserver:
                     self._outages, resource, Outage(now_us, MOVED, node, check=dict(resource_facts.against).get(node, ""))
                 )
 
-    def _on_action_ended(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[NewEntry, ...]:
+    def _on_action_ended(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         resource, operation, node, rc = event["resource"], event["operation"], event["node"], event["rc"]
-        if _has_failed(event):
+        if _is_failure_event(event):
             self._sources.pop(resource, None)
             _store_in_bounded_cache(self._recoveries, node, (now_us, resource, truncate_for_entry(event.get("reason") or "")))
             return self._on_failure(now_us, event, resource_facts)
@@ -306,15 +308,17 @@ class HistoryObserver:
         if operation == "start":
             return self._on_resource_started(now_us, event, resource_facts)
         if operation in ("promote", "demote") and self._is_local_event(event):
-            return (NewEntry(f"{operation}d", {"resource": resource, **_remote_node_field(event)}),)
+            return (PendingHistoryEntry(f"{operation}d", {"resource": resource, **_remote_node_field(event)}),)
         if operation == "migrate_from":
             return self._on_migrated(now_us, event)
-        if event["interval_ms"] and operation == "monitor" and rc == 0 and self._has_failed_on(resource, node):
+        if event["interval_ms"] and operation == "monitor" and rc == 0 and self._is_down_after_failure_on(resource, node):
             return self._on_resource_started(now_us, event, ResourceFacts(resource_facts.address))
         if operation == "stop" and self._sources.get(resource) == node:
             del self._sources[resource]
         elif operation == "stop" and self._is_local_event(event):
-            return (NewEntry("released", {"resource": resource, **_failure_reason(event), **_remote_node_field(event)}),)
+            return (
+                PendingHistoryEntry("released", {"resource": resource, **_failure_reason(event), **_remote_node_field(event)}),
+            )
         return ()
 
     def _extend_recovery_window(self, now_us: int, resource: str, node: str) -> None:
@@ -322,10 +326,10 @@ class HistoryObserver:
 
         For the next RECOVERY_WINDOW_US, the history attributes stops of other resources on `node` to that failure.
         """
-        if node in self._recoveries and self._has_failed_on(resource, node):
+        if node in self._recoveries and self._is_down_after_failure_on(resource, node):
             self._recoveries[node] = now_us, *self._recoveries[node][1:]
 
-    def _has_failed_on(self, resource: str, node: str) -> bool:
+    def _is_down_after_failure_on(self, resource: str, node: str) -> bool:
         """Return True if `resource` is currently down because it failed on `node`."""
         outage = self._outages.get(resource)
         return outage is not None and outage.cause == FAILED and outage.node == node
@@ -343,7 +347,7 @@ class HistoryObserver:
         """Return True if the event happened on this node, or on a Pacemaker Remote node whose connection runs on this node."""
         return bool(event.get("through", event["node"]) == self.local)
 
-    def _on_resource_started(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[NewEntry, ...]:
+    def _on_resource_started(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         resource, node = event["resource"], event["node"]
         outage = self._outages.pop(resource, None)
         asked_us = self._asked.pop(resource, 0)
@@ -362,18 +366,18 @@ class HistoryObserver:
             outage = _attribute_outage_to_health_check(outage, node, resource_facts)
         takeover = Takeover(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
-        return (NewEntry("taken", _remote_node_field(event), about, takeover),)
+        return (PendingHistoryEntry("taken", _remote_node_field(event), about, takeover),)
 
-    def _on_migrated(self, now_us: int, event: Json) -> tuple[NewEntry, ...]:
+    def _on_migrated(self, now_us: int, event: Json) -> tuple[PendingHistoryEntry, ...]:
         """Record a completed live migration, which involves no outage."""
         resource = event["resource"]
         source = self._sources.get(resource, "")
         if not source or not self._is_local_event(event):
             return ()
         takeover = Takeover(resource, "", Outage(now_us, MOVED, source), self._view_us, self._decided_us, 0, now_us)
-        return (NewEntry("taken", _remote_node_field(event), (), takeover),)
+        return (PendingHistoryEntry("taken", _remote_node_field(event), (), takeover),)
 
-    def _on_failure(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[NewEntry, ...]:
+    def _on_failure(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         resource, operation, node = event["resource"], event["operation"], event["node"]
         reason, outage = truncate_for_entry(event.get("reason") or ""), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
@@ -386,7 +390,7 @@ class HistoryObserver:
             return ()
         facts = {name: event[name] for name in ("resource", "operation", "interval_ms", "rc")}
         return (
-            NewEntry(
+            PendingHistoryEntry(
                 "failed",
                 {**facts, **_failure_reason(event), **_remote_node_field(event), **({"output": output} if output else {})},
             ),
@@ -417,7 +421,7 @@ def _remote_node_field(event: Json) -> Json:
     return {"on": event["node"]} if "through" in event else {}
 
 
-def _has_failed(event: Json) -> bool:
+def _is_failure_event(event: Json) -> bool:
     """Return True if the event reports a failed operation or a suspended failover IP. A probe never counts as failed."""
     if event["operation"] == "monitor" and not event["interval_ms"]:
         return False
@@ -430,5 +434,5 @@ def _failure_reason(event: Json) -> dict[str, str]:
     return {"reason": truncate_for_entry(event["reason"])} if event.get("reason") else {}
 
 
-def _event_facts(event: Json) -> Json:
+def _history_fields_of_event(event: Json) -> Json:
     return {key: value for key, value in event.items() if key != "kind"}

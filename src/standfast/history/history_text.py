@@ -41,7 +41,7 @@ CAUSE_LABELS = {
     HEALED: "cut healed",
 }
 DUPLICATE_VIEW_WINDOW_US = 10_000_000
-_NODE_NUMBER = re.compile(r"\bnode (\d+)\b")
+_NODE_ID_PATTERN = re.compile(r"\bnode (\d+)\b")
 
 
 def format_downtime(ms: float) -> str:
@@ -52,7 +52,7 @@ def format_downtime(ms: float) -> str:
     return format_duration(ms) if ms else "served all along"
 
 
-def format_outage(ms: float) -> str:
+def format_outage_phrase(ms: float) -> str:
     return f"not served for {format_duration(ms)}" if ms else "served all along"
 
 
@@ -69,7 +69,7 @@ def _format_raw_fields(entry: Entry) -> str:
     return f"{entry.kind}: " + ", ".join(f"{name}={value}" for name, value in entry.facts.items())
 
 
-def _describe_view(node: str, facts: Facts) -> str:
+def _describe_membership_change(node: str, facts: Facts) -> str:
     members, joined, left = (list(facts[name]) for name in ("members", "joined", "left"))
     silent = facts.get("silent_ms", {})
     lost = [
@@ -205,7 +205,7 @@ def describe_drill_result(facts: Facts) -> str:
 
 
 _SENTENCES: dict[str, Callable[[str, Facts], str]] = {
-    "view": _describe_view,
+    "view": _describe_membership_change,
     "taken": _describe_takeover,
     "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
     "promoted": lambda node, facts: f"{facts['resource']} was promoted on {node}",
@@ -255,7 +255,7 @@ class _DuplicateFilter:
         if entry.kind == "view":
             return self._deduplicate_view_entry(entry)
         if entry.kind in ("begun", "ended"):
-            return self._manager_entry(entry)
+            return self._mark_manager_restart_after_crash(entry)
         return None if self._is_duplicate(entry) else entry
 
     def _deduplicate_view_entry(self, entry: Entry) -> Entry | None:
@@ -273,7 +273,7 @@ class _DuplicateFilter:
         self._views = {members: entry.at_us, **others}
         return None if entry.at_us - known_us < DUPLICATE_VIEW_WINDOW_US else replace(entry, facts=facts)
 
-    def _manager_entry(self, entry: Entry) -> Entry:
+    def _mark_manager_restart_after_crash(self, entry: Entry) -> Entry:
         is_again = entry.kind == self._last_manager_event.get(entry.node) == "begun"
         self._last_manager_event[entry.node] = entry.kind
         self._apart.discard(entry.node)
@@ -302,14 +302,14 @@ def _is_near_in_time(at_us: int, others_us: Iterable[int]) -> bool:
 
 def replace_node_ids_with_names(text: str, names: Mapping[Any, str]) -> str:
     """Replace each phrase such as "node 2" in a message from the membership engine with that node's name."""
-    return _NODE_NUMBER.sub(lambda found: names.get(found[1], found[0]), text)
+    return _NODE_ID_PATTERN.sub(lambda found: names.get(found[1], found[0]), text)
 
 
 def events_text(entries: Iterable[Entry], clock: Clock) -> str:
     return "\n".join(f"{clock(entry.at_us)}  {describe_entry(entry)}" for entry in entries)
 
 
-def failovers_text(all_failovers: Sequence[Failover], clock: Clock) -> str:
+def failover_table_text(all_failovers: Sequence[Failover], clock: Clock) -> str:
     """Format the failovers as a table, with the most recent last."""
     rows = [("NR", "WHEN", "WHAT", "CAUSE", "NOT SERVED", "FROM", "TO")]
     for failover in all_failovers:
@@ -321,7 +321,7 @@ def failovers_text(all_failovers: Sequence[Failover], clock: Clock) -> str:
     return format_table(rows)
 
 
-def failover_text(failover: Failover, nearby_entries: Sequence[Entry], clock: Clock) -> str:
+def failover_details_text(failover: Failover, nearby_entries: Sequence[Entry], clock: Clock) -> str:
     """Format one failover in detail: the duration of each phase, how it was measured, and the surrounding entries of all
     members.
     """
@@ -348,7 +348,7 @@ PHASE_DESCRIPTIONS = {
 }
 
 
-def downtime_text(downtimes: Sequence[Downtime]) -> str:
+def availability_table_text(downtimes: Sequence[Downtime]) -> str:
     rows = [("ADDRESS", "SERVED", "NOT SERVED", "OF IT PLANNED", "CAUSES")]
     for item in downtimes:
         causes = ", ".join(

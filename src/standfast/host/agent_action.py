@@ -33,7 +33,7 @@ def run_action(resource: str, agent: str, action: str, parameters: Mapping[str, 
     `agent` is `class:provider:type`. Raise Refused if the agent is not installed, exists only as a native agent, or exceeds
     `timeout_s`.
     """
-    return _run(resource, agent, action, parameters, timeout_s, stream=None).code
+    return _run_agent_process(resource, agent, action, parameters, timeout_s, stream=None).code
 
 
 def run_action_capturing_output(
@@ -53,10 +53,10 @@ def run_action_capturing_output(
     more["HA_debug"] = "1" if verbosity else "0"
     if verbosity > 1:
         more["OCF_TRACE_RA"] = "1"
-    return _run(resource, agent, action, parameters, timeout_s, stream=subprocess.PIPE, more=more)
+    return _run_agent_process(resource, agent, action, parameters, timeout_s, stream=subprocess.PIPE, more=more)
 
 
-def _run(
+def _run_agent_process(
     resource: str,
     agent: str,
     action: str,

@@ -19,7 +19,7 @@ from standfast.base.report import Refused, error
 from standfast.host import installed_agents
 
 SBIN = "/usr/sbin"
-TIMEOUT_S = 20.0
+AGENT_TIMEOUT_S = 20.0
 DUMMY_FENCE_TARGET = "node1"
 """The made-up node name that is passed to a fence agent as its target when its parameters are validated.
 
@@ -51,7 +51,7 @@ def metadata(agent: str) -> AgentOutput:
     return run_agent_action(agent, "metadata", {})
 
 
-def run_agent_action(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
+def run_agent_action(agent: str, action: str, parameters: Mapping[str, str], timeout_s: float = AGENT_TIMEOUT_S) -> AgentOutput:
     """Run one action of a fence agent. Raise Refused (exit code 5) if the agent is not installed."""
     path = _agent_path(agent)
     if "/" in agent or not os.access(path, os.X_OK):
@@ -64,7 +64,7 @@ def run_agent_action(agent: str, action: str, parameters: Mapping[str, str], tim
     return AgentOutput(done.returncode, done.stdout, done.stderr)
 
 
-def check(agent: str, parameters: Mapping[str, str], timeout_s: float = TIMEOUT_S) -> AgentOutput:
+def check(agent: str, parameters: Mapping[str, str], timeout_s: float = AGENT_TIMEOUT_S) -> AgentOutput:
     """Validate a fence device's parameters by running the `validate-all` action of its agent.
 
     The parameters that are meant for the cluster (pcmk_*, provides) are not passed to the agent.

@@ -19,13 +19,13 @@ from typing import Any
 from standfast.base.report import Refused, Report
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
-from standfast.config.nodelist import HostAddress, Interface, broken_link_reports, is_host_name, listed_addresses
+from standfast.config.nodelist import HostAddress, Interface, all_node_addresses, broken_link_reports, is_host_name
 from standfast.config.parse_corosync_conf import parse_config
 
 COMMAND_TIMEOUT_S = 5.0
 CAPTURE_DURATION_S = 1.5
 """How long to capture traffic. This is long enough, because an engine sends to each missing node at least once a second."""
-_FIREWALL_PASS_WAIT_S = 0.05
+_FIREWALL_TRANSIT_TIME_S = 0.05
 """More than enough time for a received datagram to pass through the firewall."""
 _LIBNFTABLES_SCRIPT = """
 import ctypes, sys
@@ -113,17 +113,17 @@ def local_source_address(node_name: str, all_node_names: Collection[str], peer_i
     return None if ipaddress.ip_address(found).is_loopback else found
 
 
-def has_address(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return True if a socket on this host can bind to the address. Return False for an unresolved host name."""
-    return not is_host_name(address) and _can_bind(address, "")
+    return not is_host_name(address) and _can_bind_and_connect(address, "")
 
 
 def has_route(own_ip: str, peer_ip: str) -> bool:
     """Return True if the kernel has a route from `own_ip` to `peer_ip`. There is none if the interface is down."""
-    return _can_bind(own_ip, peer_ip)
+    return _can_bind_and_connect(own_ip, peer_ip)
 
 
-def _can_bind(own_ip: str, peer_ip: str) -> bool:
+def _can_bind_and_connect(own_ip: str, peer_ip: str) -> bool:
     family = socket.AF_INET6 if ":" in own_ip else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as sock:
         try:
@@ -149,7 +149,7 @@ def local_link_problems(config: ClusterConfig | None = None) -> tuple[Report, ..
                 )
     except (OSError, Refused):
         return ()
-    own = [address for address in listed_addresses(config) if has_address(address)]
+    own = [address for address in all_node_addresses(config) if is_local_address(address)]
     return broken_link_reports(config, own, host_interfaces(), os.uname().nodename)
 
 
@@ -180,7 +180,7 @@ def capture_engine_traffic(hosts: Collection[str], port: int) -> dict[str, Any]:
                 sent_to[by_bytes[source]] = int.from_bytes(packet[at + 2 : at + 4])
         senders = [host for host in hosts if sent_to.get(host) == port]
         dropped = {
-            "inbound": [host for host in senders if not select.select([inside[host]], [], [], _FIREWALL_PASS_WAIT_S)[0]],
+            "inbound": [host for host in senders if not select.select([inside[host]], [], [], _FIREWALL_TRANSIT_TIME_S)[0]],
             "outbound": [host for host in senders if host not in reached],
         }
     ways = [way for way, some in dropped.items() if some]

@@ -36,7 +36,7 @@ DEADLINE_S = 10.0
 """The default timeout for an agent's meta-data action. Most agents recommend 5 s."""
 
 METADATA_BYTES_MAX = 1024 * 1024
-_FILE_BYTES_MAX = 64 * 1024
+_AGENT_FILE_READ_BYTES_MAX = 64 * 1024
 
 NATIVE_AGENT_PACKAGES = {(provider, name): package for (_, provider, name), package in NATIVE_AGENTS.items()}
 """Maps each native OCF agent's (provider, type) to the package that contains its metadata.xml."""
@@ -84,9 +84,9 @@ def list_agents(standard: str, provider: str = "", places: AgentDirectories = LO
             chosen = [provider] if provider else list(providers(places=places))
             folders = [f"{places.ocf_root}/resource.d/{name}" for name in chosen]
             native = [name for by, name in NATIVE_AGENT_PACKAGES if by in chosen]
-            return _sorted((*native, *(name for folder in folders for name in _list_executables(folder))))
+            return _sorted_unique_names((*native, *(name for folder in folders for name in _list_executables(folder))))
         case AgentClass.LSB:
-            return _sorted(name for name in _list_executables(places.init_dir) if name not in _IGNORED_INIT_SCRIPTS)
+            return _sorted_unique_names(name for name in _list_executables(places.init_dir) if name not in _IGNORED_INIT_SCRIPTS)
         case AgentClass.SYSTEMD:
             units = (
                 name
@@ -94,13 +94,15 @@ def list_agents(standard: str, provider: str = "", places: AgentDirectories = LO
                 for name in _list_folder(folder)
                 if name.endswith(agent_environment.UNIT_SUFFIXES)
             )
-            return _sorted(name.removesuffix(".service") for name in units)
+            return _sorted_unique_names(name.removesuffix(".service") for name in units)
         case AgentClass.SERVICE:
-            return _sorted((*list_agents("lsb", places=places), *list_agents("systemd", places=places)))
+            return _sorted_unique_names((*list_agents("lsb", places=places), *list_agents("systemd", places=places)))
         case AgentClass.STONITH:
             names = [name for folder in places.fence_dirs for name in _list_executables(folder) if name.startswith("fence_")]
             plugins = [*_list_cluster_glue_plugins(places), *([agent_names.SBD_PLUGIN] if agent_names.SBD_AGENT in names else [])]
-            return _sorted(name for name in (*names, *plugins, agent_names.FENCE_WATCHDOG) if name not in _IGNORED_FENCE_PROGRAMS)
+            return _sorted_unique_names(
+                name for name in (*names, *plugins, agent_names.FENCE_WATCHDOG) if name not in _IGNORED_FENCE_PROGRAMS
+            )
 
 
 def resolve_agent_name(text: str, places: AgentDirectories = LOCAL_DIRECTORIES) -> Agent:
@@ -156,7 +158,7 @@ def metadata(
         case AgentClass.LSB:
             return _init_script_metadata(agent, _find_in_folders(agent, (places.init_dir,), agent.type))
         case AgentClass.SYSTEMD:
-            return _unit_metadata(agent, places)
+            return _systemd_unit_metadata(agent, places)
         case AgentClass.SERVICE:
             is_script = agent.type in list_agents("lsb", places=places)
             return metadata(Agent(AgentClass.LSB if is_script else AgentClass.SYSTEMD, "", agent.type), deadline_s, places)
@@ -207,7 +209,7 @@ def _parse_agent_class(name: str) -> AgentClass:
         raise Refused(error("agents.class", what, remedy=f"one of {', '.join(classes())}")) from None
 
 
-def _sorted(names: Iterable[str]) -> tuple[str, ...]:
+def _sorted_unique_names(names: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(set(names), key=lambda name: (name.lower(), name)))
 
 
@@ -234,7 +236,7 @@ def _find_in_folders(agent: Agent, folders: Iterable[str], name: str) -> str:
 def _read_agent_file_start(agent: Agent, path: str) -> str:
     try:
         with open(path, "rb") as file:
-            return file.read(_FILE_BYTES_MAX).decode(errors="replace")
+            return file.read(_AGENT_FILE_READ_BYTES_MAX).decode(errors="replace")
     except OSError as failed:
         raise Refused(error("agents.unreadable", f"{agent}: {path} cannot be read", str(failed))) from failed
 
@@ -247,7 +249,7 @@ def _init_script_metadata(agent: Agent, path: str) -> bytes:
     )
 
 
-def _unit_metadata(agent: Agent, directories: AgentDirectories) -> bytes:
+def _systemd_unit_metadata(agent: Agent, directories: AgentDirectories) -> bytes:
     name = agent.type if agent.type.endswith(agent_environment.UNIT_SUFFIXES) else f"{agent.type}.service"
     template = re.sub(r"@[^.]*\.", "@.", name)
     try:

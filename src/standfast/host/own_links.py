@@ -27,11 +27,14 @@ def add_missing_address_cause(report: Report) -> Report:
     from standfast.config.nodelist import NO_ADDRESS_CODE
     from standfast.host.host_interfaces import local_link_problems
 
-    fault = next((fault for fault in local_link_problems() if fault.code == NO_ADDRESS_CODE), None) or _waiting_daemon_report()
+    fault = (
+        next((fault for fault in local_link_problems() if fault.code == NO_ADDRESS_CODE), None)
+        or _read_waiting_for_address_report()
+    )
     return report if fault is None else report._replace(why=f"{fault.what}: {fault.why}", remedy=fault.remedy)
 
 
-def _waiting_daemon_report() -> Report | None:
+def _read_waiting_for_address_report() -> Report | None:
     """Return the report in which a daemon explains why it is waiting for this node's cluster address, or None.
 
     The daemon saves that report in the run directory. Only the daemon can detect that another host uses the address.

@@ -21,15 +21,15 @@ from standfast.sbd.disk_format import (
     Header,
     Mailbox,
     Message,
-    header_bytes,
+    encode_header_sector,
+    encode_mailbox_sector,
+    encode_slot_sector,
     is_same_node_name,
-    mailbox_bytes,
-    mailbox_sector,
+    mailbox_sector_number,
     parse_header,
     parse_mailbox,
     parse_slot,
-    slot_bytes,
-    slot_sector,
+    slot_sector_number,
 )
 
 _BLKSSZGET = 0x1268
@@ -42,9 +42,9 @@ class SbdDisk:
 
     def __init__(self, path: str) -> None:
         self.path = path
-        self._handle = _open(path)
+        self._handle = _open_for_direct_io(path)
         try:
-            self.sector_bytes = _sector_bytes(self._handle)
+            self.sector_bytes = _logical_sector_size(self._handle)
             self._sector = mmap.mmap(-1, self.sector_bytes)  # O_DIRECT requires an aligned buffer.
         except OSError:
             os.close(self._handle)
@@ -87,14 +87,14 @@ class SbdDisk:
         with mmap.mmap(-1, (DISK_SECTOR_COUNT - 1) * self.sector_bytes) as empty:
             if os.pwritev(self._handle, [empty], self.sector_bytes) != len(empty):
                 raise OSError(errno.ENOSPC, f"the disk is smaller than {DISK_SECTOR_COUNT} sectors")
-        self.write(0, header_bytes(header))
+        self.write(0, encode_header_sector(header))
 
     def slots(self) -> Iterator[tuple[int, str]]:
         """Yield (slot number, node name) for each allocated slot."""
         count = self.header().slots
         data = self._read_from_start(1 + 2 * count)
         for slot in range(count):
-            at = slot_sector(slot) * self.sector_bytes
+            at = slot_sector_number(slot) * self.sector_bytes
             if name := parse_slot(data[at : at + self.sector_bytes]):
                 yield slot, name
 
@@ -114,20 +114,20 @@ class SbdDisk:
             if free is None:
                 raise OSError(errno.ENOSPC, "No more free slots.")
             on_progress(f"slot {free} is unused - trying to own")
-            self.write(slot_sector(free), slot_bytes(node, self.sector_bytes))
+            self.write(slot_sector_number(free), encode_slot_sector(node, self.sector_bytes))
             time.sleep(header.allocate_s)
         return mine
 
     def read_mailbox(self, slot: int) -> Mailbox:
-        return parse_mailbox(self.read(mailbox_sector(slot)))
+        return parse_mailbox(self.read(mailbox_sector_number(slot)))
 
     def clear(self, slot: int) -> None:
         """Clear the mailbox of this slot. The write is not verified, because a new message may arrive right after it."""
-        self.write(mailbox_sector(slot), bytes(self.sector_bytes))
+        self.write(mailbox_sector_number(slot), bytes(self.sector_bytes))
 
     def write_mailbox(self, slot: int, mailbox: Mailbox) -> None:
         """Write a message to a slot's mailbox. Raise OSError if reading it back returns something else."""
-        self.write(mailbox_sector(slot), mailbox_bytes(mailbox, self.sector_bytes))
+        self.write(mailbox_sector_number(slot), encode_mailbox_sector(mailbox, self.sector_bytes))
         found = self.read_mailbox(slot)
         is_taken = mailbox.message == Message.TEST and found.message == Message.CLEAR
         if found != mailbox and not is_taken:
@@ -143,7 +143,7 @@ def is_in_use(path: str) -> bool:
     return False
 
 
-def _open(path: str) -> int:
+def _open_for_direct_io(path: str) -> int:
     flags = os.O_RDWR | os.O_SYNC | os.O_CLOEXEC
     try:
         return os.open(path, flags | os.O_DIRECT)
@@ -157,7 +157,7 @@ def _open(path: str) -> int:
     raise OSError(errno.ENOTBLK, "this is not a disk")
 
 
-def _sector_bytes(fd: int) -> int:
+def _logical_sector_size(fd: int) -> int:
     if stat.S_ISREG(os.fstat(fd).st_mode):
         return _FILE_SECTOR_BYTES
     found = bytearray(4)

@@ -23,7 +23,7 @@ SERVANT_PROCESS_TITLE = "sbd: watcher: {} - slot:"
 
 The child takes this title after it has read the disk, and exits at the first failed read (servant_md in sbd-md.c).
 """
-DISK_STATE_INTERVAL_S = 1
+DISK_STATE_WRITE_INTERVAL_S = 1
 """How often Standfast's SBD daemon writes the file that says which SBD disks it can read."""
 
 
@@ -107,16 +107,16 @@ def readable_disks() -> dict[str, bool]:
     if not settings.devices:
         return {}
     if running_watcher_name(settings.pid_file) == CLUSTERLABS_WATCHER:
-        titles = _titles_of_children(Path(settings.pid_file).read_text().split()[0])
+        titles = _child_process_titles(Path(settings.pid_file).read_text().split()[0])
         return {path: any(title.startswith(SERVANT_PROCESS_TITLE.format(path)) for title in titles) for path in settings.devices}
     until_us: dict[str, int] = {}
     with contextlib.suppress(FileNotFoundError):
         until_us = json.loads(Path(f"{settings.pid_file}.disks").read_text())
-    noted_us = (time.monotonic() - 2 * DISK_STATE_INTERVAL_S) * 1e6
+    noted_us = (time.monotonic() - 2 * DISK_STATE_WRITE_INTERVAL_S) * 1e6
     return {path: until_us.get(path, 0) > max(noted_us, 0) for path in settings.devices}
 
 
-def _titles_of_children(pid: str) -> list[str]:
+def _child_process_titles(pid: str) -> list[str]:
     titles = []
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError, IndexError):  # Ignore the error that occurs if the process has just exited.

@@ -66,7 +66,7 @@ def read_secret(folder: Path, owner: str, name: str) -> str:
             digest = checksum.read(100).strip()
     except OSError as fault:
         raise SecretMissing(f"the secret {name} of {owner} is not on this host ({fault.strerror}: {fault.filename})") from fault
-    if not hmac.compare_digest(_digest(data), digest):
+    if not hmac.compare_digest(_md5_hex(data), digest):
         raise SecretChecksumMismatch(f"the secret {name} of {owner} was changed by hand: {path} does not match its .sign file")
     return data.decode(errors="surrogateescape")
 
@@ -81,7 +81,7 @@ def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path,
     if len(data) > SECRET_BYTES_MAX:
         raise Refused(error("secret.too-large", f"the secret is larger than the limit of {format_size(SECRET_BYTES_MAX)}"))
     return store_secret_version(
-        folder, key, SecretVersion(_next_version_timestamp_us(folder, key), _digest(data.rstrip()).decode()), data
+        folder, key, SecretVersion(_next_version_timestamp_us(folder, key), _md5_hex(data.rstrip()).decode()), data
     )
 
 
@@ -100,7 +100,7 @@ def store_secret_version(folder: Path, key: SecretKey, version: SecretVersion, d
     files = (path, _checksum_path(path))
     record = {_version_path(folder, key): f"{version.stamp_us} {version.digest}\n".encode()}
     if not version.is_deleted:
-        _replace_files(folder, {path: data + b"\n", _checksum_path(path): _digest(data.rstrip()) + b"\n"} | record)
+        _replace_files(folder, {path: data + b"\n", _checksum_path(path): _md5_hex(data.rstrip()) + b"\n"} | record)
         return files
     for file in files:
         file.unlink(missing_ok=True)
@@ -121,7 +121,7 @@ def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersio
         data = read_secret(folder, *key).encode(errors="surrogateescape")
     except SecretMissing:
         return (recorded, b"") if recorded is not None and recorded.is_deleted else None
-    digest = _digest(data).decode()
+    digest = _md5_hex(data).decode()
     if recorded is None:
         return SecretVersion(0, digest), data
     # If the file's digest differs from the recorded one, another tool has overwritten the secret.
@@ -131,7 +131,7 @@ def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersio
     return recorded, data
 
 
-def stored_versions(folder: Path) -> dict[SecretKey, SecretVersion]:
+def stored_secret_versions(folder: Path) -> dict[SecretKey, SecretVersion]:
     """Return the version of each secret on this host, including deleted secrets but not damaged ones.
 
     If there are more than SECRETS_MAX, the oldest deleted secrets are left out first.
@@ -225,5 +225,5 @@ def _checksum_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.sign")
 
 
-def _digest(data: bytes) -> bytes:
+def _md5_hex(data: bytes) -> bytes:
     return hashlib.md5(data, usedforsecurity=False).hexdigest().encode()

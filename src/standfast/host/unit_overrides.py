@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-OVERRIDE_DIR = "/run/systemd/system"
-STANDFAST_OVERRIDE = "50-standfast.conf"
-PACEMAKER_OVERRIDE = "50-pacemaker.conf"
+RUNTIME_DROP_IN_DIR = "/run/systemd/system"
+STANDFAST_DROP_IN_NAME = "50-standfast.conf"
+PACEMAKER_DROP_IN_NAME = "50-pacemaker.conf"
 
 _UNIT_SETTINGS = {
     # Without IgnoreOnIsolate, `systemctl isolate` would stop the unit, because no target wants it.
-    STANDFAST_OVERRIDE: "Before=standfast.service\nIgnoreOnIsolate=yes\n",
-    PACEMAKER_OVERRIDE: "Before=pacemaker.service pacemaker_remote.service\n",
+    STANDFAST_DROP_IN_NAME: "Before=standfast.service\nIgnoreOnIsolate=yes\n",
+    PACEMAKER_DROP_IN_NAME: "Before=pacemaker.service pacemaker_remote.service\n",
 }
 
 
@@ -28,7 +28,7 @@ def cluster_controlled_units(folder: Path) -> list[str]:
     return sorted({file.parent.name.removesuffix(".d") for name in _UNIT_SETTINGS for file in folder.glob(f"*.d/{name}")})
 
 
-def write_drop_in(folder: Path, unit: str, name: str = STANDFAST_OVERRIDE) -> bool:
+def write_drop_in(folder: Path, unit: str, name: str = STANDFAST_DROP_IN_NAME) -> bool:
     """Write the systemd drop-in file that puts `unit` under the cluster's control. Return True if systemd must reload.
 
     `name` selects Standfast's or Pacemaker's variant of the file, and the other variant is deleted. Raises OSError.
@@ -42,10 +42,10 @@ def write_drop_in(folder: Path, unit: str, name: str = STANDFAST_OVERRIDE) -> bo
         file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         file.write_text(text)
         file.chmod(0o644)
-    return remove_overrides(folder, unit, keep=name) or not is_current
+    return remove_drop_ins(folder, unit, keep=name) or not is_current
 
 
-def remove_overrides(folder: Path, unit: str, keep: str = "") -> bool:
+def remove_drop_ins(folder: Path, unit: str, keep: str = "") -> bool:
     """Delete the cluster's systemd drop-in files for `unit`, both Standfast's and Pacemaker's, except the one named `keep`.
 
     Return True if a file was deleted, so that systemd must reload.

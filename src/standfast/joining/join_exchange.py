@@ -16,8 +16,8 @@ from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Refused, Report, Severity, error, notice
 from standfast.engine.embedded.links.rejected_datagrams import RateLimit
 from standfast.joining.join_messages import (
-    ANSWER_BYTES_MAX,
     CONVERSATION_ID_BYTES,
+    JOIN_PACKAGE_BYTES_MAX,
     JOIN_PACKAGE_CHUNK_BYTES,
     KEY_BYTES,
     Cipher,
@@ -131,7 +131,7 @@ class JoinClient:
             self._send_join_request(now_us)
             self.next_us = now_us + ADMISSION_POLL_INTERVAL_US
             return
-        if reply.parts * JOIN_PACKAGE_CHUNK_BYTES > ANSWER_BYTES_MAX:
+        if reply.parts * JOIN_PACKAGE_CHUNK_BYTES > JOIN_PACKAGE_BYTES_MAX:
             raise Refused(error("join.too-large", "the member's answer is too large", f"{reply.parts} parts"))
         self._parts.append(reply.data)
         if len(self._parts) < reply.parts:
@@ -165,8 +165,8 @@ class JoinClient:
 
 
 CONVERSATIONS_MAX = 16
-HANDSHAKES_PER_S = 20
-UNKNOWN_TOKEN_REPLIES_PER_S = 5
+JOIN_HANDSHAKES_PER_S_MAX = 20
+UNKNOWN_TOKEN_REPLIES_PER_S_MAX = 5
 CONVERSATION_LIFETIME_US = 300 * US_PER_S
 
 
@@ -254,8 +254,8 @@ class JoinServer:
         self._open: dict[tuple[Address, bytes], _Conversation] = {}
         self._admitting: tuple[_Conversation, JoinRequest, str] | None = None
         self._count = 0
-        self._beginnings = RateLimit(HANDSHAKES_PER_S)
-        self._unknown = RateLimit(UNKNOWN_TOKEN_REPLIES_PER_S)
+        self._beginnings = RateLimit(JOIN_HANDSHAKES_PER_S_MAX)
+        self._unknown = RateLimit(UNKNOWN_TOKEN_REPLIES_PER_S_MAX)
 
     def invite(self, now_s: int, addresses: tuple[Address, ...], ttl_s: int, count: int) -> tuple[JoinToken, bytes]:
         """Create a join token for `count` hosts. Return it with the serialized list of all issued tokens.

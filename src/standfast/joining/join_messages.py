@@ -39,7 +39,7 @@ JOIN_PACKAGE_CHUNK_BYTES = 1000
 The value is small enough to avoid IP fragmentation.
 """
 
-ANSWER_BYTES_MAX = 1 << 20
+JOIN_PACKAGE_BYTES_MAX = 1 << 20
 
 
 class DatagramKind(IntEnum):
@@ -151,7 +151,7 @@ def decode(kind: type[Message], data: bytes) -> Message:
 
 NOISE_PROTOCOL_NAME = b"Noise_NNpsk0_25519_AESGCM_SHA256"
 KEY_BYTES = 32
-TAG_BYTES = 16
+AES_GCM_TAG_BYTES = 16
 
 
 class Cipher:
@@ -235,7 +235,7 @@ class Handshake:
         return public
 
     def _read_and_mix_peer_key(self, message: bytes) -> bytes:
-        if len(message) < KEY_BYTES + TAG_BYTES:
+        if len(message) < KEY_BYTES + AES_GCM_TAG_BYTES:
             raise Malformed("join.handshake", f"{len(message)} bytes are too short")
         self._mix_public_key(message[:KEY_BYTES])
         return message[:KEY_BYTES]

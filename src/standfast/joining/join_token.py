@@ -29,7 +29,7 @@ from standfast.base.report import Refused, Report, error
 TOKEN_FORMAT_VERSION = 1
 SECRET_BYTES = 16
 TOKEN_ID_BYTES = 8
-ADDRESSES_MAX = 8
+TOKEN_ADDRESSES_MAX = 8
 TOKEN_CHARS_MAX = 512
 _TOKEN_TEXT_PREFIX = "sf"
 _CHECKSUM_BYTES = 4
@@ -63,7 +63,7 @@ class JoinToken:
         return _TOKEN_TEXT_PREFIX + base64.b32encode(data + _checksum(data)).decode().rstrip("=").lower()
 
 
-def read_token(text: str) -> JoinToken:
+def parse_token(text: str) -> JoinToken:
     """Parse a token that a user typed or pasted. Raise Refused if it is empty or invalid."""
     typed = "".join(text.replace("-", "").split()).lower()
     remedy = "copy the whole token; `crm cluster invite` on a member prints a new one"
@@ -85,7 +85,7 @@ def _decode_token(data: bytes) -> JoinToken:
         raise Malformed("token.format", "another release made it")
     secret = reader.take("token.secret", SECRET_BYTES)
     addresses = []
-    for _ in range(reader.u8("token.count", ADDRESSES_MAX)):
+    for _ in range(reader.u8("token.count", TOKEN_ADDRESSES_MAX)):
         packed = reader.take("token.address", 4 if reader.u8("token.family") == 4 else 16)
         addresses.append((str(ip_address(packed)), reader.u16("token.port")))
     reader.end()

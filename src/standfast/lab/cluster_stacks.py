@@ -298,16 +298,16 @@ class Keepalived(Stack):
         """Move the failover IP to `target` by raising that host's VRRP priority and reloading its keepalived."""
         for name, priority in ((source, self.priority), (target, PREEMPTING_PRIORITY)):
             self._write(self.lab.hosts[name], priority, preempt=True)
-        self._reload(target)
+        self._reload_keepalived(target)
 
     def unmove(self) -> None:
         """Turn VRRP preemption off again after a move, and leave the failover IP where it is."""
         time.sleep(0.5)
         for host in self.lab.hosts.values():
             self._write(host, self.priority, preempt=False)
-            self._reload(host.name)
+            self._reload_keepalived(host.name)
 
-    def _reload(self, name: str) -> None:
+    def _reload_keepalived(self, name: str) -> None:
         host = self.lab.hosts[name]
         for pid in host.named("keepalived")[:1]:
             os.kill(pid, signal.SIGHUP)

@@ -1,6 +1,6 @@
 """The steps of `standfast demo`, which sets up a cluster as an administrator would, and then injects one fault after another.
 
-The OpenStack demo starts with a failover IP that Neutron blocks, until `crm openstack allow` is run.
+The OpenStackNodeMachine demo starts with a failover IP that Neutron blocks, until `crm openstack allow` is run.
 """
 
 from __future__ import annotations
@@ -94,7 +94,10 @@ class Demonstration:
             ("Create a cluster with a failover IP", self._run_cluster_init),
             ("Join a second host", self._run_cluster_join),
         ]
-        by_hand = [("Install the key and start both hosts", self._start), ("Configure the failover IP", self._configure)]
+        by_hand = [
+            ("Install the key and start both hosts", self._install_key_and_start_nodes),
+            ("Configure the failover IP", self._configure),
+        ]
         return [
             *(by_token if self._is_bare else by_hand),
             ("Pull the active host's cable", self._pull_cable),
@@ -103,7 +106,7 @@ class Demonstration:
             ("Freeze the active host", self._freeze_active_host),
             ("Unfreeze it", self._thaw_frozen_host),
             ("Delete the address by hand", self._delete_address),
-            ("Kill the resource manager (kill -9)", self._kill),
+            ("Kill the resource manager (kill -9)", self._kill_resource_manager),
         ]
 
     def _run_cluster_init(self, step: DemoStep) -> None:
@@ -112,7 +115,7 @@ class Demonstration:
         said = self._show_and_run_command(step, host, f"crm cluster init --vip {VIP}/24 --yes")
         self.states[host.name] = "up"
         self._token = said.split()[-1]
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         first_s = self.rig.probe.first_answer_s(start_s)
         step.detail = f"the first answer came {first_s or 0:.1f} s after the command was typed"
 
@@ -126,7 +129,7 @@ class Demonstration:
         step.detail = f"joining took {time.monotonic() - start_s:.1f} s; the first host kept serving"
         self._measure_outage(step, start_s)
 
-    def _start(self, step: DemoStep) -> None:
+    def _install_key_and_start_nodes(self, step: DemoStep) -> None:
         first, second = self._hosts()
         self._show_and_run_command(step, first, "corosync-keygen")
         self._show_command(step, first, f"scp {engine_clusters.KEY_PATH} {second.name}:{engine_clusters.KEY_PATH}")
@@ -143,7 +146,7 @@ class Demonstration:
     def _configure(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         self._show_and_run_command(step, self._hosts()[0], f"crm configure load update {engine_clusters.CRM_PATH}")
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         first_s = self.rig.probe.first_answer_s(start_s)
         step.detail = f"the first answer came {first_s:.1f} s after the command was typed" if first_s is not None else ""
 
@@ -153,7 +156,7 @@ class Demonstration:
         self._show_command(step, host, "(its cable is pulled)")
         self.rig.lab.cut(host.name)
         self.states[host.name] = "cut off"
-        self._wait_until_served(host.name)
+        self._wait_until_client_gets_replies(host.name)
         self._measure_outage(step, start_s)
         wait_until("the lost host's kernel drops the address", lambda: host.name not in self.rig.watch.holders(), BACK_S)
         lost_s = self.rig.watch.lost_s(host.name, start_s)
@@ -172,7 +175,7 @@ class Demonstration:
         target = next(host for host in self._hosts() if host is not source)
         start_s = time.monotonic()
         self._show_and_run_command(step, source, f"crm resource migrate ha-vip {target.name}")
-        self._wait_until_served(source.name)
+        self._wait_until_client_gets_replies(source.name)
         self._measure_outage(step, start_s)
         self._show_and_run_command(step, source, "crm resource unmigrate ha-vip")
 
@@ -182,7 +185,7 @@ class Demonstration:
         self._show_command(step, host, "kill -STOP -1")
         host.signal_all(signal.SIGSTOP)
         self.states[host.name] = "frozen"
-        self._wait_until_served(host.name)
+        self._wait_until_client_gets_replies(host.name)
         time.sleep(max(0.0, start_s + FROZEN_S - time.monotonic()))
         back_s = self.rig.probe.first_answer_s(start_s, not_from=host.name)
         self._measure_outage(step, start_s)
@@ -205,16 +208,16 @@ class Demonstration:
         self._show_command(step, host, f"ip addr del {VIP} dev eth0")
         delete_address(host)
         time.sleep(SEEN_S)
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         self._measure_outage(step, start_s)
 
-    def _kill(self, step: DemoStep) -> None:
+    def _kill_resource_manager(self, step: DemoStep) -> None:
         host = self._active_host()
         start_s = time.monotonic()
         self._show_command(step, host, "pkill -9 sf-manager")
         host.signal_all(signal.SIGKILL, "sf-manager")
         time.sleep(SEEN_S)
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         wait_until("the manager is back", self.rig.stack.is_settled, BACK_S)
         self._measure_outage(step, start_s)
         self._show_and_run_command(step, host, "crm status")
@@ -230,9 +233,9 @@ class Demonstration:
         return first, second
 
     def _active_host(self) -> Host:
-        return self.rig.lab.hosts[self._wait_until_served("")]
+        return self.rig.lab.hosts[self._wait_until_client_gets_replies("")]
 
-    def _wait_until_served(self, not_from: str) -> str:
+    def _wait_until_client_gets_replies(self, not_from: str) -> str:
         host = self.rig.probe.wait_steady(BACK_S, not_from=not_from, span_s=WINDOW_S / 2)
         if not host:
             raise TimeoutError(f"the client got no answers within {BACK_S:g} s")
@@ -257,7 +260,7 @@ class Demonstration:
 DEAD_S = 3.0
 """How long the demo waits while Neutron blocks the failover IP, to show that the client gets no replies."""
 AFTER_S = 5.0
-"""How long the demo watches for OpenStack API calls after a failover.
+"""How long the demo watches for OpenStackNodeMachine API calls after a failover.
 
 A new coordinator node first checks the Neutron ports after three seconds, and this time is long enough to include that check.
 """
@@ -266,7 +269,8 @@ FOREIGN = "10.9.0.0/16"
 
 
 class OpenStackDemonstration(Demonstration):
-    """One run of the OpenStack demo, on a test cluster whose hosts are registered as servers in an OpenStack project."""
+    """One run of the OpenStackNodeMachine demo, on a test cluster whose hosts are registered as servers in an
+    OpenStackNodeMachine project."""
 
     name = "openstack"
 
@@ -276,8 +280,8 @@ class OpenStackDemonstration(Demonstration):
 
     def _demo_steps(self) -> list[Chapter]:
         return [
-            ("Nova boots two servers; the switch lets through what their ports say", self._boot),
-            ("Install the key and start both hosts", self._start),
+            ("Nova boots two servers; the switch lets through what their ports say", self._boot_servers),
+            ("Install the key and start both hosts", self._install_key_and_start_nodes),
             ("Configure the failover IP: the cluster has it, Neutron does not know it", self._configure),
             ("Allow it in OpenStack", self._allow_address_on_ports),
             ("Have it kept so", self._enable_reconciliation),
@@ -285,10 +289,10 @@ class OpenStackDemonstration(Demonstration):
             ("Plug the cable back in", self._reconnect_cable),
             ("Terraform writes its own list over the active host's pairs", self._overwrite_address_pairs),
             ("Move the address (planned move)", self._move_address),
-            ("Delete the resource", self._remove),
+            ("Delete the resource", self._delete_ip_resource),
         ]
 
-    def _boot(self, step: DemoStep) -> None:
+    def _boot_servers(self, step: DemoStep) -> None:
         start_s = time.monotonic()
         self._project.boot()
         self._project.plug()
@@ -316,7 +320,7 @@ class OpenStackDemonstration(Demonstration):
         called, start_s = len(self._project.relay.requests), time.monotonic()
         self._show_and_run_command(step, self._hosts()[0], f"crm openstack allow ha-vip --cloud {CLOUD}")
         took_s = time.monotonic() - start_s
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         first_s = self.rig.probe.first_answer_s(start_s)
         calls = len(self._project.relay.requests) - called
         step.detail = f"{took_s:.1f} s, {calls} requests; the client's first answer after {first_s or 0:.1f} s"
@@ -352,13 +356,13 @@ class OpenStackDemonstration(Demonstration):
         self._project.overwrite_pairs(name, FOREIGN)
         wait_until("the pair is back", lambda: self._project.ports()[name].has_address_pair_for(VIP), REPAIR_S, 0.1)
         took_s = time.monotonic() - start_s
-        self._wait_until_served("")
+        self._wait_until_client_gets_replies("")
         self._measure_outage(step, start_s)
         has_both = {FOREIGN, VIP} <= {pair.ip for pair in self._project.ports()[name].pairs}
         step.detail = f"back after {took_s:.1f} s; Terraform's {FOREIGN} {'stays' if has_both else 'is LOST'}" + step.detail
         step.is_ok = step.is_ok and has_both
 
-    def _remove(self, step: DemoStep) -> None:
+    def _delete_ip_resource(self, step: DemoStep) -> None:
         first = self._hosts()[0]
         self._show_and_run_command(step, first, "crm resource stop ha-vip")
         self._show_and_run_command(step, first, "crm -w configure delete ha-vip")

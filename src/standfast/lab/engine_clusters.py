@@ -141,7 +141,8 @@ def start_store(engine: str, host: Host, log: Path) -> None:
 def conf(engine: str, lab: Lab, nodes: list[str]) -> str:
     """Return corosync.conf for a cluster of these hosts. Corosync runs unencrypted, because the lab's network is private."""
     entries = "".join(
-        f"  node {{\n{_addresses(lab.hosts[name])}    nodeid: {n}\n    name: {name}\n  }}\n" for n, name in enumerate(nodes, 1)
+        f"  node {{\n{_ring_address_lines(lab.hosts[name])}    nodeid: {n}\n    name: {name}\n  }}\n"
+        for n, name in enumerate(nodes, 1)
     )
     etcd_address = lab.hosts[STORE].address if STORE in lab.hosts else ""
     transport = "transport: udpu" if engine == "corosync" else "transport: knet"
@@ -152,7 +153,7 @@ def conf(engine: str, lab: Lab, nodes: list[str]) -> str:
     )
 
 
-def _addresses(host: Host) -> str:
+def _ring_address_lines(host: Host) -> str:
     return "".join(f"    ring{link}_addr: {address}\n" for link, address in enumerate((host.address, *host.further)))
 
 
@@ -221,7 +222,7 @@ class Client:
         self.process = subprocess.Popen(
             host.command(argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors, text=True, bufsize=1
         )
-        self._thread = threading.Thread(target=self._read, daemon=True)
+        self._thread = threading.Thread(target=self._read_client_events, daemon=True)
         self._thread.start()
 
     def send(self, line: str) -> None:
@@ -249,7 +250,7 @@ class Client:
             self.process.wait(wait_s)
         except subprocess.TimeoutExpired:
             self.kill()
-        self._finish()
+        self._clean_up_after_exit()
 
     def kill(self) -> None:
         """Kill the client process itself with SIGKILL, not just the nsenter process that wraps it."""
@@ -257,9 +258,9 @@ class Client:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(int(child), signal.SIGKILL)
         self.process.kill()
-        self._finish()
+        self._clean_up_after_exit()
 
-    def _finish(self) -> None:
+    def _clean_up_after_exit(self) -> None:
         self.process.wait()
         self._thread.join(5)
         for stream in (self.process.stdin, self.process.stdout, self._errors):
@@ -268,7 +269,7 @@ class Client:
                     stream.close()
         self.life.is_over = True
 
-    def _read(self) -> None:
+    def _read_client_events(self) -> None:
         assert self.process.stdout is not None
         for line in self.process.stdout:
             fields = json.loads(line)

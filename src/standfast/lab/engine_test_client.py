@@ -33,7 +33,7 @@ from standfast.engine.engine_contract import (
     ViewInstalled,
 )
 from standfast.engine.engine_protocols import encode_event
-from standfast.processes.main import connect_to_cluster_layer, parse_paths
+from standfast.processes.main import connect_to_cluster_layer, parse_daemon_arguments
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.node_start import load_startup_config
 
@@ -152,7 +152,7 @@ def _print_report(report: Report) -> None:
 
 def main(argv: list[str]) -> int:
     try:
-        start = load_startup_config(parse_paths("client", argv))
+        start = load_startup_config(parse_daemon_arguments("client", argv))
 
         async def run() -> None:
             await LineClient(connect_to_cluster_layer(start, _print_report, lambda: None, None)).run()

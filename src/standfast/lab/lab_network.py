@@ -261,7 +261,7 @@ def command_in_network_namespace(space: Space, program: str, *arguments: str) ->
     imitates a real host, whose kernel keeps answering.
     """
     return ending_with_parent(
-        ["nsenter", "-t", str(space.pid), "-n", "--", sys.executable, "-uSc", _REAL_TIME_PREAMBLE + program, *arguments]
+        ["nsenter", "-t", str(space.pid), "-n", "--", sys.executable, "-uSc", _SET_REALTIME_PRIORITY_SCRIPT + program, *arguments]
     )
 
 
@@ -294,7 +294,7 @@ def is_possible() -> bool:
     return os.geteuid() == 0 and shutil.which("unshare") is not None and shutil.which("setpriv") is not None
 
 
-_REAL_TIME_PREAMBLE = r"""
+_SET_REALTIME_PRIORITY_SCRIPT = r"""
 import os
 try: os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(3))  # on a busy machine a delay here would look like a fault
 except OSError: pass  # not as root of a user namespace
@@ -350,7 +350,7 @@ class HolderWatch:
             process = subprocess.Popen(
                 command_in_network_namespace(host, _ADDRESS_WATCH_SCRIPT, vip), stdout=subprocess.PIPE, text=True
             )
-            thread = threading.Thread(target=self._read, args=(name, process), daemon=True)
+            thread = threading.Thread(target=self._collect_address_changes, args=(name, process), daemon=True)
             self._processes.append(process)
             self._threads.append(thread)
             thread.start()
@@ -365,18 +365,18 @@ class HolderWatch:
 
     def two_holders_s(self, since_s: float) -> float:
         """Return for how many seconds since `since_s` two or more hosts had the failover IP at the same time."""
-        return self._duration_s(since_s, lambda holders: holders > 1)
+        return self._seconds_with_holder_count(since_s, lambda holders: holders > 1)
 
     def no_holder_s(self, since_s: float) -> float:
         """Return for how many seconds since `since_s` no host had the failover IP."""
-        return self._duration_s(since_s, lambda holders: holders == 0)
+        return self._seconds_with_holder_count(since_s, lambda holders: holders == 0)
 
     def additions(self, since_s: float) -> int:
         """Return how often any host has added the failover IP since `since_s`."""
         with self._lock:
             return sum(change.holds and change.at_s >= since_s for change in self._changes)
 
-    def _duration_s(self, since_s: float, is_counted: Callable[[int], bool]) -> float:
+    def _seconds_with_holder_count(self, since_s: float, is_counted: Callable[[int], bool]) -> float:
         """Return for how many seconds since `since_s` the predicate `is_counted` was true.
 
         `is_counted` receives the number of hosts that had the failover IP at each moment.
@@ -406,7 +406,7 @@ class HolderWatch:
             if process.stdout is not None:
                 process.stdout.close()
 
-    def _read(self, host: str, process: subprocess.Popen[str]) -> None:
+    def _collect_address_changes(self, host: str, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None
         held = False
         for line in process.stdout:
@@ -492,10 +492,10 @@ class Probe:
         self._answers: list[Answered] = []
         self._lock = threading.Lock()
         command = ending_with_parent(
-            client.command([sys.executable, "-uSc", _REAL_TIME_PREAMBLE + _PROBE_SCRIPT, vip, str(interval_s)])
+            client.command([sys.executable, "-uSc", _SET_REALTIME_PRIORITY_SCRIPT + _PROBE_SCRIPT, vip, str(interval_s)])
         )
         self._process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, pipesize=PIPE_BYTES)
-        self._thread = threading.Thread(target=self._read, daemon=True)
+        self._thread = threading.Thread(target=self._collect_replies, daemon=True)
         self._thread.start()
 
     def pause(self) -> None:
@@ -572,7 +572,7 @@ class Probe:
         if self._process.stdout is not None:
             self._process.stdout.close()
 
-    def _read(self) -> None:
+    def _collect_replies(self) -> None:
         assert self._process.stdout is not None
         for line in self._process.stdout:
             at, asked, host, number = line.split()

@@ -19,7 +19,7 @@ START_S = 10.0
 END_S = 5.0
 # The program of the process that keeps the namespaces alive.
 # As pid 1 of a lab host, that process also reaps orphans, like any init.
-_HOLDER_SCRIPT = """
+_NAMESPACE_INIT_SCRIPT = """
 import os, time
 while True:
     try: os.wait()
@@ -38,7 +38,7 @@ class Space:
         own = ["--net", *(["--mount", "--uts", "--pid", "--fork", "--mount-proc"] if host else [])]
         # setpriv and --kill-child make each process die with its parent, so that nothing inside outlives this process.
         command = ending_with_parent(["unshare", *own, *(["--kill-child=KILL"] if host else [])])
-        self._process = subprocess.Popen([*command, sys.executable, "-Sc", _HOLDER_SCRIPT], stdin=subprocess.DEVNULL)
+        self._process = subprocess.Popen([*command, sys.executable, "-Sc", _NAMESPACE_INIT_SCRIPT], stdin=subprocess.DEVNULL)
         self.pid = self._wait_for_namespace_holder_pid(host)
         self._flags = ["-n", *(["-m", "-u", "-p"] if host else [])]
         self._own = "pid" if host else "net"
@@ -128,7 +128,11 @@ class Space:
                     pid = int(Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
                 # The namespaces are ready once the child process runs Python, because unshare has finished by then.
                 words = Path(f"/proc/{pid}/cmdline").read_bytes()
-                if os.readlink(f"/proc/{pid}/ns/net") != own_net and _HOLDER_SCRIPT.encode() in words and b"unshare" not in words:
+                if (
+                    os.readlink(f"/proc/{pid}/ns/net") != own_net
+                    and _NAMESPACE_INIT_SCRIPT.encode() in words
+                    and b"unshare" not in words
+                ):
                     return pid
             time.sleep(0.005)
         self._process.kill()

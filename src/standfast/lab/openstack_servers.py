@@ -1,5 +1,5 @@
-"""Registers the lab's hosts as servers of an OpenStack project, with real records in Nova and Neutron, and removes them
-afterwards.
+"""Registers the lab's hosts as servers of an OpenStackNodeMachine project, with real records in Nova and Neutron, and
+removes them afterwards.
 
 Run as `python -m standfast.lab.openstack_servers CLOUD SWITCH-PID INTERFACE=PORT-ID ...`, it enforces port security on the
 lab's switch, as Neutron's agents do on a hypervisor. A port may send only from its own addresses and its allowed address
@@ -34,7 +34,7 @@ RULES_S = 20.0
 
 
 class Project:
-    """The OpenStack servers and ports that represent the lab's hosts.
+    """The OpenStackNodeMachine servers and ports that represent the lab's hosts.
 
     Use `with Project(lab) as project:`. Leaving the block deletes the servers and ports, and stops the helper processes.
     """
@@ -97,9 +97,10 @@ class Project:
             self.relay.open(host)
 
     def plug(self) -> None:
-        """Set the hosts up for OpenStack with `enrol`, and start enforcing Neutron's port security on the lab's switch."""
+        """Set the hosts up for OpenStackNodeMachine with `enrol`, and start enforcing Neutron's port security on the
+        lab's switch."""
         self.enrol()
-        pairs = [f"{self._interface(host)}={self._ids[host.name]}" for host in self._lab.hosts.values()]
+        pairs = [f"{self._switch_interface_name(host)}={self._ids[host.name]}" for host in self._lab.hosts.values()]
         argv = [sys.executable, "-m", "standfast.lab.openstack_servers", CLOUD, str(self._lab.switch.pid), *pairs]
         self._enforcer = subprocess.Popen(ending_with_parent(argv), stdin=subprocess.DEVNULL)
         wait_until("the switch has the ports' rules", lambda: dropped(self._lab.switch) is not None, RULES_S, 0.1)
@@ -165,7 +166,7 @@ class Project:
         return states
 
     @staticmethod
-    def _interface(host: Host) -> str:
+    def _switch_interface_name(host: Host) -> str:
         return f"p-{host.name}"[:15]
 
 
@@ -177,7 +178,7 @@ def rules(ports: Mapping[str, Port]) -> str:
     """Return an `nft -f` script that atomically replaces the port security table. `ports` is keyed by switch interface."""
     lines = [f"add table bridge {TABLE}", f"delete table bridge {TABLE}", f"table bridge {TABLE} {{"]
     for place, port in enumerate(ports.values()):
-        lines += [f"  chain port{place} {{", *(f"    {rule}" for rule in _rules(port)), "  }"]
+        lines += [f"  chain port{place} {{", *(f"    {rule}" for rule in _nft_rules_for_port(port)), "  }"]
     jumps = ", ".join(f'"{interface}" : jump port{place}' for place, interface in enumerate(ports))
     lines += ["  chain prerouting {", "    type filter hook prerouting priority -300; policy accept;"]
     if jumps:
@@ -185,7 +186,7 @@ def rules(ports: Mapping[str, Port]) -> str:
     return "\n".join([*lines, "  }", "}", ""])
 
 
-def _rules(port: Port) -> list[str]:
+def _nft_rules_for_port(port: Port) -> list[str]:
     if not port.is_up:
         return ["counter drop"]
     if port.has_port_security is False:

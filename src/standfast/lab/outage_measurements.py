@@ -53,12 +53,12 @@ class BusyHost:
 
     def configure_resources(self, host: Host) -> None:
         """Add `resources` Dummy resources in a single configuration change."""
-        text = "".join(f"primitive {name} ocf:pacemaker:Dummy op monitor interval=30s\n" for name in self._names())
+        text = "".join(f"primitive {name} ocf:pacemaker:Dummy op monitor interval=30s\n" for name in self._dummy_resource_names())
         host.type("cat >/tmp/busy.crm; crm -F configure load update /tmp/busy.crm", stdin=text)
 
     def remove_resources(self, host: Host) -> None:
         """Stop and delete the Dummy resources."""
-        names = " ".join(self._names())
+        names = " ".join(self._dummy_resource_names())
         host.type(f"crm -F resource stop {names}; crm_resource --wait; crm -F configure delete {names}", check=False)
 
     def wait_until_all_run(self, host: Host, until_s: float) -> tuple[float | None, float]:
@@ -75,7 +75,7 @@ class BusyHost:
             time.sleep(ASK_EVERY_S)
         return None, longest_s
 
-    def _names(self) -> list[str]:
+    def _dummy_resource_names(self) -> list[str]:
         return [f"busy-{number}" for number in range(self.resources)]
 
 
@@ -319,7 +319,7 @@ def one_run(
     with Rig(kind, load) as rig:
         tell("starting")
         cold = rig.cold()
-        told = _report_kept_logs(rig, tell, told=False)
+        told = _print_slow_start_log_location(rig, tell, told=False)
         if "start" in faults:
             yield "cold", cold
         if cold is None:
@@ -342,10 +342,10 @@ def one_run(
             for key, value in step().items():
                 if key != "warm" or "start" in faults:
                     yield key, value
-            told = _report_kept_logs(rig, tell, told=told)
+            told = _print_slow_start_log_location(rig, tell, told=told)
 
 
-def _report_kept_logs(rig: Rig, log: Callable[[str], None], *, told: bool) -> bool:
+def _print_slow_start_log_location(rig: Rig, log: Callable[[str], None], *, told: bool) -> bool:
     """Print where the logs of a slow cluster start are kept, and return True if there are such logs.
 
     `told` is the result of the previous call, so that the message is printed only once.

@@ -114,7 +114,7 @@ class PlayCluster:
     def command(self, word: str, argv: Sequence[str]) -> list[str]:
         """Return the command line that runs `argv` on a host or on the client. `word` is a host's number or name, or "client"."""
         is_client = word == "client"
-        pid, flags = (self.client, SWITCH_FLAGS) if is_client else (self._host(word)[1], HOST_FLAGS)
+        pid, flags = (self.client, SWITCH_FLAGS) if is_client else (self._host_name_and_pid(word)[1], HOST_FLAGS)
         return self._nsenter_command(pid, flags, argv)
 
     def _nsenter_command(self, pid: int, flags: Sequence[str], argv: Sequence[str]) -> list[str]:
@@ -123,7 +123,7 @@ class PlayCluster:
 
     def cut(self, word: str) -> None:
         """Pull the host's network cable by taking its switch port down."""
-        self._set_switch_port_state(self._host(word)[0], "down")
+        self._set_switch_port_state(self._host_name_and_pid(word)[0], "down")
 
     def freeze(self, word: str) -> None:
         """Freeze every process on the host with SIGSTOP."""
@@ -135,7 +135,7 @@ class PlayCluster:
 
     def heal(self, word: str = "") -> None:
         """Undo all faults on the host, or on all hosts if none is named: reconnect it, unfreeze it and restart its node."""
-        for name in [self._host(word)[0]] if word else [name for name, _ in self.hosts]:
+        for name in [self._host_name_and_pid(word)[0]] if word else [name for name, _ in self.hosts]:
             self._set_switch_port_state(name, "up")
             self._run_on_host(name, "kill -CONT -1 2>/dev/null; pgrep -x sf-manager >/dev/null || crm cluster start")
             self.serve_page(name)
@@ -146,15 +146,17 @@ class PlayCluster:
         The server listens on 127.0.0.1, because `localhost` can resolve to two addresses, which would get different ports.
         """
         line = "crm web status >/dev/null 2>&1 || setsid standfast-web --listen 127.0.0.1:0 >/dev/null 2>&1 </dev/null &"
-        subprocess.run(self._nsenter_command(self._host(word)[1], PAGE_FLAGS, ["sh", "-c", line]), check=False, timeout=30)
+        subprocess.run(
+            self._nsenter_command(self._host_name_and_pid(word)[1], PAGE_FLAGS, ["sh", "-c", line]), check=False, timeout=30
+        )
 
     def page(self, word: str) -> str:
         """Return a URL that logs in to the host's web interface, or "" if the interface does not come up."""
         with contextlib.suppress(TimeoutError):
-            wait_until("the page is up", lambda: self._output_of(word, "crm web status"), PAGE_S, 0.2)
-        return self._output_of(word, "crm web open 2>/dev/null")
+            wait_until("the page is up", lambda: self._command_output_on_host(word, "crm web status"), PAGE_S, 0.2)
+        return self._command_output_on_host(word, "crm web open 2>/dev/null")
 
-    def _output_of(self, host_name_or_number: str, line: str) -> str:
+    def _command_output_on_host(self, host_name_or_number: str, line: str) -> str:
         # The command can time out, because the user may have frozen the host.
         with contextlib.suppress(subprocess.TimeoutExpired):
             done = subprocess.run(
@@ -168,7 +170,7 @@ class PlayCluster:
         os.kill(self.maker, signal.SIGTERM)
         wait_until("the cluster has ended", lambda: not folder().exists(), END_S)
 
-    def _host(self, host_name_or_number: str) -> tuple[str, int]:
+    def _host_name_and_pid(self, host_name_or_number: str) -> tuple[str, int]:
         for number, (name, pid) in enumerate(self.hosts, 1):
             if host_name_or_number in (str(number), name):
                 return name, pid

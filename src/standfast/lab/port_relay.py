@@ -47,7 +47,7 @@ class Relay:
         self._through = dict(through or {})
         self._loop = asyncio.new_event_loop()
         self._is_ready = threading.Event()
-        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread = threading.Thread(target=self._run_event_loop, daemon=True)
         self._thread.start()
         if not self._is_ready.wait(START_S):
             raise RuntimeError(f"{folder}: the relay's sockets cannot be made")
@@ -65,9 +65,11 @@ class Relay:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join(START_S)
 
-    def _run(self) -> None:
+    def _run_event_loop(self) -> None:
         asyncio.set_event_loop(self._loop)
-        ends = [asyncio.start_unix_server(self._serve(port), str(self._folder / f"{port}.sock")) for port in self._ports]
+        ends = [
+            asyncio.start_unix_server(self._connection_handler(port), str(self._folder / f"{port}.sock")) for port in self._ports
+        ]
         servers = [self._loop.run_until_complete(end) for end in ends]
         self._is_ready.set()
         self._loop.run_forever()
@@ -79,7 +81,7 @@ class Relay:
         self._loop.run_until_complete(asyncio.gather(*open_lines, return_exceptions=True))
         self._loop.close()
 
-    def _serve(self, port: int) -> Serve:
+    def _connection_handler(self, port: int) -> Serve:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             try:
                 there = await asyncio.open_connection("127.0.0.1", self._through.get(port, port))

@@ -1,4 +1,4 @@
-"""Moves OpenStack floating IPs when a failover IP moves, and blocks failover IPs on the Neutron ports of a lost node.
+"""Moves OpenStackNodeMachine floating IPs when a failover IP moves, and blocks failover IPs on the Neutron ports of a lost node.
 
 Floating IPs. Neutron refuses to remove a fixed address to which a floating IP points (400,
 l3_db.prevent_internal_ip_change_for_fip), and deleting a port detaches its floating IP. So the floating IP is detached before
@@ -40,18 +40,18 @@ from standfast.openstack.port_changes import (
     FencingMark,
     ObservedPorts,
     SetPortAddresses,
-    description_with_mark,
+    description_with_fencing_mark,
     fencing_mark_of,
     without_fencing_mark,
 )
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredNode, DesiredState
 
-READ_LANE, WRITE_LANE = "floating-ip-read", "floating-ip"
+FLOATING_IP_READ_BUCKET, FLOATING_IP_WRITE_BUCKET = "floating-ip-read", "floating-ip"
 """The rate-limit buckets of the Neutron calls that read and write floating IPs.
 
 A failover waits for these calls, so they do not share a bucket with other calls. They happen only once per move of an address.
 """
-VERIFY_RATE_LIMIT_LANE = "verify"
+PORT_BLOCK_CHECK_BUCKET = "verify"
 """The rate-limit bucket of the Neutron call that checks whether a lost node's port is blocked.
 
 The call has its own bucket because it happens only once per lost node.
@@ -72,7 +72,7 @@ class FloatingIp:
     description: str = ""
     revision: int | None = None
 
-    def detached_from_address(self, cluster: str) -> str:
+    def address_before_detach(self, cluster: str) -> str:
         """Return the fixed address that this floating IP pointed to before the cluster `cluster` detached it.
 
         The address is read from the floating IP's description. Return "" if the floating IP is attached, or that cluster did
@@ -83,7 +83,7 @@ class FloatingIp:
 
 
 @dataclass(slots=True)
-class FloatingIpState:
+class DetachedFloatingIps:
     """The floating IPs that were detached for an address move and must be attached again, kept between reconciliation rounds.
 
     `waiting` maps the id of each such floating IP to (its fixed address, floating IP). `is_due` means that the floating IPs
@@ -110,7 +110,7 @@ def _parse_floating_ip(json_object: Json) -> FloatingIp:
 
 
 def detach_floating_ips(
-    desired: DesiredState, floating_state: FloatingIpState, actions: Sequence[Action]
+    desired: DesiredState, floating_state: DetachedFloatingIps, actions: Sequence[Action]
 ) -> Batches[ReportsAndTroubles]:
     """Detach the floating IPs from the addresses that `actions` will remove from a port.
 
@@ -124,7 +124,7 @@ def detach_floating_ips(
         return [], []
 
     request = neutron_api.list_neutron_collection("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
-    (reply,) = yield (replace(request, lane=READ_LANE),)
+    (reply,) = yield (replace(request, lane=FLOATING_IP_READ_BUCKET),)
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
         # The floating IPs could not be listed, which some clouds forbid, so go on without detaching any.
         # If one is attached after all, Neutron refuses the port change, and that refusal is reported.
@@ -148,7 +148,10 @@ def detach_floating_ips(
     floating_state.is_due = True
     cluster = _cluster_name_for_description(desired.cluster)
     marked = [
-        (item, description_with_mark(_DETACH_MARK_PATTERN.sub("", item.description), f"[standfast for {ip} of {cluster}]"))
+        (
+            item,
+            description_with_fencing_mark(_DETACH_MARK_PATTERN.sub("", item.description), f"[standfast for {ip} of {cluster}]"),
+        )
         for item, ip, _, _ in todo
     ]
     batch = tuple(_floating_ip_update_request(item, None, description) for item, description in marked)
@@ -158,7 +161,7 @@ def detach_floating_ips(
     for (floating, ip, node, port), request, reply in zip(todo, batch, answers, strict=True):
         if classify_response(request, reply) is ResponseVerdict.DONE:
             floating_state.waiting[floating.id] = (ip, _parse_floating_ip((reply.body or {}).get("floatingip") or {}))
-            done += [] if ip in desired_addresses else [_detached_report(floating, ip)]
+            done += [] if ip in desired_addresses else [_floating_ip_detached_warning(floating, ip)]
         else:
             troubles.append(
                 AddressProblem(ip, node, _cannot_detach_error(floating, f"port {port.id}", neutron_api.error_text(reply)))
@@ -168,7 +171,7 @@ def detach_floating_ips(
 
 
 def attach_floating_ips(
-    desired: DesiredState, observed: ObservedPorts, floating_state: FloatingIpState, *, is_thorough: bool
+    desired: DesiredState, observed: ObservedPorts, floating_state: DetachedFloatingIps, *, is_thorough: bool
 ) -> Batches[ReportsAndTroubles]:
     """Reattach each detached floating IP to the Neutron port that now has its fixed address.
 
@@ -180,9 +183,9 @@ def attach_floating_ips(
     if is_thorough or floating_state.is_due:
         projects = dict.fromkeys(port.project for port in observed.ports.values() if port.project)
         request = neutron_api.list_neutron_collection("floatingips", *(("project_id", own) for own in projects))
-        (reply,) = yield (replace(request, lane=READ_LANE),)
+        (reply,) = yield (replace(request, lane=FLOATING_IP_READ_BUCKET),)
         if classify_response(request, reply) is ResponseVerdict.DONE and reply.body is not None:
-            found = [(item.detached_from_address(desired.cluster), item) for item in parse_floating_ips(reply.body)]
+            found = [(item.address_before_detach(desired.cluster), item) for item in parse_floating_ips(reply.body)]
             # An earlier request may have detached a floating IP although Neutron's reply was lost.
             # Log the warning that was missed then, if no resource uses the floating IP's address any more.
             if floating_state.is_due:
@@ -191,7 +194,7 @@ def attach_floating_ips(
                     for ip, item in found
                     if ip and ip not in desired_addresses and item.id not in floating_state.waiting
                 ]
-                done += [_detached_report(item, ip) for ip, item in fresh]
+                done += [_floating_ip_detached_warning(item, ip) for ip, item in fresh]
             floating_state.waiting = {item.id: (ip, item) for ip, item in found if ip}
             floating_state.is_due = False
 
@@ -256,7 +259,9 @@ def _floating_ip_update_request(floating: FloatingIp, target: tuple[str, str] | 
     fields: Json = {"port_id": None} if target is None else {"port_id": target[0], "fixed_ip_address": target[1]}
     fields["description"] = description
     path = f"{neutron_api.FLOATING_IPS_PATH}/{floating.id}"
-    return HttpRequest(Service.NETWORK, "PUT", path, body={"floatingip": fields}, revision=floating.revision, lane=WRITE_LANE)
+    return HttpRequest(
+        Service.NETWORK, "PUT", path, body={"floatingip": fields}, revision=floating.revision, lane=FLOATING_IP_WRITE_BUCKET
+    )
 
 
 def _cluster_name_for_description(cluster: str) -> str:
@@ -269,7 +274,7 @@ def _vip_port_kept_warning(port: Port, floating: FloatingIp) -> Report:
     return warning("openstack.floating-ip-left", what, f"floating IP {floating.ip} points to it", remedy)
 
 
-def _detached_report(floating: FloatingIp, address: str) -> Report:
+def _floating_ip_detached_warning(floating: FloatingIp, address: str) -> Report:
     what = f"floating IP {floating.ip} is now detached: it pointed to {address}, which no resource uses any more"
     why = "it is not deleted; in mode exclusive it is reattached when a resource has the address again"
     return warning("openstack.floating-ip-detached", what, why, f"openstack floating ip set --port PORT {quoted(floating.ip)}")
@@ -310,7 +315,9 @@ def lost_nodes(desired: DesiredState) -> tuple[DesiredNode, ...]:
     return tuple(node for node in desired.nodes if node.is_fenced) if desired.mode is AddressAllowMode.FENCED else ()
 
 
-def ports_fenced_by_others(desired: DesiredState, observed: ObservedPorts, local_node: str) -> tuple[tuple[str, str], ...]:
+def nodes_blocked_by_other_partition(
+    desired: DesiredState, observed: ObservedPorts, local_node: str
+) -> tuple[tuple[str, str], ...]:
     """Return the nodes of this partition whose Neutron ports were blocked by a node of another partition.
 
     There is one pair (blocked node, blocking node) for each blocked port.
@@ -362,7 +369,7 @@ def build_port_blocking_request(
     old = fencing_mark_of(port)
     down = not may_write_pairs or (old is not None and old.is_down) or any(allows_source_address(rest, ip) for ip in addresses)
     mark = FencingMark(local_node, down, (port.revision or 0) + 1)
-    fields: dict[str, object] = {"description": description_with_mark(without_fencing_mark(port.description), str(mark))}
+    fields: dict[str, object] = {"description": description_with_fencing_mark(without_fencing_mark(port.description), str(mark))}
     if down:
         fields["admin_state_up"] = False
     return neutron_api.set_port_addresses_request(port, node, rest.pairs if less and may_write_pairs else None, None, **fields)

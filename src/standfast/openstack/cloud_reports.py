@@ -59,7 +59,7 @@ class CloudCache:
     no_pairs: set[str] = field(default_factory=set)
     newest: dict[str, int] = field(default_factory=dict)
     lags: int = 0
-    floating: address_moves.FloatingIpState = field(default_factory=address_moves.FloatingIpState)
+    floating: address_moves.DetachedFloatingIps = field(default_factory=address_moves.DetachedFloatingIps)
 
 
 @dataclass(slots=True)
@@ -103,7 +103,7 @@ NEUTRON_POLICY_RULES = {
 TERRAFORM_REMEDY = "in Terraform: lifecycle { ignore_changes = [allowed_address_pairs] }; in Heat: leave the property out"
 
 
-def change_notice(action: Action) -> Report:
+def port_change_notice(action: Action) -> Report:
     match action:
         case CreateVipPort(item, network):
             return notice("openstack.port-made", f"{item.label} has its own port now", f"in network {network}")
@@ -143,7 +143,7 @@ def _port_change_phrases(action: SetPortAddresses, port_label: str) -> Iterator[
             port_label = "it"
 
 
-def rejection_error(action: Action, verdict: ResponseVerdict, reply: Reply) -> Report:
+def port_change_rejected_error(action: Action, verdict: ResponseVerdict, reply: Reply) -> Report:
     """Return the error for a change that Neutron rejected, with its cause and remedy."""
     detail = neutron_api.error_text(reply)
     what = _failure_headline(action)
@@ -161,7 +161,7 @@ def rejection_error(action: Action, verdict: ResponseVerdict, reply: Reply) -> R
     return error("openstack.refused", what, detail, "crm openstack doctor")
 
 
-def no_reservation_warning(action: CreateVipPort, verdict: ResponseVerdict, reply: Reply) -> Report:
+def address_not_reserved_warning(action: CreateVipPort, verdict: ResponseVerdict, reply: Reply) -> Report:
     """Return the warning that no Neutron port could be created to reserve a failover IP.
 
     The nodes can use the address nevertheless.
@@ -213,7 +213,7 @@ def port_not_blocked_error(node: str, port: Port, detail: str) -> Report:
 
 
 def external_removal_warning(node: str, port: Port, removed_ips: tuple[str, ...], count: int) -> Report:
-    """Return the warning that another OpenStack client removed failover IPs from a node's port.
+    """Return the warning that another OpenStackNodeMachine client removed failover IPs from a node's port.
 
     The warning cannot name that client, because Neutron records only the time of a change.
     """
@@ -251,7 +251,7 @@ HTTP_FAULT_REMEDIES = (
     (HttpFault.TLS, "mismatch", _HOST_NAME_REMEDY),
     (HttpFault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
 )
-"""The remedies for failed OpenStack API calls, as rows of (fault, text in the error message, remedy).
+"""The remedies for failed OpenStackNodeMachine API calls, as rows of (fault, text in the error message, remedy).
 
 The first matching row is used. The texts for TLS errors are OpenSSL's.
 """
@@ -259,14 +259,14 @@ FALLBACK_REMEDIES = {
     Service.NETWORK: "openstack port list, with the same credentials, on this node",
     Service.COMPUTE: "openstack server list, with the same credentials, on this node",
 }
-"""The command to suggest for each OpenStack service if a failed call matches no row of HTTP_FAULT_REMEDIES.
+"""The command to suggest for each OpenStackNodeMachine service if a failed call matches no row of HTTP_FAULT_REMEDIES.
 
 Such errors are temporary, or have a cause that only the cloud knows.
 """
 
 
 def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
-    """Return the report that OpenStack gives no usable answer, with a remedy for the specific fault."""
+    """Return the report that OpenStackNodeMachine gives no usable answer, with a remedy for the specific fault."""
     what = "OpenStack gives no usable answer" + (f" since {duration_s} s" if duration_s else "")
     what += ": addresses stay as they are, and are reconciled when it answers again"
     remedy = _remedy_for_http_fault(Service.NETWORK, outcome.fault, outcome.detail)
@@ -284,7 +284,7 @@ def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
 
 
 def failed_read_remedy(service: Service, verdict: ResponseVerdict, reply: Reply) -> str:
-    """Return what to do about one OpenStack API query that failed although the others succeeded."""
+    """Return what to do about one OpenStackNodeMachine API query that failed although the others succeeded."""
     if verdict in (ResponseVerdict.FORBIDDEN, ResponseVerdict.REFUSED):
         return "let the credentials read it; with access rules, the application credential has to list the request"
     return _remedy_for_http_fault(service, reply.fault, reply.detail)

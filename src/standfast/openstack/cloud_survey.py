@@ -105,7 +105,7 @@ def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bo
             "floatingips", *(("project_id", own) for own in projects)
         )
     if is_deep:
-        batch |= _doctor_requests(desired, seen)
+        batch |= _requests_for_doctor_command(desired, seen)
     answers = yield tuple(batch.values())
     found.outcome.calls += len(batch)
     for (name, request), reply in zip(batch.items(), answers, strict=True):
@@ -113,7 +113,7 @@ def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bo
     return found
 
 
-def _doctor_requests(desired: DesiredState, observed: ObservedPorts) -> dict[str, HttpRequest]:
+def _requests_for_doctor_command(desired: DesiredState, observed: ObservedPorts) -> dict[str, HttpRequest]:
     networks = observed.networks
     owners = [("device_owner", DVR_DEVICE_OWNER), ("device_owner", OVN_DEVICE_OWNER), ("device_owner", DHCP_OWNER)]
     batch: dict[str, HttpRequest] = {
@@ -162,12 +162,12 @@ def _record_reply(snapshot: CloudSnapshot, request_name: str, request: HttpReque
         )
         return
     try:
-        _parse_body(snapshot, request_name, reply.body)
+        _parse_reply_into_snapshot(snapshot, request_name, reply.body)
     except Malformed as bad:
         snapshot.unread.append(FailedRead(request_name, str(bad), cloud_reports.FALLBACK_REMEDIES[request.service]))
 
 
-def _parse_body(snapshot: CloudSnapshot, request_name: str, body: Json) -> None:
+def _parse_reply_into_snapshot(snapshot: CloudSnapshot, request_name: str, body: Json) -> None:
     def by_id() -> dict[str, Json]:
         return {neutron_api.string_field(item, "id"): item for item in neutron_api.object_list_field(body, request_name)}
 
@@ -205,7 +205,7 @@ def _parse_body(snapshot: CloudSnapshot, request_name: str, body: Json) -> None:
             snapshot.servers[neutron_api.string_field(server, "id")] = server
 
 
-def cloud_status(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
+def cloud_status_json(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
     seen = snapshot.outcome.seen
     troubles = plan(desired, seen).troubles
     return {
@@ -302,7 +302,7 @@ def floating_ip_of(port: Port | None, address: str, snapshot: CloudSnapshot) -> 
 
 def detached_floating_ips(desired: DesiredState, address: str, snapshot: CloudSnapshot) -> list[FloatingIp]:
     """Return the floating IPs that this cluster detached from the failover IP `address` and has not yet reattached."""
-    return [item for item in snapshot.floating if item.detached_from_address(desired.cluster) == address]
+    return [item for item in snapshot.floating if item.address_before_detach(desired.cluster) == address]
 
 
 @dataclass(slots=True)

@@ -1,4 +1,5 @@
-"""Fences a server through OpenStack. Each step has a deadline and must be verified, because "accepted" does not mean "done".
+"""Fences a server through OpenStackNodeMachine. Each step has a deadline and must be verified, because "accepted" does not
+mean "done".
 
     network  disable and mark the server's ports, then read them again: this cuts the guest off within a moment
     reboot   HARD, verified by Nova's record of the action; if that is unreadable, by the end of a task that Nova accepted
@@ -40,14 +41,14 @@ _DISABLED_PORT_MARK = re.compile(r" ?\[standfast off\]")
 
 @dataclass(frozen=True, slots=True)
 class SendRequests:
-    """Asks the caller of `fence` to send these HTTP requests to OpenStack concurrently."""
+    """Asks the caller of `fence` to send these HTTP requests to OpenStackNodeMachine concurrently."""
 
     requests: tuple[HttpRequest, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStack again."""
+    """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStackNodeMachine again."""
 
     ms: int
 
@@ -100,7 +101,7 @@ class Server:
         return self.status == OFF and not self.task
 
 
-class _RefusedError(Exception):
+class _FenceActionError(Exception):
     """The fence action cannot proceed. The message is shown to the operator."""
 
 
@@ -124,7 +125,7 @@ def fence(order: ServerAction) -> Steps[FenceResult]:
     try:
         match order.action:
             case "monitor":
-                yield from _call_once(HttpRequest(Service.COMPUTE, "GET", "/servers", (("limit", "1"),)))
+                yield from _send_request_or_raise(HttpRequest(Service.COMPUTE, "GET", "/servers", (("limit", "1"),)))
                 return FenceResult(0)
             case "list" | "list-status":
                 return (yield from _list_servers(order.action))
@@ -134,7 +135,7 @@ def fence(order: ServerAction) -> Steps[FenceResult]:
                 return (yield from _power_on(order))
             case _:
                 return (yield from _power_off_or_reboot(order))
-    except _RefusedError as refused:
+    except _FenceActionError as refused:
         return FenceResult(1, remarks=(str(refused),))
     except Malformed as bad:
         return FenceResult(1, remarks=(f"an invalid answer: {bad}",))
@@ -215,7 +216,7 @@ def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
                 return True
         now_ms, _ = yield Pause(POLL_INTERVAL_MS)
 
-    _add_timeout_remark(fencing, "hard reboot", fencing.order.step_ms)
+    _add_timeout_message(fencing, "hard reboot", fencing.order.step_ms)
     return False
 
 
@@ -226,7 +227,7 @@ def _stop_server(fencing: _FenceActionState) -> Steps[bool]:
     if (yield from _poll_server_until(fencing, lambda server: server.is_off, fencing.order.stop_ms)):
         fencing.remarks.append(f"{fencing.server.name} is off, says Nova")
         return True
-    _add_timeout_remark(fencing, "stop", fencing.order.stop_ms)
+    _add_timeout_message(fencing, "stop", fencing.order.stop_ms)
     return False
 
 
@@ -273,7 +274,7 @@ def _enable_ports(fencing: _FenceActionState) -> Steps[None]:
             fencing.remarks.append(f"port {port.id} is still down ({neutron_api.error_text(reply)}): {remedy}")
 
 
-def _add_timeout_remark(fencing: _FenceActionState, action_name: str, waited_ms: int, *, is_earlier: bool = False) -> None:
+def _add_timeout_message(fencing: _FenceActionState, action_name: str, waited_ms: int, *, is_earlier: bool = False) -> None:
     """Add a message for the operator that Nova did not finish a reboot or stop in time.
 
     `is_earlier` means that Nova was still busy with an earlier request, and never accepted this one.
@@ -321,7 +322,9 @@ def _query_power_status(server_action: ServerAction) -> Steps[FenceResult]:
 
 
 def _list_servers(action: str) -> Steps[FenceResult]:
-    body = yield from _call_once(HttpRequest(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_SERVERS_MAX)),)))
+    body = yield from _send_request_or_raise(
+        HttpRequest(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_SERVERS_MAX)),))
+    )
     lines = []
     for item in neutron_api.object_list_field(body, "servers"):
         name, status = neutron_api.string_field(item, "name").replace(",", " "), neutron_api.string_field(item, "status")
@@ -337,11 +340,11 @@ def _find_server(name_or_id: str) -> Steps[Server]:
     """Look up a server by its UUID, or else by its name, which must be unique."""
     own = name_or_id
     if not re.fullmatch(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", name_or_id):
-        found = neutron_api.parse_servers((yield from _call_once(neutron_api.list_servers([name_or_id]))))
+        found = neutron_api.parse_servers((yield from _send_request_or_raise(neutron_api.list_servers([name_or_id]))))
         if len(found) != 1:
-            raise _RefusedError(f"{len(found) or 'no'} servers are called {name_or_id}; name the UUID in pcmk_host_map")
+            raise _FenceActionError(f"{len(found) or 'no'} servers are called {name_or_id}; name the UUID in pcmk_host_map")
         own = found[0][0]
-    return _parse_server((yield from _call_once(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}"))))
+    return _parse_server((yield from _send_request_or_raise(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}"))))
 
 
 def _read_server(server_id: str) -> Steps[Server | None]:
@@ -400,7 +403,7 @@ def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_m
     if (yield from _poll_server_until(fencing, is_idle, limit_ms)):
         return any(tasks)
     fencing.was_accepted = True
-    _add_timeout_remark(fencing, action_name, limit_ms, is_earlier=True)
+    _add_timeout_message(fencing, action_name, limit_ms, is_earlier=True)
     return True
 
 
@@ -411,7 +414,7 @@ def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
     """
     request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}/os-instance-actions")
     _, (reply,) = yield SendRequests((request,))
-    if classify_response(request, reply) in neutron_api.OUTAGE_VERDICTS:
+    if classify_response(request, reply) in neutron_api.API_OUTAGE_VERDICTS:
         _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
         return None
@@ -444,10 +447,10 @@ def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] 
     return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
 
-def _call_once(request: HttpRequest) -> Steps[Json]:
+def _send_request_or_raise(request: HttpRequest) -> Steps[Json]:
     _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        raise _RefusedError(f"{request}: {neutron_api.error_text(reply)}")
+        raise _FenceActionError(f"{request}: {neutron_api.error_text(reply)}")
     return reply.body
 
 
@@ -470,9 +473,9 @@ NAME = "fence_openstack"
 NETWORK_FENCING_MODES = ("first", "enough", "off")
 ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
 ACTIONS_WITH_TARGET = ("on", "off", "reboot", "status")
-TIMEOUT_S_MAX = 3_600
+TIMEOUT_PARAMETER_S_MAX = 3_600
 
-RENAMED_PARAMETERS = {
+PARAMETER_BY_LEGACY_NAME = {
     "login": "username",
     "passwd": "password",
     "passwd_script": "password_script",
@@ -484,7 +487,7 @@ NETWORK_PARAMETER_HELP = (
     "confirms nothing (never with shared disks); off: ports are left alone"
 )
 
-PARAMETERS = (
+FENCE_AGENT_PARAMETERS = (
     ("action", "string", "reboot", "What to do"),
     ("cloud", "string", "", "Name of a cloud in clouds.yaml: the best way, because then no password is in the configuration"),
     ("openrc", "string", "", "A file of OS_* lines, instead of cloud"),
@@ -513,7 +516,7 @@ PARAMETERS = (
 
 @dataclass(frozen=True, slots=True)
 class FenceSettings:
-    """The parsed parameters of the fence agent: the action to perform, and the OpenStack credentials.
+    """The parsed parameters of the fence agent: the action to perform, and the OpenStackNodeMachine credentials.
 
     The credentials come from the clouds.yaml entry `cloud`, from the file `openrc`, or from the keystoneauth parameters in
     `auth`.
@@ -539,7 +542,7 @@ def with_current_parameter_names(parameters: dict[str, str]) -> dict[str, str]:
     out: dict[str, str] = {}
     for name, value in parameters.items():
         plain = name.strip().lower().replace("-", "_")
-        new = RENAMED_PARAMETERS.get(plain, plain)
+        new = PARAMETER_BY_LEGACY_NAME.get(plain, plain)
         if new and (new == plain or new not in out):
             out[new] = value.strip()
     return out
@@ -584,7 +587,7 @@ def parse_fence_settings(raw_parameters: dict[str, str]) -> FenceSettings:
 
 def metadata() -> str:
     parameters = []
-    for name, kind, default, text in PARAMETERS:
+    for name, kind, default, text in FENCE_AGENT_PARAMETERS:
         options = "".join(f'<option value="{escape_xml(word)}"/>' for word in NETWORK_FENCING_MODES) if kind == "select" else ""
         value = f' default="{escape_xml(default)}"' if default else ""
         flag = name.replace("_", "-")
@@ -631,4 +634,4 @@ def _keystone_auth_parameters(parameters: dict[str, str]) -> dict[str, str]:
 def _parse_seconds_as_ms(parameters: dict[str, str], name: str, default_ms: int) -> int:
     text = parameters.get(name, "").removesuffix("s")
     seconds = int(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0
-    return min(seconds, TIMEOUT_S_MAX) * 1000 or default_ms
+    return min(seconds, TIMEOUT_PARAMETER_S_MAX) * 1000 or default_ms

@@ -28,7 +28,7 @@ LOCK_DEVICE_OWNER = "standfast:lock"
 FILTERS_PER_REQUEST_MAX = 100
 """The most filters in one list request. 100 UUIDs keep the URL under 5 KB, which every server accepts."""
 
-_FOREIGN_PORT_FIELDS = ("id", "project_id", "mac_address", "device_owner", "device_id", "allowed_address_pairs")
+_NETWORK_PORT_LIST_FIELDS = ("id", "project_id", "mac_address", "device_owner", "device_id", "allowed_address_pairs")
 """The only fields that are requested when all ports of a network are listed, because there can be thousands of ports."""
 
 
@@ -51,7 +51,7 @@ def list_network_ports(networks: Iterable[str]) -> HttpRequest:
     A new failover IP cannot be set up until the list arrives. The request therefore has its own rate limit (`lane`), so that
     other requests do not delay it.
     """
-    return list_ports("network_id", networks, *(("fields", name) for name in _FOREIGN_PORT_FIELDS), lane="strangers")
+    return list_ports("network_id", networks, *(("fields", name) for name in _NETWORK_PORT_LIST_FIELDS), lane="strangers")
 
 
 def list_subnets(networks: Iterable[str], lane: str = "") -> HttpRequest:
@@ -82,8 +82,8 @@ def create_vip_port_request(network: str, ip: str, cluster: str, name: str, desc
 
 
 def _create_port_request(network: str, ip: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
-    """Build a request that creates a disabled port without a server. Octavia, OpenStack's load balancer, reserves VIPs that
-    way.
+    """Build a request that creates a disabled port without a server. Octavia, OpenStackNodeMachine's load balancer, reserves
+    VIPs that way.
     """
     port: Json = {
         "network_id": network,
@@ -172,7 +172,7 @@ VIP_DEVICE_OWNER = "standfast:vip"
 It must not begin with `network:`, because Neutron's policy restricts such owners (rule:network_device).
 """
 
-ADDRESS_NOTE_PATTERN = re.compile(r" ?\[standfast has ([0-9A-Fa-f.:]{2,45})\]")
+DESCRIPTION_ADDRESS_PATTERN = re.compile(r" ?\[standfast has ([0-9A-Fa-f.:]{2,45})\]")
 """Matches the note `[standfast has ADDRESS]`, with which Standfast records in a port's description that it uses the address."""
 AUTOMATIC_IPV6_MODES = ("slaac", "dhcpv6-stateless")
 """The ipv6_address_mode values with which a port's address is derived from its MAC and cannot be chosen."""
@@ -227,7 +227,7 @@ class Port:
         Normally these are the fixed IPs. If a port that reserves a failover IP could not get it as a fixed IP, its description
         notes the failover IP. The noted address is then returned instead.
         """
-        noted = ADDRESS_NOTE_PATTERN.findall(self.description) if self.owner == VIP_DEVICE_OWNER else ()
+        noted = DESCRIPTION_ADDRESS_PATTERN.findall(self.description) if self.owner == VIP_DEVICE_OWNER else ()
         return tuple(canonical_address(ip) for ip in noted or (fixed.ip for fixed in self.fixed_ips))
 
     def has_fixed_address(self, address: str) -> bool:
@@ -301,7 +301,7 @@ def parse_subnets(body: Json | None) -> tuple[Subnet, ...]:
     return _parse_list_in_body(body, "subnets", parse_subnet)
 
 
-def parse_written_port(body: Json | None) -> Port:
+def parse_port_from_write_response(body: Json | None) -> Port:
     """Parse the port in the response to a write. Raise Malformed if it is missing."""
     given = (body or {}).get("port")
     if not isinstance(given, dict):
@@ -462,8 +462,8 @@ _VERDICT_BY_HTTP_STATUS = {
     413: ResponseVerdict.BUSY,
     429: ResponseVerdict.BUSY,
 }
-OUTAGE_VERDICTS = frozenset({ResponseVerdict.REFUSED, ResponseVerdict.BUSY, ResponseVerdict.UNKNOWN})
-"""The kinds of response that mean the OpenStack API is unusable for now. After one of them, all requests back off."""
+API_OUTAGE_VERDICTS = frozenset({ResponseVerdict.REFUSED, ResponseVerdict.BUSY, ResponseVerdict.UNKNOWN})
+"""The kinds of response that mean the OpenStackNodeMachine API is unusable for now. After one of them, all requests back off."""
 
 
 def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:

@@ -1,4 +1,5 @@
-"""Diagnoses OpenStack problems from a snapshot of the cloud's state. Each finding has a cause and a command that fixes it.
+"""Diagnoses OpenStackNodeMachine problems from a snapshot of the cloud's state. Each finding has a cause and a command that
+fixes it.
 
 A finding's `mend` field names the fix that `crm openstack doctor --fix` applies: "allow" (run the reconciler), "rule" (add a
 security group rule) or "dvr" (set the property). Fixes that could cut off traffic, such as moving a floating IP or deleting a
@@ -21,8 +22,8 @@ from standfast.openstack.port_changes import (
     ObservedPorts,
     home_network_of,
     is_own_vip_port,
+    may_ovn_answer_arp_with_wrong_mac,
     needs_fixed_ip_on_node_port,
-    ovn_may_answer_arp,
     plan,
     vip_port_of_address,
 )
@@ -68,10 +69,10 @@ def diagnose_cloud(
         *_check_node_ports(desired, snapshot),
         *_check_addresses(desired, snapshot),
         *_check_subnet_overlap(desired, snapshot),
-        *_check_local_addresses(desired, snapshot, local_ips),
+        *_check_blocked_local_addresses(desired, snapshot, local_ips),
         *_check_security_groups(desired, snapshot, udp_ports),
         *_check_server_placement(desired, snapshot),
-        *_failed_read_findings(snapshot),
+        *_unreadable_cloud_data_findings(snapshot),
     ]
     order = (Severity.CRITICAL, Severity.ERROR, Severity.WARNING, Severity.NOTICE, Severity.INFO, Severity.DEBUG)
     return sorted(findings, key=lambda finding: order.index(finding.report.severity))
@@ -118,10 +119,10 @@ def _check_node_ports(desired: DesiredState, snapshot: CloudSnapshot) -> Iterato
                 remedy = f"openstack port unset --allowed-address ip-address=ADDRESS,mac-address={port.mac} {port.id}"
                 yield Finding(error("openstack.full", what, f"it has {listed}; {missing[0]} finds no room", remedy))
             for ip in [ip for ip in wanted if neutron_api.is_single_address(ip)]:
-                yield from _check_too_wide_address_pair(port, node.name, ip, snapshot)
+                yield from _check_ip_allowed_only_by_cidr(port, node.name, ip, snapshot)
 
 
-def _check_too_wide_address_pair(port: Port, node: str, ip: str, snapshot: CloudSnapshot) -> Iterator[Finding]:
+def _check_ip_allowed_only_by_cidr(port: Port, node: str, ip: str, snapshot: CloudSnapshot) -> Iterator[Finding]:
     wide = port.allowed_cidrs_containing(ip)
     if wide and not port.has_address_pair_for(ip):
         what = f"port {port.id} of {node} allows {ip} only as a part of {wide[0]}"
@@ -162,7 +163,7 @@ def _check_addresses(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator
             and not needs_fixed_ip_on_node_port(item, desired, seen)
         ):
             yield _missing_port_finding(item, home.network, snapshot)
-        if port is not None and snapshot.is_ovn and ovn_may_answer_arp(port, seen):
+        if port is not None and snapshot.is_ovn and may_ovn_answer_arp_with_wrong_mac(port, seen):
             yield _ovn_arp_finding(item, port, is_mendable=is_own_vip_port(port, desired.cluster))
         for node in desired.nodes:
             ports = seen.ports_of(node.name, home.network)
@@ -188,10 +189,12 @@ def _check_addresses(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator
         what = f"port {port.id}, which belongs to no node, allows {allowed}"
         why = f"the owner of that port ({port.owner or 'nobody'} {port.device}) may take the address over"
         yield Finding(warning("openstack.stranger", what, why, f"openstack port show {quoted(port.id)}"))
-    yield from _check_routers(desired, snapshot)
+    yield from _check_distributed_routers(desired, snapshot)
 
 
-def _check_local_addresses(desired: DesiredState, snapshot: CloudSnapshot, local_ips: tuple[str, ...]) -> Iterator[Finding]:
+def _check_blocked_local_addresses(
+    desired: DesiredState, snapshot: CloudSnapshot, local_ips: tuple[str, ...]
+) -> Iterator[Finding]:
     """Yield an error for each IP address on this host whose traffic Neutron's port security drops."""
     seen = snapshot.outcome.seen
     # Collect the failover IPs in order to skip them, because `_check_addresses` reports their problems.
@@ -264,7 +267,7 @@ def _check_floating_ip_target(desired: DesiredState, snapshot: CloudSnapshot) ->
             return
 
 
-def _check_routers(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator[Finding]:
+def _check_distributed_routers(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator[Finding]:
     if snapshot.is_dvr and desired.dvr != "true" and desired.mode is not AddressAllowMode.EXCLUSIVE:
         what = "a distributed router (DVR) serves the network"
         why = "it ignores announcements: after a failover the winner's port has to be written before routed traffic follows"
@@ -293,13 +296,13 @@ def _security_groups_admit(port: Port, source: Port, udp_port: int, snapshot: Cl
     """Return True if a security group of `port` admits UDP from `source`. Ingress is denied by default."""
     groups = [snapshot.groups[own] for own in port.security_groups if own in snapshot.groups]
     return any(
-        _rule_admits(rule, source, udp_port)
+        _security_group_rule_admits_udp(rule, source, udp_port)
         for group in groups
         for rule in neutron_api.object_list_field(group, "security_group_rules")
     )
 
 
-def _rule_admits(rule: Json, source: Port, udp_port: int) -> bool:
+def _security_group_rule_admits_udp(rule: Json, source: Port, udp_port: int) -> bool:
     if rule.get("direction") != "ingress" or rule.get("protocol") not in (None, "udp", "17", "any"):
         return False
     low, high = rule.get("port_range_min"), rule.get("port_range_max")
@@ -361,8 +364,8 @@ def _check_server_placement(desired: DesiredState, snapshot: CloudSnapshot) -> I
             yield Finding(notice("openstack.anti-affinity", what, why, remedy))
 
 
-def _failed_read_findings(snapshot: CloudSnapshot) -> Iterator[Finding]:
-    """Yield notices about the cloud data that could not be read from the OpenStack APIs.
+def _unreadable_cloud_data_findings(snapshot: CloudSnapshot) -> Iterator[Finding]:
+    """Yield notices about the cloud data that could not be read from the OpenStackNodeMachine APIs.
 
     Failures with the same remedy share one notice, so that an unavailable service is reported only once.
     """
@@ -408,7 +411,7 @@ RELEASE_BY_NOVA_MICROVERSION = {
     53: "Pike",
     0: "Ocata or earlier",
 }
-"""Maps the highest Nova API microversion that a cloud offers (the N in 2.N) to its OpenStack release.
+"""Maps the highest Nova API microversion that a cloud offers (the N in 2.N) to its OpenStackNodeMachine release.
 
 Nova is used because Neutron reports no release. The source is Nova's "REST API Version History".
 """
@@ -429,13 +432,13 @@ def describe_cloud(desired: DesiredState, snapshot: CloudSnapshot, *, has_third_
         "release": next(name for first, name in RELEASE_BY_NOVA_MICROVERSION.items() if int(minor) >= first)
         if minor.isdecimal()
         else "unknown",
-        "port_security": _on_or_off(port.has_port_security is not False for port in seen.ports.values()),
-        "dhcp": _on_or_off([home.has_dhcp for home in homes] or [subnet.has_dhcp for subnet in seen.subnets]),
+        "port_security": _on_off_or_mixed_label(port.has_port_security is not False for port in seen.ports.values()),
+        "dhcp": _on_off_or_mixed_label([home.has_dhcp for home in homes] or [subnet.has_dhcp for subnet in seen.subnets]),
     }
     return kind | {"consequences": list(_cloud_setting_consequences(kind, desired, snapshot, has_third_vote=has_third_vote))}
 
 
-def _on_or_off(values: Iterable[bool]) -> str:
+def _on_off_or_mixed_label(values: Iterable[bool]) -> str:
     return {(True,): "on", (False,): "off", (): "unknown"}.get(tuple(set(values)), "partly on")
 
 

@@ -1,4 +1,4 @@
-"""The data types that the OpenStack package exchanges with the rest of Standfast.
+"""The data types that the OpenStackNodeMachine package exchanges with the rest of Standfast.
 
 They cover API calls and their results, this host's Neutron ports, and the JSON lines to and from runtime/cloud_worker.py.
 """
@@ -21,7 +21,7 @@ CALL_TIMEOUT_MS = 10_000
 
 
 class Service(StrEnum):
-    """The OpenStack services that Standfast calls, by their names in the service catalogue."""
+    """The OpenStackNodeMachine services that Standfast calls, by their names in the service catalogue."""
 
     NETWORK = "network"
     COMPUTE = "compute"
@@ -29,7 +29,7 @@ class Service(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """One OpenStack API request.
+    """One OpenStackNodeMachine API request.
 
     `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match: revision_number=N`.
     Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node name, or "" for the local
@@ -85,7 +85,8 @@ Batches = Generator[Batch, tuple[Reply, ...], T]
 
 @dataclass(frozen=True, slots=True)
 class CloudApiReplied:
-    """Event: an OpenStack API call has finished. `owner` and `number` are copied from the `CallCloudApi` that started it."""
+    """Event: an OpenStackNodeMachine API call has finished. `owner` and `number` are copied from the `CallCloudApi`
+    that started it."""
 
     owner: str
     number: int
@@ -154,8 +155,8 @@ class BlockedPorts:
 
 
 NICS_MAX = 64
-SERVER_ATTRIBUTE = "openstack-server"
-PORTS_ATTRIBUTE = "openstack-ports"
+SERVER_ID_NODE_ATTRIBUTE = "openstack-server"
+PORTS_NODE_ATTRIBUTE = "openstack-ports"
 METADATA_DOCUMENT_BYTES_MAX = 1 << 20
 
 _MAC_PATTERN = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
@@ -175,14 +176,14 @@ class Nic:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A host's identity in OpenStack: its server UUID ("" if unknown) and its network cards."""
+    """A host's identity in OpenStackNodeMachine: its server UUID ("" if unknown) and its network cards."""
 
     server: str = ""
     nics: tuple[Nic, ...] = ()
 
 
 def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> Identity:
-    """Work out this host's server UUID and Neutron ports from OpenStack's instance metadata, without an API call.
+    """Work out this host's server UUID and Neutron ports from OpenStackNodeMachine's instance metadata, without an API call.
 
     `cards` lists the (name, MAC) of each network card. `meta_data.json` has the server's `uuid`. `network_data.json` lists
     links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py).
@@ -250,11 +251,11 @@ def _parse_json_object(data: bytes) -> dict[str, object]:
 
 
 def encode_worker_request(call_number: int, cloud: str, request: HttpRequest, timeout_ms: int) -> bytes:
-    given = {"id": call_number, "cloud": cloud, **request_fields(request, timeout_ms)}
+    given = {"id": call_number, "cloud": cloud, **worker_request_fields(request, timeout_ms)}
     return json.dumps(given, separators=(",", ":")).encode() + b"\n"
 
 
-def request_fields(request: HttpRequest, timeout_ms: int) -> Json:
+def worker_request_fields(request: HttpRequest, timeout_ms: int) -> Json:
     """Return the JSON fields that describe a request to runtime/cloud_worker.py."""
     given: Json = {
         "service": str(request.service),
@@ -270,7 +271,7 @@ def request_fields(request: HttpRequest, timeout_ms: int) -> Json:
     return given
 
 
-def read_reply(json_object: Json) -> Reply:
+def parse_worker_reply(json_object: Json) -> Reply:
     """Parse an API reply from the cloud worker's JSON output."""
     body, fault = json_object.get("body"), json_object.get("fault")
     return Reply(
@@ -282,7 +283,7 @@ def read_reply(json_object: Json) -> Reply:
     )
 
 
-def read_identity(json_object: Json) -> Identity:
+def parse_worker_identity_reply(json_object: Json) -> Identity:
     """Parse this host's identity from the cloud worker's JSON output."""
     nics = json_object.get("nics") or []
     return Identity(str(json_object.get("server") or ""), tuple(Nic(*(str(word) for word in nic)) for nic in nics))

@@ -1,4 +1,4 @@
-"""Runs one node's OpenStack tasks.
+"""Runs one node's OpenStackNodeMachine tasks.
 
 Every node publishes its cloud identity: its Nova server id and its Neutron ports. The coordinator also runs the reconciler,
 which updates the ports to match the failover IPs.
@@ -32,7 +32,7 @@ IDENTITY_PUBLISH_INTERVAL_US = 10 * US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class CloudConfigured:
-    """Event: the OpenStack settings or failover IPs in the CIB have changed, or this node's role has.
+    """Event: the OpenStackNodeMachine settings or failover IPs in the CIB have changed, or this node's role has.
 
     `desired` is the state that the cloud should have, or None if the cluster property `openstack-cloud` is not set.
     `coordinates` is True if this node, named `local`, is the one that updates the Neutron ports.
@@ -79,7 +79,7 @@ CloudEffect = (
 )
 
 
-class OpenStack:
+class OpenStackNodeMachine:
     """The state machine that publishes this node's server id and ports, and runs the reconciler that updates Neutron.
 
     It is idle unless the cluster property `openstack-cloud` is set. The controller stores what `PublishCloudIdentity`

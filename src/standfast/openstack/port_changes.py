@@ -1,4 +1,4 @@
-"""Plans the changes to Neutron ports that let the nodes use their failover IPs in OpenStack. No I/O.
+"""Plans the changes to Neutron ports that let the nodes use their failover IPs in OpenStackNodeMachine. No I/O.
 
 A "pair" is an allowed address pair on a node's port. A "VIP port" is an unbound port that reserves a failover IP. The "holder"
 is the node that runs the failover IP. The "mode" is the value of the cluster property `openstack-mode`.
@@ -29,7 +29,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, warning
 from standfast.openstack.neutron_api import (
-    ADDRESS_NOTE_PATTERN,
+    DESCRIPTION_ADDRESS_PATTERN,
     VIP_DEVICE_OWNER,
     AllowedAddressPair,
     FixedIp,
@@ -78,28 +78,28 @@ def without_fencing_mark(description: str) -> str:
     return _FENCING_MARK_PATTERN.sub("", description)
 
 
-def description_with_mark(description: str, mark: str) -> str:
+def description_with_fencing_mark(description: str, mark: str) -> str:
     """Return the port description with the note `mark` appended, truncating the description to fit Neutron's limit."""
     return f"{description[: DESCRIPTION_CHARS_MAX - len(mark) - 1]} {mark}".strip()
 
 
-def _addresses_noted_in_description(port: Port) -> tuple[str, ...]:
+def _fixed_ips_added_by_cluster(port: Port) -> tuple[str, ...]:
     """Return the fixed addresses that were added to this port under openstack-mode=exclusive, as recorded in its description."""
-    return tuple(dict.fromkeys(ADDRESS_NOTE_PATTERN.findall(port.description)))
+    return tuple(dict.fromkeys(DESCRIPTION_ADDRESS_PATTERN.findall(port.description)))
 
 
-def _with_address_notes(description: str, addresses: list[str]) -> str:
+def _description_listing_addresses(description: str, addresses: list[str]) -> str:
     """Return the description with a note for each address in `addresses`. Other text is truncated to fit the notes."""
     words = ""
     for ip in addresses:
         word = f" [standfast has {ip}]"
         words += word if len(words) + len(word) <= DESCRIPTION_CHARS_MAX else ""
-    return (ADDRESS_NOTE_PATTERN.sub("", description)[: DESCRIPTION_CHARS_MAX - len(words)] + words).strip()
+    return (DESCRIPTION_ADDRESS_PATTERN.sub("", description)[: DESCRIPTION_CHARS_MAX - len(words)] + words).strip()
 
 
 @dataclass(slots=True)
 class ObservedPorts:
-    """The Neutron ports and subnets as they were last read from OpenStack.
+    """The Neutron ports and subnets as they were last read from OpenStackNodeMachine.
 
     - `ports` are the nodes' ports by id, and `of_node` maps each node to its port ids.
     - `vips` maps each configured failover IP to the ports that have it.
@@ -222,8 +222,8 @@ class SetPortAddresses:
         text = self.port.description if self.mark is None else without_fencing_mark(self.port.description)
         if self.fixed_ips is not None:
             own = [fixed.ip for fixed in self.fixed_ips]
-            text = _with_address_notes(
-                text, [ip for ip in dict.fromkeys((*_addresses_noted_in_description(self.port), *self.gives)) if ip in own]
+            text = _description_listing_addresses(
+                text, [ip for ip in dict.fromkeys((*_fixed_ips_added_by_cluster(self.port), *self.gives)) if ip in own]
             )
         return None if text == self.port.description else text
 
@@ -291,7 +291,7 @@ def plan(desired: DesiredState, observed: ObservedPorts, blocked: Iterable[tuple
     # Change the nodes' ports only once no failover IP is left to reserve, so that each port is written only once.
     if not made.actions:
         _plan_node_port_updates(made, desired, observed, wanted, skip)
-        _plan_cleanup(made, desired, observed)
+        _plan_obsolete_address_removal(made, desired, observed)
         _plan_unfencing(made, desired, observed, skip)
 
     return made
@@ -359,7 +359,7 @@ def _is_allowed_on_other_nodes(desired_address: DesiredAddress, observed: Observ
     )
 
 
-def ovn_may_answer_arp(port: Port, observed: ObservedPorts) -> bool:
+def may_ovn_answer_arp_with_wrong_mac(port: Port, observed: ObservedPorts) -> bool:
     """Return True if OVN may answer ARP for a failover IP with the wrong MAC address.
 
     `port` is the Neutron port that reserves the failover IP and belongs to no server. OVN may answer with its MAC if `port`
@@ -428,12 +428,12 @@ def _ensure_address_reserved(
 
     is_for_holder = needs_fixed_ip_on_node_port(desired_address, desired, observed)
     if not unbound and having:
-        return is_for_holder or _plan_fixed_ip_release(port_plan, desired, observed, desired_address, having[0])
+        return is_for_holder or _plan_misplaced_fixed_ip_removal(port_plan, desired, observed, desired_address, having[0])
     if is_for_holder and desired_address.holder:
         if not unbound:
             return True
         if observed.ports_of(desired_address.holder, home.network):
-            _plan_vip_deletion(port_plan, desired, desired_address, unbound)
+            _plan_vip_port_deletion(port_plan, desired, desired_address, unbound)
             return False
 
     ours = [port for port in unbound if is_own_vip_port(port, desired.cluster)]
@@ -442,7 +442,10 @@ def _ensure_address_reserved(
         for port in ours:
             if port.device == "" and desired.cluster:
                 port_plan.actions.append(ClaimVipPort(desired_address, port))
-            elif ovn_may_answer_arp(port, observed) and (desired_address.address, VIP_PORT_PLACEHOLDER_NODE) not in skipped_pairs:
+            elif (
+                may_ovn_answer_arp_with_wrong_mac(port, observed)
+                and (desired_address.address, VIP_PORT_PLACEHOLDER_NODE) not in skipped_pairs
+            ):
                 port_plan.actions.append(DisablePortSecurity(desired_address, port))
         return True
 
@@ -478,7 +481,7 @@ def _is_foreign_port(port: Port, desired: DesiredState, observed: ObservedPorts)
     return bool(port.owner or port.device) or is_of_another_project
 
 
-def _plan_vip_deletion(
+def _plan_vip_port_deletion(
     port_plan: Plan, desired: DesiredState, desired_address: DesiredAddress, unbound_ports: list[Port]
 ) -> None:
     """Plan to delete the ports with which this cluster reserves the address.
@@ -495,7 +498,7 @@ def _plan_vip_deletion(
         ]
 
 
-def _plan_fixed_ip_release(
+def _plan_misplaced_fixed_ip_removal(
     port_plan: Plan, desired: DesiredState, observed: ObservedPorts, desired_address: DesiredAddress, port: Port
 ) -> bool:
     """Plan to remove a failover IP from the fixed IPs of a node's port, where it should not be.
@@ -510,10 +513,12 @@ def _plan_fixed_ip_release(
         return False
     is_given = desired.mode is AddressAllowMode.EXCLUSIVE or desired_address.address in (
         *observed.given,
-        *_addresses_noted_in_description(port),
+        *_fixed_ips_added_by_cluster(port),
     )
     if len(port.fixed_ips) < 2 or not is_given:
-        port_plan.troubles.append(AddressProblem(desired_address.address, "", _own_address_error(desired_address, node, port)))
+        port_plan.troubles.append(
+            AddressProblem(desired_address.address, "", _address_is_nodes_own_error(desired_address, node, port))
+        )
         return False
     rest = tuple(fixed for fixed, ip in zip(port.fixed_ips, port.addresses, strict=True) if ip != desired_address.address)
     more = (
@@ -565,7 +570,7 @@ def _plan_node_port_update(
     mark = fencing_mark_of(port)
     if mark is not None and _is_fenced_by_other_partition(mark, desired):
         port_plan.troubles += [
-            AddressProblem(item.address, node.name, _fenced_by_other_error(item.label, node.name, mark.by))
+            AddressProblem(item.address, node.name, _fenced_by_other_partition_error(item.label, node.name, mark.by))
             for item in desired_addresses
         ]
         return
@@ -639,8 +644,8 @@ def _obsolete_fixed_ips(desired: DesiredState, observed: ObservedPorts, port: Po
 
     Return nothing if removing them would leave the port without any fixed IP.
     """
-    ours = (*observed.given, *_addresses_noted_in_description(port))
-    found = tuple(ip for ip in port.addresses if ip in ours and desired.is_unwanted(ip))
+    ours = (*observed.given, *_fixed_ips_added_by_cluster(port))
+    found = tuple(ip for ip in port.addresses if ip in ours and desired.should_remove_address(ip))
     return found if len(found) < len(port.fixed_ips) else ()
 
 
@@ -656,7 +661,7 @@ def _plan_address_removal(
         )
 
 
-def _plan_cleanup(port_plan: Plan, desired: DesiredState, observed: ObservedPorts) -> None:
+def _plan_obsolete_address_removal(port_plan: Plan, desired: DesiredState, observed: ObservedPorts) -> None:
     """Plan the removal of addresses that are no longer configured.
 
     Each address is first removed from the allowed address pairs of all nodes. Only then is the port that reserves it deleted.
@@ -671,7 +676,7 @@ def _plan_cleanup(port_plan: Plan, desired: DesiredState, observed: ObservedPort
         ours = [
             item.address
             for item in desired.addresses
-            if port.id[:PORT_ID_PREFIX_CHARS] not in _ports_with_preexisting_pair(item.address, observed)
+            if port.id[:PORT_ID_PREFIX_CHARS] not in _ports_that_already_allowed_address(item.address, observed)
         ]
         less = tuple(ip for ip in (*ours, *_obsolete_address_pairs(desired, observed, port)) if port.has_address_pair_for(ip))
         _plan_address_removal(port_plan, "", port, less, _obsolete_fixed_ips(desired, observed, port))
@@ -700,7 +705,7 @@ def _is_fenced_by_other_partition(mark: FencingMark, desired: DesiredState) -> b
     return not desired.is_sure and any(node.is_fenced and node.name == mark.by for node in desired.nodes)
 
 
-def _ports_with_preexisting_pair(ip: str, observed: ObservedPorts) -> tuple[str, ...]:
+def _ports_that_already_allowed_address(ip: str, observed: ObservedPorts) -> tuple[str, ...]:
     port = vip_port_of_address(ip, observed)
     return parse_preexisting_pair_ports(port.description) if port is not None else ()
 
@@ -724,7 +729,7 @@ def _no_home_network_report(desired_address: DesiredAddress, desired: DesiredSta
     )
 
 
-def _fenced_by_other_error(label: str, node: str, fenced_by: str) -> Report:
+def _fenced_by_other_partition_error(label: str, node: str, fenced_by: str) -> Report:
     """Return the error that a node in the other partition has blocked this node's port (openstack-mode=fenced)."""
     what = f"{label} is not given back to {node}: {fenced_by} has taken it from its port, and is lost to this node"
     why = "split brain: each half assumed that the other was dead; what the other half does now cannot be seen from here"
@@ -750,7 +755,7 @@ def _address_reserved_report(desired_address: DesiredAddress, port: Port) -> Rep
     return error("openstack.reserved", what, why, f"openstack port delete {quoted(port.id)}, or openstack-mode=pairs")
 
 
-def _own_address_error(desired_address: DesiredAddress, node: str, port: Port) -> Report:
+def _address_is_nodes_own_error(desired_address: DesiredAddress, node: str, port: Port) -> Report:
     what = f"{desired_address.label} is a fixed address of {node}'s own port"
     why = "a failover IP must not be a node's own address; this one may be in use, so Standfast leaves it alone"
     remedy = (

@@ -64,7 +64,7 @@ A port change that failed with such an error is retried only every REFUSED_CHANG
 API_CALL_SPACING_US = US_PER_S
 BACKOFF_INITIAL_US = 2 * US_PER_S
 BACKOFF_MAX_US = 12 * US_PER_S
-"""The longest delay before a failed OpenStack API call is retried.
+"""The longest delay before a failed OpenStackNodeMachine API call is retried.
 
 It equals the normal polling interval. The API's recovery is therefore noticed within a minute, even if one call hangs.
 """
@@ -110,7 +110,8 @@ class Reconciler:
         `seed` randomises the retry delays, so that clusters hit by the same outage do not retry together.
         """
         self.outcome: RoundOutcome | None = None
-        """The result of the last check of the Neutron ports that OpenStack answered, or else of the first failed check."""
+        """The result of the last check of the Neutron ports that OpenStackNodeMachine answered, or else of the first
+        failed check."""
 
         self._desired: DesiredState | None = None
         self._local = ""
@@ -170,8 +171,8 @@ class Reconciler:
         before, self._desired, self._local = self._desired, desired, local_node
         if desired is None or before is None or desired.cloud != before.cloud or desired.cluster != before.cluster:
             lasting = self._outage if desired is not None and before is not None else None
-            self._reset()
-            # If the OpenStack API was down before the settings changed, keep the time at which that outage began.
+            self._forget_cloud_state()
+            # If the OpenStackNodeMachine API was down before the settings changed, keep the time at which that outage began.
             # Backdate the outage's last log message, so that the next failed call is logged at once.
             self._outage = (lasting[0], lasting[0] - OUTAGE_LOG_INTERVAL_US) if lasting else None
 
@@ -190,7 +191,7 @@ class Reconciler:
 
         if (
             before is not None
-            and _without_address_placement(before) == _without_address_placement(desired)
+            and _without_address_holders(before) == _without_address_holders(desired)
             and not self._failover_needs_api_call(desired)
         ):
             # With openstack-mode=pairs, a failover needs no API call, because every node's port already allows the addresses.
@@ -215,7 +216,7 @@ class Reconciler:
         - A new coordinator waits for FIRST_RECONCILE_DELAY_US, unless a failover needs an API call.
         - After failed API calls, the back-off delay stays in force.
         """
-        if before is None or _without_address_placement(before) != _without_address_placement(desired):
+        if before is None or _without_address_holders(before) != _without_address_holders(desired):
             self._thorough_at_us, self._thorough_gap_us = now_us, FIRST_FULL_RECONCILE_DELAY_US
 
         known = {node.name for node in address_moves.lost_nodes(before)} if before is not None else set()
@@ -226,7 +227,7 @@ class Reconciler:
             self._next_round_us = now_us
 
     def _failover_needs_api_call(self, desired: DesiredState) -> bool:
-        """Return True if moving a failover IP needs an OpenStack API call.
+        """Return True if moving a failover IP needs an OpenStackNodeMachine API call.
 
         That is the case with openstack-mode=exclusive, or with a distributed router (DVR).
         """
@@ -236,7 +237,7 @@ class Reconciler:
             or (desired.dvr == "auto" and self._memory.is_dvr is True)
         )
 
-    def _reset(self) -> None:
+    def _forget_cloud_state(self) -> None:
         """Forget all that is cached about the Neutron ports, because the cloud's settings or the responsible node changed."""
         self._memory = CloudCache()
         self._refused.clear()
@@ -329,7 +330,7 @@ class Reconciler:
             self._waiting.append((self._number, request))
 
     def _report_blocked_ports(self, outcome: RoundOutcome, desired: DesiredState) -> None:
-        """With openstack-mode=fenced, report which ports of lost nodes are blocked, or that OpenStack is unavailable.
+        """With openstack-mode=fenced, report which ports of lost nodes are blocked, or that OpenStackNodeMachine is unavailable.
 
         The report is sent as soon as the result is known, because resource starts wait for it.
         """
@@ -395,7 +396,7 @@ class Reconciler:
             self._outage = None
 
         self._log_external_removals(outcome)
-        self._report_addresses_in_use(outcome)
+        self._report_addresses_used_elsewhere(outcome)
         self._log_address_problems(now_us, outcome)
         self._writing_rounds = self._writing_rounds + 1 if outcome.writes else 0
         if outcome.writes:
@@ -422,8 +423,9 @@ class Reconciler:
             self._out.append(LogReport(api_outage_report(outcome, (now_us - since_us) // US_PER_S)))
         self._outage = (since_us, told_us)
 
-    def _report_addresses_in_use(self, outcome: RoundOutcome) -> None:
-        """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has changed.
+    def _report_addresses_used_elsewhere(self, outcome: RoundOutcome) -> None:
+        """Tell the cluster which failover IPs are already used by something else in OpenStackNodeMachine, if that list has
+        changed.
 
         An IP is not listed if a cluster node's Neutron port already has it as an allowed address pair.
         """
@@ -462,12 +464,12 @@ class Reconciler:
             del self._logged[key]
 
 
-def _without_address_placement(desired: DesiredState) -> DesiredState:
+def _without_address_holders(desired: DesiredState) -> DesiredState:
     return replace(desired, addresses=tuple(replace(item, holder="") for item in desired.addresses))
 
 
 class CallRateLimiter:
-    """Keeps OpenStack API calls at least API_CALL_SPACING_US apart.
+    """Keeps OpenStackNodeMachine API calls at least API_CALL_SPACING_US apart.
 
     Each call belongs to a group (`lane`), such as the calls for one node. The groups are limited separately.
     """

@@ -20,7 +20,7 @@ from standfast.base.report import Report
 from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.cloud_reports import CloudCache, RoundOutcome
 from standfast.openstack.neutron_api import (
-    OUTAGE_VERDICTS,
+    API_OUTAGE_VERDICTS,
     VIP_DEVICE_OWNER,
     Port,
     ResponseVerdict,
@@ -38,7 +38,7 @@ from standfast.openstack.port_changes import (
     DeleteVipPort,
     DisablePortSecurity,
     SetPortAddresses,
-    description_with_mark,
+    description_with_fencing_mark,
     fencing_mark_of,
     plan,
     vip_port_description,
@@ -56,7 +56,7 @@ backup, so they are accepted.
 T = TypeVar("T")
 
 
-class _OutageError(Exception):
+class _CloudApiOutageError(Exception):
     """Aborts a reconciliation pass when the cloud gives no usable answer."""
 
 
@@ -98,7 +98,7 @@ class ReconcileRound:
                 yield from self._write()
                 yield from self._detect_distributed_router()
                 yield from self._read_subnets_again()
-        except _OutageError:
+        except _CloudApiOutageError:
             pass
         except Malformed as bad:
             self.outcome.outage, self.outcome.detail = ResponseVerdict.UNKNOWN, f"an invalid answer: {bad}"
@@ -110,12 +110,12 @@ class ReconcileRound:
         if not self.desired.nodes:
             return
         memory, seen = self.memory, self.outcome.seen
-        if self._is_thorough:  # Drop the cached data that other OpenStack users may have changed.
+        if self._is_thorough:  # Drop the cached data that other OpenStackNodeMachine users may have changed.
             memory.server_of_name.clear()
             memory.ports_of_server.clear()
             memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
-        yield from self._find_servers()
-        known = yield from self._send_reads(self._port_requests())
+        yield from self._look_up_server_ids()
+        known = yield from self._send_reads(self._port_listing_requests())
         ports = {port.id: port for body in known for port in neutron_api.parse_ports(body)}
         self._assign_ports_to_nodes(ports)
         if may_write:
@@ -145,12 +145,12 @@ class ReconcileRound:
         ports |= {port.id: port for body in answers for port in neutron_api.parse_ports(body)}
 
         ours = [port for port in ports.values() if port.owner == VIP_DEVICE_OWNER and port.device == self.desired.cluster]
-        seen.leftovers = tuple(port for port in ours if all(map(self.desired.is_unwanted, port.addresses)))
+        seen.leftovers = tuple(port for port in ours if all(map(self.desired.should_remove_address, port.addresses)))
         memory.leftovers = tuple(port.id for port in seen.leftovers)
-        self._record_address_ports(ports)
+        self._record_ports_with_failover_ips(ports)
 
     def _reject_stale_port_revisions(self, ports: Iterable[Port]) -> None:
-        """Abort this pass with _OutageError if Neutron shows an older revision of a port than it did before.
+        """Abort this pass with _CloudApiOutageError if Neutron shows an older revision of a port than it did before.
 
         Such an answer comes from a lagging database replica.
         """
@@ -166,20 +166,20 @@ class ReconcileRound:
         believed = {} if old is not None else newest
         self.memory.newest = {port.id: max(port.revision or 0, believed.get(port.id, 0)) for port in ports}
 
-    def _find_servers(self) -> Batches[None]:
+    def _look_up_server_ids(self) -> Batches[None]:
         """Ask Nova for the server ids of the nodes that have not reported their own. The servers are looked up by node name."""
         names = [node.name for node in self.desired.nodes if not node.server and not node.nics]
         if not names or self.memory.server_of_name:
             return
         ((_, reply, answer),) = yield from self._send_batch((neutron_api.list_servers(names),))
-        if answer in OUTAGE_VERDICTS and reply.fault not in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
+        if answer in API_OUTAGE_VERDICTS and reply.fault not in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
             raise self._record_outage(answer, reply)
         # If Nova refuses the query, continue without the server ids. The reconciler needs Nova for nothing else.
         if answer is ResponseVerdict.DONE:
             for own, name in neutron_api.parse_servers(reply.body):
                 self.memory.server_of_name[name] = own
 
-    def _port_requests(self) -> list[HttpRequest]:
+    def _port_listing_requests(self) -> list[HttpRequest]:
         ids: list[str] = []
         macs: list[str] = []
         servers: list[str] = []
@@ -239,10 +239,10 @@ class ReconcileRound:
         for network in networks:
             self.memory.subnets[network] = tuple(subnet for subnet in subnets if subnet.network == network)
 
-    def _record_address_ports(self, ports: dict[str, Port]) -> None:
+    def _record_ports_with_failover_ips(self, ports: dict[str, Port]) -> None:
         """Record, for each failover IP, which of the Neutron `ports` have that address.
 
-        Also detect the failover IPs that another OpenStack user has removed from a node's port.
+        Also detect the failover IPs that another OpenStackNodeMachine user has removed from a node's port.
         """
         seen, memory = self.outcome.seen, self.memory
         networks = seen.networks
@@ -278,7 +278,7 @@ class ReconcileRound:
                 break
             if seen.strangers is None and any(isinstance(action, CreateVipPort) for action in planned.actions):
                 # Before creating the first port that reserves an address, check that no other port uses the address.
-                yield from self._read_foreign_ports()
+                yield from self._read_ports_of_other_devices()
                 continue
             todo = [action for action in planned.actions if not self._should_skip_action(action)]
             detached, stuck = yield from self._run_batches(
@@ -292,7 +292,7 @@ class ReconcileRound:
                 break
             answers = yield from self._send_batch(tuple(self._http_request_for_action(action) for action in todo))
             for action, (request, reply, answer) in zip(todo, answers, strict=True):
-                if answer in OUTAGE_VERDICTS:
+                if answer in API_OUTAGE_VERDICTS:
                     self._record_outage(answer, reply)
                 elif answer is ResponseVerdict.DONE:
                     self._on_write_done(action, reply)
@@ -304,7 +304,7 @@ class ReconcileRound:
         self.outcome.troubles += plan(self.desired, seen, self._blocked).troubles
         yield from self._reattach_floating_ips()
 
-    def _read_foreign_ports(self) -> Batches[None]:
+    def _read_ports_of_other_devices(self) -> Batches[None]:
         """Read the ports in the nodes' networks that belong to no node. Skip this until every node's ports are known."""
         seen = self.outcome.seen
         seen.strangers = ()
@@ -315,14 +315,14 @@ class ReconcileRound:
     def _run_batches(self, steps: Batches[T]) -> Batches[T]:
         """Run the generator `steps`, sending each batch of HTTP requests that it yields, and return the generator's result.
 
-        Raise _OutageError if the OpenStack API is down.
+        Raise _CloudApiOutageError if the OpenStackNodeMachine API is down.
         """
         try:
             batch = next(steps)
             while True:
                 answers = yield from self._send_batch(batch)
                 for _, reply, answer in answers:
-                    if answer in OUTAGE_VERDICTS:
+                    if answer in API_OUTAGE_VERDICTS:
                         raise self._record_outage(answer, reply)
                 batch = steps.send(tuple(reply for _, reply, _ in answers))
         except StopIteration as end:
@@ -374,14 +374,14 @@ class ReconcileRound:
         if isinstance(action, DeleteVipPort):
             seen.remove(action.port.id)
         else:
-            port = neutron_api.parse_written_port(reply.body)
+            port = neutron_api.parse_port_from_write_response(reply.body)
             seen.replace(port)
             if port.revision is not None:
                 self.memory.newest[port.id] = port.revision
             if isinstance(action, CreateVipPort):
                 self.memory.vips[action.address.address] = (port.id, *self.memory.vips.get(action.address.address, ()))
 
-        outcome.done.append(cloud_reports.change_notice(action))
+        outcome.done.append(cloud_reports.port_change_notice(action))
         if isinstance(action, SetPortAddresses) and action.fixed_ips is not None:
             self.memory.given = {ip: node for ip, node in self.memory.given.items() if ip not in action.takes}
             self.memory.given |= {ip: action.node for ip in action.gives if ip not in action.takes}
@@ -406,7 +406,9 @@ class ReconcileRound:
             self._blocked.update(_affected_addresses_and_nodes(action))
         elif isinstance(action, CreateVipPort) and (verdict is ResponseVerdict.QUOTA or not action.is_fixed):
             self._record_problem(
-                action.address.address, VIP_PORT_PLACEHOLDER_NODE, cloud_reports.no_reservation_warning(action, verdict, reply)
+                action.address.address,
+                VIP_PORT_PLACEHOLDER_NODE,
+                cloud_reports.address_not_reserved_warning(action, verdict, reply),
             )
         else:
             if verdict is ResponseVerdict.FULL and isinstance(action, SetPortAddresses) and action.gives:
@@ -414,7 +416,7 @@ class ReconcileRound:
                 # Report that problem for the addresses to be added, but not for the addresses to be removed.
                 action = replace(action, takes=())
             for ip, node in _affected_addresses_and_nodes(action):
-                self._record_problem(ip, node, cloud_reports.rejection_error(action, verdict, reply))
+                self._record_problem(ip, node, cloud_reports.port_change_rejected_error(action, verdict, reply))
 
     def _record_problem(self, ip: str, node: str, report: Report) -> None:
         self._blocked.add((ip, node))
@@ -443,7 +445,7 @@ class ReconcileRound:
         if due:
             yield from self._block_lost_node_ports(due, addresses)
             ids = [own for keys in seen.of_node.values() for own in keys]
-            (body,) = yield from self._send_reads([neutron_api.list_ports("id", ids, lane=address_moves.VERIFY_RATE_LIMIT_LANE)])
+            (body,) = yield from self._send_reads([neutron_api.list_ports("id", ids, lane=address_moves.PORT_BLOCK_CHECK_BUCKET)])
             found = {port.id: port for port in neutron_api.parse_ports(body)}
             seen.of_node = {node: tuple(own for own in keys if own in found) for node, keys in seen.of_node.items()}
             seen.ports = {key: self._with_inferred_port_security(found[key]) for key in seen.ports if key in found}
@@ -459,7 +461,11 @@ class ReconcileRound:
 
         The local partition must then not block the other partition's ports in return.
         """
-        taken = () if self.desired.is_sure else address_moves.ports_fenced_by_others(self.desired, self.outcome.seen, self._local)
+        taken = (
+            ()
+            if self.desired.is_sure
+            else address_moves.nodes_blocked_by_other_partition(self.desired, self.outcome.seen, self._local)
+        )
         if taken:
             why = "; ".join(f"{by} has taken the addresses from {node}'s port" for node, by in taken)
             self.outcome.closed = BlockedPorts((), why)
@@ -479,7 +485,7 @@ class ReconcileRound:
             for (node, port), (request, reply, answer) in zip(node_ports, answers, strict=True):
                 if answer is ResponseVerdict.DONE:
                     self.memory.closed.add(port.id)
-                elif answer in OUTAGE_VERDICTS:
+                elif answer in API_OUTAGE_VERDICTS:
                     self._record_outage(answer, reply)
                     self.outcome.closed = BlockedPorts((), f"{request}: {neutron_api.error_text(reply)}")
                 elif answer not in (ResponseVerdict.STALE, ResponseVerdict.GONE) and port.id not in self.memory.no_pairs:
@@ -490,7 +496,7 @@ class ReconcileRound:
                     self.outcome.troubles.append(AddressProblem("", node, report))
 
             if self.outcome.outage is not None:
-                raise _OutageError
+                raise _CloudApiOutageError
             node_ports = again
             if not node_ports:
                 return
@@ -517,13 +523,13 @@ class ReconcileRound:
                     if port.network in networks or len(ports) == 1:
                         touched[item.address] = item.holder
                         own = re.sub(r" ?\[standfast \d+\]$", "", port.description)
-                        text = description_with_mark(own, f"[standfast {(port.revision or 0) + 1}]")
+                        text = description_with_fencing_mark(own, f"[standfast {(port.revision or 0) + 1}]")
                         batch[port.id] = neutron_api.update_port_request(port, item.holder, description=text)
 
         for _, reply, answer in (yield from self._send_batch(tuple(batch.values()))):
             if answer is ResponseVerdict.DONE:
-                self.outcome.seen.replace(neutron_api.parse_written_port(reply.body))
-            elif answer in OUTAGE_VERDICTS:
+                self.outcome.seen.replace(neutron_api.parse_port_from_write_response(reply.body))
+            elif answer in API_OUTAGE_VERDICTS:
                 raise self._record_outage(answer, reply)
             # Neutron rejected a port update, for example because another client changed the port at the same time.
             # Record none of the updates as done, so that they are sent again.
@@ -565,7 +571,7 @@ class ReconcileRound:
         return [(request, reply, classify_response(request, reply)) for request, reply in zip(batch, replies, strict=True)]
 
     def _send_reads(self, batch: list[HttpRequest]) -> Batches[list[Json]]:
-        """Send a batch of reads and return their bodies. Raise _OutageError if any fails."""
+        """Send a batch of reads and return their bodies. Raise _CloudApiOutageError if any fails."""
         bodies: list[Json] = []
         for _, reply, answer in (yield from self._send_batch(tuple(batch))):
             if answer is not ResponseVerdict.DONE or reply.body is None:
@@ -573,12 +579,12 @@ class ReconcileRound:
             bodies.append(reply.body)
         return bodies
 
-    def _record_outage(self, verdict: ResponseVerdict, reply: Reply) -> _OutageError:
+    def _record_outage(self, verdict: ResponseVerdict, reply: Reply) -> _CloudApiOutageError:
         """Record that the cloud's API is unavailable, and return the exception that aborts this reconciliation pass."""
         outcome = self.outcome
         outcome.outage, outcome.detail, outcome.retry_after_s = verdict, neutron_api.error_text(reply), reply.retry_after_s
         outcome.fault = reply.fault
-        return _OutageError()
+        return _CloudApiOutageError()
 
 
 def _port_has_address(port: Port, ip: str) -> bool:

@@ -1,4 +1,4 @@
-"""The third vote for two nodes in OpenStack: a node that loses its peer tries to create a Neutron port as a lock.
+"""The third vote for two nodes in OpenStackNodeMachine: a node that loses its peer tries to create a Neutron port as a lock.
 
 The engine reports the loss of the peer, and counts the lock as the quorum device's vote. While both nodes see each other
 nothing depends on Neutron, so an outage cannot stop a healthy pair.
@@ -55,7 +55,7 @@ API_CALL_TIMEOUT_MS_MAX = 3_000
 
 @dataclass(frozen=True, slots=True)
 class LockSettings:
-    """Where in OpenStack the tie-breaker lock (a Neutron port) is created, and how long it lasts without renewal.
+    """Where in OpenStackNodeMachine the tie-breaker lock (a Neutron port) is created, and how long it lasts without renewal.
 
     `cloud` is a name in clouds.yaml, `network` is a network id, and `address` is an unused IP address in that network.
     """
@@ -198,7 +198,7 @@ class NeutronLockArbiter:
 
     def _run_due_call(self) -> None:
         if self._open is not None and self._now_us >= self._open[1] + self._call_timeout_ms * US_PER_MS:
-            self._on_no_answer("no answer in time")
+            self._on_call_failed("no answer in time")
         if self._open is not None or self._due_us is None or self._now_us < self._due_us:
             return
         self._hops = 0
@@ -277,9 +277,9 @@ class NeutronLockArbiter:
             case _LockCall.LOOK, ResponseVerdict.DONE:
                 self._on_lock_read((reply.body or {}).get("ports"))
             case _:
-                self._on_no_answer(error_text(reply))
+                self._on_call_failed(error_text(reply))
 
-    def _on_no_answer(self, why: str) -> None:
+    def _on_call_failed(self, why: str) -> None:
         """Schedule a retry after a Neutron call has timed out or failed.
 
         A failed write may have taken effect anyway. The reply to the next call shows whether it did.
@@ -348,7 +348,7 @@ class NeutronLockArbiter:
 
     def _on_lock_read(self, ports: object) -> None:
         if not isinstance(ports, list):
-            self._on_no_answer("an answer that is not a list of ports")
+            self._on_call_failed("an answer that is not a list of ports")
             return
 
         port: Json = next((p for p in ports if isinstance(p, dict) and _string_field(p, "id")), {})
@@ -371,9 +371,9 @@ class NeutronLockArbiter:
             # The lock is left over from an earlier time when this node lost its peer. Locks are never reused, so delete it.
             self._send_call_or_back_off(_LockCall.DROP, port["id"])
         else:
-            self._on_foreign_lock(port)
+            self._on_lock_held_by_other(port)
 
-    def _on_foreign_lock(self, port: Json) -> None:
+    def _on_lock_held_by_other(self, port: Json) -> None:
         """Handle a lock that is held by the peer or by another run of this node's engine. Take the lock over once it has not
         been renewed for its lease duration (`hold_ms`).
         """

@@ -1,8 +1,8 @@
-"""Reads from the CIB which addresses OpenStack must allow on which nodes' ports, and in which `openstack-mode`.
+"""Reads from the CIB which addresses OpenStackNodeMachine must allow on which nodes' ports, and in which `openstack-mode`.
 
 The addresses are those of all IPaddr2, IPaddr and IPv6addr resources, also inside groups and clones. Stopped resources are
-included, so that starting them later needs no OpenStack API call. The property `openstack-allow` adds further addresses and
-networks.
+included, so that starting them later needs no OpenStackNodeMachine API call. The property `openstack-allow` adds further
+addresses and networks.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, warning
 from standfast.cib import element_lookup
 from standfast.openstack.neutron_api import canonical_address, is_single_address
-from standfast.openstack.openstack_effects import PORTS_ATTRIBUTE, SERVER_ATTRIBUTE, Nic, parse_nics_attribute
+from standfast.openstack.openstack_effects import PORTS_NODE_ATTRIBUTE, SERVER_ID_NODE_ATTRIBUTE, Nic, parse_nics_attribute
 
 CLOUD, MODE, DVR, ALLOW, ID = "openstack-cloud", "openstack-mode", "openstack-dvr", "openstack-allow", "openstack-id"
 ADDRESSES_MAX = 200
@@ -38,7 +38,7 @@ class AddressAllowMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DesiredNode:
-    """A cluster node, with the OpenStack server and network interfaces that it has reported as its own.
+    """A cluster node, with the OpenStackNodeMachine server and network interfaces that it has reported as its own.
 
     `is_fenced` means that the cluster has lost the node, so its Neutron ports must block all addresses.
     """
@@ -69,7 +69,7 @@ class DesiredAddress:
 
 @dataclass(frozen=True, slots=True)
 class DesiredState:
-    """The addresses that OpenStack must allow on the nodes' Neutron ports, and the settings for doing so.
+    """The addresses that OpenStackNodeMachine must allow on the nodes' Neutron ports, and the settings for doing so.
 
     - `cluster` is the label that marks the Neutron ports made by this cluster.
     - `dvr` says whether the cloud has distributed routers: auto, true or false.
@@ -91,7 +91,7 @@ class DesiredState:
     is_sure: bool = False
     is_whole: bool = True
 
-    def is_unwanted(self, address: str) -> bool:
+    def should_remove_address(self, address: str) -> bool:
         """Return True if `address`, which Standfast allowed on a Neutron port earlier, must now be removed from that port."""
         is_named = any(item.address == address for item in self.addresses)
         return address in self.revoked or (self.is_whole and self.cluster != "" and not is_named)
@@ -100,11 +100,11 @@ class DesiredState:
 def read_desired_state(
     root: Element, cloud: str = "", *, is_sure: bool = False, starting: tuple[tuple[str, str], ...] = ()
 ) -> DesiredState | None:
-    """Read from a CIB which addresses OpenStack must allow on which nodes.
+    """Read from a CIB which addresses OpenStackNodeMachine must allow on which nodes.
 
     Return None if no cloud is named, either by the argument `cloud` or by the property `openstack-cloud`.
 
-    `starting` lists (address, node) for each failover IP that cannot start until OpenStack allows it. With
+    `starting` lists (address, node) for each failover IP that cannot start until OpenStackNodeMachine allows it. With
     openstack-mode=exclusive, such an address is assigned to the node on which it is starting.
     """
     cloud = cloud or cluster_property(root, CLOUD)
@@ -117,7 +117,7 @@ def read_desired_state(
     )
     mode = configured_openstack_mode(root, remarks)
     dvr = _enum_property(root, DVR, ("auto", "true", "false"), "auto", remarks)
-    found = (*configured_addresses(root, remarks), *parse_extra_addresses(cluster_property(root, ALLOW), remarks))
+    found = (*configured_addresses(root, remarks), *parse_openstack_allow_property(cluster_property(root, ALLOW), remarks))
     soon = dict(starting) if mode == AddressAllowMode.EXCLUSIVE else {}
     found = tuple(
         replace(it, holder=soon.get(it.address, node_running_resource(root, it.resource) if it.resource else "")) for it in found
@@ -143,8 +143,10 @@ def configured_cluster_nodes(root: Element, fenced: frozenset[str] = frozenset()
     for node in root.iterfind("configuration/nodes/node"):
         name = node.get("uname", "")
         if node.get("type", "member") != "remote" and name:
-            nics = parse_nics_attribute(element_lookup.nvpair_value(node, PORTS_ATTRIBUTE) or "")
-            found.append(DesiredNode(name, element_lookup.nvpair_value(node, SERVER_ATTRIBUTE) or "", nics, name in fenced))
+            nics = parse_nics_attribute(element_lookup.nvpair_value(node, PORTS_NODE_ATTRIBUTE) or "")
+            found.append(
+                DesiredNode(name, element_lookup.nvpair_value(node, SERVER_ID_NODE_ATTRIBUTE) or "", nics, name in fenced)
+            )
     return tuple(sorted(found, key=lambda node: node.name))
 
 
@@ -191,7 +193,7 @@ def configured_addresses(root: Element, warnings: list[Report]) -> tuple[Desired
     return tuple(found)
 
 
-def parse_extra_addresses(text: str, warnings: list[Report]) -> tuple[DesiredAddress, ...]:
+def parse_openstack_allow_property(text: str, warnings: list[Report]) -> tuple[DesiredAddress, ...]:
     """Parse the addresses and networks of `openstack-allow`."""
     found = []
     for word in text.replace(",", " ").split():

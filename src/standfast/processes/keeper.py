@@ -147,7 +147,7 @@ class AddressKeeper:
             self._pass_event_to_failover_ips(now_us, ip.PeersChanged(membership.peers), out)
         if membership.is_split_possible != self._is_split_possible:
             self._is_split_possible = membership.is_split_possible
-            self._pass_event_to_failover_ips(now_us, ip.SplitSuspected(membership.is_split_possible), out)
+            self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible), out)
         if membership.has_suspects != before.has_suspects:
             self._on_peer_suspicion_changed(now_us, out)
         if 0 < before.member_count < membership.member_count:
@@ -189,9 +189,9 @@ class AddressKeeper:
     def _on_cluster_settings(self, now_us: int, settings: ip.KeeperClusterSettings, out: list[KeeperEffect]) -> None:
         self._is_allowed_without_quorum = settings.is_allowed
         if settings.unmanaged is not None:
-            self._pass_event_to_failover_ips(now_us, ip.UnmanagedChanged(settings.unmanaged), out)
+            self._pass_event_to_failover_ips(now_us, ip.UnmanagedResourcesChanged(settings.unmanaged), out)
         if settings.groups is not None:
-            self._pass_event_to_failover_ips(now_us, ip.GroupsChanged(settings.groups), out)
+            self._pass_event_to_failover_ips(now_us, ip.AddressGroupsChanged(settings.groups), out)
         self._extend_address_lifetimes(now_us, out)
 
     def _on_manager_connected(self, now_us: int, event: ip.ManagerConnected, out: list[KeeperEffect]) -> None:

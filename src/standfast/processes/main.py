@@ -54,7 +54,7 @@ from standfast.runtime.local_host import (
     variables_for_agents,
 )
 from standfast.runtime.logs import Log
-from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection, NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection, ConfiguredNodes
 from standfast.runtime.node_start import (
     NodePaths,
     StartupConfig,
@@ -64,9 +64,9 @@ from standfast.runtime.node_start import (
     wait_for_cluster_address,
 )
 from standfast.runtime.supervisor import (
+    BACKOFF_RESET_UPTIME_S,
     EXIT_NO_RESTART,
-    KEEPER_STABLE_UPTIME_S,
-    STABLE_UPTIME_S,
+    KEEPER_BACKOFF_RESET_UPTIME_S,
     Child,
     Supervisor,
     prepare_memory_for_fork,
@@ -91,7 +91,7 @@ ENGINE_STATE_BYTES_MAX = 1 << 20
 
 HOST_STATE_DIR = Path("/var/lib/standfast")
 
-ENGINE_GRACE_MS_MIN = 1000
+ENGINE_RESTART_WAIT_MS_MIN = 1000
 """The shortest time that the manager waits for its engine process to restart.
 
 The other nodes wait equally long before they declare this node lost (`restart_ms` in engine_settings.py).
@@ -117,7 +117,7 @@ def main(subcommand: str, argv: list[str]) -> int:
     """Run the daemon named by `subcommand` (node, engine, keeper or manager), and return its exit code."""
     run = {"node": _run_node, "engine": run_engine, "keeper": _run_keeper, "manager": _run_manager}[subcommand]
     add_missing_environment_variables(os.environ, read_environment_files())
-    paths = parse_paths(subcommand, argv)
+    paths = parse_daemon_arguments(subcommand, argv)
     if subcommand != "node":
         set_process_name(f"{subcommand}-start" if paths.is_supervised else subcommand)
     try:
@@ -140,11 +140,11 @@ def _run_node(startup: StartupConfig) -> int:
     log = Log(startup.config.logging, "MAIN")
     children = [
         # Turn the address keeper's exit code 0 into 1, so that the supervisor always restarts that process.
-        Child("keeper", lambda: _run_child(_run_keeper, startup) or 1, _import_manager, steady_s=KEEPER_STABLE_UPTIME_S),
+        Child("keeper", lambda: _run_child(_run_keeper, startup) or 1, _import_manager, steady_s=KEEPER_BACKOFF_RESET_UPTIME_S),
         Child("manager", lambda: _run_child(_run_manager, startup)),
     ]
     if startup.config.own.engine == "embedded":
-        children.insert(0, Child("engine", lambda: _run_child(run_engine, startup), _import_all))
+        children.insert(0, Child("engine", lambda: _run_child(run_engine, startup), _import_all_daemons))
     code = Supervisor(children, log.report, log.reopen).run()
     log.close()
     return code
@@ -157,8 +157,8 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     """
     end, load, steady_s = {
         # A new engine process stops its predecessor with SIGKILL, because on SIGTERM the node would leave the cluster.
-        "engine": (signal.SIGKILL, _import_engine, STABLE_UPTIME_S),
-        "keeper": (signal.SIGTERM, _import_keeper, KEEPER_STABLE_UPTIME_S),
+        "engine": (signal.SIGKILL, _import_engine, BACKOFF_RESET_UPTIME_S),
+        "keeper": (signal.SIGTERM, _import_keeper, KEEPER_BACKOFF_RESET_UPTIME_S),
     }[name]
 
     def follow(start: StartupConfig) -> int:
@@ -187,7 +187,7 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     return code
 
 
-def _import_all() -> None:
+def _import_all_daemons() -> None:
     _import_engine()
     _import_manager()
 
@@ -213,7 +213,7 @@ def run_engine(startup: StartupConfig) -> int:
         why = f"engine: {startup.config.own.engine} is the cluster layer, and the manager talks to it directly"
         log.report(notice("engine.not-needed", "no separate engine is needed", why))
         log.close()
-        local_host.notify_ready()
+        local_host.notify_systemd_ready()
         return 0
     code = _run_engine_once(startup)
     while code is None:  # The engine received a newer corosync.conf, so restart it with that file.
@@ -268,7 +268,7 @@ def _build_engine_host(startup: StartupConfig, source: ConfigSource, keys: KeyFi
     from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
     from standfast.runtime.engine.corosync_conf_reload import ConfigReloader, MemberConfigFetcher
     from standfast.runtime.engine.engine_process import EngineHost
-    from standfast.runtime.engine.join_host import JoinHost
+    from standfast.runtime.engine.join_host import JoinServerIo
 
     ring = KeyRing(AuthKey(parse_inline_key(startup.config.totem.key))) if keys is None else keys.load_key_ring()
     engine = Engine(replace(_engine_config(startup, ring), text=source.text()), os.urandom, _read_saved_state(folder))
@@ -281,7 +281,7 @@ def _build_engine_host(startup: StartupConfig, source: ConfigSource, keys: KeyFi
         startup.paths.run_dir,
         log.report,
         reloading,
-        JoinHost(folder, source, keys, reloading.own_addresses, log.report),
+        JoinServerIo(folder, source, keys, reloading.own_addresses, log.report),
         MemberConfigFetcher(source),
         log.reopen,
         local_host.group_id(local_host.ADMIN_GROUP),
@@ -301,7 +301,7 @@ async def _run_engine_until_halt(engine_host: EngineHost, startup: StartupConfig
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, engine_host.leave)
     loop.add_signal_handler(signal.SIGHUP, log.reopen)
-    local_host.notify_ready()
+    local_host.notify_systemd_ready()
     names = loop.create_task(
         wait_for_name_resolution(engine_nodes(startup.config), known, engine_host.on_nodes_resolved, log.report)
     )
@@ -320,7 +320,7 @@ def _run_keeper(startup: StartupConfig) -> int:
     # Report readiness to systemd only after the slow imports above.
     # During an upgrade, the engine is restarted as soon as the address keeper is ready.
     # If both daemons loaded at the same time, they would take too much CPU from this host's services.
-    local_host.notify_ready()
+    local_host.notify_systemd_ready()
     with (startup.paths.run_dir / "keeper.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         log = Log(startup.config.logging, "CRM")
@@ -355,7 +355,7 @@ def _run_manager(startup: StartupConfig) -> int:
     from standfast.processes.manager import ManagerEventRouter
     from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner, read_orphaned_operations
     from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
-    from standfast.runtime.manager.manager_process import ManagerHost, read_journal
+    from standfast.runtime.manager.manager_process import ManagerProcessRunner, read_journal
     from standfast.runtime.manager.scheduler_process import fork_scheduler_process
 
     raise_priority()  # Raise the manager's priority early. The helper processes forked below still start with normal priority.
@@ -373,7 +373,7 @@ def _run_manager(startup: StartupConfig) -> int:
     for report in startup.config.notices if startup.config.own.engine != "embedded" else ():
         log.report(report)
     cluster_layer = connect_to_cluster_layer(startup, log.report, log.reopen, settings.admin_gid)
-    manager = ManagerHost(
+    manager = ManagerProcessRunner(
         node,
         startup.paths.run_dir,
         startup.paths.state_dir,
@@ -391,12 +391,12 @@ def _run_manager(startup: StartupConfig) -> int:
     async def serve() -> Stop:
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)
         supervisor.install_restart_handler(startup.paths.run_dir)
-        local_host.notify_ready()
+        local_host.notify_systemd_ready()
         return await manager.run()
 
     last = asyncio.run(serve())
     if last.exit_code == 0:
-        local_host.remove_start_marker(startup.paths.run_dir)
+        local_host.remove_node_started_marker(startup.paths.run_dir)
     log.close()
     if place is not None:
         place.close()
@@ -425,13 +425,13 @@ def _cib_file_copy(startup: StartupConfig, on_report: Callable[[Report], None]) 
     return None if stamp is None else CibFileCopy(stamp, startup.paths.state_dir / JOURNAL_FILE_NAME, on_report)
 
 
-def _engine_grace_ms(config: ClusterConfig) -> int:
+def _engine_restart_wait_ms(config: ClusterConfig) -> int:
     """Return how long the manager waits for its engine process to come back, or 0 with Corosync or etcd.
 
     The other nodes wait at least as long before they consider this node lost.
     """
     return (
-        max(ENGINE_GRACE_MS_MIN, config.failure_timeout_ms_max, config.tolerated_node_silence_ms)
+        max(ENGINE_RESTART_WAIT_MS_MIN, config.failure_timeout_ms_max, config.tolerated_node_silence_ms)
         if config.own.engine == "embedded"
         else 0
     )
@@ -460,7 +460,7 @@ def _node_settings(
         left_operations=inherited_operations,
         agents=_agent_settings(startup),
         is_node_started=local_host.has_node_started_marker(startup.paths.run_dir),
-        engine_grace_ms=_engine_grace_ms(startup.config),
+        engine_grace_ms=_engine_restart_wait_ms(startup.config),
         configured_nodes=tuple(node_names(startup).names.items()),
         standby_at_start=local_host.standby_value_at_start(startup.paths.run_dir, os.environ, on_report),
         own_action_limit=parse_action_limit(os.environ.get(ACTION_LIMIT_VARIABLE, "")),
@@ -499,10 +499,10 @@ def connect_to_cluster_layer(
     return OutageTolerantConnection(corosync, "Corosync", nodes, folder, on_report)
 
 
-def node_names(startup: StartupConfig) -> NodeNames:
+def node_names(startup: StartupConfig) -> ConfiguredNodes:
     """Return the node list of corosync.conf in the form that the Corosync and etcd connections use."""
     nodes = startup.config.nodelist
-    return NodeNames(
+    return ConfiguredNodes(
         cluster_name=startup.config.totem.cluster_name,
         local=startup.node.id,
         transport=startup.config.totem.transport,
@@ -688,7 +688,7 @@ def _read_saved_state(folder: Path) -> dict[str, bytes]:
     }
 
 
-def parse_paths(subcommand: str, argv: list[str]) -> NodePaths:
+def parse_daemon_arguments(subcommand: str, argv: list[str]) -> NodePaths:
     """Parse a daemon's command line into its file locations and options."""
     parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=_run_node.__doc__)
     parser.add_argument("-c", "--config", default=local_files.CONFIG_FILE, metavar="FILE")

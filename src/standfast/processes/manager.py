@@ -20,7 +20,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.operations import (
-    FIRST_CHECK_RUN_ID,
+    FIRST_HEALTH_CHECK_RUN_ID,
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
@@ -113,7 +113,8 @@ class NodeSettings:
 
 
 class ManagerEventRouter:
-    """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and OpenStack."""
+    """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and
+    OpenStackNodeMachine."""
 
     def __init__(self, settings: NodeSettings, replica: ReplicatedCib) -> None:
         """Create the manager's parts. `replica` holds the CIB that was recovered from disk."""
@@ -144,8 +145,8 @@ class ManagerEventRouter:
         self._keeper = KeeperRequests(self.controller)
         self._outage = EngineOutage(settings.id, settings.engine_grace_ms, settings.configured_nodes)
         self._checks = HealthChecks(base_environment(agents))
-        self.remote = RemoteNodes(self.controller.was_fenced, self.controller.is_banned)
-        self.openstack = openstack.OpenStack(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
+        self.remote = RemoteNodes(self.controller.was_fenced, self.controller.is_banned_by_failed_start)
+        self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
 
     def start(self, now: Now) -> tuple[NodeEffect, ...]:
         """Return the startup effects, which resume watching the agents that the previous manager process left running."""
@@ -231,7 +232,7 @@ class ManagerEventRouter:
             case TimerFired(name):
                 return name
             case AgentExited(run):
-                return "fencing" if run < 0 else "checks" if run >= FIRST_CHECK_RUN_ID else "executor"
+                return "fencing" if run < 0 else "checks" if run >= FIRST_HEALTH_CHECK_RUN_ID else "executor"
             case RunNativeOperation(_, request):
                 return {HEALTH_CHECK_AGENT: "checks", REMOTE_CONNECTION_AGENT: "remote"}.get(request.agent.parts, "keeper")
             case CancelNativeOperation(run):

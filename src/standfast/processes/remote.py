@@ -115,7 +115,7 @@ def _run(options: argparse.Namespace, variables: dict[str, str]) -> int:
 
     def ready() -> None:
         log.report(notice("remote.ready", f"waiting for a cluster on port {port}"))
-        local_host.notify_ready()
+        local_host.notify_systemd_ready()
 
     async def serve() -> int:
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)

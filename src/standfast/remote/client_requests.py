@@ -28,7 +28,7 @@ DROP_RECURRING_OPTION = 1
 """The option bit with which a client registers a resource whose recurring operations end when the last client disconnects."""
 
 _META_PREFIX = "CRM_meta_"
-_UNFIT_FOR_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF]")
+_CHARACTERS_FORBIDDEN_IN_XML = re.compile(r"[^\t\n\r\x20-\uD7FF\uE000-\uFFFD\U00010000-\U0010FFFF]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,9 +142,9 @@ def build_result_notification(operation: ClientOperation, result: Result, output
         lrmd_rsc_userdata_str=operation.text,
     )
     if result.reason:
-        found.set("lrmd_rsc_exit_reason", _UNFIT_FOR_XML.sub("", result.reason))
+        found.set("lrmd_rsc_exit_reason", _CHARACTERS_FORBIDDEN_IN_XML.sub("", result.reason))
     if output:
-        found.set("lrmd_rsc_output", _UNFIT_FOR_XML.sub("", output))
+        found.set("lrmd_rsc_output", _CHARACTERS_FORBIDDEN_IN_XML.sub("", output))
     if operation.attributes is not None:
         found.append(deepcopy(operation.attributes))
     return found
@@ -229,7 +229,7 @@ class DisconnectClient:
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerCaller:
+class ReplyToLocalCaller:
     """Effect: send the reply to a local command's request."""
 
     caller: int
@@ -237,7 +237,7 @@ class AnswerCaller:
 
 
 @dataclass(frozen=True, slots=True)
-class StopAccepting:
+class StopAcceptingConnections:
     """Effect: stop accepting new connections."""
 
 
@@ -247,4 +247,6 @@ class ExitDaemon:
 
 
 ForProcesses = RunAgent | RunUnit | WatchProcess | KillAgent
-DaemonEffect = ToClient | DisconnectClient | AnswerCaller | StopAccepting | SetTimer | LogReport | ExitDaemon | ForProcesses
+DaemonEffect = (
+    ToClient | DisconnectClient | ReplyToLocalCaller | StopAcceptingConnections | SetTimer | LogReport | ExitDaemon | ForProcesses
+)

@@ -31,13 +31,13 @@ from standfast.base.report import Refused, error
 from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.cib_document import Cib, parse_xml
-from standfast.remote.client_requests import AnswerCaller
+from standfast.remote.client_requests import ReplyToLocalCaller
 from standfast.remote.remote_session import CLIENT_NAME, Json, build_xml_element, parse_number_or_zero
 from standfast.remote.tool_sessions import ATTRIBUTES, CIB, CREATES, MULTIPLE, NODES, SYNC, XPATH
 
 _CIB_OPERATION_BY_KIND = {kind: f"cib_{kind}" for kind in ("create", "modify", "replace", "delete", "erase", "bump")}
 ATTRIBUTE_POLLS_MAX = 40
-POLL_INTERVAL_MS = 25
+ATTRIBUTE_POLL_INTERVAL_MS = 25
 """The interval at which the CIB is polled, up to ATTRIBUTE_POLLS_MAX times, until `attrd` has written an attribute."""
 
 Value = tuple[str, str, str | None]
@@ -122,7 +122,7 @@ def _send_cib_change(operation: Json, cib: Cib) -> Part:
     if content is not None:
         _fill_in_node_type_and_name(content, cib)
     _raise_on_cib_error(
-        (yield SendToDaemon(CIB, _cib_command(kind, options, section, content))), "the cluster rejected the change"
+        (yield SendToDaemon(CIB, _cib_daemon_request(kind, options, section, content))), "the cluster rejected the change"
     )
 
 
@@ -196,7 +196,7 @@ def _set_attributes_via_attrd(values: list[Value]) -> Part:
         cib = yield from _fetch_cib()
         if all(_attribute_value(cib, node, name) == value for node, name, value in values):
             return
-        yield Pause(POLL_INTERVAL_MS)
+        yield Pause(ATTRIBUTE_POLL_INTERVAL_MS)
 
 
 def _attribute_value(cib: Cib, node: str, name: str) -> str | None:
@@ -289,7 +289,7 @@ def _query_own_node_identity() -> Generator[SendToDaemon | Pause, Element, tuple
 
 def _fetch_cib() -> Generator[SendToDaemon | Pause, Element, Cib]:
     """Fetch the current CIB from the cluster."""
-    answer = yield SendToDaemon(CIB, _cib_command("cib_query", SYNC))
+    answer = yield SendToDaemon(CIB, _cib_daemon_request("cib_query", SYNC))
     _raise_on_cib_error(answer, "the CIB cannot be read")
     found = answer.find("cib_calldata/cib")
     if found is None:
@@ -310,7 +310,7 @@ def _controller_request(task: str, **about: str) -> Element:
     return build_xml_element("create_request_adv", crm_task=task, crm_sys_to="crmd", crm_sys_from="standfast", **usual, **about)
 
 
-def _cib_command(operation: str, options: int, section: str = "", content: Element | None = None) -> Element:
+def _cib_daemon_request(operation: str, options: int, section: str = "", content: Element | None = None) -> Element:
     """Build a request to the CIB daemon. `options` are flags of Pacemaker's enum cib_call_options."""
     about = {"cib_op": operation, "cib_callid": "1", "cib_callopt": str(options), "cib_clientname": "standfast"}
     command = build_xml_element("cib_command", t="cib", **about)
@@ -344,7 +344,7 @@ class ToCluster:
     message: Element
 
 
-_Effects = list[ToCluster | AnswerCaller]
+_Effects = list[ToCluster | ReplyToLocalCaller]
 
 
 @dataclass(slots=True, eq=False)
@@ -402,7 +402,7 @@ class CommandForwarder:
         if talk is None or talk.client != client:
             return []  # Ignore a message for an IPC proxy session that has already ended.
         if what == "destroy":
-            return self._fail(talk, "the cluster node has ended the session")
+            return self._fail_forwarded_request(talk, "the cluster node has ended the session")
         if talk.waits_for is None:
             return []
         waits_in, number, is_event = talk.waits_for
@@ -413,15 +413,19 @@ class CommandForwarder:
             return []
         return self._advance_forwarded_request(now_us, talk, content[0])
 
-    def on_caller_left(self, caller: int) -> _Effects:
+    def on_command_disconnected(self, caller: int) -> _Effects:
         """Abandon the request of a local command that has disconnected."""
         talk = self._talks.get(caller)
         return [] if talk is None else list(self._end_forwarded_request(talk))
 
-    def on_client_lost(self, client: int) -> _Effects:
+    def on_cluster_node_disconnected(self, client: int) -> _Effects:
         """Fail all requests that were being forwarded through a cluster node that has disconnected."""
         talks = [talk for talk in self._talks.values() if talk.client == client]
-        return [effect for talk in talks for effect in self._fail(talk, "the cluster node that was asked has disconnected")]
+        return [
+            effect
+            for talk in talks
+            for effect in self._fail_forwarded_request(talk, "the cluster node that was asked has disconnected")
+        ]
 
     @property
     def next_deadline_us(self) -> int | None:
@@ -440,16 +444,16 @@ class CommandForwarder:
         except StopIteration as end:
             return [
                 *self._end_forwarded_request(forwarded),
-                AnswerCaller(forwarded.caller, {"id": forwarded.request.get("id"), "ok": True, **end.value}),
+                ReplyToLocalCaller(forwarded.caller, {"id": forwarded.request.get("id"), "ok": True, **end.value}),
             ]
         except Refused as refused:
             return [*self._end_forwarded_request(forwarded), _refusal_reply(forwarded.caller, forwarded.request, refused)]
         if isinstance(wanted, Pause):
             forwarded.until_us = now_us + wanted.ms * US_PER_MS
             return []
-        return self._send(forwarded, wanted)
+        return self._send_to_cluster_daemon(forwarded, wanted)
 
-    def _send(self, forwarded: _ForwardedRequest, send: SendToDaemon) -> _Effects:
+    def _send_to_cluster_daemon(self, forwarded: _ForwardedRequest, send: SendToDaemon) -> _Effects:
         out: _Effects = []
         session = forwarded.sessions.get(send.server)
         self._number += 1
@@ -465,7 +469,7 @@ class CommandForwarder:
         forwarded.waits_for = (session, self._number, send.is_event)
         return [*out, ToCluster(forwarded.client, said)]
 
-    def _fail(self, forwarded: _ForwardedRequest, why: str) -> _Effects:
+    def _fail_forwarded_request(self, forwarded: _ForwardedRequest, why: str) -> _Effects:
         what = "the cluster has not answered; whether the request took effect is unknown"
         report = error("remote.cut", what, why, "check crm status before you retry")
         return [
@@ -492,6 +496,6 @@ class CommandForwarder:
             assert (talk.waits_for is None) != (talk.until_us is None), "a talk waits for nothing, or for two things"
 
 
-def _refusal_reply(caller: int, request: Json, refused: Refused) -> AnswerCaller:
+def _refusal_reply(caller: int, request: Json, refused: Refused) -> ReplyToLocalCaller:
     reports = [report._asdict() for report in refused.reports]
-    return AnswerCaller(caller, {"id": request.get("id"), "ok": False, "exit_code": refused.exit_code, "reports": reports})
+    return ReplyToLocalCaller(caller, {"id": request.get("id"), "ok": False, "exit_code": refused.exit_code, "reports": reports})

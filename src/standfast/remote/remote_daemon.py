@@ -31,7 +31,6 @@ from standfast.executor.executor_effects import InheritedOperation
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (
-    AnswerCaller,
     ClientConnected,
     ClientDataReceived,
     ClientLeft,
@@ -44,14 +43,15 @@ from standfast.remote.client_requests import (
     ForProcesses,
     LocalCallerDisconnected,
     LocalRequestReceived,
-    StopAccepting,
+    ReplyToLocalCaller,
+    StopAcceptingConnections,
     Terminate,
     ToClient,
 )
 from standfast.remote.command_requests import CommandForwarder, ToCluster
 from standfast.remote.remote_session import (
     LRMD_PROTOCOL_VERSION,
-    NOTIFY_ORIGIN_ONLY,
+    NOTIFY_ONLY_REQUESTER_OPTION,
     Json,
     MessageReader,
     build_xml_element,
@@ -122,17 +122,17 @@ class RemoteDaemon:
             case LocalRequestReceived(caller, request, user):
                 talk = command_requests.serve_api_request(request, self._status_of)
                 way = self._ipc_providers[-1] if self._ipc_providers else None
-                self._forward_session_effects(self._sessions.begin_forwarding_request(now_us, way, caller, request, user, talk))
+                self._apply_forwarder_effects(self._sessions.begin_forwarding_request(now_us, way, caller, request, user, talk))
             case LocalCallerDisconnected(caller):
-                self._forward_session_effects(self._sessions.on_caller_left(caller))
+                self._apply_forwarder_effects(self._sessions.on_command_disconnected(caller))
             case AgentExited() | InheritedOperation():
                 self._apply_operation_effects(self._operations.step(now_us, wall_s, event))
             case TimerFired():
                 self._armed_us = None
                 self._apply_operation_effects(self._operations.step(now_us, wall_s, event))
-                self._forward_session_effects(self._sessions.timer_fired(now_us))
+                self._apply_forwarder_effects(self._sessions.timer_fired(now_us))
             case Terminate():
-                self._terminate()
+                self._begin_shutdown()
 
         self._arm_timer()
         effects, self._out = tuple(self._out), []
@@ -169,10 +169,10 @@ class RemoteDaemon:
             self._ipc_providers.remove(client)
         if gone.name:
             self._log_report(notice("remote.disconnected", f"{gone.name} on {gone.where} has disconnected", reason))
-        self._forward_session_effects(self._sessions.on_client_lost(client))
+        self._apply_forwarder_effects(self._sessions.on_cluster_node_disconnected(client))
         if not self._clients:
             for resource in [name for name, known in self._known.items() if known.drops_repeated]:
-                self._apply_operation_effects(self._operations.cancel_all(self._now_us, self._wall_s, resource))
+                self._apply_operation_effects(self._operations.cancel_recurring_operations(self._now_us, self._wall_s, resource))
         self._exit_if_shutdown_complete()
 
     # ---- client requests --------------------------------------------------------------------------------------------
@@ -208,7 +208,7 @@ class RemoteDaemon:
         return requests.build_reply(0, self._call_id, **more)
 
     def _on_ping_request(self, _client: int, request: DaemonRequest) -> Element:
-        self._notify_processed(request, 0)
+        self._notify_clients_of_request(request, 0)
         return requests.build_reply(0, self._call_id)
 
     def _register_resource(self, _client: int, request: DaemonRequest) -> Element:
@@ -220,7 +220,7 @@ class RemoteDaemon:
             return requests.build_reply(requests.INVALID, self._call_id)
         if known is None or known.agent != agent:
             self._known[resource] = _RegisteredResource(agent, bool(request.options & requests.DROP_RECURRING_OPTION))
-        self._notify_processed(request, 0)
+        self._notify_clients_of_request(request, 0)
         return requests.build_reply(0, self._call_id)
 
     def _describe_resource(self, _client: int, request: DaemonRequest) -> Element:
@@ -235,10 +235,10 @@ class RemoteDaemon:
 
     def _unregister_resource(self, _client: int, request: DaemonRequest) -> Element:
         resource = request.about.get("lrmd_rsc_id", "")
-        rc = requests.IN_PROGRESS if self._operations.is_busy(resource) else 0
+        rc = requests.IN_PROGRESS if self._operations.has_pending_one_time_operation(resource) else 0
         if self._known.pop(resource, None) is not None:
-            self._apply_operation_effects(self._operations.cancel_all(self._now_us, self._wall_s, resource))
-        self._notify_processed(request, rc)
+            self._apply_operation_effects(self._operations.cancel_recurring_operations(self._now_us, self._wall_s, resource))
+        self._notify_clients_of_request(request, rc)
         return requests.build_reply(rc, self._call_id)
 
     def _on_exec_request(self, client: int, request: DaemonRequest) -> Element:
@@ -251,7 +251,7 @@ class RemoteDaemon:
         self._apply_operation_effects(self._operations.submit_operation(self._now_us, self._wall_s, order))
         return requests.build_reply(self._call_id, self._call_id)
 
-    def _cancel(self, _client: int, asked: DaemonRequest) -> Element:
+    def _cancel_recurring_operation(self, _client: int, asked: DaemonRequest) -> Element:
         resource, action = asked.about.get("lrmd_rsc_id", ""), asked.about.get("lrmd_rsc_action", "")
         if resource not in self._known:
             return requests.build_reply(requests.NO_SUCH, self._call_id)
@@ -275,7 +275,7 @@ class RemoteDaemon:
                 found.append(build_xml_element("lrmd_rsc_op", lrmd_rsc_action=request.action, **about))
         return answer
 
-    def _notify_processed(self, request: DaemonRequest, rc: int) -> None:
+    def _notify_clients_of_request(self, request: DaemonRequest, rc: int) -> None:
         """Notify all clients that this request was processed."""
         about = {"lrmd_rc": str(rc), "lrmd_callid": str(self._call_id), "lrmd_rsc_id": request.about.get("lrmd_rsc_id", "")}
         self._notify_all(requests.build_notification(request.operation, **about))
@@ -287,7 +287,7 @@ class RemoteDaemon:
         "lrmd_rsc_unregister": _unregister_resource,
         "lrmd_rsc_info": _describe_resource,
         "lrmd_rsc_exec": _on_exec_request,
-        "lrmd_rsc_cancel": _cancel,
+        "lrmd_rsc_cancel": _cancel_recurring_operation,
         "lrmd_get_recurring": _list_recurring_operations,
     }
     """Maps each request type to its handler.
@@ -306,14 +306,14 @@ class RemoteDaemon:
         elif what == "shutdown_ack":
             self._log_report(notice("remote.moving", "the cluster moves the services of this node; it then disconnects"))
         else:
-            self._forward_session_effects(self._sessions.on_message(self._now_us, client, request.message))
+            self._apply_forwarder_effects(self._sessions.on_message(self._now_us, client, request.message))
 
-    def _terminate(self) -> None:
+    def _begin_shutdown(self) -> None:
         """Begin shutdown by asking the cluster to move this node's services. The cluster disconnects when it is done."""
         if self._is_stopping:
             return
         self._is_stopping = True
-        self._out.append(StopAccepting())
+        self._out.append(StopAcceptingConnections())
         if self._ipc_providers:
             request = build_xml_element("lrmd_ipc_proxy", lrmd_ipc_op="shutdown_req", lrmd_ipc_session="0")
             self._send(self._ipc_providers[-1], request, 0, "notify")
@@ -333,14 +333,14 @@ class RemoteDaemon:
             order = effect.order
             is_deleted = order.request.resource not in self._known
             message = requests.build_result_notification(order, effect.result, effect.output, is_deleted=is_deleted)
-            if not order.options & NOTIFY_ORIGIN_ONLY:
+            if not order.options & NOTIFY_ONLY_REQUESTER_OPTION:
                 self._notify_all(message)
             elif order.client in self._clients:
                 self._send(order.client, message, 0, "notify")
 
-    def _forward_session_effects(self, effects: list[ToCluster | AnswerCaller]) -> None:
+    def _apply_forwarder_effects(self, effects: list[ToCluster | ReplyToLocalCaller]) -> None:
         for effect in effects:
-            if isinstance(effect, AnswerCaller):
+            if isinstance(effect, ReplyToLocalCaller):
                 self._out.append(effect)
             elif effect.client in self._clients:
                 self._send(effect.client, effect.message, 0, "notify")
@@ -420,7 +420,7 @@ class ClientOperations:
                 del self._orders[former]
             self._repeated[key] = operation.call_id
         elif request.action not in READ_ONLY_ACTIONS:
-            out += self.cancel_all(now_us, wall_s, request.resource)
+            out += self.cancel_recurring_operations(now_us, wall_s, request.resource)
         self._orders[operation.call_id] = operation
         return out + self.step(now_us, wall_s, request)
 
@@ -429,7 +429,7 @@ class ClientOperations:
         call_id = self._repeated.get(key)
         return None if call_id is None else self.step(now_us, wall_s, ex.CancelRecurring(*key, str(call_id)))
 
-    def cancel_all(self, now_us: int, wall_s: int, resource: str) -> _Effects:
+    def cancel_recurring_operations(self, now_us: int, wall_s: int, resource: str) -> _Effects:
         """Cancel all recurring operations of a resource."""
         out: _Effects = []
         for key in [key for key in self._repeated if key[0] == resource]:
@@ -439,7 +439,7 @@ class ClientOperations:
     def recurring_operations(self) -> tuple[ClientOperation, ...]:
         return tuple(self._orders[call_id] for call_id in self._repeated.values())
 
-    def is_busy(self, resource: str) -> bool:
+    def has_pending_one_time_operation(self, resource: str) -> bool:
         """Return True if a non-recurring operation of this resource is running or queued."""
         return any(order.request.resource == resource and not order.request.interval_ms for order in self._orders.values())
 

@@ -82,7 +82,7 @@ class ConnectionClosed:
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerShutdown:
+class RemoteShutdownDecided:
     """Event: the cluster's answer to a remote host that asks to shut down (`RemoteHostStopping`).
 
     If `accepted`, the cluster moves the node's resources away and then disconnects.
@@ -93,7 +93,7 @@ class AnswerShutdown:
 
 
 @dataclass(frozen=True, slots=True)
-class ToolAnswered:
+class ManagerRepliedToTool:
     """Event: the manager has answered a request (`AskManager`) from a command-line tool on a remote host."""
 
     number: int
@@ -107,8 +107,8 @@ RemoteInput = (
     | RemoteNodeReady
     | ReportConnectionsAgain
     | RequestRemoteOperation
-    | AnswerShutdown
-    | ToolAnswered
+    | RemoteShutdownDecided
+    | ManagerRepliedToTool
     | FromLine
     | TimerFired
 )

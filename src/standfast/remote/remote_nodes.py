@@ -36,7 +36,7 @@ from standfast.remote import remote_effects as fx
 from standfast.remote import remote_session
 from standfast.remote.remote_effects import RemoteOperationFinished
 from standfast.remote.remote_session import PORT, OtherClientConnected, RemoteSession, ToolMessage
-from standfast.remote.tool_sessions import AskManager, Reply, ToolSessions, UnsupportedRequestReport
+from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions, UnsupportedRequestReport
 
 CONNECT_RETRY_US = US_PER_S
 FENCED_HOST_START_TIMEOUT_US = 2 * US_PER_S
@@ -52,13 +52,13 @@ RECONNECT_AFTER_TAKEOVER_DELAY_US = 3 * US_PER_S
 
 The delay keeps two clusters from fighting over the host.
 """
-STALL_THRESHOLD_US = US_PER_S
+TIMER_LATENESS_US_MAX = US_PER_S
 """A timer that fires more than this late means that this node was frozen.
 
 During the freeze, the cluster may have moved a remote connection to another node. This node therefore waits for
 RECONNECT_AFTER_TAKEOVER_DELAY_US before it tries to connect again. That gives the cluster time to cancel the outdated start.
 """
-POLL_INTERVAL_US = 5 * US_PER_S
+UNREACHABLE_HOST_POLL_INTERVAL_US = 5 * US_PER_S
 CONNECT_TIMEOUT_US = 10 * US_PER_S
 """How long one attempt to connect may take."""
 
@@ -84,7 +84,7 @@ class _Connection:
     next_us: int = 0
     """The deadline of the current connect attempt, or the time of the next attempt."""
     session: RemoteSession | None = None
-    queue: RemoteQueue | None = None
+    queue: RemoteOperationQueue | None = None
     tools: ToolSessions = field(init=False)
     polls: list[int] = field(default_factory=list)
     """The ids of the monitor operations that are waiting for the remote daemon's reply."""
@@ -168,17 +168,17 @@ class RemoteNodes:
                     self._stop_polling(name)
                 self._on_timer()
             case fx.RemoteNodeReady(node, first_call_id):
-                self._enable_operations(self._connections.get(node), first_call_id)
+                self._create_operation_queue(self._connections.get(node), first_call_id)
             case fx.ReportConnectionsAgain():
                 held = [each for each in self._connections.values() if each.is_up and not each.is_handed_over]
                 self._out += [fx.RemoteNodeConnected(each.name, each.is_new, again=True) for each in held]
             case fx.RequestRemoteOperation(node, order):
                 self._submit_remote_operation(self._connections.get(node), node, order)
-            case fx.AnswerShutdown(node, accepted):
+            case fx.RemoteShutdownDecided(node, accepted):
                 connection = self._connections.get(node)
                 if connection is not None and connection.session is not None:
-                    connection.session.answer_shutdown(accepted=accepted)
-            case fx.ToolAnswered(number, reply):
+                    connection.session.answer_shutdown_request(accepted=accepted)
+            case fx.ManagerRepliedToTool(number, reply):
                 connection = self._connections.get(self._questions.pop(number, ""))
                 if connection is not None:
                     self._route_tool_session_output(connection, connection.tools.on_manager_reply(number, reply))
@@ -209,11 +209,11 @@ class RemoteNodes:
         connection = self._connections.get(request.resource)
         match request.action:
             case "start" | "migrate_from":
-                self._start(run_id, request)
+                self._start_connection(run_id, request)
             case "monitor":
-                self._monitor(run_id, request, connection)
+                self._monitor_connection(run_id, request, connection)
             case "stop":
-                self._stop(connection)
+                self._stop_connection(connection)
                 self._report_result(run_id, Rc.OK)
             case "migrate_to" if connection is not None and connection.is_up:
                 connection.is_handed_over = True
@@ -226,7 +226,7 @@ class RemoteNodes:
             case _:
                 self._report_result(run_id, Rc.UNIMPLEMENT_FEATURE)
 
-    def _start(self, run: int, request: Request) -> None:
+    def _start_connection(self, run: int, request: Request) -> None:
         former = self._connections.get(request.resource)
         if former is not None and former.is_up:
             self._report_result(run, Rc.OK)
@@ -248,7 +248,7 @@ class RemoteNodes:
         if connection.next_us <= self._now_us:
             self._attempt_connect(connection)
 
-    def _monitor(self, run_id: int, request: Request, connection: _Connection | None) -> None:
+    def _monitor_connection(self, run_id: int, request: Request, connection: _Connection | None) -> None:
         if connection is None or (connection.start is not None and not connection.trouble):
             self._report_result(run_id, Rc.NOT_RUNNING)
         elif connection.session is None or not connection.is_up:
@@ -258,7 +258,7 @@ class RemoteNodes:
             connection.polls.append(run_id)
             connection.session.ping()
 
-    def _stop(self, connection: _Connection | None) -> None:
+    def _stop_connection(self, connection: _Connection | None) -> None:
         """Stop a connection resource by closing its socket.
 
         After a stop, the remote host's resources must be probed again at the next start. A migration of the connection to
@@ -318,7 +318,7 @@ class RemoteNodes:
     def _on_socket_event(self, event: fx.FromLine) -> None:
         connection = next((each for each in self._connections.values() if each.line == event.line), None)
         if connection is None:
-            self._on_poll_event(event)
+            self._on_unreachable_host_poll_event(event)
             return
         match event:
             case fx.ConnectionOpened():
@@ -357,7 +357,7 @@ class RemoteNodes:
                 self._route_tool_session_output(connection, connection.tools.on_message(self._last_question, event))
 
     def _route_tool_session_output(
-        self, connection: _Connection, outputs: Iterable[AskManager | Reply | UnsupportedRequestReport]
+        self, connection: _Connection, outputs: Iterable[AskManager | MessageToTool | UnsupportedRequestReport]
     ) -> None:
         """Forward the requests, log reports and replies that result from running a command-line tool on a remote host.
 
@@ -393,7 +393,7 @@ class RemoteNodes:
             self._report_result(run, Rc.INVALID_PARAM if is_final else Rc.UNKNOWN_ERROR, connection.trouble)
             if not is_final:
                 self._awaited[connection.name] = _PolledUnreachableHost(
-                    connection.server, connection.port, self._now_us + POLL_INTERVAL_US
+                    connection.server, connection.port, self._now_us + UNREACHABLE_HOST_POLL_INTERVAL_US
                 )
         else:
             connection.next_us = self._now_us + CONNECT_RETRY_US
@@ -413,12 +413,12 @@ class RemoteNodes:
                 Request(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_TRANSITION_KEY, native=True)
             )
 
-    def _on_poll_event(self, event: fx.FromLine) -> None:
+    def _on_unreachable_host_poll_event(self, event: fx.FromLine) -> None:
         for name, host in self._awaited.items():
             if host.line == event.line:
                 # Keep polling the remote host even if it has answered this time.
                 # An answer normally clears the failed start, but this node cannot clear failures while it is not a member.
-                host.line, host.next_us = 0, self._now_us + POLL_INTERVAL_US
+                host.line, host.next_us = 0, self._now_us + UNREACHABLE_HOST_POLL_INTERVAL_US
                 if isinstance(event, fx.ConnectionOpened):
                     self._out.append(StartMayBeRetried(name, f"{host.server} answers again"))
 
@@ -428,12 +428,12 @@ class RemoteNodes:
 
     # ---- operations on the remote node ------------------------------------------------------------------------------
 
-    def _enable_operations(self, connection: _Connection | None, first_call_id: int) -> None:
+    def _create_operation_queue(self, connection: _Connection | None, first_call_id: int) -> None:
         if connection is None or connection.session is None or not connection.is_up:
             return
         connection.is_new = False
         if connection.queue is None:  # If RemoteNodeReady arrives a second time, keep the existing operation queue.
-            connection.queue = RemoteQueue(connection.name, connection.session, first_call_id)
+            connection.queue = RemoteOperationQueue(connection.name, connection.session, first_call_id)
 
     def _submit_remote_operation(self, connection: _Connection | None, node: str, operation: fx.Order) -> None:
         queue = connection.queue if connection is not None else None
@@ -456,7 +456,7 @@ class RemoteNodes:
     # ---- time ------------------------------------------------------------------------------------------------------
 
     def _on_timer(self) -> None:
-        stood_still = self._armed_us is not None and self._now_us > self._armed_us + STALL_THRESHOLD_US
+        stood_still = self._armed_us is not None and self._now_us > self._armed_us + TIMER_LATENESS_US_MAX
         self._armed_us = None
         for connection in tuple(self._connections.values()):
             if connection.start is not None and connection.next_us <= self._now_us:
@@ -472,7 +472,7 @@ class RemoteNodes:
         for host in (host for host in self._awaited.values() if host.next_us <= self._now_us):
             if host.line:
                 self._close_socket(host.line)
-                host.line, host.next_us = 0, self._now_us + POLL_INTERVAL_US
+                host.line, host.next_us = 0, self._now_us + UNREACHABLE_HOST_POLL_INTERVAL_US
             else:
                 host.line, host.next_us = (
                     self._open_new_socket(host.server, host.port, only_looks=True),
@@ -499,7 +499,7 @@ The remote daemon may first have to end a leftover monitor, which delays the ope
 """
 
 
-class RemoteQueue:
+class RemoteOperationQueue:
     """The operation queue of one remote node. `step` sends due operations to the host's daemon and returns their results.
 
     Invariant: every operation is answered exactly once, by its result or, if the connection is lost, as cancelled.

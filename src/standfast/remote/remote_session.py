@@ -31,8 +31,8 @@ CLIENT_NAME = "standfast"
 
 Json = dict[str, Any]
 
-NOTIFY_ORIGIN_ONLY = 2
-_STATUSES = {int(status): status for status in OpStatus}
+NOTIFY_ONLY_REQUESTER_OPTION = 2
+_OP_STATUS_BY_NUMBER = {int(status): status for status in OpStatus}
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +67,7 @@ class ToolMessage:
 
 Message = Reply | NativeOperationDone | OtherClientConnected | ToolMessage
 
-_WANTS_REPLY = 512  # Pacemaker's IPC flag for a request that expects a response (crm_ipc_client_response).
+_IPC_FLAG_WANTS_REPLY = 512  # Pacemaker's IPC flag for a request that expects a response (crm_ipc_client_response).
 
 
 def build_register_request(request_id: int) -> Element:
@@ -96,7 +96,7 @@ def build_exec_request(request_id: int, run_id: int, request: Request) -> Elemen
         "lrmd_timeout": str(request.timeout_ms),
         "lrmd_rsc_start_delay": "0",
     }
-    message = _build_lrmd_request("lrmd_rsc_exec", request_id, about, options=NOTIFY_ORIGIN_ONLY)
+    message = _build_lrmd_request("lrmd_rsc_exec", request_id, about, options=NOTIFY_ONLY_REQUESTER_OPTION)
     meta = {f"CRM_meta_{name}": value for name, value in request.meta}
     values = {"crm_feature_set": FEATURE_SET, **dict(request.parameters), **meta}
     message[0][0].append(build_xml_element("attributes", **values))
@@ -116,7 +116,7 @@ def parse_message(message: Element) -> Message | None:
         return OtherClientConnected()
     if operation != "lrmd_rsc_exec":
         return None
-    status = _STATUSES.get(_int_attribute(message, "lrmd_exec_op_status"), OpStatus.ERROR)
+    status = _OP_STATUS_BY_NUMBER.get(_int_attribute(message, "lrmd_exec_op_status"), OpStatus.ERROR)
     rc = _int_attribute(message, "lrmd_exec_rc", Rc.UNKNOWN_ERROR)
     reason = message.get("lrmd_rsc_exit_reason", "")
     return NativeOperationDone(_int_attribute(message, "lrmd_rsc_userdata_str"), rc, reason, status)
@@ -129,7 +129,7 @@ def _parse_tool_message(message: Element) -> ToolMessage:
         server=message.get("lrmd_ipc_server", ""),
         session=message.get("lrmd_ipc_session", ""),
         number=_int_attribute(message, "lrmd_ipc_msg_id"),
-        wants_reply=bool(_int_attribute(message, "lrmd_ipc_msg_flags") & _WANTS_REPLY),
+        wants_reply=bool(_int_attribute(message, "lrmd_ipc_msg_flags") & _IPC_FLAG_WANTS_REPLY),
         user=message.get("lrmd_ipc_user", ""),
         message=content[0] if content is not None and len(content) else None,
     )
@@ -174,7 +174,7 @@ _MARKER_RESOURCE_AGENT = ("ocf", "pacemaker", "Dummy")
 PENDING_REQUESTS_MAX = 10_000
 
 
-class _Handshake(Enum):
+class _HandshakeStage(Enum):
     """The stage of the handshake with a remote host's daemon.
 
     In the LOOKING stage, this node checks whether the daemon has restarted. It asks for a dummy resource that the previous
@@ -224,7 +224,7 @@ class RemoteSession:
 
     def __init__(self) -> None:
         self._reader = MessageReader()
-        self._state = _Handshake.REGISTERING
+        self._state = _HandshakeStage.REGISTERING
         self._number = 0
         self._outgoing: list[bytes] = []
         self._pokes: set[int] = set()
@@ -236,7 +236,7 @@ class RemoteSession:
     @property
     def is_ready(self) -> bool:
         """Return True if the handshake is complete, so that operations can be sent."""
-        return self._state is _Handshake.READY
+        return self._state is _HandshakeStage.READY
 
     def take_outgoing_records(self) -> tuple[bytes, ...]:
         """Return and clear the TLS records that are queued for sending."""
@@ -263,7 +263,7 @@ class RemoteSession:
     def unregister_resource(self, resource: str) -> None:
         """Unregister a resource from the remote daemon."""
         if self._known.pop(resource, None) is not None:
-            self._unregister(resource)
+            self._send_unregister_request(resource)
 
     def prepare_disconnect(self) -> None:
         """Prepare a clean disconnect, after which the next connection must probe the remote host's resources again.
@@ -271,7 +271,7 @@ class RemoteSession:
         To signal that, unregister the dummy resource MARKER_RESOURCE_ID from the remote daemon.
         """
         if self.is_ready:
-            self._unregister(MARKER_RESOURCE_ID)
+            self._send_unregister_request(MARKER_RESOURCE_ID)
 
     def send_to_tool(self, session: str, message: Element | None, reply_to: int | None) -> None:
         """Send `message` to a command-line tool on the remote host, whose connection is identified by `session`.
@@ -280,21 +280,21 @@ class RemoteSession:
         disconnect the tool instead.
         """
         if message is None:
-            self._send(self._proxy_message(session, "destroy"))
+            self._send(self._build_ipc_proxy_message(session, "destroy"))
             return
         if reply_to is None:
-            proxy = self._proxy_message(session, "event")
+            proxy = self._build_ipc_proxy_message(session, "event")
         else:
-            proxy = self._proxy_message(session, "response", lrmd_ipc_msg_id=str(reply_to))
+            proxy = self._build_ipc_proxy_message(session, "response", lrmd_ipc_msg_id=str(reply_to))
         etree.SubElement(proxy, "lrmd_ipc_msg").append(message)
         self._send(proxy)
 
-    def answer_shutdown(self, *, accepted: bool) -> None:
+    def answer_shutdown_request(self, *, accepted: bool) -> None:
         """Answer the remote host's request to shut down.
 
         If `accepted` is True, the host's daemon waits until the cluster disconnects. Otherwise the daemon exits at once.
         """
-        self._send(self._proxy_message("0", "shutdown_ack" if accepted else "shutdown_nack"))
+        self._send(self._build_ipc_proxy_message("0", "shutdown_ack" if accepted else "shutdown_nack"))
 
     def on_data(self, data: bytes) -> list[Event]:
         """Process bytes from the host, and return the resulting events."""
@@ -315,23 +315,23 @@ class RemoteSession:
 
     def _on_reply(self, reply: Reply) -> list[Event]:
         match self._state:
-            case _Handshake.REGISTERING:
+            case _HandshakeStage.REGISTERING:
                 if reply.rc < 0:
                     return [RemoteSessionFailed(f"it refuses the registration (error {-reply.rc})")]
-                self._state = _Handshake.LOOKING
+                self._state = _HandshakeStage.LOOKING
                 self._send(_build_lrmd_request("lrmd_rsc_info", self._next_request_number(), {"lrmd_rsc_id": MARKER_RESOURCE_ID}))
                 return []
-            case _Handshake.LOOKING:
-                self._state = _Handshake.READY
+            case _HandshakeStage.LOOKING:
+                self._state = _HandshakeStage.READY
                 if reply.rc < 0:
                     self._send(
                         build_register_resource_request(self._next_request_number(), MARKER_RESOURCE_ID, _MARKER_RESOURCE_AGENT)
                     )
                 return [RemoteHostReady(is_new=reply.rc < 0)]
-            case _Handshake.READY:
-                return self._on_reply_when_ready(reply)
+            case _HandshakeStage.READY:
+                return self._on_reply_after_handshake(reply)
 
-    def _on_reply_when_ready(self, reply: Reply) -> list[Event]:
+    def _on_reply_after_handshake(self, reply: Reply) -> list[Event]:
         if reply.number in self._pokes:
             self._pokes.discard(reply.number)
             return [DaemonPingAnswered()]
@@ -341,10 +341,10 @@ class RemoteSession:
         why = f"the host refuses it (error {-reply.rc})"
         return [NativeOperationDone(run, Rc.UNKNOWN_ERROR, why, OpStatus.ERROR) for run in refused]
 
-    def _unregister(self, resource: str) -> None:
+    def _send_unregister_request(self, resource: str) -> None:
         self._send(_build_lrmd_request("lrmd_rsc_unregister", self._next_request_number(), {"lrmd_rsc_id": resource}))
 
-    def _proxy_message(self, session: str, ipc_operation: str, **attributes: str) -> Element:
+    def _build_ipc_proxy_message(self, session: str, ipc_operation: str, **attributes: str) -> Element:
         about = {"lrmd_op": "ipc_fwd", "lrmd_ipc_op": ipc_operation, **attributes, "lrmd_ipc_session": session}
         return _build_request_element("lrmd_ipc_proxy", self._next_request_number(), about)
 

@@ -31,7 +31,7 @@ class AskManager:
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class MessageToTool:
     """Effect: send an IPC message to a command-line tool on a remote node.
 
     `reply_to` is the number of the request that the message answers, or None for an asynchronous IPC event. If `message` is
@@ -69,7 +69,7 @@ class ToolSessions:
         """The client name that each tool gave in its CIB requests (`cib_clientname`), by session id."""
         self._waiting: dict[int, _PendingRequest] = {}
 
-    def on_message(self, number: int, message: ToolMessage) -> tuple[AskManager | Reply | UnsupportedRequestReport, ...]:
+    def on_message(self, number: int, message: ToolMessage) -> tuple[AskManager | MessageToTool | UnsupportedRequestReport, ...]:
         """Handle an IPC message from a command-line tool on the remote node.
 
         If answering needs a request to the manager's API, `number` becomes the id of that request.
@@ -78,7 +78,7 @@ class ToolSessions:
             case "new" if message.server in IPC_SERVER_NAMES and len(self._servers) < SESSIONS_MAX:
                 self._servers[message.session] = message.server
             case "new":
-                return (Reply(message.session, None),)
+                return (MessageToTool(message.session, None),)
             case "destroy":
                 self._servers.pop(message.session, None)
                 self._clients.pop(message.session, None)
@@ -87,44 +87,48 @@ class ToolSessions:
                 return self._on_request(number, message, message.message)
         return ()
 
-    def on_manager_reply(self, request_id: int, reply: Json) -> tuple[Reply, ...]:
+    def on_manager_reply(self, request_id: int, reply: Json) -> tuple[MessageToTool, ...]:
         """Translate the manager's reply to request `request_id` into messages for the command."""
         waiting = self._waiting.pop(request_id, None)
-        return () if waiting is None else self._replies(waiting.said, waiting.question.answer(reply))
+        return () if waiting is None else self._ipc_messages_for_answer(waiting.said, waiting.question.answer(reply))
 
     def _on_request(
         self, request_id: int, tool_message: ToolMessage, message: Element
-    ) -> tuple[AskManager | Reply | UnsupportedRequestReport, ...]:
+    ) -> tuple[AskManager | MessageToTool | UnsupportedRequestReport, ...]:
         server = self._servers[tool_message.session]
         if server == NODES and message.get("crm_task") == "hello":
             return ()
         if message.get("cib_clientname"):
             self._clients[tool_message.session] = message.get("cib_clientname", "")
         if server == ATTRIBUTES:
-            meaning = _translate_attrd(self._node, message)
+            meaning = _translate_attrd_request(self._node, message)
         else:
-            meaning = _translate_crmd(self._node, message) if server == NODES else _translate_cib(tool_message.session, message)
+            meaning = (
+                _translate_crmd_request(self._node, message)
+                if server == NODES
+                else _translate_cib_request(tool_message.session, message)
+            )
         if isinstance(meaning, ManagerQuery):
             meaning.request.setdefault("client", self._clients.get(tool_message.session, "a command"))
             self._waiting[request_id] = _PendingRequest(tool_message, meaning)
             return (AskManager(request_id, meaning.request, tool_message.user),)
         if isinstance(meaning, ToolAnswer):
-            return self._replies(tool_message, meaning)
+            return self._ipc_messages_for_answer(tool_message, meaning)
         what = message.get("task") or message.get("cib_op") or message.get("crm_task") or str(message.tag)
         report = notice("remote.unknown-request", f"a command on {self._node} asks {server} for {what}, which is not known here")
-        return UnsupportedRequestReport(report), Reply(tool_message.session, None)
+        return UnsupportedRequestReport(report), MessageToTool(tool_message.session, None)
 
     @staticmethod
-    def _replies(message: ToolMessage, answer: ToolAnswer) -> tuple[Reply, ...]:
+    def _ipc_messages_for_answer(message: ToolMessage, answer: ToolAnswer) -> tuple[MessageToTool, ...]:
         """Return the IPC messages that deliver `answer` to the tool that sent `message`.
 
         A tool that waits for a response gets exactly one. If the answer is an IPC event, the response is an acknowledgement.
         """
         if not message.wants_reply:
-            return (Reply(message.session, answer.message),)
+            return (MessageToTool(message.session, answer.message),)
         if not answer.is_event:
-            return (Reply(message.session, answer.message, message.number),)
-        return Reply(message.session, _acknowledgement(), message.number), Reply(message.session, answer.message)
+            return (MessageToTool(message.session, answer.message, message.number),)
+        return MessageToTool(message.session, _acknowledgement(), message.number), MessageToTool(message.session, answer.message)
 
     def check(self) -> None:
         assert len(self._servers) <= SESSIONS_MAX, "too many commands at once"
@@ -168,7 +172,7 @@ def _acknowledgement(status: int = 0) -> Element:
 # ---- attributes -----------------------------------------------------------------------------------------------------
 
 
-def _translate_attrd(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_attrd_request(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
     task, name, host = message.get("task"), message.get("attr_name", ""), message.get("attr_host", "")
     host = node if host == "localhost" else host
     if task == "query" and name:
@@ -210,7 +214,7 @@ def _attrd_values_reply(reply: Json, name: str, host: str) -> ToolAnswer:
 # ---- the CIB --------------------------------------------------------------------------------------------------------
 
 
-def _translate_cib(session: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_cib_request(session: str, message: Element) -> ManagerQuery | ToolAnswer | None:
     operation = message.get("cib_op", "")
     if operation == "register":
         return ToolAnswer(build_xml_element("cib_common_callback_worker", cib_op=operation, cib_clientid=session))
@@ -264,7 +268,7 @@ def _errno_for_manager_reply(reply: Json) -> int:
 # ---- nodes ----------------------------------------------------------------------------------------------------------
 
 
-def _translate_crmd(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_crmd_request(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
     task = message.get("crm_task")
 
     def said(content: Element, name: str = "") -> ToolAnswer:

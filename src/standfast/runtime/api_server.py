@@ -42,7 +42,7 @@ _PEER_GROUPS_BUFFER_BYTES = (
     # For a user in more groups than that, only the primary group counts.
     1024
 )
-_ENCODE = msgspec.json.Encoder().encode
+_ENCODE_JSON = msgspec.json.Encoder().encode
 
 Json = dict[str, Any]
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
@@ -109,10 +109,10 @@ class JsonLineServer:
 
     async def start(self) -> None:
         """Start listening. Replace any socket file that an earlier process left behind."""
-        await self._listen(self.path, self._serve, self._group)
+        await self._listen(self.path, self._serve_client, self._group)
         watchers = group_id(MONITORING_UNIX_GROUP) if self._may_watch is not None else None
         if watchers is not None:
-            await self._listen(self.watch_path, partial(self._serve, only_watches=True), watchers)
+            await self._listen(self.watch_path, partial(self._serve_client, only_watches=True), watchers)
 
     async def _listen(self, path: Path, serve: Serve, group: int | None) -> None:
         with contextlib.suppress(FileNotFoundError):
@@ -130,7 +130,7 @@ class JsonLineServer:
             return
         if connection in self._watchers:
             message = filter_reply_for_monitoring(message)
-        writer.write(_ENCODE(message) + b"\n")
+        writer.write(_ENCODE_JSON(message) + b"\n")
         if writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             writer.transport.abort()
 
@@ -143,7 +143,9 @@ class JsonLineServer:
         self.path.unlink(missing_ok=True)
         self.watch_path.unlink(missing_ok=True)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, only_watches: bool = False) -> None:
+    async def _serve_client(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, only_watches: bool = False
+    ) -> None:
         if len(self._writers) >= CONNECTIONS_MAX:
             writer.close()
             return

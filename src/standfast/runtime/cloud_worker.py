@@ -1,4 +1,4 @@
-"""The worker process that calls the OpenStack APIs. It exchanges JSON lines on stdin and stdout.
+"""The worker process that calls the OpenStackNodeMachine APIs. It exchanges JSON lines on stdin and stdout.
 
     > {"id": 1, "cloud": "lab", "service": "network", "method": "GET", "path": "/v2.0/ports", "query": [], "timeout_ms": 10000}
     < {"id": 1, "status": 200, "body": {...}, "fault": null, "detail": "", "retry_after_s": null}
@@ -7,7 +7,7 @@
 
 Calls run in threads, so a hanging call delays no other. The worker exits when stdin closes. It is started, as `python -m
 standfast.runtime.cloud_worker`, only if `openstack-cloud` is set or by `crm openstack`. No other process pays for importing
-the OpenStack libraries. The package openstack/ decides which requests to make.
+the OpenStackNodeMachine libraries. The package openstack/ decides which requests to make.
 
 Credentials come from the usual sources (clouds.yaml, secure.yaml, OS_*) and stay in this process. No reply, error or log line
 contains a header, a value from a file, or the text around a syntax error, because any of these could contain a password.
@@ -53,17 +53,18 @@ ENVIRONMENT_CLOUD_NAME = "envvars"
 """openstacksdk's name for the cloud that the OS_* environment variables describe."""
 
 COMPUTE_MICROVERSION = "2.51"
-"""The Nova API microversion to request (OpenStack Pike).
+"""The Nova API microversion to request (OpenStackNodeMachine Pike).
 
 Fencing reads the events of server actions, and 2.51 is the first version that shows them to non-admin users.
 """
 
 API_RESULT_PAGES_MAX = 200
-BODY_BYTES_MAX = 32 * 1024 * 1024
+RESPONSE_BODY_BYTES_MAX = 32 * 1024 * 1024
 
 
 class CloudApiClient:
-    """The API sessions of one OpenStack cloud, shared between threads. Calls never raise: errors are part of the reply."""
+    """The API sessions of one OpenStackNodeMachine cloud, shared between threads. Calls never raise: errors are part
+    of the reply."""
 
     def __init__(self, name: str, explicit: Json | None = None, more: Json | None = None) -> None:
         """Store the cloud's settings. No file is read until the first API call.
@@ -79,7 +80,8 @@ class CloudApiClient:
         self._region: Any = None
 
     def call(self, given: Json) -> Json:
-        """Send one API request to OpenStack and return the reply. Both use the JSON format that the module docstring shows."""
+        """Send one API request to OpenStackNodeMachine and return the reply. Both use the JSON format that the
+        module docstring shows."""
         try:
             adapter = self._adapter(given["service"])
             return fetch_all_pages(lambda each: _reply_from_response(_send_http_request(adapter, each)), given)
@@ -111,7 +113,7 @@ def _load_cloud_region(name: str, cloud_entry: Json | None, overrides: Json) -> 
     import openstack.config
 
     for library in ("openstack", "keystoneauth", "urllib3"):
-        # Silence the OpenStack libraries, because their logs can quote a password from a malformed settings file.
+        # Silence the OpenStackNodeMachine libraries, because their logs can quote a password from a malformed settings file.
         logging.getLogger(library).setLevel(logging.CRITICAL)
     with contextlib.suppress(ImportError):
         import urllib3
@@ -119,15 +121,15 @@ def _load_cloud_region(name: str, cloud_entry: Json | None, overrides: Json) -> 
         urllib3.disable_warnings()
     if cloud_entry is not None:
         config = openstack.config.OpenStackConfig(app_name="standfast", load_yaml_config=False, load_envvars=False)
-        return _load_region_preferring_v3(config, cloud_entry | overrides)
+        return _load_region_preferring_keystone_v3(config, cloud_entry | overrides)
     try:
         config = openstack.config.OpenStackConfig(app_name="standfast")
-        return _load_region_preferring_v3(config, {"cloud": name, **overrides})
+        return _load_region_preferring_keystone_v3(config, {"cloud": name, **overrides})
     except Exception as fault:
         raise explain_settings_error(name, fault) from fault
 
 
-def _load_region_preferring_v3(config: Any, options: Json) -> Any:
+def _load_region_preferring_keystone_v3(config: Any, options: Json) -> Any:
     region = config.get_one(**options)
     url = str(region.config.get("auth", {}).get("auth_url") or "")
     if region.config.get("auth_type") == "password" and url.rstrip("/").endswith("/v3"):
@@ -141,8 +143,8 @@ def _load_region_preferring_v3(config: Any, options: Json) -> Any:
 def _stub_openstack_package() -> None:
     """Speed up startup by putting an empty `openstack` package into sys.modules, unless the real one is already imported.
 
-    This process needs only `openstack.config`. The real package would also import the code for every OpenStack service, which
-    takes 0.12 s of the 0.27 s of CPU time.
+    This process needs only `openstack.config`. The real package would also import the code for every OpenStackNodeMachine
+    service, which takes 0.12 s of the 0.27 s of CPU time.
     """
     if "openstack" in sys.modules:
         return
@@ -227,7 +229,7 @@ def _reply_from_response(response: Any) -> Json:
     detail = ""
     if response.content:
         with contextlib.suppress(ValueError):
-            body = response.json() if len(response.content) <= BODY_BYTES_MAX else None
+            body = response.json() if len(response.content) <= RESPONSE_BODY_BYTES_MAX else None
         if not isinstance(body, dict):
             body, kind = None, response.headers.get("Content-Type", "no type")
             detail = f"not JSON but {kind}"
@@ -243,7 +245,7 @@ def _fault_reply(fault: HttpFault, detail: str) -> Json:
 
 
 def _reply_from_exception(exception: Exception) -> Json:
-    """Convert an exception from the OpenStack libraries into a reply with the matching HttpFault."""
+    """Convert an exception from the OpenStackNodeMachine libraries into a reply with the matching HttpFault."""
     if isinstance(exception, _SettingsError):
         return _fault_reply(HttpFault.SETTINGS, _shorten_error_message(str(exception)))
     names = [cls.__name__ for cls in type(exception).__mro__]
@@ -312,7 +314,7 @@ CONFIG_FILE_VARIABLE = "OS_CLIENT_CONFIG_FILE"
 
 
 class _SettingsError(Exception):
-    """The cloud or its credentials are missing from this host's OpenStack settings."""
+    """The cloud or its credentials are missing from this host's OpenStackNodeMachine settings."""
 
 
 def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
@@ -327,7 +329,7 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
     # openstacksdk reads only the first of these files that exists.
     path = next((Path(name) for name in names if os.path.lexists(name)), None)
     if cloud == ENVIRONMENT_CLOUD_NAME:
-        return _SettingsError(_library_error_text("the variables OS_AUTH_URL, OS_USERNAME, ... of this process", fault))
+        return _SettingsError(_unusable_settings_message("the variables OS_AUTH_URL, OS_USERNAME, ... of this process", fault))
     if path is None:
         listed = ", ".join(name for name in names if override or name.endswith(".yaml"))
         return _SettingsError(f"there is no clouds.yaml; looked for {listed}")
@@ -335,16 +337,17 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
     if problem:
         return _SettingsError(f"{path} {problem}")
     if cloud in clouds:
-        return _SettingsError(_library_error_text(f"the entry {cloud} of {path}", fault))
+        return _SettingsError(_unusable_settings_message(f"the entry {cloud} of {path}", fault))
     has = sorted(clouds)
     more = ", ..." if len(has) > CLOUD_NAMES_SHOWN_MAX else ""
     return _SettingsError(f"no cloud {cloud} in {path}; it has {', '.join(has[:CLOUD_NAMES_SHOWN_MAX]) or 'none'}{more}")
 
 
-def _library_error_text(settings_source: str, fault: Exception) -> str:
-    """Return the message for unusable OpenStack settings. `settings_source` says where they are, such as an entry of clouds.yaml.
+def _unusable_settings_message(settings_source: str, fault: Exception) -> str:
+    """Return the message for unusable OpenStackNodeMachine settings. `settings_source` says where they are, such as an entry
+    of clouds.yaml.
 
-    The text of `fault` is quoted only if it comes from the OpenStack libraries, whose messages are meant for users.
+    The text of `fault` is quoted only if it comes from the OpenStackNodeMachine libraries, whose messages are meant for users.
     """
     if type(fault).__module__.partition(".")[0] in ("openstack", "keystoneauth1"):
         return f"{settings_source} cannot be used: {' '.join(str(fault).split())}"
@@ -386,8 +389,8 @@ MetadataDocuments = tuple[bytes, bytes]
 
 
 def read_server_identity(metadata_url: str = "") -> Identity:
-    """Return this host's OpenStack server id and ports. `metadata_url` or STANDFAST_METADATA_URL overrides the metadata
-    service's URL.
+    """Return this host's OpenStackNodeMachine server id and ports. `metadata_url` or STANDFAST_METADATA_URL overrides the
+    metadata service's URL.
     """
     url = metadata_url or os.environ.get("STANDFAST_METADATA_URL", METADATA_SERVICE_URL)
     documents = read_config_drive() if url == METADATA_SERVICE_URL else (b"", b"")
@@ -474,7 +477,7 @@ def _read_metadata_files(folder: Path) -> MetadataDocuments:
 
 
 API_CALL_THREADS = 8
-LINE_BYTES_MAX = 1 << 20
+REQUEST_LINE_BYTES_MAX = 1 << 20
 
 
 class Worker:
@@ -487,7 +490,7 @@ class Worker:
         self._threads = ThreadPoolExecutor(API_CALL_THREADS, "call")
 
     def serve(self, lines: IO[bytes]) -> None:
-        while line := lines.readline(LINE_BYTES_MAX):
+        while line := lines.readline(REQUEST_LINE_BYTES_MAX):
             given: Json = json.loads(line)
             work: Callable[[Json], Json] = self._read_server_identity
             if "identify" not in given:

@@ -1,6 +1,7 @@
-"""Non-blocking connections to the cloud worker, the process that calls OpenStack's APIs.
+"""Non-blocking connections to the cloud worker, the process that calls OpenStackNodeMachine's APIs.
 
-The manager has one connection. The engine has another, to use OpenStack as the tie-breaking vote of a two-node cluster.
+The manager has one connection. The engine has another, to use OpenStackNodeMachine as the tie-breaking vote of a two-node
+cluster.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from standfast.openstack.openstack_effects import (
     Identity,
     Reply,
     encode_worker_request,
-    read_identity,
-    read_reply,
+    parse_worker_identity_reply,
+    parse_worker_reply,
 )
 from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
 from standfast.openstack.third_vote_lock import ArbiterInput, NeutronLockArbiter, PeerIsMember, PeerLost
@@ -32,13 +33,13 @@ WORKER_IDLE_TIMEOUT_S = 120.0
 WORKER_HANG_GRACE_S = 15.0
 """The worker is considered hung if a call is still unanswered this long after the call's own timeout."""
 PENDING_CALLS_MAX = 256
-LINE_BYTES_MAX = 64 * 1024 * 1024
+WORKER_REPLY_BYTES_MAX = 64 * 1024 * 1024
 
 Answered = Callable[[CloudApiReplied | CloudIdentityRead], None]
 
 
 class CloudWorkerConnection:
-    """Sends OpenStack API calls to the cloud worker, a child process that is started on demand and stopped when idle.
+    """Sends OpenStackNodeMachine API calls to the cloud worker, a child process that is started on demand and stopped when idle.
 
     A worker that hangs is killed, and the next call starts a new one.
 
@@ -70,9 +71,9 @@ class CloudWorkerConnection:
         self._open[number] = (effect, self._loop.call_later(limit_s, self._on_worker_hung))
         self._lines.append(line)
         if self._task is None or self._task.done():
-            self._task = self._loop.create_task(self._serve(), name="cloud")
+            self._task = self._loop.create_task(self._run_worker(), name="cloud")
         else:
-            self._flush()
+            self._send_queued_requests()
 
     async def close(self) -> None:
         """Stop the worker. Pending calls are never answered."""
@@ -82,28 +83,28 @@ class CloudWorkerConnection:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
 
-    async def _serve(self) -> None:
+    async def _run_worker(self) -> None:
         reason = "the process that talks to OpenStack has ended"
         try:
             command, pipe = (sys.executable, "-m", "standfast.runtime.cloud_worker"), asyncio.subprocess.PIPE
-            self._process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, limit=LINE_BYTES_MAX)
-            self._flush()
+            self._process = await asyncio.create_subprocess_exec(*command, stdin=pipe, stdout=pipe, limit=WORKER_REPLY_BYTES_MAX)
+            self._send_queued_requests()
             stdout = self._process.stdout
             assert stdout is not None
             while line := await stdout.readline():
-                self._on_line(line)
+                self._on_worker_reply(line)
         except (OSError, ValueError) as fault:
             reason = f"{reason}: {fault}"
             self._log(error("runtime.cloud-worker", "the process that talks to OpenStack cannot be used", str(fault)))
         finally:
             self._kill_and_fail_pending_calls(reason)
 
-    def _flush(self) -> None:
+    def _send_queued_requests(self) -> None:
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.write(b"".join(self._lines))
             self._lines.clear()
 
-    def _on_line(self, line: bytes) -> None:
+    def _on_worker_reply(self, line: bytes) -> None:
         given = json.loads(line)
         effect, timer = self._open.pop(given["id"], (None, None))
         if effect is None or timer is None:
@@ -114,9 +115,9 @@ class CloudWorkerConnection:
                 self._idle.cancel()
             self._idle = self._loop.call_later(WORKER_IDLE_TIMEOUT_S, self._stop_idle_worker)
         if isinstance(effect, CallCloudApi):
-            self._answered(CloudApiReplied(effect.owner, effect.number, read_reply(given)))
+            self._answered(CloudApiReplied(effect.owner, effect.number, parse_worker_reply(given)))
         else:
-            self._answered(CloudIdentityRead(read_identity(given)))
+            self._answered(CloudIdentityRead(parse_worker_identity_reply(given)))
 
     def _stop_idle_worker(self) -> None:
         """Stop the idle worker to free its memory."""
@@ -126,15 +127,15 @@ class CloudWorkerConnection:
     def _on_worker_hung(self) -> None:
         what = "the process that talks to OpenStack hangs and is being killed"
         self._log(error("runtime.cloud-hung", what, "", "nothing is to be done"))
-        self._kill()
+        self._kill_worker()
 
-    def _kill(self) -> None:
+    def _kill_worker(self) -> None:
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()
 
     def _kill_and_fail_pending_calls(self, reason: str) -> None:
-        self._kill()
+        self._kill_worker()
         self._process = None
         self._lines.clear()
         waiting, self._open = list(self._open.values()), {}
@@ -150,7 +151,7 @@ def _failure_reply(effect: CallCloudApi | ReadCloudIdentity, reason: str) -> Clo
 
 
 class NeutronQuorumDevice:
-    """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStack Neutron.
+    """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStackNodeMachine Neutron.
 
     This class runs the lock's state machine, with its own cloud worker process and timer. Votes are reported from the event
     loop, always after `perform` has returned.
@@ -171,7 +172,7 @@ class NeutronQuorumDevice:
         self._timer: asyncio.TimerHandle | None = None
 
     def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        self._step_arbiter(PeerLost(effect.free_us) if isinstance(effect, AskThirdVote) else PeerIsMember())
+        self._step_lock_state_machine(PeerLost(effect.free_us) if isinstance(effect, AskThirdVote) else PeerIsMember())
 
     def status(self) -> None:
         """Return None, because this quorum device, unlike a qnetd server, has no status of its own to display.
@@ -186,9 +187,9 @@ class NeutronQuorumDevice:
 
     def _on_cloud_reply(self, event: CloudApiReplied | CloudIdentityRead) -> None:
         if isinstance(event, CloudApiReplied):
-            self._step_arbiter(event)
+            self._step_lock_state_machine(event)
 
-    def _step_arbiter(self, event: ArbiterInput) -> None:
+    def _step_lock_state_machine(self, event: ArbiterInput) -> None:
         for effect in self._arbiter.step(time.monotonic_ns() // 1000, event):
             match effect:
                 case CallCloudApi():
@@ -196,7 +197,7 @@ class NeutronQuorumDevice:
                 case SetTimer(at_us):
                     if self._timer is not None:
                         self._timer.cancel()
-                    self._timer = self._loop.call_at(at_us / 1e6, self._step_arbiter, TimerFired())
+                    self._timer = self._loop.call_at(at_us / 1e6, self._step_lock_state_machine, TimerFired())
                 case LogReport(report):
                     self._log(report)
                 case ThirdVoteAnswer():

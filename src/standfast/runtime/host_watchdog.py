@@ -49,7 +49,7 @@ class WatchdogDevice:
         try:
             self._handle = os.open(self.path, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         except OSError as fault:
-            raise Refused(_open_error_report(self.path, fault)) from None
+            raise Refused(_watchdog_open_error(self.path, fault)) from None
 
         if self._timeout_s is None:
             return ()
@@ -119,7 +119,7 @@ class WatchdogDevice:
         self._handle = -1
 
 
-def _open_error_report(path: str, fault: OSError) -> Report:
+def _watchdog_open_error(path: str, fault: OSError) -> Report:
     if fault.errno == errno.EBUSY:
         why, remedy = "another process has it", "sbd query-watchdog shows which: stop it, or set another SBD_WATCHDOG_DEV"
     else:

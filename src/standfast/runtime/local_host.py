@@ -16,10 +16,10 @@ from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
-from standfast.config.nodelist import listed_addresses, local_node
+from standfast.config.nodelist import all_node_addresses, local_node
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.config.service_defaults import read_environment
-from standfast.host.host_interfaces import has_address, local_source_address, resolve_host_name
+from standfast.config.service_defaults import parse_environment_file
+from standfast.host.host_interfaces import is_local_address, local_source_address, resolve_host_name
 
 ADMIN_GROUP = "haclient"
 """Members of this group have the same rights on the local API as root. The name is the one that Pacemaker uses."""
@@ -72,7 +72,7 @@ def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_c
     reports = []
     if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT):
         reports.append(
-            _missing_protection_warning(
+            _lock_or_priority_denied_report(
                 process, "memory cannot be locked", os.strerror(ctypes.get_errno()), "LimitMEMLOCK=infinity"
             )
         )
@@ -86,7 +86,7 @@ def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_c
             why, remedy = fault.strerror or str(fault), "LimitRTPRIO=99, or sched_rr: no"
             if isinstance(fault, PermissionError) and _is_real_time_allowed():
                 why, remedy = "the kernel (CONFIG_RT_GROUP_SCHED) refuses it to its cgroup", CGROUP_REAL_TIME_REMEDY
-            reports.append(_missing_protection_warning(process, "no real-time priority", why, remedy))
+            reports.append(_lock_or_priority_denied_report(process, "no real-time priority", why, remedy))
     return tuple(reports)
 
 
@@ -130,7 +130,7 @@ def inherit_main_thread_priority() -> None:
         os.sched_setscheduler(0, os.sched_getscheduler(first), os.sched_getparam(first))
 
 
-def notify_ready(status: str = "") -> None:
+def notify_systemd_ready(status: str = "") -> None:
     """Notify systemd that the service is ready, with a text for `systemctl status` (sd_notify(3)). Do nothing without systemd."""
     where = os.environ.get("NOTIFY_SOCKET", "")
     if where:
@@ -138,7 +138,7 @@ def notify_ready(status: str = "") -> None:
             sock.sendto(f"READY=1\nSTATUS={status}".encode(), "\0" + where[1:] if where.startswith("@") else where)
 
 
-def _missing_protection_warning(process: str, what: str, why: str, remedy: str) -> Report:
+def _lock_or_priority_denied_report(process: str, what: str, why: str, remedy: str) -> Report:
     return Report("engine.unprotected", Severity.INFO, f"the {process} runs, but {what}", why, f"allow it: {remedy}")
 
 
@@ -149,7 +149,7 @@ def own_node_name(path: Path = Path(CONFIG_FILE)) -> str:
     """
     try:
         config = load_config(path, awaits_names=True)
-        node = local_node(config, [address for address in listed_addresses(config) if has_address(address)], uname())
+        node = local_node(config, [address for address in all_node_addresses(config) if is_local_address(address)], uname())
     except Refused:  # corosync.conf is missing or invalid.
         return uname().lower()
     return node.name or uname().lower()
@@ -164,7 +164,7 @@ fence agent's proxy settings, are passed on to agents, as in Pacemaker.
 """
 ENVIRONMENT_FILE_BYTES_MAX = 1 << 20
 
-_RESERVED_VARIABLES = re.compile(r"(PCMK|HA|OCF|COROSYNC|STANDFAST)_.*|PATH|LC_ALL|OPTIONS")
+_VARIABLES_HIDDEN_FROM_AGENTS = re.compile(r"(PCMK|HA|OCF|COROSYNC|STANDFAST)_.*|PATH|LC_ALL|OPTIONS")
 """Matches the variables of ENVIRONMENT_FILES that are not passed on to agents.
 
 Standfast sets some of them for each agent itself. The others are meant only for the daemons.
@@ -179,7 +179,7 @@ def read_environment_files(files: tuple[str, ...] = ENVIRONMENT_FILES) -> dict[s
             text = Path(path).read_bytes()[:ENVIRONMENT_FILE_BYTES_MAX].decode(errors="replace")
         except OSError:
             continue
-        found.update(read_environment(text))
+        found.update(parse_environment_file(text))
     return found
 
 
@@ -198,7 +198,9 @@ def variables_for_agents(environment: Mapping[str, str], variables: Mapping[str,
     A value in the process's own `environment` overrides the file's value.
     """
     return tuple(
-        (name, environment.get(name, value)) for name, value in variables.items() if not _RESERVED_VARIABLES.fullmatch(name)
+        (name, environment.get(name, value))
+        for name, value in variables.items()
+        if not _VARIABLES_HIDDEN_FROM_AGENTS.fullmatch(name)
     )
 
 
@@ -260,7 +262,7 @@ def has_node_started_marker(run_dir: Path) -> bool:
     return (run_dir / NODE_STARTED_FILE).exists()
 
 
-def remove_start_marker(run_dir: Path) -> None:
+def remove_node_started_marker(run_dir: Path) -> None:
     """Remove NODE_STARTED_FILE after a clean stop, so that the manager's next start counts as a start of the whole node."""
     with contextlib.suppress(OSError):
         (run_dir / NODE_STARTED_FILE).unlink()

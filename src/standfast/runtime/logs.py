@@ -32,7 +32,17 @@ SYSLOG_RETRY_S = 1.0
 
 _TRACE_LEVEL = 8
 _DEBUG_LEVEL = 7
-_LEVELS = {"emerg": 0, "alert": 1, "crit": 2, "err": 3, "error": 3, "warning": 4, "notice": 5, "info": 6, "debug": _DEBUG_LEVEL}
+_LEVEL_BY_NAME = {
+    "emerg": 0,
+    "alert": 1,
+    "crit": 2,
+    "err": 3,
+    "error": 3,
+    "warning": 4,
+    "notice": 5,
+    "info": 6,
+    "debug": _DEBUG_LEVEL,
+}
 _LEVEL_NAMES = ("emerg", "alert", "crit", "error", "warning", "notice", "info", "debug", "trace")
 _LEVEL_BY_SEVERITY = {
     Severity.CRITICAL: 2,
@@ -43,7 +53,9 @@ _LEVEL_BY_SEVERITY = {
     Severity.DEBUG: _DEBUG_LEVEL,
 }
 _NAMED_FACILITIES = ("kern", "user", "mail", "daemon", "auth", "syslog", "lpr", "news", "uucp", "cron", "authpriv", "ftp")
-_FACILITIES = {name: number for number, name in enumerate(_NAMED_FACILITIES)} | {f"local{n}": 16 + n for n in range(8)}
+_FACILITY_NUMBER_BY_NAME = {name: number for number, name in enumerate(_NAMED_FACILITIES)} | {
+    f"local{n}": 16 + n for n in range(8)
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +109,7 @@ class LogOutput:
     def put(self, level: int, subsystem: str, text: str) -> None:
         """Queue a line if any target logs its level. Never block or raise: if the queue is full, count the line as lost."""
         target = self.config.target_for(subsystem, self.name)
-        if level > max(_level_thresholds(target)):
+        if level > max(_max_levels_per_destination(target)):
             return
         with self._wake:
             if self._closing:
@@ -107,7 +119,7 @@ class LogOutput:
                 return
             self._lines.append(_Line(self.clock(), level, subsystem, _sanitize_log_text(text)))
             if self._thread is None:
-                thread = threading.Thread(target=self._run, name="log", daemon=True)
+                thread = threading.Thread(target=self._run_writer_thread, name="log", daemon=True)
                 # If the writer thread cannot be started now, the next log call tries again.
                 with contextlib.suppress(RuntimeError):
                     thread.start()
@@ -136,7 +148,7 @@ class LogOutput:
             for file in self._files.values():
                 file.close()
 
-    def _run(self) -> None:
+    def _run_writer_thread(self) -> None:
         inherit_main_thread_priority()
         while True:
             with self._wake:
@@ -158,7 +170,7 @@ class LogOutput:
 
     def _write(self, line: _Line) -> None:
         target = self.config.target_for(line.subsystem, self.name)
-        to_file, to_syslog, to_stderr = _level_thresholds(target)
+        to_file, to_syslog, to_stderr = _max_levels_per_destination(target)
         is_in_journal = False
         if target.to_syslog and line.level <= to_syslog:
             fault = self._syslog.write(self._syslog_line(line, target), self.clock())
@@ -188,7 +200,7 @@ class LogOutput:
             os.write(self._stderr_fd, f"{self._timestamp(line)}{line}".encode(errors="replace"))
 
     def _syslog_line(self, line: _Line, target: LogTarget) -> bytes:
-        number = _FACILITIES[target.syslog_facility] * 8 + min(line.level, _DEBUG_LEVEL)
+        number = _FACILITY_NUMBER_BY_NAME[target.syslog_facility] * 8 + min(line.level, _DEBUG_LEVEL)
         when = time.localtime(line.at_s)
         # RFC 3164 4.1.2 pads a day below 10 with a space.
         stamp = f"{MONTHS[when.tm_mon - 1]} {when.tm_mday:2d} {when.tm_hour:02d}:{when.tm_min:02d}:{when.tm_sec:02d}"
@@ -331,7 +343,7 @@ class _Syslog:
             self._socket = None
 
 
-def _level_thresholds(target: LogTarget) -> tuple[int, int, int]:
+def _max_levels_per_destination(target: LogTarget) -> tuple[int, int, int]:
     """Return the most verbose log level that each destination accepts, as (log file, syslog, stderr).
 
     As in Corosync's logsys.c, the `debug` setting overrides the configured priorities, and stderr uses the log file's
@@ -340,8 +352,8 @@ def _level_thresholds(target: LogTarget) -> tuple[int, int, int]:
     if target.debug != "off":
         level = _TRACE_LEVEL if target.debug == "trace" else _DEBUG_LEVEL
         return level, level, level
-    to_file = _LEVELS[target.logfile_priority]
-    return to_file, _LEVELS[target.syslog_priority], to_file
+    to_file = _LEVEL_BY_NAME[target.logfile_priority]
+    return to_file, _LEVEL_BY_NAME[target.syslog_priority], to_file
 
 
 def _sanitize_log_text(text: str) -> str:

@@ -24,15 +24,15 @@ from standfast.config.nodelist import (
     NO_ADDRESS_CODE,
     UNRESOLVED_NAME_CODE,
     address_in_use_error,
+    all_node_addresses,
     is_host_name,
-    listed_addresses,
     local_node,
 )
-from standfast.host.host_interfaces import has_address, has_route, local_link_problems
+from standfast.host.host_interfaces import has_route, is_local_address, local_link_problems
 from standfast.runtime import local_host
 from standfast.runtime.engine.own_address_conflicts import find_conflicting_engine
 from standfast.runtime.journal_file import make_folder
-from standfast.runtime.local_host import notify_ready
+from standfast.runtime.local_host import notify_systemd_ready
 from standfast.runtime.logs import Log
 
 ADDRESS_RETRY_INTERVAL_S = 0.5
@@ -70,7 +70,9 @@ def load_startup_config(paths: NodePaths) -> StartupConfig:
     read_s = time.monotonic()
     config = local_host.load_config(paths.config, awaits_names=True)
     try:
-        node = local_node(config, [address for address in listed_addresses(config) if has_address(address)], local_host.uname())
+        node = local_node(
+            config, [address for address in all_node_addresses(config) if is_local_address(address)], local_host.uname()
+        )
     except Refused as refused:
         raise Refused(*(local_link_problems(config) or refused.reports), exit_code=EXIT_CONFIG) from None
     make_folder(paths.run_dir, 0o755)
@@ -137,7 +139,7 @@ def _has_usable_address(node: NodeConfig) -> bool:
     All names must be resolved because every link needs a numeric address.
     """
     is_known = not any(is_host_name(address) for _, address in node.addresses)
-    return is_known and any(has_address(address) for _, address in node.addresses)
+    return is_known and any(is_local_address(address) for _, address in node.addresses)
 
 
 def _require_address(config: ClusterConfig, node: NodeConfig) -> None:
@@ -198,7 +200,7 @@ def wait_for_address(
                     on_report(report)
                 told = refused.reports
             # Tell systemd that the daemon is ready, because it would otherwise time out and kill the waiting daemon.
-            notify_ready(f"waiting: {told[0].as_one_line()}")
+            notify_systemd_ready(f"waiting: {told[0].as_one_line()}")
             time.sleep(retry_s)
     finally:
         signal.signal(signal.SIGHUP, before)

@@ -23,7 +23,6 @@ from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.executor.executor_effects import InheritedOperation, RunUnit, WatchProcess
 from standfast.remote.client_requests import (
-    AnswerCaller,
     ClientConnected,
     ClientDataReceived,
     ClientLeft,
@@ -33,7 +32,8 @@ from standfast.remote.client_requests import (
     ExitDaemon,
     LocalCallerDisconnected,
     LocalRequestReceived,
-    StopAccepting,
+    ReplyToLocalCaller,
+    StopAcceptingConnections,
     Terminate,
     ToClient,
 )
@@ -83,13 +83,13 @@ class RemoteDaemonHost:
         """
         self._loop = asyncio.get_running_loop()
         self._stopped: asyncio.Future[int] = self._loop.create_future()
-        self._processes = OperationProcesses(self._step_daemon, runner=self._runner)
+        self._processes = OperationProcesses(self._pass_event_to_daemon, runner=self._runner)
         self._lines = RemoteListener(self._loop, self._listener, self._proof, self._on_connection_event, self._tell)
         for number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(number, self._step_daemon, Terminate())
-        agents = asyncio.create_task(self._serve_agent_runner(), name="agents")
+            self._loop.add_signal_handler(number, self._pass_event_to_daemon, Terminate())
+        agents = asyncio.create_task(self._receive_agent_exits(), name="agents")
         for operation in left:
-            self._step_daemon(operation)
+            self._pass_event_to_daemon(operation)
         await self._api.start()
         ready()
         try:
@@ -100,9 +100,9 @@ class RemoteDaemonHost:
             await self._api.stop()
             await self._processes.stop()
 
-    async def _serve_agent_runner(self) -> None:
+    async def _receive_agent_exits(self) -> None:
         with contextlib.suppress(asyncio.CancelledError):
-            await self._runner.serve(self._step_daemon)
+            await self._runner.serve(self._pass_event_to_daemon)
             what = "the process that starts agents died"
             self._tell(error("remote.no-runner", what, "", "the daemon restarts with a new one"))
             self._stop_with_exit_code(1)
@@ -114,23 +114,23 @@ class RemoteDaemonHost:
     def _on_connection_event(self, event: FromLine, peer_address: str) -> None:
         match event:
             case ConnectionOpened(line):
-                self._step_daemon(ClientConnected(line, peer_address))
+                self._pass_event_to_daemon(ClientConnected(line, peer_address))
             case ConnectionDataReceived(line, data):
-                self._step_daemon(ClientDataReceived(line, data))
+                self._pass_event_to_daemon(ClientDataReceived(line, data))
             case ConnectionClosed(line, reason):
-                self._step_daemon(ClientLeft(line, reason))
+                self._pass_event_to_daemon(ClientLeft(line, reason))
 
     def _on_api_request(self, caller: Caller, request: Json) -> None:
         refused = permissions.permission_error_for_verb(request["verb"], caller.uid, caller.gid, self._admin_gid)
         if refused is not None:
             self._api.send(caller.connection, failure(request, refused, exit_code=EXIT_PRIVILEGES))
         else:
-            self._step_daemon(LocalRequestReceived(caller.connection, request, caller.user))
+            self._pass_event_to_daemon(LocalRequestReceived(caller.connection, request, caller.user))
 
     def _on_client_closed(self, caller: Caller) -> None:
-        self._step_daemon(LocalCallerDisconnected(caller.connection))
+        self._pass_event_to_daemon(LocalCallerDisconnected(caller.connection))
 
-    def _step_daemon(self, event: DaemonInput | AgentExited) -> None:
+    def _pass_event_to_daemon(self, event: DaemonInput | AgentExited) -> None:
         for effect in self._daemon.step(time.monotonic_ns() // 1000, int(time.time()), event):
             self._perform(effect)
 
@@ -140,17 +140,17 @@ class RemoteDaemonHost:
                 self._lines.write(client, records)
             case DisconnectClient(client):
                 self._lines.close_connection(client)
-            case AnswerCaller(caller, reply):
+            case ReplyToLocalCaller(caller, reply):
                 self._api.send(caller, reply)
             case RunAgent() | RunUnit() | WatchProcess() | KillAgent():
                 self._processes.perform(effect)
             case SetTimer(at_us):
                 if self._timer is not None:
                     self._timer.cancel()
-                self._timer = self._loop.call_at(at_us / 1e6, self._step_daemon, TimerFired())
+                self._timer = self._loop.call_at(at_us / 1e6, self._pass_event_to_daemon, TimerFired())
             case LogReport(report):
                 self._tell(report)
-            case StopAccepting():
+            case StopAcceptingConnections():
                 self._lines.stop_accepting()
             case ExitDaemon():
                 self._stop_with_exit_code(0)

@@ -63,7 +63,7 @@ int gnutls_bye(void *, int);
 int gnutls_error_is_fatal(int);
 const char *gnutls_strerror(int);
 """
-_LIBRARY = "libgnutls.so.30"
+_GNUTLS_SONAME = "libgnutls.so.30"
 _AGAIN, _INTERRUPTED = -28, -52
 _CLOSED, _BROKE = "it has closed the connection", "the connection broke"
 _DISCONNECT_TEXT_BY_CODE = {-53: _BROKE, -54: _BROKE, -110: _CLOSED, -328: _CLOSED}
@@ -102,9 +102,9 @@ class GnuTls:
         self.ffi = cffi.FFI()
         self.ffi.cdef(_C_DECLARATIONS)
         try:
-            self.lib: Any = self.ffi.dlopen(_LIBRARY)
+            self.lib: Any = self.ffi.dlopen(_GNUTLS_SONAME)
         except OSError as fault:
-            what = f"{_LIBRARY} is needed to reach remote nodes"
+            what = f"{_GNUTLS_SONAME} is needed to reach remote nodes"
             report = error("remote.no-library", what, str(fault), "apt-get install libgnutls30")
             raise Refused(report, exit_code=EXIT_CONFIG) from None
 
@@ -232,7 +232,7 @@ def _psk_callback(library: GnuTls, key: bytes) -> Any:
 
 KEY_FILES = ("/etc/pacemaker/authkey", "/etc/corosync/authkey")
 """The files in which Pacemaker 2 looks for the key, in this order. PCMK_authkey_location overrides them."""
-KEY_VARIABLE = "PCMK_authkey_location"
+AUTHKEY_PATH_ENV_VAR = "PCMK_authkey_location"
 KEY_BYTES_MAX = 1 << 16
 
 
@@ -244,7 +244,7 @@ def read_credentials() -> bytes | Certificates:
     files = [os.environ.get(f"PCMK_{name}_file", "") for name in ("ca", "cert", "key", "crl")]
     if all(files[:3]):
         return Certificates(*files)
-    named = os.environ.get(KEY_VARIABLE)
+    named = os.environ.get(AUTHKEY_PATH_ENV_VAR)
     for name in (named,) if named else KEY_FILES:
         with contextlib.suppress(OSError):
             if key := Path(name).read_bytes()[:KEY_BYTES_MAX]:
@@ -257,7 +257,7 @@ def read_credentials() -> bytes | Certificates:
 _SERVER, _CLIENT, _NONBLOCK_NO_SIGNAL = 1, 2, 8 | 64
 _CERTIFICATE, _PSK = 1, 4  # GnuTLS's numbers for the two kinds of credentials (gnutls_credentials_type_t).
 _REQUIRE, _SHUT_WR = 2, 1
-_DEFAULT_PRIORITIES = "NORMAL"
+_GNUTLS_PRIORITY_STRING = "NORMAL"
 
 
 class TlsSession:
@@ -270,7 +270,9 @@ class TlsSession:
         library.check(self._lib.gnutls_init(session, (_SERVER if credentials.is_server else _CLIENT) | _NONBLOCK_NO_SIGNAL))
         self._session = session[0]
         kind, priorities = (
-            (_CERTIFICATE, _DEFAULT_PRIORITIES) if credentials.has_certificate else (_PSK, f"{_DEFAULT_PRIORITIES}:+DHE-PSK:+PSK")
+            (_CERTIFICATE, _GNUTLS_PRIORITY_STRING)
+            if credentials.has_certificate
+            else (_PSK, f"{_GNUTLS_PRIORITY_STRING}:+DHE-PSK:+PSK")
         )
         library.check(self._lib.gnutls_priority_set_direct(self._session, priorities.encode(), self._ffi.NULL))
         library.check(self._lib.gnutls_credentials_set(self._session, kind, credentials.pointer))
@@ -499,7 +501,7 @@ class RemoteConnections:
             self._library = self._library or GnuTls()
             connection = await self._connect(effect)
         except OSError as fault:
-            self._report_connection_failed(number, _describe_error(fault))
+            self._report_connection_failed(number, _describe_connect_error(fault))
         except Refused as refusal:
             self._report_connection_failed(number, refusal.reports[0].as_one_line(), is_final=True)
         else:
@@ -596,7 +598,7 @@ class RemoteConnections:
         self._said(event)
 
 
-def _describe_error(fault: OSError) -> str:
+def _describe_connect_error(fault: OSError) -> str:
     """Return a readable reason for a failed connection attempt.
 
     The text is looked up by errno, because asyncio replaces the exception's own text. A failed name lookup (gaierror) keeps

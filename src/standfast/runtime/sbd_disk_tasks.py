@@ -16,7 +16,7 @@ from standfast.host.sbd_disk import SbdDisk
 from standfast.sbd.disk_format import FENCING_MESSAGES, Mailbox, Message
 
 Work = Callable[[SbdDisk], str]
-TEXT_BYTES_MAX = 1 << 16
+TASK_OUTPUT_BYTES_MAX = 1 << 16
 DISK_TIMEOUT_S = 10.0
 """The timeout for a whole read or write task on one SBD disk."""
 
@@ -42,7 +42,7 @@ def run_on_disks(paths: Sequence[str], task: Work, timeout_s: float) -> Iterator
         for pipe in ready:
             path = pipes.pop(pipe)
             with open(pipe, "rb") as file:
-                kind, text = file.read(1), file.read(TEXT_BYTES_MAX).decode("utf-8", "surrogateescape")
+                kind, text = file.read(1), file.read(TASK_OUTPUT_BYTES_MAX).decode("utf-8", "surrogateescape")
             yield DiskOutcome(path, text, is_done=kind == b"+", is_open=kind != b"!")
     for path in pipes.values():
         yield DiskOutcome(path, f"it does not answer within {timeout_s:g} s")
@@ -57,7 +57,7 @@ def write_message_to_disks(
     """
 
     def post(disk: SbdDisk) -> str:
-        slot, mine = slot_of(disk, node), disk.slot_of(sender)
+        slot, mine = require_node_slot(disk, node), disk.slot_of(sender)
         if message in FENCING_MESSAGES and mine is not None and mine != slot:
             found = disk.read_mailbox(mine)
             # A node that has itself been sent a fencing message must not fence in return.
@@ -79,7 +79,7 @@ def write_message_to_disks(
     return False
 
 
-def slot_of(disk: SbdDisk, node: str) -> int:
+def require_node_slot(disk: SbdDisk, node: str) -> int:
     """Return the node's slot on the disk. Raise OSError if it has none."""
     slot = disk.slot_of(node)
     if slot is None:
@@ -103,7 +103,7 @@ def _fork_disk_task(path: str, task: Work) -> int:
         null = os.open(os.devnull, os.O_RDWR)
         for each in range(3):  # Detach stdio, or a pipe from the command would stay open while this process hangs.
             os.dup2(null, each)
-        os.write(writer, _run_task_on_disk(path, task).encode("utf-8", "surrogateescape")[:TEXT_BYTES_MAX])
+        os.write(writer, _run_task_on_disk(path, task).encode("utf-8", "surrogateescape")[:TASK_OUTPUT_BYTES_MAX])
     finally:
         os._exit(0)
 

@@ -24,11 +24,11 @@ from standfast.base.report import LogReport, Refused, Report, error, notice
 from standfast.client.daemon_connection import Connection
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.host.sbd_disk import SbdDisk
-from standfast.host.sbd_host import DISK_STATE_INTERVAL_S, publish_disk_states
+from standfast.host.sbd_host import DISK_STATE_WRITE_INTERVAL_S, publish_disk_states
 from standfast.runtime.host_watchdog import WatchdogDevice
 from standfast.runtime.local_host import has_node_started_marker, inherit_main_thread_priority
 from standfast.runtime.manager.engine_connection import follow_membership_confirmations
-from standfast.sbd.disk_format import Header, Mailbox, Message, should_clear_mailbox, slot_sector
+from standfast.sbd.disk_format import Header, Mailbox, Message, should_clear_mailbox, slot_sector_number
 from standfast.sbd.watcher import (
     ArmWatchdog,
     ClusterServicesMayRun,
@@ -51,7 +51,7 @@ TakeDown = Callable[[ResetHost], None]
 OnEvent = Callable[[Event], None]
 
 
-class WatcherHost:
+class SbdWatcherRunner:
     """Runs the SBD daemon's state machine (sbd/watcher.py) and performs its I/O, until the daemon stops or resets the host."""
 
     def __init__(
@@ -90,22 +90,22 @@ class WatcherHost:
         loop = asyncio.get_running_loop()
         self._ended = loop.create_future()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(signal_number, self._step_watcher, ShutdownRequested())
+            loop.add_signal_handler(signal_number, self._pass_event_to_watcher, ShutdownRequested())
 
         def from_thread(event: Event) -> None:
-            loop.call_soon_threadsafe(self._step_watcher, event)
+            loop.call_soon_threadsafe(self._pass_event_to_watcher, event)
 
         engine = None
         if self._rules.asks_cluster:
-            self._step_watcher(ClusterServicesMayRun(has_node_started_marker(self._run_dir)))
+            self._pass_event_to_watcher(ClusterServicesMayRun(has_node_started_marker(self._run_dir)))
             patience_s = self._rules.disk_read_validity_us / US_PER_S
             reader = partial(_poll_manager, self._run_dir, from_thread, self._rules.loop_s, patience_s)
             threading.Thread(target=reader, name="manager", daemon=True).start()
             engine = loop.create_task(
-                follow_membership_confirmations(self._run_dir, self._on_engine_connected, self._step_watcher)
+                follow_membership_confirmations(self._run_dir, self._on_engine_connected, self._pass_event_to_watcher)
             )
         self._start_disk_readers(from_thread)
-        self._step_watcher(TimerFired())
+        self._pass_event_to_watcher(TimerFired())
         gc.freeze()  # Startup objects live forever, so the garbage collector need not scan them again.
         try:
             return await self._ended
@@ -138,23 +138,23 @@ class WatcherHost:
         while True:
             with contextlib.suppress(OSError):
                 publish_disk_states(self._pid_file, self._watcher.readable_until_us_by_disk())
-            time.sleep(DISK_STATE_INTERVAL_S)
+            time.sleep(DISK_STATE_WRITE_INTERVAL_S)
 
-    def _step_watcher(self, event: Event) -> None:
+    def _pass_event_to_watcher(self, event: Event) -> None:
         try:
-            self._perform(self._watcher.step(_now_us(), event))
+            self._perform_effects(self._watcher.step(_now_us(), event))
         except Exception as bug:
             what = "the watcher hit an internal error and exits; the watchdog will reset this host"
             self._tell(error("sbd.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug  # A watcher with a bug must not keep feeding the watchdog.
 
-    def _perform(self, effects: tuple[Effect, ...]) -> None:
+    def _perform_effects(self, effects: tuple[Effect, ...]) -> None:
         for effect in effects:
             match effect:
                 case SetTimer(at_us):
                     if self._timer is not None:
                         self._timer.cancel()
-                    self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._step_watcher, TimerFired())
+                    self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._pass_event_to_watcher, TimerFired())
                 case LogReport(report):
                     self._tell(report)
                 case ArmWatchdog():
@@ -209,7 +209,7 @@ class WatcherHost:
 
     def _on_engine_connected(self, _engine: asyncio.StreamWriter) -> None:
         # A newly connected cluster engine has not yet confirmed this node's membership, so discard any old confirmation.
-        self._step_watcher(ConfirmedMembership())
+        self._pass_event_to_watcher(ConfirmedMembership())
 
 
 def _now_us() -> int:
@@ -256,10 +256,10 @@ class DiskReader:
         if _header_timeouts(header) != _header_timeouts(self._expected):
             raise Malformed("times", "they differ from those of the first disk, or were changed: start sbd again on all nodes")
         slot = disk.allocate(self._node)
-        before = disk.read(0), disk.read(slot_sector(slot))
+        before = disk.read(0), disk.read(slot_sector_number(slot))
         while True:
             asked_us = _now_us()
-            if (disk.read(0), disk.read(slot_sector(slot))) != before:
+            if (disk.read(0), disk.read(slot_sector_number(slot))) != before:
                 raise Malformed("disk", "its header or this node's slot was rewritten")
             self._tell(self._read_mailbox(disk, slot, asked_us))
             time.sleep(max(0.0, header.loop_s - (_now_us() - asked_us) / 1e6))

@@ -35,8 +35,8 @@ EXIT_NO_RESTART = 78
 
 The supervisor then exits with the same code.
 """
-STABLE_UPTIME_S = 30.0
-KEEPER_STABLE_UPTIME_S = 1.0
+BACKOFF_RESET_UPTIME_S = 30.0
+KEEPER_BACKOFF_RESET_UPTIME_S = 1.0
 """An address keeper process that dies after running at least this long is restarted without any delay.
 
 The failover IPs have short lifetimes in the kernel, which the keeper renews. A delayed restart would let them expire.
@@ -74,7 +74,7 @@ class Child:
     prepare: Callable[[], None] = lambda: None
     outlives_s: int = 0
     final_exit_codes: tuple[int, ...] = (0, EXIT_NO_RESTART)
-    steady_s: float = STABLE_UPTIME_S
+    steady_s: float = BACKOFF_RESET_UPTIME_S
     pid: int = 0
     started_s: float = 0.0
     quick_deaths: int = 0

@@ -109,15 +109,15 @@ def should_clear_mailbox(message: int, *, is_first: bool, is_old_fencing_kept: b
     return message not in (Message.CLEAR, Message.EXIT, *FENCING_MESSAGES)
 
 
-def slot_sector(slot: int) -> int:
+def slot_sector_number(slot: int) -> int:
     return 1 + 2 * slot
 
 
-def mailbox_sector(slot: int) -> int:
+def mailbox_sector_number(slot: int) -> int:
     return 2 + 2 * slot
 
 
-def header_bytes(header: Header) -> bytes:
+def encode_header_sector(header: Header) -> bytes:
     times = header.watchdog_s, header.allocate_s, header.loop_s, header.msgwait_s
     data = _HEADER_LAYOUT.pack(_MAGIC, _VERSION, header.slots, header.sector_bytes, *times, header.minor_version, header.uuid)
     return data.ljust(header.sector_bytes, b"\0")
@@ -139,9 +139,9 @@ def parse_header(sector: bytes) -> Header:
     return Header(sector_bytes, watchdog_s, allocate_s, loop_s, msgwait_s, uuid if minor else b"", slots)
 
 
-def slot_bytes(node_name: str, sector_bytes: int) -> bytes:
+def encode_slot_sector(node_name: str, sector_bytes: int) -> bytes:
     """Return the sector that assigns a slot to the node `node_name`. An empty name marks the slot as free."""
-    return (b"\1" + _name_bytes(node_name) if node_name else b"").ljust(sector_bytes, b"\0")
+    return (b"\1" + _encode_name(node_name) if node_name else b"").ljust(sector_bytes, b"\0")
 
 
 def parse_slot(sector: bytes) -> str:
@@ -151,8 +151,8 @@ def parse_slot(sector: bytes) -> str:
     return ""
 
 
-def mailbox_bytes(mailbox: Mailbox, sector_bytes: int) -> bytes:
-    return (bytes([mailbox.message]) + _name_bytes(mailbox.sender)).ljust(sector_bytes, b"\0")
+def encode_mailbox_sector(mailbox: Mailbox, sector_bytes: int) -> bytes:
+    return (bytes([mailbox.message]) + _encode_name(mailbox.sender)).ljust(sector_bytes, b"\0")
 
 
 def parse_mailbox(sector: bytes) -> Mailbox:
@@ -164,7 +164,7 @@ def is_same_node_name(name: str, other: str) -> bool:
     return name.lower() == other.lower()
 
 
-def _name_bytes(name: str) -> bytes:
+def _encode_name(name: str) -> bytes:
     data = name.encode("utf-8", "surrogateescape")
     if len(data) > NAME_BYTES_MAX:
         raise Malformed("name", f"{name} is longer than the {NAME_BYTES_MAX} bytes that sbd has for it")

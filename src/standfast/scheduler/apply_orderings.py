@@ -18,7 +18,7 @@ from standfast.scheduler.actions.action_table import (
     find_actions_by_key,
     find_newest_action,
     get_action,
-    newest_member_actions,
+    newest_action_per_group_member,
     order_actions,
 )
 from standfast.scheduler.actions.current_locations import assigned_node
@@ -43,11 +43,11 @@ def apply_orderings(cluster: Cluster) -> None:
     """Turn ordering constraints into relations between actions, then apply them."""
     for order in cluster.orderings:
         if order.first_rsc is not None:
-            _order_resource_actions_before(cluster, order.first_rsc, order)
+            _apply_ordering_from_resource(cluster, order.first_rsc, order)
         elif order.first is not None:
-            _order_dependent_actions_after(order.first, order)
+            _apply_ordering_from_action(order.first, order)
     for op in list(reversed(cluster.actions)):
-        _block_dependents(cluster, op)
+        _block_colocated_dependents(cluster, op)
     _order_probes(cluster)
     for op in list(reversed(cluster.actions)):
         update_action_for_orderings(cluster, op)
@@ -66,7 +66,7 @@ def _find_actions_for_key(rsc: Resource, key: str) -> list[Op]:
     return find_actions_by_key(rsc, key, None) or find_actions_by_key(rsc, op_key(rsc.id, *_split_op_key(key, rsc.id)), None)
 
 
-def _order_resource_actions_before(cluster: Cluster, rsc: Resource, order: Ordering) -> None:
+def _apply_ordering_from_resource(cluster: Cluster, rsc: Resource, order: Ordering) -> None:
     firsts = [order.first] if order.first is not None else _find_actions_for_key(rsc, order.first_key)
     if not firsts and rsc is not order.then_rsc:
         task, interval = _split_op_key(order.first_key, rsc.id)
@@ -74,10 +74,10 @@ def _order_resource_actions_before(cluster: Cluster, rsc: Resource, order: Order
         if not ((role == Role.STOPPED and task == "stop") or (role == Role.UNPROMOTED and task == "demote")):
             firsts = [get_action(cluster, rsc, task, None, optional=True, interval_ms=interval)]
     for first in firsts:
-        _order_dependent_actions_after(first, order)
+        _apply_ordering_from_action(first, order)
 
 
-def _order_dependent_actions_after(first: Op, order: Ordering) -> None:
+def _apply_ordering_from_action(first: Op, order: Ordering) -> None:
     rsc, flags = order.then_rsc, order.flags
     if first.rsc is rsc and first.flags & MIGRATION_ABORT:
         flags &= ~Order.FIRST_IMPLIES_THEN
@@ -141,7 +141,7 @@ def _order_probes(cluster: Cluster) -> None:
                     if restarts:  # Skip this search if no stop or demotion is planned, because then nothing restarts.
                         _order_restarts_after_probe(cluster, probe, after.op)
     for order in cluster.orderings:
-        _order_stop_waiters_after_probes(order)
+        _copy_stop_ordering_to_probes(order)
 
 
 def _order_instance_starts_after_probe(probe: Op, edge_from_probe: OrderingEdge) -> None:
@@ -209,7 +209,7 @@ def _is_stop(op: Op | None, key: str) -> bool:
     return key.endswith("_stop_0") if op is None else op.task == "stop"
 
 
-def _order_stop_waiters_after_probes(order: Ordering) -> None:
+def _copy_stop_ordering_to_probes(order: Ordering) -> None:
     if order.flags == Order.NONE or order.first_rsc is None or order.first_rsc is order.then_rsc:
         return
     if not _is_stop(order.first, order.first_key):
@@ -243,7 +243,7 @@ def _probe_needs_ordering(probe: Op, then: Op) -> bool:
 
 
 CHANGED_FIRST, CHANGED_THEN = 1, 2
-_CLEARED_FLAG_TEXT = {RUNNABLE: "unrunnable", MIGRATABLE: "unmigrateable", OPTIONAL: "required"}
+_REASON_TEXT_BY_CLEARED_FLAG = {RUNNABLE: "unrunnable", MIGRATABLE: "unmigrateable", OPTIONAL: "required"}
 _COMPLETION_ACTION_BY_TASK = {
     "stop": "stopped",
     "start": "running",
@@ -267,7 +267,7 @@ _ORDERING_TYPES = (
     (Order.ORDERED, RUNNABLE),
     (Order.ASYMMETRIC, RUNNABLE),
 )
-_OPTIONAL_ONLY_TYPES = (Order.FIRST_IMPLIES_THEN, Order.PROMOTED_THEN_IMPLIES_FIRST)
+_TYPES_READING_ONLY_OPTIONAL_FLAG = (Order.FIRST_IMPLIES_THEN, Order.PROMOTED_THEN_IMPLIES_FIRST)
 _FLAGS_AFFECTING_FIRST_ACTION = Order.THEN_IMPLIES_FIRST | Order.PROMOTED_THEN_IMPLIES_FIRST | Order.UNMIGRATABLE_THEN_BLOCKS
 _FLAGS_AFFECTING_THEN_ACTION = Order.FIRST_ELSE_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
 
@@ -279,7 +279,7 @@ def _clear_flag(op: Op, flag: int, cause: Op) -> None:
     op.flags &= ~flag
     if op.rsc is not cause.rsc:
         subject = "" if cause.rsc is None else f" {cause.rsc.id}"
-        op.reason = op.reason or f"{_CLEARED_FLAG_TEXT[flag]}{subject} {cause.task}"
+        op.reason = op.reason or f"{_REASON_TEXT_BY_CLEARED_FLAG[flag]}{subject} {cause.task}"
 
 
 def _apply_asymmetric_ordering(first: Op, then: Op) -> None:
@@ -388,7 +388,7 @@ def update_group_ordered_actions(
     """
     changed = update_ordered_actions(cluster, first, then, node, flags, flag_mask, kind)
     assert then.rsc is not None
-    for member, member_op in newest_member_actions(then.rsc, then.task, node):
+    for member, member_op in newest_action_per_group_member(then.rsc, then.task, node):
         if member_op is not None:
             changed |= member.variant_methods().update_ordered(cluster, first, member_op, node, flags, flag_mask, kind)
     return changed
@@ -402,7 +402,7 @@ def group_action_flags(op: Op, node: Node | None) -> int:
     assert op.rsc is not None
     flags = OPTIONAL | RUNNABLE | PSEUDO
     task = _TASK_BY_COMPLETION_ACTION.get(op.task, op.task)
-    for member, member_op in newest_member_actions(op.rsc, task, node):
+    for member, member_op in newest_action_per_group_member(op.rsc, task, node):
         if member_op is not None:
             plain = member.variant == Variant.PRIMITIVE
             member_flags = member_op.flags if plain else member.variant_methods().action_flags(member_op, node)
@@ -458,7 +458,7 @@ def update_action_for_orderings(cluster: Cluster, then: Op) -> None:
         changed = changed & ~CHANGED_THEN if last_flags == then.flags else changed | CHANGED_THEN
     if changed & CHANGED_THEN:
         if last_flags & RUNNABLE and not then.flags & RUNNABLE:
-            _block_dependents(cluster, then)
+            _block_colocated_dependents(cluster, then)
         update_action_for_orderings(cluster, then)
         for relation in reversed(then.after):
             update_action_for_orderings(cluster, relation.op)
@@ -480,7 +480,7 @@ def _update_ordered_action_pair(cluster: Cluster, relation: OrderingEdge, then: 
         if first.task == "reload-agent":
             first.rsc.reload = False
 
-    if first.rsc is not None and then.rsc is not None and first.rsc is not then.rsc and not then.rsc.is_inside(first.rsc):
+    if first.rsc is not None and then.rsc is not None and first.rsc is not then.rsc and not then.rsc.is_descendant_of(first.rsc):
         first = _completion_action(first)
     if first is relation.op:
         first_flags = _action_flags_for_ordering(first, then_node)
@@ -509,11 +509,11 @@ def _apply_ordering_edge(cluster: Cluster, first: Op, then: Op, first_flags: int
         if not relation.flags & kind:
             continue
         if kind == Order.NESTED_REMOTE_PROBE:
-            changed |= _order_nested_remote_probe(cluster, first, then, node, first_flags, relation)
+            changed |= _order_bundle_connection_probe(cluster, first, then, node, first_flags, relation)
             continue
         owner = first.rsc if kind == Order.THEN_IMPLIES_FIRST else then.rsc
         if owner is not None:
-            flags = first_flags & OPTIONAL if kind in _OPTIONAL_ONLY_TYPES else first_flags
+            flags = first_flags & OPTIONAL if kind in _TYPES_READING_ONLY_OPTIONAL_FLAG else first_flags
             changed |= owner.variant_methods().update_ordered(cluster, first, then, node, flags, wanted, kind)
         else:
             changed |= _apply_ordering_without_resource(first, then, first_flags, kind)
@@ -531,7 +531,7 @@ def _apply_ordering_edge(cluster: Cluster, first: Op, then: Op, first_flags: int
     return changed
 
 
-def _order_nested_remote_probe(
+def _order_bundle_connection_probe(
     cluster: Cluster, first: Op, then: Op, node: Node | None, first_flags: int, relation: OrderingEdge
 ) -> int:
     """Order the probe of a bundle's remote connection (`then`) after the start of the bundle's container (`first`).
@@ -571,7 +571,7 @@ def _apply_ordering_without_resource(first: Op, then: Op, first_flags: int, kind
     return 0
 
 
-def _block_dependents(cluster: Cluster, op: Op) -> None:
+def _block_colocated_dependents(cluster: Cluster, op: Op) -> None:
     """If a start or promotion is unrunnable, block the resources that have a mandatory colocation with its resource."""
     if op.flags & RUNNABLE or op.task not in ("start", "promote") or op.rsc is None:
         return
@@ -596,7 +596,7 @@ def _make_task_unrunnable(cluster: Cluster, rsc: Resource, task: str, cause: Res
         if op.flags & RUNNABLE and op.task == task:
             op.flags &= ~RUNNABLE
             op.reason = op.reason or f"colocation with {cause.id}"
-            _block_dependents(cluster, op)
+            _block_colocated_dependents(cluster, op)
             update_action_for_orderings(cluster, op)
     for child in rsc.children:
         _make_task_unrunnable(cluster, child, task, cause)

@@ -269,7 +269,7 @@ class Resource:
         assert self.replicas is not None
         return self.replicas
 
-    def is_inside(self, other: Resource) -> bool:
+    def is_descendant_of(self, other: Resource) -> bool:
         """Return True if `other` is an ancestor of this resource."""
         rsc = self.parent
         while rsc is not None:
@@ -594,7 +594,7 @@ class Cluster:
         """Return the node with this name, ignoring case."""
         return self.nodes_by_name.get((name or "").lower())
 
-    def planned_resources(self) -> list[Resource]:
+    def unskipped_resources(self) -> list[Resource]:
         """Return the top-level resources that this scheduler run plans, without those that it skips as unchanged."""
         return [rsc for rsc in self.resources if rsc.settled is None]
 
@@ -618,7 +618,7 @@ class Cluster:
     def is_time_reached(self, when_s: int) -> bool:
         """Return True if the time `when_s` has been reached. If not, make the plan expire at `when_s` at the latest.
 
-        Plans are cached, so every use of the current time must go through this method or `mark_time_dependent`.
+        Plans are cached, so every use of the current time must go through this method or `expire_plan_after_one_second`.
         """
         self.notes.mark_unskippable()
         if when_s <= self.now_s:
@@ -627,7 +627,7 @@ class Cluster:
             self.valid_until_s = when_s
         return False
 
-    def mark_time_dependent(self) -> None:
+    def expire_plan_after_one_second(self) -> None:
         """Record that the plan depends on the exact time, so it is valid only for the current second."""
         self.is_time_reached(self.now_s + 1)
 

@@ -160,7 +160,7 @@ OPTIONS: dict[str, tuple[tuple[str, ...], str, str]] = {
     "batch-limit": ((), "0", "integer"),
     "migration-limit": ((), "-1", "integer"),
 }
-OTHER_OPTIONS: dict[str, tuple[str, ...]] = {
+NON_SCHEDULING_OPTIONS_BY_TYPE: dict[str, tuple[str, ...]] = {
     "interval": (
         "cluster-recheck-interval",
         "dc-deadtime",
@@ -210,8 +210,8 @@ def canonical_option_value(value: str, kind: str) -> str | None:
         return None if parse_bool(value) is None else "true" if is_true(value) else "false"
 
     is_valid = {
-        "integer": _is_int(value, -INT_MAX - 1),
-        "count": _is_int(value, 1),
+        "integer": _is_int_at_least(value, -INT_MAX - 1),
+        "count": _is_int_at_least(value, 1),
         "percentage": re.match(r"\s*\d+%$", value, re.ASCII) is not None,
         "score": parse_score(value) is not None,
         "interval": value.startswith("P") or parse_ms(value) is not None,
@@ -220,6 +220,6 @@ def canonical_option_value(value: str, kind: str) -> str | None:
     return value if is_valid[kind] else None
 
 
-def _is_int(text: str, minimum: int) -> bool:
+def _is_int_at_least(text: str, minimum: int) -> bool:
     number = parse_int(text)
     return number is not None and minimum <= number <= INT_MAX

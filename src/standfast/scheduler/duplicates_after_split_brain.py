@@ -43,7 +43,7 @@ FENCING_OPTION_NAMES = ("stonith-enabled", "fencing-enabled")
 
 SINGLE_NODE_RESOURCE_TYPES = (Variant.PRIMITIVE, Variant.GROUP)
 
-STOPPING_OPERATIONS = frozenset({"stop", "demote", "notify"})
+OPERATIONS_ALLOWED_WHILE_STOPPING = frozenset({"stop", "demote", "notify"})
 """The only operations, besides probes, that a plan for stopping duplicates may contain."""
 
 
@@ -80,7 +80,7 @@ def plan_stopping_duplicates(
     if surplus is None:
         return None
     plan = schedule(_cib_with_only_losing_node(cib, surplus), now_s, utc_offset_s, connects=connects)
-    graph = _keep_only_stops(plan.graph, surplus.copies)
+    graph = _keep_only_stops_of_duplicates(plan.graph, surplus.copies)
     if not any(action.operation in ("stop", "demote") and action.kind is ActionKind.RSC_OP for action in graph.actions):
         return None
     names = ", ".join(surplus.resources)
@@ -93,26 +93,26 @@ def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int]
     """Return the duplicate resources to stop on one node, or None. Other nodes may have further duplicates."""
     set_variant_methods(cluster)
     unpack_constraints(cluster)
-    for together in _colocated_sets(cluster):
-        twice = [rsc for rsc in together if any(len(_nodes_running_resource(one)) > 1 for one in _single_instance_parts(rsc))]
+    for together in _sets_of_colocated_resources(cluster):
+        twice = [rsc for rsc in together if any(len(_nodes_running_resource(one)) > 1 for one in _parts_limited_to_one_node(rsc))]
         if not twice or any(
-            not one.managed or "multiple-active" in one.meta for rsc in twice for one in _single_instance_parts(rsc)
+            not one.managed or "multiple-active" in one.meta for rsc in twice for one in _parts_limited_to_one_node(rsc)
         ):
             continue
-        nodes = {node: None for rsc in twice for one in _single_instance_parts(rsc) for node in _nodes_running_resource(one)}
+        nodes = {node: None for rsc in twice for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
         kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partition_sizes))
         too_many = others[-1]
         surplus = [
             rsc
             for rsc in twice
-            if too_many in {node for one in _single_instance_parts(rsc) for node in _nodes_running_resource(one)}
+            if too_many in {node for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
         ]
         return _duplicates_to_stop(cluster, surplus, too_many, kept)
     return _find_demoted_old_primary(cluster)
 
 
 def _duplicates_to_stop(cluster: Cluster, resources: list[Resource], losing_node: Node, surviving_node: Node) -> DuplicatesToStop:
-    copies = frozenset(one.id for rsc in resources for one in _single_instance_parts(rsc)) | {
+    copies = frozenset(one.id for rsc in resources for one in _parts_limited_to_one_node(rsc)) | {
         one.history_id or one.id
         for rsc in resources
         if rsc.promotable
@@ -151,7 +151,7 @@ def _surviving_copy_sort_key(
     cluster: Cluster, resources: list[Resource], node: Node, partition_sizes: Mapping[str, int]
 ) -> tuple[bool, int, int, int, str]:
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
-    running = [one for rsc in resources for one in _single_instance_parts(rsc) if node in _nodes_running_resource(one)]
+    running = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
     since_s = [
         entry.last_change_s
         for one in running
@@ -163,7 +163,7 @@ def _surviving_copy_sort_key(
     return is_suspended, -partition_sizes.get(node.name, 1), -len(running), min(since_s, default=0), node.id
 
 
-def _colocated_sets(cluster: Cluster) -> list[list[Resource]]:
+def _sets_of_colocated_resources(cluster: Cluster) -> list[list[Resource]]:
     """Group the resources that colocation constraints with a positive score keep together.
 
     Only top-level primitives, groups and clones with promoted-max=1 are considered.
@@ -188,7 +188,7 @@ def _is_single_primary_clone(rsc: Resource) -> bool:
     return rsc.variant is Variant.CLONE and rsc.promotable and rsc.clone_data().promoted_max == 1
 
 
-def _single_instance_parts(rsc: Resource) -> Iterable[Resource]:
+def _parts_limited_to_one_node(rsc: Resource) -> Iterable[Resource]:
     """Return the members of a group, or else the resource itself. Each of these may be active on only one node.
 
     A promotable clone is returned as a whole, because only its promoted instance must be unique.
@@ -245,10 +245,10 @@ def _get_or_create_config_section(root: etree._Element, name: str) -> etree._Ele
 
 def _is_allowed_while_stopping(action: Action) -> bool:
     is_probe = action.operation == "monitor" and not action.interval_ms
-    return is_probe or action.operation in STOPPING_OPERATIONS or action.kind is ActionKind.PSEUDO
+    return is_probe or action.operation in OPERATIONS_ALLOWED_WHILE_STOPPING or action.kind is ActionKind.PSEUDO
 
 
-def _keep_only_stops(graph: Graph, copies: frozenset[str]) -> Graph:
+def _keep_only_stops_of_duplicates(graph: Graph, copies: frozenset[str]) -> Graph:
     """Reduce a transition graph to the actions that stop duplicate resource instances after a split brain.
 
     The prerequisites of those stops are kept, but anything that depends on a start is dropped.

@@ -35,13 +35,13 @@ def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
     for node in cluster.nodes:
         if node.launcher is not None:
             if node.remote_reset and managed and can_fence(cluster, node):
-                _order_around_fencing(cluster, _fence_guest(cluster, node), node)
+                _order_actions_after_fencing(cluster, _fence_guest(cluster, node), node)
             continue
         fencing: Op | None = None
         if managed and node.unclean and can_fence(cluster, node):
             fencing = fence_op(cluster, node, optional=False, reason="node is unclean")
             cluster.add_report(warning("scheduler.unclean", f"Scheduling node {node.name} for fencing"))
-            _order_around_fencing(cluster, fencing, node)
+            _order_actions_after_fencing(cluster, fencing, node)
             if node is cluster.dc:
                 dc_down = fencing
             else:
@@ -90,7 +90,7 @@ def _create_shutdown_action(cluster: Cluster, node: Node) -> Op:
     return down
 
 
-def _order_around_fencing(cluster: Cluster, fencing: Op, target: Node) -> None:
+def _order_actions_after_fencing(cluster: Cluster, fencing: Op, target: Node) -> None:
     """Make the actions that depend on the fencing of node `target` wait for it.
 
     These are the actions that require fencing, and the starts of resources whose state on `target` is unknown.

@@ -100,13 +100,13 @@ def transition_graph_dot(cluster: Cluster, *, all_actions: bool = False, ids: bo
         look = _dot_style(op, all_actions)
         if look:
             drawn.add(op.id)
-            lines.append(f'"{_action_name(op, ids=ids)}" [ {look}]')
+            lines.append(f'"{_dot_action_label(op, ids=ids)}" [ {look}]')
     for op in newest_first:
         for relation in reversed(op.before):
             both_drawn = relation.op.id in drawn and op.id in drawn and relation.flags != Order.IF_ON_SAME_NODE_OR_TARGET
             if relation.graphed or (relation.flags != Order.NONE and (all_actions or both_drawn)):
                 style = "bold" if relation.graphed else "dashed"
-                first, then = _action_name(relation.op, ids=ids), _action_name(op, ids=ids)
+                first, then = _dot_action_label(relation.op, ids=ids), _dot_action_label(op, ids=ids)
                 lines.append(f'"{first}" -> "{then}" [ style = {style}]')
     return "\n".join([*lines, "}", ""])
 
@@ -126,7 +126,7 @@ def _dot_style(op: Op, all_actions: bool) -> str:
     return f'style={style} color="{colour}" fontcolor="{font}"'
 
 
-def _action_name(op: Op, *, ids: bool = False) -> str:
+def _dot_action_label(op: Op, *, ids: bool = False) -> str:
     """Return an action's label in the dot file: its operation key and node, and optionally its id."""
     name = _operation_and_node_label(op)
     return f"{name} ({op.id})" if ids else name

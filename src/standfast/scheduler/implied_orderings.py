@@ -47,7 +47,7 @@ def create_primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
         order_starts_after_capacity_freed(cluster, rsc)
     _order_with_vm_or_container(cluster, rsc)
     if rsc.connection or rsc.fence_device:
-        _avoid_remote_nodes(cluster, rsc)
+        _ban_from_remote_nodes(cluster, rsc)
 
 
 def create_group_constraints(cluster: Cluster, group: Resource) -> None:
@@ -59,7 +59,7 @@ def create_group_constraints(cluster: Cluster, group: Resource) -> None:
     previous: Resource | None = None
     last_active: Resource | None = None
     for member in group.children:
-        _add_member_constraints(cluster, group, member, previous, promotable)
+        _add_group_member_constraints(cluster, group, member, previous, promotable)
         if member.active_nodes:
             if group.ordered and previous is not None and not previous.active_nodes and last_active is not None:
                 order_tasks(cluster, member, "stop", last_active, "stop", Order.ORDERED)
@@ -67,7 +67,7 @@ def create_group_constraints(cluster: Cluster, group: Resource) -> None:
         previous = member
 
 
-def _add_member_constraints(
+def _add_group_member_constraints(
     cluster: Cluster, group: Resource, member: Resource, previous: Resource | None, promotable: bool
 ) -> None:
     member.variant_methods().internal_constraints(cluster, member)
@@ -112,7 +112,7 @@ def _order_after_previous_member(cluster: Cluster, member: Resource, previous: R
         order_tasks(cluster, member, "demote", previous, "demote", Order.ORDERED)
 
 
-NESTED_CONNECTION_SCORE = 10_000
+BUNDLE_CONNECTION_COLOCATION_SCORE = 10_000
 
 
 def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
@@ -127,7 +127,7 @@ def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
     behind: Resource | None = None
     if rsc.connection:
         if not rsc.nesting_allowed:
-            _avoid_remote_nodes(cluster, launcher)
+            _ban_from_remote_nodes(cluster, launcher)
         # After a cleanup, a probe may find that a guest node's VM or container is still running.
         # Stop the Pacemaker Remote connection to the guest node only after that probe.
         order_tasks(cluster, launcher, "monitor", rsc, "stop", Order.ORDERED)
@@ -146,7 +146,7 @@ def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
     order_tasks(cluster, rsc, "stop", launcher, "stop", Order.THEN_IMPLIES_FIRST)
     # A bundle's container may run on a remote node, where the Pacemaker Remote connection to it cannot run.
     # Colocating that connection with the container is therefore only a preference.
-    score = NESTED_CONNECTION_SCORE if rsc.nesting_allowed else INFINITY
+    score = BUNDLE_CONNECTION_COLOCATION_SCORE if rsc.nesting_allowed else INFINITY
     new_colocation(cluster, "#resource-with-container", score, rsc, launcher, explicit=False)
 
 
@@ -155,7 +155,7 @@ def connection_to_hosted_guest(rsc: Resource) -> Resource | None:
     return next((launched for launched in rsc.launched if launched.connection), None)
 
 
-def _avoid_remote_nodes(cluster: Cluster, rsc: Resource) -> None:
+def _ban_from_remote_nodes(cluster: Cluster, rsc: Resource) -> None:
     """Ban a resource from all Pacemaker Remote nodes."""
     for entry in rsc.allowed.values():
         if entry.node.remote is not None:
@@ -191,7 +191,7 @@ def create_clone_constraints(cluster: Cluster, clone: Resource) -> None:
         _order_promotable_instances(cluster, clone, ordered)
 
 
-def _order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
+def _order_promotable_pseudo_actions(cluster: Cluster, clone: Resource) -> None:
     """Order the pseudo-actions of a promotable clone or bundle in the sequence demote, stop, start, promote."""
     followers = {"stopped": ("start", "promote"), "demoted": ("stop", "start", "promote"), "running": ("promote",)}
     for first, tasks in followers.items():
@@ -201,7 +201,7 @@ def _order_clone_restarts(cluster: Cluster, clone: Resource) -> None:
 
 
 def _order_promotable_instances(cluster: Cluster, clone: Resource, ordered: bool) -> None:
-    _order_clone_restarts(cluster, clone)
+    _order_promotable_pseudo_actions(cluster, clone)
     previous: Resource | None = None
     for instance in clone.children:
         order_tasks(cluster, instance, "demote", instance, "promote", Order.ORDERED)
@@ -216,7 +216,7 @@ def _order_promotable_instances(cluster: Cluster, clone: Resource, ordered: bool
         previous = instance
 
 
-def _instance_task(op: Op) -> str:
+def _instance_task_of_pseudo_action(op: Op) -> str:
     """Return the operation of a clone's instances that the clone's pseudo-action `op` stands for.
 
     For example, the pseudo-action "running" completes when the instances have run "start".
@@ -233,15 +233,15 @@ def _instance_task(op: Op) -> str:
 def clone_action_flags(op: Op, node: Node | None) -> int:
     """Return the flags of a clone's pseudo-action, derived from the actions of its instances."""
     assert op.rsc is not None
-    return _collective_action_flags(op, op.rsc.children, node)
+    return _pseudo_action_flags_from_instances(op, op.rsc.children, node)
 
 
-def _collective_action_flags(op: Op, instances: list[Resource], node: Node | None) -> int:
+def _pseudo_action_flags_from_instances(op: Op, instances: list[Resource], node: Node | None) -> int:
     """Return the flags of a clone's or bundle's pseudo-action, derived from the matching actions of its instances.
 
     The pseudo-action is required if any instance's action is required, and runnable if any instance's action is runnable.
     """
-    task = _instance_task(op)
+    task = _instance_task_of_pseudo_action(op)
     flags = OPTIONAL | RUNNABLE | PSEUDO
     runnable = False
     for instance in instances:
@@ -294,7 +294,7 @@ def update_clone_ordered_actions(
     return changed
 
 
-def _interleaved_action(op: Op, instance: Resource, task: str, node: Node | None, is_first: bool = False) -> Op | None:
+def _instance_action_to_interleave(op: Op, instance: Resource, task: str, node: Node | None, is_first: bool = False) -> Op | None:
     """Return the action of one clone instance that an ordering with interleave=true applies to.
 
     An instance of a bundle has two candidates: the action of its container, and that of the resource inside.
@@ -311,7 +311,7 @@ def _update_interleaved_orderings(cluster: Cluster, first: Op, then: Op, node: N
     assert first.rsc is not None
     assert then.rsc is not None
     changed = 0
-    task = _instance_task(first)
+    task = _instance_task_of_pseudo_action(first)
     current = first.key.endswith(("_stopped_0", "_demoted_0"))
     for instance in list(instances_of(then.rsc)):
         partner = compatible_instance(cluster, instance, first.rsc, Role.UNKNOWN, current)
@@ -321,8 +321,8 @@ def _update_interleaved_orderings(cluster: Cluster, first: Op, then: Op, node: N
                 changed |= CHANGED_THEN
             continue
         first_op, then_op = (
-            _interleaved_action(first, partner, task, node, is_first=True),
-            _interleaved_action(then, instance, then.task, node),
+            _instance_action_to_interleave(first, partner, task, node, is_first=True),
+            _instance_action_to_interleave(then, instance, then.task, node),
         )
         if first_op is None or then_op is None:
             continue
@@ -357,7 +357,7 @@ def create_bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
     if not clone.promotable:
         return
 
-    _order_clone_restarts(cluster, bundle)
+    _order_promotable_pseudo_actions(cluster, bundle)
     order_tasks(cluster, bundle, "demote", clone, "demote", down)
     order_tasks(cluster, clone, "demoted", bundle, "demoted", up)
     order_tasks(cluster, bundle, "promote", clone, "promote", down)
@@ -388,8 +388,8 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     assert op.rsc is not None
     data = op.rsc.bundle_data()
     if data.clone is not None and op.task not in _CONTAINER_TASKS:
-        return _collective_action_flags(op, data.clone.children, node)
-    return _collective_action_flags(op, data.containers, node)
+        return _pseudo_action_flags_from_instances(op, data.clone.children, node)
+    return _pseudo_action_flags_from_instances(op, data.containers, node)
 
 
 # The operations that Pacemaker's scheduler knows by name, in its enum of tasks.
@@ -409,7 +409,7 @@ _PACEMAKER_TASKS = (
 )
 
 
-class ConnectionState(Enum):
+class RemoteConnectionState(Enum):
     """The state of a Pacemaker Remote connection during this transition."""
 
     UNKNOWN = auto()  # The connection is down but may come up.
@@ -419,32 +419,32 @@ class ConnectionState(Enum):
     STOPPED = auto()
 
 
-def _connection_state(connection: Resource, node: Node) -> ConnectionState:
+def _connection_state(connection: Resource, node: Node) -> RemoteConnectionState:
     """Return the state that the connection to a remote node will have during this transition."""
     host = current_node(connection)
     if connection.next_role == Role.STOPPED or connection.assigned is None:
         if host is not None and host.unclean:
-            return ConnectionState.FAILED
+            return RemoteConnectionState.FAILED
         if not connection.failed:
-            return ConnectionState.STOPPED
+            return RemoteConnectionState.STOPPED
         waits = connection.next_role == Role.STOPPED and connection.reconnect_ms > 0
         if waits and node.remote_fenced and node.attrs.get("shutdown") in (None, "0"):
             # The connection has not failed for good, because the cluster will try again after the reconnect interval.
-            return ConnectionState.UNKNOWN
-        return ConnectionState.FAILED
+            return RemoteConnectionState.UNKNOWN
+        return RemoteConnectionState.FAILED
     if host is None:
-        return ConnectionState.UNKNOWN
+        return RemoteConnectionState.UNKNOWN
     if host.unclean or not host.online:
-        return ConnectionState.MUST_MOVE
+        return RemoteConnectionState.MUST_MOVE
     if len(connection.active_nodes) > 1 and None not in (connection.migration_source, connection.migration_target):
-        return ConnectionState.MUST_MOVE
+        return RemoteConnectionState.MUST_MOVE
 
-    return ConnectionState.ALIVE
+    return RemoteConnectionState.ALIVE
 
 
 def is_remote_connection_unrecoverable(node: Node) -> bool:
     """Return True if `node` is a remote node (not a guest) whose connection has failed and cannot be recovered."""
-    return node.is_remote and node.remote is not None and _connection_state(node.remote, node) == ConnectionState.FAILED
+    return node.is_remote and node.remote is not None and _connection_state(node.remote, node) == RemoteConnectionState.FAILED
 
 
 def order_remote_actions(cluster: Cluster) -> None:
@@ -477,39 +477,39 @@ def _order_action_after_start(cluster: Cluster, first: Resource, op: Op, flags: 
     new_ordering(cluster, (first, "start"), op, Order.GUEST_ALLOWED | Order.UNRUNNABLE_FIRST_BLOCKS | flags)
 
 
-def _order_before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NONE) -> None:
+def _order_action_before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NONE) -> None:
     new_ordering(cluster, op, (then, "stop"), Order.GUEST_ALLOWED | flags)
 
 
 def _order_action_on_remote_node(cluster: Cluster, op: Op, task: str, connection: Resource, node: Node) -> None:
     state = _connection_state(connection, node)
-    if state == ConnectionState.ALIVE and must_wait_for_reconnect(cluster, node):
-        state = ConnectionState.UNKNOWN
+    if state == RemoteConnectionState.ALIVE and must_wait_for_reconnect(cluster, node):
+        state = RemoteConnectionState.UNKNOWN
     if task in ("start", "promote"):
         _order_action_after_start(
-            cluster, connection, op, Order.FIRST_IMPLIES_THEN if state == ConnectionState.FAILED else Order.NONE
+            cluster, connection, op, Order.FIRST_IMPLIES_THEN if state == RemoteConnectionState.FAILED else Order.NONE
         )
     elif task == "stop":
         # The stop cannot run, because the remote node is unreachable. Fence the node, which implies the stop.
-        if state == ConnectionState.FAILED:
+        if state == RemoteConnectionState.FAILED:
             fence_node(cluster, node, "resources are active but connection is unrecoverable")
-        elif state == ConnectionState.ALIVE or connection.next_role == Role.STOPPED:
-            _order_before_stop(cluster, op, connection, Order.THEN_IMPLIES_FIRST)
+        elif state == RemoteConnectionState.ALIVE or connection.next_role == Role.STOPPED:
+            _order_action_before_stop(cluster, op, connection, Order.THEN_IMPLIES_FIRST)
         else:
             _order_action_after_start(cluster, connection, op)
     elif task == "demote":
         # If the connection to the remote node must first be started or moved, demote the resource only after that.
         # In any other case, the ordering of the resource's stop already covers the demotion.
-        if state in (ConnectionState.MUST_MOVE, ConnectionState.UNKNOWN):
+        if state in (RemoteConnectionState.MUST_MOVE, RemoteConnectionState.UNKNOWN):
             _order_action_after_start(cluster, connection, op)
     elif op.is_recurring:
         _order_action_after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)
     else:
-        if task == "monitor" and state == ConnectionState.FAILED:
+        if task == "monitor" and state == RemoteConnectionState.FAILED:
             fence_node(cluster, node, "resources are in unknown state and connection is unrecoverable")
-        if current_node(connection) is not None and state == ConnectionState.STOPPED:
+        if current_node(connection) is not None and state == RemoteConnectionState.STOPPED:
             # The connection is stopping, so actions that need it must run first.
-            _order_before_stop(cluster, op, connection, Order.UNRUNNABLE_FIRST_BLOCKS)
+            _order_action_before_stop(cluster, op, connection, Order.UNRUNNABLE_FIRST_BLOCKS)
         else:
             _order_action_after_start(cluster, connection, op)
 
@@ -524,7 +524,7 @@ def _order_action_on_guest_node(cluster: Cluster, op: Op, task: str, connection:
         # Stop or demote a resource inside a guest node before the connection to that node stops.
         # A failed guest needs no such ordering, because stopping its VM or container also stops everything inside.
         if not launcher.failed:
-            _order_before_stop(cluster, op, connection)
+            _order_action_before_stop(cluster, op, connection)
     elif not op.is_recurring:
         _order_action_after_start(cluster, connection, op)
     elif task in _PACEMAKER_TASKS:

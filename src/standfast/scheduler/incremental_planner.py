@@ -91,7 +91,7 @@ class PrecomputedPlan:
     utc_offset_s: int = 0
     address_starts: tuple[Action, ...] = ()
 
-    def immediate_ip_starts_at(self, now_s: int, utc_offset_s: int) -> tuple[Action, ...]:
+    def immediate_ip_starts_if_valid(self, now_s: int, utc_offset_s: int) -> tuple[Action, ...]:
         """Return the plan's actions that start a failover IP and depend on no other action.
 
         Return an empty tuple if the plan is not valid at the time `now_s` in the time zone `utc_offset_s`.
@@ -161,7 +161,7 @@ class IncrementalPlanner:
                 write_version(self._cib.root, CibTransaction(self._cib.root), after)
                 self._cib.invalidate_caches(configuration=False)
                 if before.epoch != after.epoch:
-                    self._drop_plan_avoiding_rejoined_node()
+                    self._discard_plan_with_failback_delay()
         except (Refused, Malformed):
             self.discard_cib()
             return False
@@ -177,13 +177,13 @@ class IncrementalPlanner:
             if element is cib.root and attribute in _IGNORED_ROOT_ATTRIBUTES:
                 continue
             if element is cib.root and attribute == _EPOCH_ATTRIBUTE:
-                self._drop_plan_avoiding_rejoined_node()
+                self._discard_plan_with_failback_delay()
                 continue
             self._last = None
             self._parse_cache.on_element_changed(element)
             self._unchanged.on_element_changed(element)
 
-    def _drop_plan_avoiding_rejoined_node(self) -> None:
+    def _discard_plan_with_failback_delay(self) -> None:
         """Discard the cached plan if it was computed while a node was in its failback delay.
 
         During that delay, resources do not move back to a node that has just rejoined. Call this after a configuration change,
@@ -222,7 +222,7 @@ class IncrementalPlanner:
             return found
         return self._compute_plan(now_s, utc_offset_s, connects=connects)
 
-    def plan_duplicate_stops(
+    def plan_stop_of_duplicate_resources(
         self, now_s: int, utc_offset_s: int, partition_sizes: Mapping[str, int], *, connects: bool = True
     ) -> Plan | None:
         """Return a plan that stops the extra copies of resources that run on several nodes after a split brain has healed.

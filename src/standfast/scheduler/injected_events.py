@@ -47,7 +47,7 @@ class SimulatedEventNote:
 
 
 @dataclass(frozen=True, slots=True)
-class Injections:
+class EventsToInject:
     """The events to inject, applied in field order.
 
     An empty `quorum` or `watchdog` leaves that value unchanged. Each operation has the form RSC_TASK_INTERVALMS@NODE=RC.
@@ -66,7 +66,7 @@ class Injections:
 
     def __bool__(self) -> bool:
         """Return True if there is any event to inject."""
-        return self != Injections()
+        return self != EventsToInject()
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class OperationSpec:
 
 
 def inject_events(
-    cib: etree._Element, wanted: Injections, cluster: Cluster, now_s: int
+    cib: etree._Element, wanted: EventsToInject, cluster: Cluster, now_s: int
 ) -> tuple[etree._Element, list[SimulatedEventNote]]:
     """Return a copy of `cib` with the `wanted` events injected, and messages that describe them.
 

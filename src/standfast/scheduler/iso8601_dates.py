@@ -145,12 +145,13 @@ def date_spec_fields(now_s: int, utc_offset_s: int = 0) -> dict[str, int]:
     }
 
 
-NUMBER_DIGITS_MAX = 9
+DURATION_FIELD_DIGITS_MAX = 9
 YEAR_ONE_EPOCH_S = -62_135_596_800
 """The epoch time of 0001-01-01 00:00:00Z, from which `iso8601 --seconds` counts."""
 
 _DURATION_PATTERN = re.compile(
-    rf"P((?:[+-]?\d{{1,{NUMBER_DIGITS_MAX}}}[YMWDHS])*)(?:T((?:[+-]?\d{{1,{NUMBER_DIGITS_MAX}}}[HMS])*))?(?:\s.*|/.*)?$", re.ASCII
+    rf"P((?:[+-]?\d{{1,{DURATION_FIELD_DIGITS_MAX}}}[YMWDHS])*)(?:T((?:[+-]?\d{{1,{DURATION_FIELD_DIGITS_MAX}}}[HMS])*))?(?:\s.*|/.*)?$",
+    re.ASCII,
 )
 _DURATION_PART_PATTERN = re.compile(r"([+-]?\d+)([A-Z])")
 

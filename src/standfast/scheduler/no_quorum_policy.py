@@ -23,7 +23,7 @@ NO_QUORUM_REASON = "no quorum"
 QUORUM_FREEZE_REASON = "quorum freeze"
 
 
-def _apply_quorum(cluster: Cluster, op: Op, rsc: Resource) -> None:
+def _apply_quorum_policy_to_action(cluster: Cluster, op: Op, rsc: Resource) -> None:
     policy = _effective_quorum_policy(cluster, rsc)
     if policy == QuorumPolicy.STOP:
         op.flags &= ~RUNNABLE
@@ -54,7 +54,7 @@ def _effective_quorum_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
 def _derive_quorum_policy(cluster: Cluster) -> None:
     value = cluster.option("no-quorum-policy")
     cluster.policy = QuorumPolicy.FENCE if value == "suicide" else QuorumPolicy[value.upper()]
-    if cluster.policy == QuorumPolicy.IGNORE and not cluster.quorate and _has_lost_membership_layer(cluster.root):
+    if cluster.policy == QuorumPolicy.IGNORE and not cluster.quorate and _has_node_lost_corosync_or_etcd(cluster.root):
         # This node lacks quorum only because its Corosync or etcd is gone, so the other nodes may be alive and take over.
         # Resources must therefore stop on this node despite no-quorum-policy=ignore.
         cluster.policy = QuorumPolicy.STOP
@@ -70,6 +70,6 @@ def _derive_quorum_policy(cluster: Cluster) -> None:
         cluster.policy = QuorumPolicy.STOP
 
 
-def _has_lost_membership_layer(root: etree._Element) -> bool:
+def _has_node_lost_corosync_or_etcd(root: etree._Element) -> bool:
     path = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{OUT_OF_CLUSTER_ATTRIBUTE}']"
     return any(is_true(pair.get("value")) for pair in root.iterfind(path))

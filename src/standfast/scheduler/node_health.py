@@ -23,13 +23,13 @@ def apply_node_health(cluster: Cluster) -> None:
         for name, value in node.attrs.items():
             if name.startswith("#health"):
                 health = add_scores(parse_score(value, 0, cluster.health_scores) or 0, health)
-        for rsc in cluster.planned_resources() if health else ():
+        for rsc in cluster.unskipped_resources() if health else ():
             if health > 0 or not is_true(rsc.meta.get("allow-unhealthy-nodes")):
                 sentence = f"the health of {node.name} ({strategy}) is {score_text(health)}"
                 cluster.locations.append(Location(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, health)], sentence))
 
 
-def _derive_node_health_settings(cluster: Cluster) -> None:
+def _set_health_colour_scores(cluster: Cluster) -> None:
     strategy = cluster.option("node-health-strategy")
     if strategy in ("progressive", "custom"):
         scores = {colour: parse_score(cluster.option(f"node-health-{colour}")) or 0 for colour in ("red", "yellow", "green")}

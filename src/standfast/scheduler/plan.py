@@ -20,7 +20,7 @@ from standfast.base.report import Report
 from standfast.scheduler.actions.clone_actions import create_bundle_actions, create_clone_actions, probe_bundle, probe_clone
 from standfast.scheduler.actions.probes import create_resource_probes, schedule_probes
 from standfast.scheduler.actions.reload_on_config_change import (
-    clear_removed_failcounts,
+    clear_failcounts_of_removed_resources,
     handle_config_changes,
     run_deferred_digest_checks,
 )
@@ -85,7 +85,7 @@ from standfast.scheduler.status_and_transition_summary import observed_cluster_s
 from standfast.scheduler.suspended_addresses import block_dependents_of_suspended_addresses
 from standfast.scheduler.transition_graph import build_graph
 from standfast.scheduler.unpack.history_entries import ParseCache
-from standfast.scheduler.unpack.unpack_cluster_options import unpack_config
+from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 from standfast.scheduler.unpack.unpack_fence_devices import fencing_configuration
 from standfast.scheduler.unpack.unpack_nodes import unpack_nodes, unpack_tags
 from standfast.scheduler.unpack.unpack_resources import unpack_resources
@@ -117,7 +117,7 @@ def unpack(
 
     cluster.ids = index_elements_by_id(root) if unchanged is None else unchanged.elements_by_id()
 
-    unpack_config(cluster)
+    unpack_options_and_defaults(cluster)
     unpack_nodes(cluster)
     unpack_resources(cluster)
     unpack_tags(cluster)
@@ -139,7 +139,7 @@ def cluster_status_from_cib(
     return with_bans_and_tickets(cluster, found, cluster.locations)
 
 
-def reports_from_unpacking(root: etree._Element, now_s: int) -> tuple[Report, ...]:
+def configuration_errors_and_warnings(root: etree._Element, now_s: int) -> tuple[Report, ...]:
     """Return the errors and warnings about a CIB's configuration and constraints, without computing a plan."""
     cluster = unpack(root, now_s)
     set_variant_methods(cluster)
@@ -171,7 +171,7 @@ def _run_scheduler_phases(cluster: Cluster) -> Plan:
     assign_resources(cluster)
     run_deferred_digest_checks(cluster)
     schedule_probes(cluster)
-    clear_removed_failcounts(cluster)
+    clear_failcounts_of_removed_resources(cluster)
     for rsc in cluster.iter_resources():
         first = cluster.next_action_id
         rsc.variant_methods().create_actions(cluster, rsc)
@@ -310,7 +310,7 @@ def _raised_recursion_limit(element_count: int) -> Iterator[None]:
 
 # The constraint id of the ban that keeps a promotable clone from being promoted without its ticket.
 # The ban does not prevent a start, although Pacemaker applies it to all of the clone's scores.
-_PROMOTION_BAN_SOURCE = "__stateful_without_ticket__"
+_MISSING_TICKET_BAN_ID = "__stateful_without_ticket__"
 
 
 def invariant_violations(cluster: Cluster, graph: Graph) -> list[str]:
@@ -348,7 +348,7 @@ def _score_without_promotion_bans(cluster: Cluster, rsc: Resource, node_id: str)
     # Leave out the scores that can prevent a promotion but not a start.
     # These are the ban for a missing ticket and, for a resource inside a bundle, the bundle's colocations.
     # Such a resource always runs in its replica's container, so those colocations affect only its role.
-    ignored = {_PROMOTION_BAN_SOURCE, *(() if bundle is None or rsc.parent is bundle else (c.id for c in bundle.this_with))}
+    ignored = {_MISSING_TICKET_BAN_ID, *(() if bundle is None or rsc.parent is bundle else (c.id for c in bundle.this_with))}
     for reason in cluster.reasons:
         if reason.resource == rsc.id and reason.node == entry.node.name and reason.source not in ignored:
             score = add_scores(score, reason.points)

@@ -72,7 +72,7 @@ class Change:
     blocked: bool = False
 
     @classmethod
-    def of_fencing(cls, action: str, node: str, reason: str) -> Change:
+    def for_node_fencing(cls, action: str, node: str, reason: str) -> Change:
         return cls(f"Fence ({action})", node, "", reason)
 
     @property

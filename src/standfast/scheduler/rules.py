@@ -152,7 +152,7 @@ def expand_submatches(text: str, submatches: tuple[str, ...]) -> str:
 
 
 def _attribute_expression_passes(cluster: Cluster, expression: etree._Element, subject: RuleContext) -> bool:
-    fault = _expression_error(expression)
+    fault = _attribute_expression_error(expression)
     if fault:
         _report_invalid_rule(cluster, expression, f"because {fault}")
         return False
@@ -178,7 +178,7 @@ def _attribute_expression_passes(cluster: Cluster, expression: etree._Element, s
     return _comparison_passes(operation, actual, reference, compare(actual, reference, kind))
 
 
-def _expression_error(expression: etree._Element) -> str:
+def _attribute_expression_error(expression: etree._Element) -> str:
     """Return the reason why a node attribute expression is invalid, or "" if it is valid."""
     stated, value = expression.get("operation"), expression.get("value")
     if expression.get("attribute") is None:
@@ -348,7 +348,7 @@ def _date_spec_passes(cluster: Cluster, expression: etree._Element, spec: etree.
     if spec.get("id") is None:
         _report_invalid_rule(cluster, expression, "because date_spec subelement has no id")
         return False
-    cluster.mark_time_dependent()
+    cluster.expire_plan_after_one_second()
     for name, value in date_spec_fields(cluster.now_s, cluster.utc_offset_s).items():
         wanted = spec.get(name)
         if wanted is None:

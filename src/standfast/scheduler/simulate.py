@@ -17,11 +17,11 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.dataclass import dataclass
 from standfast.base.primitive_settings import parameters_digest
-from standfast.scheduler.actions.parameter_digests import digest_attributes
+from standfast.scheduler.actions.parameter_digests import attributes_covered_by_digest
 from standfast.scheduler.cluster_model import Cluster, op_key, walk_resources
 from standfast.scheduler.cluster_options import parse_int, parse_int_or
 from standfast.scheduler.injected_events import (
-    Injections,
+    EventsToInject,
     OperationResult,
     SimulatedEventNote,
     increment_fail_count,
@@ -57,7 +57,7 @@ class Scenario:
     simulated time as text and in epoch seconds. `utc_offset_s` applies to dates without a zone.
     """
 
-    injections: Injections = field(default_factory=Injections)
+    injections: EventsToInject = field(default_factory=EventsToInject)
     failing: tuple[str, ...] = ()
     plan: bool = True
     run: bool = True
@@ -224,7 +224,7 @@ class _SimulatedExecutor:
             expected_rc=expected_rc,
             node=action.node,
             now_s=self.now_s,
-            digest=parameters_digest(digest_attributes(params)),
+            digest=parameters_digest(attributes_covered_by_digest(params)),
             notify=(params.get("CRM_meta_notify_type", ""), params.get("CRM_meta_notify_operation", "")),
             migration=(params.get(ends[0], ""), params.get(ends[1], "")) if task in ("migrate_to", "migrate_from") else None,
         )

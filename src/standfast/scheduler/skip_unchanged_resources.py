@@ -47,7 +47,7 @@ from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_inst
 from standfast.scheduler.unpack.history_entries import ParseCache, ResourceHistory
 
 _RESOURCE_TAGS = ("primitive", "group", "clone", "master")
-_RESOURCE_ATTRIBUTES = ("rsc", "with-rsc", "first", "then")
+_RESOURCE_REFERENCE_ATTRIBUTES = ("rsc", "with-rsc", "first", "then")
 
 
 def index_elements_by_id(root: etree._Element) -> dict[str, etree._Element]:
@@ -113,7 +113,7 @@ class ConstraintLinks:
         for element in constraint.iter("*"):
             if element.tag == "resource_ref":
                 names.append(element.get("id") or "")
-            names += [value for name in _RESOURCE_ATTRIBUTES if (value := element.get(name)) is not None]
+            names += [value for name in _RESOURCE_REFERENCE_ATTRIBUTES if (value := element.get(name)) is not None]
             self.simple = self.simple and element.get("rsc-pattern") is None
         found = []
         for meant in (one for name in names for one in ([name] if name in self._owners else self._tags.get(name, [name]))):
@@ -156,7 +156,7 @@ class ConstraintLinks:
         return [top for top in self.tops.values() if top in wanted]
 
 
-def _can_plan_independently(cluster: Cluster) -> bool:
+def _can_plan_resources_independently(cluster: Cluster) -> bool:
     """Return True if resources with no constraint between them cannot affect each other's placement or actions.
 
     That is not so if the cluster uses a feature such as utilization, shutdown locks, unfencing or remote nodes.
@@ -191,7 +191,7 @@ def _find_skippable_resources(
         if len(members) < len(linked.tops) or not unsettled.isdisjoint((*members, *linked.constraints, *linked.tops)):
             continue
         parts = list(walk_resources(members))
-        if all(_is_skippable(part, told) for part in parts) and _has_no_outside_orderings(parts):
+        if all(_is_skippable(part, told) for part in parts) and _are_ordered_only_among_themselves(parts):
             settled = [
                 (member, one) for member in members if (one := _replayable_effects_of_resource(cluster, member)) is not None
             ]
@@ -209,7 +209,7 @@ def _is_skippable(rsc: Resource, changed_ids: set[str]) -> bool:
     return all(op.flags & OPTIONAL and not op.flags & GRAPHED for op in rsc.actions)
 
 
-def _has_no_outside_orderings(parts: list[Resource]) -> bool:
+def _are_ordered_only_among_themselves(parts: list[Resource]) -> bool:
     """Return True if the actions of `parts` are ordered only among themselves, never with another resource's actions."""
     own = {id(part) for part in parts}
     return all(
@@ -435,10 +435,10 @@ class UnchangedResources:
                 continue
             rows = dict(zip(parse_cache.history_elements(state), parse_cache.histories(state), strict=True))
             self._rows[state] = rows
-            self._compare_node_histories(state, before or {}, rows)
+            self._stop_skipping_changed_histories(state, before or {}, rows)
         self._stale.clear()
 
-    def _compare_node_histories(
+    def _stop_skipping_changed_histories(
         self,
         node_state: etree._Element,
         old_histories: dict[etree._Element, ResourceHistory],
@@ -478,12 +478,12 @@ class UnchangedResources:
 
         The inputs compared here are the cluster options, the node states and the node attributes.
         """
-        view = self._snapshot_shared_inputs(cluster)
+        view = self._snapshot_cluster_wide_inputs(cluster)
         before, self._view = self._view, view
         if not self._skippable:
             return
 
-        planned = [leaf for rsc in cluster.planned_resources() for leaf in primitives(rsc)]
+        planned = [leaf for rsc in cluster.unskipped_resources() for leaf in primitives(rsc)]
         if before is None or before.general != view.general or any("container" in leaf.meta for leaf in planned):
             raise WronglySkippedError(None)
 
@@ -514,7 +514,7 @@ class UnchangedResources:
             numbers.pop(row, None)
             if number:
                 numbers[row] = number
-        if not _can_plan_independently(cluster) or not links.simple:
+        if not _can_plan_resources_independently(cluster) or not links.simple:
             found = bool(self._skippable)
             self._skippable.clear()
             return not found
@@ -523,7 +523,7 @@ class UnchangedResources:
                 self._skippable[top] = _SkippableResource(links.by_top[top], _placeholder_for_skipped_resource(rsc, settled))
         return True
 
-    def _snapshot_shared_inputs(self, cluster: Cluster) -> _ClusterWideInputs:
+    def _snapshot_cluster_wide_inputs(self, cluster: Cluster) -> _ClusterWideInputs:
         options = tuple(sorted(cluster.options.items()))
         dc = None if cluster.dc is None else cluster.dc.name
         states = tuple(tuple(getattr(node, name) for name in _NODE_STATE_FIELDS) for node in cluster.nodes)

@@ -42,7 +42,7 @@ def observed_cluster_state(cluster: Cluster, *, shows_pending: bool = True) -> O
     The status is empty if the caller of the scheduler asked only for actions. If `shows_pending` is false, resource roles
     reflect completed operations only.
     """
-    leaves = [leaf for rsc in cluster.planned_resources() for leaf in primitives(rsc)]
+    leaves = [leaf for rsc in cluster.unskipped_resources() for leaf in primitives(rsc)]
     # Compute the fail counts even if the caller wants no status, because the computation also reports configuration errors.
     fail_counts = tuple(_fail_counts(cluster, leaves))
     if not cluster.tells:
@@ -205,12 +205,12 @@ def _resource_status(cluster: Cluster, rsc: Resource, shows_pending: bool) -> Re
         meta=tuple(sorted((k, v) for k, v in rsc.meta.items() if k not in ("id", "class", "provider", "type"))),
         description=rsc.xml.get("description", ""),
         lock="" if rsc.lock_node is None else rsc.lock_node.name,
-        candidates=_candidate_nodes(cluster, rsc) if rsc.variant == Variant.CLONE else None,
+        candidates=_nodes_allowed_for_clone(cluster, rsc) if rsc.variant == Variant.CLONE else None,
         instances_max=rsc.clone_data().max if rsc.variant == Variant.CLONE else None,
     )
 
 
-def _candidate_nodes(cluster: Cluster, clone: Resource) -> tuple[str, ...]:
+def _nodes_allowed_for_clone(cluster: Cluster, clone: Resource) -> tuple[str, ...]:
     """Return the names of the nodes on which a clone may run.
 
     With symmetric-cluster=false, no node may be allowed yet. In that case, return the nodes on which the clone was probed.
@@ -256,16 +256,16 @@ def summarize_transition(cluster: Cluster) -> tuple[Change, ...]:
         if op.rsc is not None or op.flags & OPTIONAL or op.node is None:
             continue
         if op.task == "do_shutdown":
-            changes.append(Change("Shutdown", _node_name_with_guest_host(op.node), "", op.reason))
+            changes.append(Change("Shutdown", _node_name_with_guest_resource(op.node), "", op.reason))
         elif op.task == "stonith":
-            changes.append(Change.of_fencing(op.meta["stonith_action"], _node_name_with_guest_host(op.node), op.reason))
+            changes.append(Change.for_node_fencing(op.meta["stonith_action"], _node_name_with_guest_resource(op.node), op.reason))
     for rsc in cluster.resources:
         for leaf in _iter_primitives(rsc):
             _append_resource_changes(leaf, changes)
     return tuple(changes)
 
 
-def _node_name_with_guest_host(node: Node) -> str:
+def _node_name_with_guest_resource(node: Node) -> str:
     return node.name if node.launcher is None else f"{node.name} (resource: {node.launcher.id})"
 
 

@@ -72,7 +72,7 @@ def _orderings_after_start_of(cluster: Cluster, rsc: Resource) -> Iterator[Order
     owners = list(_with_ancestors(rsc))
     for ordering in cluster.orderings:
         first, then = ordering.first_rsc, ordering.then_rsc
-        if first is None or then is None or first not in owners or then in owners or then.is_inside(first):
+        if first is None or then is None or first not in owners or then in owners or then.is_descendant_of(first):
             continue
         is_after_start = ordering.first_key in (op_key(first.id, "start"), op_key(first.id, "running"))
         if is_after_start and ordering.flags & Order.UNRUNNABLE_FIRST_BLOCKS:

@@ -176,7 +176,7 @@ def _build_graph_action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Ac
         priority=max(0 if rsc is None else rsc.priority, op.priority, 0),
         timeout_ms=parse_int_or(op.meta.get("timeout"), 0) + parse_int_or(op.meta.get("start-delay"), 0),
         router_node="" if gateway is None else gateway.name,
-        downed=() if node is None else _downed_nodes(op, node),
+        downed=() if node is None else _node_ids_taken_offline(op, node),
         maintenance=_remote_maintenance_updates(cluster) if op.task == MAINTENANCE_NODES_ACTION else (),
         why=_explain_action(op),
         shutdown_lock_s=_shutdown_lock_time(op),
@@ -233,7 +233,7 @@ def _shutdown_lock_time(op: Op) -> int:
     return rsc.lock_time_s
 
 
-def _downed_nodes(op: Op, node: Node) -> tuple[str, ...]:
+def _node_ids_taken_offline(op: Op, node: Node) -> tuple[str, ...]:
     """Return the ids of the nodes that are expected to go offline because of this action.
 
     Those are a node that shuts down, a fenced node with its guest nodes, or a remote node whose connection is stopped.
@@ -319,7 +319,7 @@ def _action_attributes(cluster: Cluster, op: Op) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(found.items()))
 
 
-_NON_BLOCKING_FLAGS = Order.THEN_IMPLIES_FIRST_GRAPHED | Order.FIRST_IMPLIES_THEN_GRAPHED | Order.ORDERED
+_NON_BLOCKING_ORDER_FLAGS = Order.THEN_IMPLIES_FIRST_GRAPHED | Order.FIRST_IMPLIES_THEN_GRAPHED | Order.ORDERED
 
 
 def _belongs_in_graph(op: Op) -> bool:
@@ -346,7 +346,7 @@ def must_wait_for_input(op: Op, edge: OrderingEdge) -> bool:
     if flags == Order.NONE:
         return False
     if not first.flags & RUNNABLE and (
-        not flags & ~_NON_BLOCKING_FLAGS or flags & (Order.MIN_RUNNABLE | Order.UNMIGRATABLE_THEN_BLOCKS)
+        not flags & ~_NON_BLOCKING_ORDER_FLAGS or flags & (Order.MIN_RUNNABLE | Order.UNMIGRATABLE_THEN_BLOCKS)
     ):
         return False
     if flags & Order.IF_FIRST_UNMIGRATABLE and first.flags & MIGRATABLE:

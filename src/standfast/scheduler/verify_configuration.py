@@ -15,12 +15,12 @@ from typing import Final, NamedTuple
 
 from lxml import etree
 
-from standfast.base.fencing_configuration import LEVEL_INDEX_MAX
+from standfast.base.fencing_configuration import FENCING_LEVEL_INDEX_MAX
 from standfast.base.report import Report, Severity, error, warning
 from standfast.cib.schema_upgrade import upgraded_cib_copy
-from standfast.cib.schema_validation import NO_SCHEMA, schema_reports
+from standfast.cib.schema_validation import NO_SCHEMA, schema_violation_reports
 from standfast.scheduler.cluster_options import FEATURE_SET, parse_int
-from standfast.scheduler.plan import reports_from_unpacking, schedule
+from standfast.scheduler.plan import configuration_errors_and_warnings, schedule
 from standfast.scheduler.rules import compare_versions
 
 STATE_CODES: Final = frozenset(
@@ -75,7 +75,7 @@ def verify(root: etree._Element, now_s: int, where: str = "cib") -> Verification
         what = f"Input is not a CIB (outermost element is {root.tag!s} not cib)"
         return VerificationResult((error("verify.not-a-cib", what, "", "", f"{where}:{root.sourceline or 1}"),), conforms=False)
 
-    reports = schema_reports(root, where)
+    reports = schema_violation_reports(root, where)
     if reports:
         return VerificationResult(tuple(reports), conforms=False)
 
@@ -105,7 +105,7 @@ def _configuration_problems(upgraded_root: etree._Element, now_s: int) -> list[R
     is_whole = upgraded_root.find("status") is not None
     told = (
         *non_scheduling_problems(upgraded_root),
-        *(schedule(upgraded_root, now_s).notices if is_whole else reports_from_unpacking(upgraded_root, now_s)),
+        *(schedule(upgraded_root, now_s).notices if is_whole else configuration_errors_and_warnings(upgraded_root, now_s)),
     )
     return [report for report in told if is_configuration_problem(report)]
 
@@ -154,7 +154,7 @@ def _check_fencing_levels(root: etree._Element) -> Iterator[Report]:
             yield error("scheduler.fencing-level", "Ignoring fencing level without ID")
         elif index is None:
             yield error("scheduler.fencing-level", f"Ignoring fencing level {name} with invalid index", where=name)
-        elif not 1 <= index <= LEVEL_INDEX_MAX:
+        elif not 1 <= index <= FENCING_LEVEL_INDEX_MAX:
             yield error("scheduler.fencing-level", f"Ignoring fencing level {name} with out-of-range index {index}", where=name)
 
 

@@ -46,9 +46,9 @@ def require_metadata(standard: str, provider: str, agent_type: str) -> AgentMeta
 
 def metadata_by_agent_name(name: str) -> AgentMetadata | None:
     """Return the metadata of the agent written as `[CLASS:[PROVIDER:]]TYPE`, or None if it is unavailable."""
-    from standfast.crm_language.parse_objects import split_agent
+    from standfast.crm_language.parse_objects import split_agent_spec
 
-    return cached_metadata(*split_agent(name, providers))
+    return cached_metadata(*split_agent_spec(name, providers))
 
 
 def agent_parameters(name: str) -> tuple[Parameter, ...]:
@@ -56,7 +56,7 @@ def agent_parameters(name: str) -> tuple[Parameter, ...]:
     return metadata.parameters if metadata is not None else ()
 
 
-def parameter_line(parameter: Parameter) -> str:
+def format_parameter_help_line(parameter: Parameter) -> str:
     """Format an agent parameter as `NAME* (TYPE, [DEFAULT]): description`. The star marks a required parameter."""
     star = "*" if parameter.required else ""
     default = f", [{parameter.default}]" if parameter.default else ""

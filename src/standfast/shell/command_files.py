@@ -38,13 +38,13 @@ def read_file(name: str) -> bytes:
         raise unreadable_file_error(name, fault, remedy) from fault
 
 
-def source_name(name: str) -> str:
+def file_name_for_messages(name: str) -> str:
     return "stdin" if name == "-" else name
 
 
 def read_commands(name: str, output: Output) -> str:
     """Read and decode a command file, and report any guesses about its encoding. Raise Refused if it cannot be read."""
-    text, notes = decode_text_file(read_file(name), source_name(name))
+    text, notes = decode_text_file(read_file(name), file_name_for_messages(name))
     output.print_reports(notes)
     return text
 

@@ -61,7 +61,7 @@ A word that matches an implemented command is not looked up here.
 """
 
 
-SHORT_FORMS: dict[str, dict[str, str]] = {
+LEGACY_ABBREVIATIONS: dict[str, dict[str, str]] = {
     "": {"h": "help", "o": "openstack", "op": "openstack", "re": "resource", "s": "status"},
     "cluster": {"c": "cd", "h": "help", "he": "help", "i": "init", "in": "init", "u": "up"},
     "configure": {"def": "define", "h": "help", "t": "tag", "u": "up", "v": "verify"},
@@ -212,7 +212,7 @@ class Level:
             raise _unsupported_error(wanted, elsewhere[wanted], place)
 
         found = [entry for entry in self.table.values() if wanted and any(name.startswith(wanted) for name in entry.names)]
-        if (released := SHORT_FORMS.get(self.name, {}).get(wanted, "")) in self.table:
+        if (released := LEGACY_ABBREVIATIONS.get(self.name, {}).get(wanted, "")) in self.table:
             found = [self.table[released]]
         if len(found) == 1 and not found[0].is_destructive:
             return found[0], _abbreviation_notice(word, found[0])

@@ -13,14 +13,14 @@ from standfast.client.shadow_cibs import names
 from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.option_names import OPERATION_ATTRIBUTES, RESOURCE_META, Option
 from standfast.crm_language.statement_parser import canonical_keyword
-from standfast.shell.agent_lookup import agent_parameters, parameter_line
+from standfast.shell.agent_lookup import agent_parameters, format_parameter_help_line
 from standfast.shell.command_table import Level
 from standfast.shell.help_topics import HELP_TOPICS
-from standfast.shell.keyword_pages import OPTIONS_OF_SET, option_line
-from standfast.shell.preferences import PREFERENCES, USAGE, preferences_by_path, skip_global_options
+from standfast.shell.keyword_pages import OPTIONS_OF_SET, option_help_line
+from standfast.shell.preferences import PREFERENCES, USAGE, preferences_by_dotted_name, skip_global_options
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import LEVELS, Session
-from standfast.shell.simulated_status import NODE_STATES, OPERATIONS, RESULTS, TICKET_VERBS
+from standfast.shell.simulated_status import INJECTION_FIELD_BY_NODE_STATE, INJECTION_FIELD_BY_TICKET_COMMAND, OPERATIONS, RESULTS
 
 CACHE_TTL_S = 2.0
 """How long completion reuses a fetched configuration before it asks the cluster again."""
@@ -63,8 +63,8 @@ _FIXED_COMPLETIONS: dict[str, Iterable[str]] = {
     "template_words": ("templates", "configs"),
     "template_method": ("update", "replace"),
     "yes_no": ("yes", "no"),
-    "node_state": NODE_STATES,
-    "supposed_ticket": TICKET_VERBS,
+    "node_state": INJECTION_FIELD_BY_NODE_STATE,
+    "supposed_ticket": INJECTION_FIELD_BY_TICKET_COMMAND,
     "operation": OPERATIONS,
     "op_result": RESULTS,
 }
@@ -118,8 +118,8 @@ class Completer:
             options = {"meta": RESOURCE_META, "op": OPERATION_ATTRIBUTES}.get(section)
             if options is None:
                 found = next((item for item in agent_parameters(words[2]) if item.name == name), None)
-                return parameter_line(found) if found is not None else ""
-        return option_line(name, options[name]) if options is not None and name in options else ""
+                return format_parameter_help_line(found) if found is not None else ""
+        return option_help_line(name, options[name]) if options is not None and name in options else ""
 
     def _complete_arguments(self, level: Level, words: Sequence[str], partial_word: str) -> Iterable[str]:
         if level.name == "configure" and canonical_keyword(words[0]):
@@ -132,7 +132,7 @@ class Completer:
             return ()
         kind = entry.completes[min(len(words) - 1, len(entry.completes) - 1)]
         if kind == "preference" and "." in partial_word:
-            return preferences_by_path()
+            return preferences_by_dotted_name()
         return self._complete_argument_kind(kind, words)
 
     def _complete_argument_kind(self, kind: str, words: Sequence[str]) -> Iterable[str]:
@@ -140,7 +140,8 @@ class Completer:
             return _FIXED_COMPLETIONS[kind]
         if kind == "preference_value":
             return next(
-                (place.choices for name, place in {**PREFERENCES, **preferences_by_path()}.items() if name in words[:2]), ()
+                (place.choices for name, place in {**PREFERENCES, **preferences_by_dotted_name()}.items() if name in words[:2]),
+                (),
             )
         if kind in ("decision", "transition"):
             from standfast.shell.past_decisions import SavedSchedulerInputs

@@ -17,7 +17,7 @@ from standfast.base.quoting import is_valid_xml_text
 from standfast.base.report import Refused, error
 from standfast.cli.terminal_guard import ControlEscapingTerminal
 from standfast.shell.command_context import Options
-from standfast.shell.preferences import FLAGS, USAGE, VALUE_OPTIONS, Preferences
+from standfast.shell.preferences import GLOBAL_FLAG_OPTIONS, GLOBAL_VALUE_OPTIONS, USAGE, Preferences
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
 
@@ -86,32 +86,37 @@ def read_options(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:
     while index < len(arguments) and arguments[index].startswith("-") and arguments[index] != "-":
         word = arguments[index]
         name, has_value, value = word.partition("=") if word.startswith("--") else (word[:2], word[2:], word[2:])
-        if name not in VALUE_OPTIONS and not word.startswith("--"):
+        if name not in GLOBAL_VALUE_OPTIONS and not word.startswith("--"):
             name = word
-        if name in FLAGS:
-            given[FLAGS[name]] = "yes"
-        elif name in VALUE_OPTIONS:
+        if name in GLOBAL_FLAG_OPTIONS:
+            given[GLOBAL_FLAG_OPTIONS[name]] = "yes"
+        elif name in GLOBAL_VALUE_OPTIONS:
             if not has_value:
                 index += 1
                 if index == len(arguments):
                     raise Refused(error("shell.option", f"{name} needs a value", "", "crm --help"), exit_code=64)
                 value = arguments[index]
-            if VALUE_OPTIONS[name] == "output" and "=" in value:
+            if GLOBAL_VALUE_OPTIONS[name] == "output" and "=" in value:
                 given["preferences"] = f"{given.get('preferences', '')}\n{value}".strip()
             else:
-                given[VALUE_OPTIONS[name]] = value
-        elif word.startswith("-") and not word.startswith("--") and len(word) > 2 and all(f"-{c}" in FLAGS for c in word[1:]):
-            given |= {FLAGS[f"-{letter}"]: "yes" for letter in word[1:]}
+                given[GLOBAL_VALUE_OPTIONS[name]] = value
+        elif (
+            word.startswith("-")
+            and not word.startswith("--")
+            and len(word) > 2
+            and all(f"-{c}" in GLOBAL_FLAG_OPTIONS for c in word[1:])
+        ):
+            given |= {GLOBAL_FLAG_OPTIONS[f"-{letter}"]: "yes" for letter in word[1:]}
         else:
             raise Refused(error("shell.option", f"unknown option {word}", "", "crm --help"), exit_code=64)
         index += 1
 
     _check_option_values(given)
-    _check_characters(arguments[index:])
+    _reject_invalid_xml_characters(arguments[index:])
     return given, list(arguments[index:])
 
 
-def _check_characters(words: Sequence[str]) -> None:
+def _reject_invalid_xml_characters(words: Sequence[str]) -> None:
     """Raise Refused if a word has a character that the CIB cannot store, such as a control character.
 
     A word that names an existing file is always accepted, because file names may be in any encoding.
@@ -191,7 +196,7 @@ def _run_command_from_arguments(session: Session, words: list[str]) -> int | Non
     """
     left = session.enter_named_levels(words, is_told=False)
     del session.stack[1:]
-    is_good = session.run_words(words)
+    is_good = session.run_command_line(words)
     if left or not is_good:
         return _exit_code(session, is_good)
     shows_all = session.current_level.name in ("history", "conflicts") and not (sys.stdin.isatty() and sys.stdout.isatty())
@@ -203,13 +208,18 @@ def _run_command_file(session: Session, words: list[str], file_name: str, *, is_
 
     If `is_strict` is set, stop at the first command that fails.
     """
-    from standfast.shell.command_files import read_commands, run_commands_in_text, run_commands_until_failure, source_name
+    from standfast.shell.command_files import (
+        file_name_for_messages,
+        read_commands,
+        run_commands_in_text,
+        run_commands_until_failure,
+    )
 
     if left := session.enter_named_levels(words):
         session.output.say(error("shell.usage", f"-f takes no command: {' '.join(left)}", "", "crm [-f FILE] [LEVEL]"))
         return 64
     run = run_commands_until_failure if is_strict else run_commands_in_text
-    return _exit_code(session, run(session, read_commands(file_name, session.output), source_name(file_name)))
+    return _exit_code(session, run(session, read_commands(file_name, session.output), file_name_for_messages(file_name)))
 
 
 def _exit_code(session: Session, succeeded: bool) -> int:

@@ -167,7 +167,7 @@ class InitArguments:
 def parse_init_arguments(words: Sequence[str], default_name: str) -> InitArguments:
     """Parse the arguments of `cluster init`. Raise Refused for crmsh options and stages that this shell does not support."""
     given = parse_options(words, _INIT_OPTIONS)
-    _refuse_unsupported((*(key for key, _ in given.given), *given.rest))
+    _refuse_unsupported_options((*(key for key, _ in given.given), *given.rest))
     if step := next((word for word in given.rest if word in CRMSH_INIT_STAGES), ""):
         raise Refused(error("shell.elsewhere", f"{step} is not a separate stage here", "", "crm cluster init does them all"))
     if given.rest not in ((), ("sbd",)):
@@ -199,30 +199,34 @@ def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
     given = parse_options(words, _JOIN_OPTIONS)
     if given.rest and given.rest[0] in CRMSH_JOIN_STAGES and "member" in given:
         what = f"{given.rest[0]} is not a separate stage here"
-        raise Refused(error("shell.elsewhere", what, "", f"crm cluster join -c {quoted(_host_argument(given))} does them all"))
+        raise Refused(
+            error(
+                "shell.elsewhere", what, "", f"crm cluster join -c {quoted(_host_from_cluster_node_option(given))} does them all"
+            )
+        )
     if len(given.rest) > (0 if "member" in given else 1):
         raise Refused(error("shell.usage", "wrong usage", "", f"usage: {usage}"))
-    return JoinArguments("".join(given.rest), _host_argument(given), "replace" in given, given.value("watchdog"))
+    return JoinArguments("".join(given.rest), _host_from_cluster_node_option(given), "replace" in given, given.value("watchdog"))
 
 
 def parse_remove_arguments(words: Sequence[str]) -> tuple[tuple[str, ...], bool]:
     """Parse the arguments of `cluster remove`. Return the nodes, and whether to skip confirmation. Raise Refused if invalid."""
     given = parse_options(words, _REMOVE_OPTIONS)
-    _refuse_unsupported([key for key, _ in given.given])
-    return tuple(dict.fromkeys([*given.rest, *filter(None, [_host_argument(given)])])), "yes" in given
+    _refuse_unsupported_options([key for key, _ in given.given])
+    return tuple(dict.fromkeys([*given.rest, *filter(None, [_host_from_cluster_node_option(given)])])), "yes" in given
 
 
-def _host_argument(parsed_options: Options) -> str:
+def _host_from_cluster_node_option(parsed_options: Options) -> str:
     return parsed_options.value("member").rpartition("@")[2]
 
 
-def _refuse_unsupported(words: Sequence[str]) -> None:
+def _refuse_unsupported_options(words: Sequence[str]) -> None:
     for word in words:
         if word in _REPLACEMENT_HINTS:
             raise Refused(error("shell.elsewhere", f"{word} of crmsh is not part of this shell", "", _REPLACEMENT_HINTS[word]))
 
 
-def words_for_crm_report(words: Sequence[str]) -> list[str]:
+def translate_report_arguments(words: Sequence[str]) -> list[str]:
     """Translate the arguments of `crm report` into arguments for crm_report. Raise Refused if they are invalid."""
     # Find the values of -D. In `-D 3`, the 3 is a depth and must not be taken for the report's name.
     depths = {index + 1 for index, word in enumerate(words) if word == "-D"}

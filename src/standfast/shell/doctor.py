@@ -22,9 +22,9 @@ from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, add_missing_address_cause
 from standfast.shell.command_context import CommandContext
-from standfast.shell.hosts.all_nodes import AUTHKEY_PERMISSION_REPORT_CODES, authkey_faults, health_faults, state_disk_faults
+from standfast.shell.hosts.all_nodes import AUTHKEY_PERMISSION_REPORT_CODES, authkey_faults, run_health_checks, state_disk_faults
 from standfast.shell.hosts.node_services import hung_manager_pid
-from standfast.shell.hosts.stored_file_checks import stored_file_findings
+from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.levels.corosync import read_cluster_config
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
@@ -63,7 +63,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         return _hung_manager_diagnosis()
     try:
         status = session.cluster.status()
-        found, reports = health_faults(session)
+        found, reports = run_health_checks(session)
     except Refused as refused:
         report = refused.reports[0]
         if hung_manager_pid():  # The health request may have failed because the cluster manager hung while answering it.
@@ -121,7 +121,7 @@ def _cluster_down_findings(report: Report) -> list[Finding]:
     except OSError:
         pass  # this user lacks permission to read corosync.conf
     down, start = "the cluster is not running on this node", Advice(commands=("crm cluster start",))
-    if not faults and (damaged := stored_file_findings(is_running=False)):
+    if not faults and (damaged := diagnose_damaged_state_files(is_running=False)):
         return damaged
     if not faults:
         return [Finding.from_advice(down, "journalctl -u standfast-engine shows why it ended", start)._replace(is_outage=True)]
@@ -151,16 +151,16 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         for finding in case:
             if finding.at_s and QuotedFailure(finding.resource, finding.why) in case[0].quoted_failures:
                 continue  # Skip this failed operation: the group's first finding already quotes it.
-            yield from _labelled_field(f"{number}." if finding is case[0] else "", finding.state, 3)
+            yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
             for place, cause in enumerate(finding.causes):
-                yield from _labelled_field("" if place else "   Cause:", cause)
-        yield from _labelled_field("   Fix:", advice.first)
+                yield from _wrap_text_after_label("" if place else "   Cause:", cause)
+        yield from _wrap_text_after_label("   Fix:", advice.first)
         # Print commands without line wrapping, so that they can be pasted.
         yield from (f"   Type:    {command}" for command in advice.commands)
-        yield from _labelled_field("", advice.no_command and f"No command can do this: {advice.no_command}.")
-        yield from _labelled_field("   Expect:", advice.outcome)
-        yield from _labelled_field("   Outage:", advice.warning)
-        yield from _labelled_field("   Details:", _resource_why_command(case))
+        yield from _wrap_text_after_label("", advice.no_command and f"No command can do this: {advice.no_command}.")
+        yield from _wrap_text_after_label("   Expect:", advice.outcome)
+        yield from _wrap_text_after_label("   Outage:", advice.warning)
+        yield from _wrap_text_after_label("   Details:", _resource_why_command(case))
     if diagnosis.stopped:
         yield from ("", "Stopped by an administrator:")
         yield from (f"   {name}: crm resource start {quoted(name)}" for name in diagnosis.stopped)
@@ -176,7 +176,7 @@ def _resource_why_command(findings: Sequence[Finding]) -> str:
     return resource and f"crm resource why {quoted(resource)}"
 
 
-def _labelled_field(label: str, text: str, indent: int = 12) -> list[str]:
+def _wrap_text_after_label(label: str, text: str, indent: int = 12) -> list[str]:
     first, rest = label.ljust(indent), " " * indent
     return textwrap.wrap(
         text, LINE_WIDTH, initial_indent=first, subsequent_indent=rest, break_long_words=False, break_on_hyphens=False

@@ -127,9 +127,9 @@ def _parse_probe_targets(text: str) -> list[str]:
 
 def _reasons_not_to_start(session: CommandContext, snapshot: ClusterSnapshot) -> list[str]:
     """Return the reasons why a drill must not start at the moment. An empty list means that it may start."""
-    from standfast.shell.hosts.all_nodes import health_faults
+    from standfast.shell.hosts.all_nodes import run_health_checks
 
-    wrong, reports = health_faults(session)
+    wrong, reports = run_health_checks(session)
     found = [
         f"{each.what} ({each.remedy})" for each in wrong if each.code not in (DRILL_FAILED_REPORT_CODE, CERTIFICATE_EXPIRING_CODE)
     ]
@@ -148,7 +148,7 @@ def _reasons_not_to_start(session: CommandContext, snapshot: ClusterSnapshot) ->
     return [loss.sentence() for loss in proof.harmful_faults(HOST)] + unknown
 
 
-def _test_readiness_and_plan(
+def _test_readiness_and_plan_drill(
     session: CommandContext, services: Sequence[str]
 ) -> tuple[ClusterSnapshot, list[str], list[ServiceRoundTrip], dict[str, str]]:
     """Test whether each node could take over the services, then plan the failover drill.
@@ -165,10 +165,10 @@ def _test_readiness_and_plan(
     if obstacles:
         return seen, obstacles, [], {}
     trips, left_out = drills.plan_round_trips(seen.question, seen.situation, services)
-    return seen, _untested_edit_obstacles(seen, trips), trips, left_out
+    return seen, _unvalidated_config_edit_reasons(seen, trips), trips, left_out
 
 
-def _untested_edit_obstacles(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
+def _unvalidated_config_edit_reasons(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
     """Return a reason to refuse the drill for each service configuration file that has an unvalidated edit.
 
     A file that was edited after its service started may be broken, unless the resource agent has validated it since. The drill
@@ -219,10 +219,10 @@ def _format_plan(trips: Sequence[ServiceRoundTrip], left_out: Mapping[str, str])
         others = ", ".join(name for name in trip.interrupted if name != trip.service)
         way = f"from {trip.homes[trip.service]} to {trip.target} and back"
         lines.append(f"  {trip.service}{f' (with {others})' if others else ''}: {way}")
-    return lines + _skipped_lines(left_out)
+    return lines + _format_skipped_services(left_out)
 
 
-def _skipped_lines(reasons: Mapping[str, str]) -> list[str]:
+def _format_skipped_services(reasons: Mapping[str, str]) -> list[str]:
     return [f"{name} is left out: {why}." for name, why in reasons.items()]
 
 
@@ -234,8 +234,8 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
 
     If `asks` is set, ask the user first, and return None if the user declines.
     """
-    report = _new_report(session, session.cluster.status())
-    seen, obstacles, trips, report["left_out"] = _test_readiness_and_plan(session, services)
+    report = _new_drill_report(session, session.cluster.status())
+    seen, obstacles, trips, report["left_out"] = _test_readiness_and_plan_drill(session, services)
     if obstacles or not trips:
         return _complete_and_record_report(
             session, report, DrillFinished(REFUSED, "; ".join(obstacles) or "there is no service that could be moved", {})
@@ -245,7 +245,7 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
         if not session.output.require_confirmation("Start the drill", "drill", "crm -F drill"):
             return None
         # Check again, because the cluster may have changed while the user was asked to confirm.
-        if obstacles := _test_readiness_and_plan(session, services)[1]:
+        if obstacles := _test_readiness_and_plan_drill(session, services)[1]:
             return _complete_and_record_report(session, report, DrillFinished(REFUSED, "; ".join(obstacles), {}))
 
     machine = Drill(trips, seen.question.root, report["drill"], probes)
@@ -436,7 +436,7 @@ def _parse_endpoint(probe: str) -> tuple[str, int]:
 # ---- The report ----
 
 
-def _new_report(session: CommandContext, status: Json) -> Json:
+def _new_drill_report(session: CommandContext, status: Json) -> Json:
     seen_from = status["local_node"]
     return {"drill": os.urandom(3).hex(), "began_s": int(session.now_s()), "seen_from": seen_from, "moves": [], "left_out": {}}
 
@@ -492,7 +492,7 @@ def _show_report(session: CommandContext, report: Json, *, is_json: bool) -> boo
             f"The longest pause between two probes was {format_duration(pause_ms)}: a shorter outage may have been missed."
         )
     # The event history truncates large reports, so in a stored report `left_out` may no longer be a dict.
-    lines += _skipped_lines(report["left_out"]) if isinstance(report["left_out"], dict) else []
+    lines += _format_skipped_services(report["left_out"]) if isinstance(report["left_out"], dict) else []
     session.output.write("\n".join([*lines, f"The {describe_drill_result(report)}."]))
     return True
 
@@ -548,13 +548,13 @@ def _run_weekly_drill_if_due(session: CommandContext) -> bool:
     only the process that succeeds in advancing the `drill-next` date in the CIB runs it.
     """
     root, now_s = session.cluster.cib(), int(session.now_s())
-    report = _new_report(session, session.cluster.status())
+    report = _new_drill_report(session, session.cluster.status())
     if run_out := tuple(name for name, end_s in drills.drill_constraint_expiries(root).items() if end_s <= now_s):
         _clean_up_crashed_drill(session, root, run_out, report)
         return True
 
     weekly = drills.weekly_drill_schedule(root)
-    due_s = drills.next_weekly_drill_s(weekly)
+    due_s = drills.next_weekly_drill_time_s(weekly)
     if not weekly or (due_s is not None and due_s > now_s):
         return True
     path = f"/cib/configuration/crm_config/cluster_property_set[@id='{drills.WEEKLY_DRILL_PROPERTY_SET_ID}']"

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from standfast.shell.command_table import Command, Level
 
-ROOT_TEXT = """This is crm, the shell of Standfast. Levels and commands may be abbreviated to a unique prefix.
+TOP_LEVEL_HELP_INTRO = """This is crm, the shell of Standfast. Levels and commands may be abbreviated to a unique prefix.
 Changes in configure take effect only on `commit`.
 """
 
@@ -168,7 +168,7 @@ def level_help(level: Level) -> str:
         ("Objects of the configuration", level.keywords),
     )
     width = max(len(name) for _, names in parts for name in names)
-    lines = [f"Level {level.name}" if level.name else ROOT_TEXT.rstrip()]
+    lines = [f"Level {level.name}" if level.name else TOP_LEVEL_HELP_INTRO.rstrip()]
     for title, names in parts:
         if names:
             lines += ["", f"{title}:", "", *(f"  {name:<{width}}  {summary}" for name, summary in names.items())]
@@ -177,7 +177,7 @@ def level_help(level: Level) -> str:
     return "\n".join([*lines, "", f"help {word} shows its usage.", *more])
 
 
-def topic_help(level: Level, get_level: Callable[[str], Level], words: Sequence[str]) -> str:
+def help_page_for_words(level: Level, get_level: Callable[[str], Level], words: Sequence[str]) -> str:
     """Return the help page for the words after `help`, looked up from the shell level `level`.
 
     The words name a command, a level and its command, or a configuration keyword and its option.

@@ -177,7 +177,7 @@ def keyword_page(word: str, names: Sequence[str] = ()) -> str:
     if page is None:
         return ""
     options = OPTIONS_OF_SET.get(name, {})
-    asked = [option_line(each, options[each]) for each in names if each in options]
+    asked = [option_help_line(each, options[each]) for each in names if each in options]
     if asked:
         return "\n".join(asked)
     lines = [f"{name}: {page.summary}", "", "usage:", *(f"  {line}" for line in page.syntax.split("\n"))]
@@ -185,11 +185,16 @@ def keyword_page(word: str, names: Sequence[str] = ()) -> str:
     if page.notes:
         lines += ["", page.notes]
     if options:
-        lines += ["", "Names, with their defaults:", "", *(f"  {option_line(each, option)}" for each, option in options.items())]
+        lines += [
+            "",
+            "Names, with their defaults:",
+            "",
+            *(f"  {option_help_line(each, option)}" for each, option in options.items()),
+        ]
     return "\n".join(lines)
 
 
-def option_line(name: str, option: Option) -> str:
+def option_help_line(name: str, option: Option) -> str:
     """Format an option for the help as `NAME [DEFAULT]  summary (allowed values)`."""
     head = f"{name} [{option.default}]" if option.default else name
     values = f" ({', '.join(option.choices)})" if option.choices and option.kind != "bool" else ""

@@ -121,7 +121,7 @@ def test_start_and_stop_resources(
     if not names:
         raise usage_error("rsctest RSC... [NODE...]", "Expected at least one resource")
 
-    _refuse_if_cluster_may_run(session, names)
+    _refuse_unless_resources_stay_stopped(session, names)
     host = os.uname().nodename
     wanted = nodes or list(configuration.node_names())
     elsewhere = [node for node in wanted if node != host]
@@ -157,7 +157,7 @@ def _primitive_ids(configuration: Configuration, resource_names: Sequence[str]) 
     return list(dict.fromkeys(names))
 
 
-def _refuse_if_cluster_may_run(session: CommandContext, names: Sequence[str]) -> None:
+def _refuse_unless_resources_stay_stopped(session: CommandContext, names: Sequence[str]) -> None:
     """Raise Refused if one of the resources is running, or if the cluster might start it while `rsctest` tests it."""
     for item in session.cluster.resources():
         name = str(item["id"]).partition(":")[0]

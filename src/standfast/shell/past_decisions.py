@@ -43,7 +43,7 @@ _UNIX_TIMESTAMP_DIGITS_MIN = 9
 A shorter number would be a date in the early 1970s.
 """
 
-TRANSITIONS_SHOWN = 20
+TRANSITIONS_LISTED_BY_DEFAULT = 20
 LIVE_CIB_NAME = "live"
 _INPUT_NUMBER_PATTERN = re.compile(r"-(\d+)\.bz2$")
 _NUMBER_RANGE_PATTERN = re.compile(r"(\d+)(?::(\d+))?$")
@@ -62,7 +62,7 @@ class SavedSchedulerInputs:
         self.files = tuple(path for _, path in sorted(found))
         self._read: dict[Path, bytes] = {}
 
-    def require_permission(self) -> None:
+    def require_read_permission(self) -> None:
         """Raise Refused (exit code 4) if this user may not list the directory of saved scheduler inputs."""
         try:
             os.scandir(self.folder).close()
@@ -80,7 +80,7 @@ class SavedSchedulerInputs:
         """
         older = [path for path in self.files if int(path.stat().st_mtime) <= time_s]
         if not older:
-            self.require_permission()
+            self.require_read_permission()
             what = f"no decision of that time or before is kept in {self.folder}"
             why = "each node keeps only what it decided itself while it was the coordinator"
             remedy = "ask on the node that was the coordinator then"
@@ -214,13 +214,13 @@ def transitions_text(since_s: int, format_time: Callable[[int], str], numbers: S
     `numbers` selects inputs by number (`12`) or by range (`10:15`).
     """
     decisions = SavedSchedulerInputs()
-    decisions.require_permission()
+    decisions.require_read_permission()
     found = [(int(path.stat().st_mtime), path) for path in decisions.files if path.exists()]
     if numbers:
         wanted = [_parse_number_range(word) for word in numbers]
         chosen = [(at_s, path) for at_s, path in found if any(low <= _input_number(path) <= high for low, high in wanted)]
     else:
-        chosen = [item for item in found if item[0] >= since_s] if since_s else found[-TRANSITIONS_SHOWN:]
+        chosen = [item for item in found if item[0] >= since_s] if since_s else found[-TRANSITIONS_LISTED_BY_DEFAULT:]
     return "\n".join(f"{format_time(at_s)}  {path.name.removesuffix('.bz2')}  {path}" for at_s, path in chosen)
 
 
@@ -257,7 +257,7 @@ def saved_input_path(input_name: str) -> Path:
     for path in [Path(input_name), *reversed(files)]:
         if (path.name in names or str(path) == input_name or str(_input_number(path)) == input_name) and path.is_file():
             return path
-    decisions.require_permission()
+    decisions.require_read_permission()
     what = f"no decision {input_name} is kept here" if input_name else "no decision is kept here"
     raise Refused(error("shell.no-decision", what, "", "crm history transitions"), exit_code=EXIT_NO_SUCH_OBJECT)
 
@@ -283,10 +283,10 @@ def configuration_of_saved_input(session: CommandContext, input_name: str) -> st
 
 def status_of_saved_input(session: CommandContext, input_name: str) -> str:
     """Return the cluster status in a saved scheduler input, formatted like `crm_simulate -x`."""
-    from standfast.compat.simulation_text import Injections, SimulateOptions, run, simulation_output_text
+    from standfast.compat.simulation_text import EventsToInject, SimulateOptions, run, simulation_output_text
 
     now_s = int(session.now_s())
-    asked = SimulateOptions(Injections(), plan=False, run=False, is_saved=False)
+    asked = SimulateOptions(EventsToInject(), plan=False, run=False, is_saved=False)
     return simulation_output_text(
         run(cib_of_saved_input(session, input_name), asked, now_s, time.localtime(now_s).tm_gmtoff), asked
     )

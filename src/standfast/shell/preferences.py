@@ -38,7 +38,7 @@ USAGE = """usage: crm [OPTIONS] [LEVEL...] [COMMAND ARGUMENTS]
 
 Without a command: a prompt, or the commands on standard input.
 """
-FLAGS = {
+GLOBAL_FLAG_OPTIONS = {
     "-F": "force",
     "--force": "force",
     "-w": "wait",
@@ -54,7 +54,7 @@ FLAGS = {
     "-n": "no",
     "--no": "no",
 }
-VALUE_OPTIONS = {
+GLOBAL_VALUE_OPTIONS = {
     "-f": "file",
     "--file": "file",
     "-D": "display",
@@ -122,7 +122,7 @@ CRMSH_ONLY_SETTINGS: Mapping[str, tuple[str, ...]] = {
 """The settings that only crmsh uses, by section. This shell stores them too, so that scripts work with either shell."""
 
 
-def preferences_by_path() -> dict[str, Preference]:
+def preferences_by_dotted_name() -> dict[str, Preference]:
     """Return the preferences keyed by `SECTION.KEY`, such as `core.wait`."""
     return {f"{place.section}.{place.key}": place for place in PREFERENCES.values()}
 
@@ -143,7 +143,7 @@ class Preferences:
         self._system = _read_preferences_file(SYSTEM_PREFERENCES_PATH)
         self._own = _read_preferences_file(user_preferences_path())
         self._overrides = configparser.ConfigParser(interpolation=None)
-        known = {**preferences_by_path(), **PREFERENCES}
+        known = {**preferences_by_dotted_name(), **PREFERENCES}
         for text in for_this_run:
             name, _, value = text.partition("=")
             place = known.get(name)
@@ -169,9 +169,9 @@ class Preferences:
         place = PREFERENCES[name]
         if not _is_allowed_value(place, value):
             raise Refused(error("shell.preference", f"{name} cannot be {value!r}", "", f"one of {', '.join(place.choices)}"))
-        self.save_raw(place.section, place.key, value)
+        self.save_without_validation(place.section, place.key, value)
 
-    def save_raw(self, section: str, key: str, value: str) -> None:
+    def save_without_validation(self, section: str, key: str, value: str) -> None:
         """Save a value in the user's file without validating it. Raise Refused if the file cannot be written."""
         if not self._own.has_section(section):
             self._own.add_section(section)
@@ -210,5 +210,5 @@ def skip_global_options(words: Sequence[str]) -> list[str]:
     """Return the words of a `crm` command line without the global options at its beginning, such as `-F` or `-f FILE`."""
     left = list(words)
     while left and left[0].startswith("-"):
-        del left[: 2 if left[0] in VALUE_OPTIONS else 1]
+        del left[: 2 if left[0] in GLOBAL_VALUE_OPTIONS else 1]
     return left

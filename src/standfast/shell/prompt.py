@@ -106,7 +106,7 @@ def _read_statement(prompt: PromptSession[str], first_prompt: str | ANSI) -> str
 
 def _open_command_history() -> History:
     """Return the user's command history file, or an in-memory history if the file cannot be written."""
-    path = os.path.join(configure_session.edits_folder(), "crm_history")
+    path = os.path.join(configure_session.user_data_folder(), "crm_history")
     try:
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
         with open(path, "ab"):

@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
     from standfast.shell.command_context import CommandContext
 
-TEST_RESULTS_TIMEOUT_S = 60.0
+READINESS_TEST_TIMEOUT_S = 60.0
 """How long to wait for a node to finish testing whether it could take over the resources.
 
 The test of an unresponsive fence device alone takes 40 s.
 """
-AUTO_RETEST_TIMEOUT_S = 10.0
-AUTO_RETEST_RESOURCES_MAX = 50
+READINESS_RERUN_TIMEOUT_S = 10.0
+READINESS_RERUN_RESOURCES_MAX = 50
 """The largest number of resources for which `crm what-if all` first reruns the nodes' readiness tests.
 
 A readiness test checks whether a node could take over the resources. With more resources the tests would take several seconds,
@@ -36,7 +36,7 @@ POLL_S = 0.25
 
 
 def request_readiness_tests(
-    session: CommandContext, nodes: Collection[str], timeout_s: float = TEST_RESULTS_TIMEOUT_S
+    session: CommandContext, nodes: Collection[str], timeout_s: float = READINESS_TEST_TIMEOUT_S
 ) -> list[str]:
     """Make all nodes test whether they could take over the resources, and wait for the results of `nodes`.
 
@@ -64,10 +64,10 @@ def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
         return
     root = session.cluster.cib()
     nodes = _encoded_readiness_reports(root)
-    if nodes and len(root.findall("configuration/resources//primitive")) <= AUTO_RETEST_RESOURCES_MAX:
+    if nodes and len(root.findall("configuration/resources//primitive")) <= READINESS_RERUN_RESOURCES_MAX:
         with contextlib.suppress(Refused):
             if session.cluster.wait(POLL_S):
-                request_readiness_tests(session, nodes, AUTO_RETEST_TIMEOUT_S)
+                request_readiness_tests(session, nodes, READINESS_RERUN_TIMEOUT_S)
 
 
 def _encoded_readiness_reports(root: etree._Element) -> dict[str, str]:
@@ -83,7 +83,7 @@ def current_readiness_findings(session: CommandContext, status: Mapping[str, Any
     The problems are read directly from the CIB, because they appear in the cluster manager's status reply only a few seconds
     later.
     """
-    from standfast.diagnosis.evidence import TakeoverEvidence, findings_to_json
+    from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to_json
 
     root = session.cluster.cib()
     if not _encoded_readiness_reports(root) and not root.xpath(
@@ -91,7 +91,7 @@ def current_readiness_findings(session: CommandContext, status: Mapping[str, Any
     ):
         return ()
     now_s = int(status["now_s"])
-    return findings_to_json(TakeoverEvidence(SchedulerInput(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)))
+    return takeover_obstacles_to_json(TakeoverEvidence(SchedulerInput(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)))
 
 
 def online_members(status: Mapping[str, Any]) -> list[str]:

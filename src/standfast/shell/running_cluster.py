@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from standfast.crm_language.configuration import Configuration
 
 Json = dict[str, Any]
-IDLE_TIMEOUT_S = 3600.0
+WAIT_FOR_IDLE_TIMEOUT_S = 3600.0
 CALL_TIMEOUT_S = 60.0
 CIB_CHANGE_ATTEMPTS_MAX = 8
 """The maximum number of attempts at a CIB change that conflicts with concurrent changes."""
@@ -123,11 +123,11 @@ class RunningCluster:
             arguments["force"] = True
         return str(self.call("cib.apply", **arguments).get("version", ""))
 
-    def wait(self, timeout_s: float = IDLE_TIMEOUT_S) -> bool:
+    def wait(self, timeout_s: float = WAIT_FOR_IDLE_TIMEOUT_S) -> bool:
         """Wait until the cluster is idle. Return False on timeout."""
         return bool(self.call("wait", timeout_s + 10, timeout_s=timeout_s)["stable"])
 
-    def events(self, timeout_s: float = IDLE_TIMEOUT_S) -> tuple[Iterator[Json], Callable[[], None]]:
+    def events(self, timeout_s: float = WAIT_FOR_IDLE_TIMEOUT_S) -> tuple[Iterator[Json], Callable[[], None]]:
         """Return the cluster's event stream, and a function that closes it from any thread."""
         connection = self._connect(timeout_s)
         stream = (reply["event"] for reply in connection.stream("events") if "event" in reply)

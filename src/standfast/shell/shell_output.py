@@ -24,8 +24,8 @@ _SEVERITY_LABELS = {
 
 GREEN, YELLOW, RED, CYAN, PLAIN = "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[36m", "\x1b[0m"
 
-_STATEMENT_HEAD_PATTERN = re.compile(r"^(\w+)( [^\s=]+(?=\s|$))?", re.MULTILINE)
-_STATEMENT_PART_PATTERN = re.compile(
+_CONFIG_KEYWORD_AND_ID_PATTERN = re.compile(r"^(\w+)( [^\s=]+(?=\s|$))?", re.MULTILINE)
+_INDENTED_CONFIG_KEYWORD_PATTERN = re.compile(
     r"^(\t+)(params|meta|utilization|attributes|operations|op_params|op_meta|op \S+|rule|network|storage|primitive|select|to)\b",
     re.MULTILINE,
 )
@@ -144,8 +144,8 @@ def write_file(name: str, text: str, *, is_secret: bool) -> None:
 
 def coloured_configuration(text: str) -> str:
     """Return the output of `configure show` with its keywords and object names coloured."""
-    named = _STATEMENT_HEAD_PATTERN.sub(lambda found: f"{CYAN}{found[1]}{PLAIN}{GREEN}{found[2] or ''}{PLAIN}", text)
-    return _STATEMENT_PART_PATTERN.sub(lambda found: f"{found[1]}{CYAN}{found[2]}{PLAIN}", named)
+    named = _CONFIG_KEYWORD_AND_ID_PATTERN.sub(lambda found: f"{CYAN}{found[1]}{PLAIN}{GREEN}{found[2] or ''}{PLAIN}", text)
+    return _INDENTED_CONFIG_KEYWORD_PATTERN.sub(lambda found: f"{found[1]}{CYAN}{found[2]}{PLAIN}", named)
 
 
 def coloured_status(text: str) -> str:

@@ -125,14 +125,14 @@ class Session(CommandContext):
 
         A statement such as `configure`, which only names a level, enters that level and stays there.
         """
-        return self._try_command([token.text for token in statement.tokens], statement)
+        return self._run_command_and_print_errors([token.text for token in statement.tokens], statement)
 
-    def run_words(self, words: Sequence[str]) -> bool:
+    def run_command_line(self, words: Sequence[str]) -> bool:
         """Run the command given on the `crm` command line, such as `configure delete x`.
 
         This enters the named levels, runs the command, and leaves the levels again, which commits any edit.
         """
-        return self._try_command(list(words), None)
+        return self._run_command_and_print_errors(list(words), None)
 
     def push_level(self, name: str) -> None:
         """Push a level onto the stack. If it needs a parent level that is not on the stack yet, push the parent first."""
@@ -176,7 +176,7 @@ class Session(CommandContext):
             left = left[1:]
         return left
 
-    def _try_command(self, words: list[str], statement: Statement | None) -> bool:
+    def _run_command_and_print_errors(self, words: list[str], statement: Statement | None) -> bool:
         """Run one command line, and print any error. Return True on success.
 
         A line with both a level and a command, such as `configure delete x`, runs the command on that level. It then commits,
@@ -251,9 +251,9 @@ class Session(CommandContext):
         from standfast.shell.help_topics import (
             all_command_summaries,
             canonical_topic_name,
+            help_page_for_words,
             help_pages_from_other_levels,
             level_help,
-            topic_help,
             topic_text,
         )
 
@@ -262,7 +262,9 @@ class Session(CommandContext):
             self.output.write(topic_text(topic, all_command_summaries(LEVELS, self.level)))
             return True
         try:
-            text = topic_help(self.current_level, self.level, call.words) if call.words else level_help(self.current_level)
+            text = (
+                help_page_for_words(self.current_level, self.level, call.words) if call.words else level_help(self.current_level)
+            )
         except Refused:
             text = help_pages_from_other_levels(call.words[0], LEVELS, self.level) if len(call.words) == 1 else ""
             text = text or (topic_text(topic, all_command_summaries(LEVELS, self.level)) if topic else "")

@@ -28,14 +28,14 @@ _SEVERITIES_SHOWN_BY_DEFAULT = frozenset((Severity.ERROR, Severity.WARNING, Seve
 def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str], *, carries_out: bool = True) -> bool:
     """Simulate the transition for a CIB, and print it like crm_simulate. Return False if the transition does not complete."""
     from standfast.compat.simulation_text import (
-        Injections,
+        EventsToInject,
         OutputParts,
         SimulateOptions,
-        dot_text,
         run,
         simulation_errors,
         simulation_output_text,
         summary,
+        transition_graph_dot_text,
     )
 
     unknown = [word for word in words if word not in WORDS and not re.fullmatch("v+", word)]
@@ -43,7 +43,7 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
         raise usage_error(USAGE, f"{unknown[0]!r} is not understood")
     loudness = max((len(word) for word in words if word.startswith("v")), default=2)
     asked = SimulateOptions(
-        Injections(), run=carries_out, is_saved=False, wanted=OutputParts("scores" in words, "utilization" in words)
+        EventsToInject(), run=carries_out, is_saved=False, wanted=OutputParts("scores" in words, "utilization" in words)
     )
     found = run(cib, asked, *_time_and_utc_offset(session))
     assert found.plan is not None
@@ -61,7 +61,7 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
         session.output.warn(line)
     if "nograph" not in words:
         if program := dot_pictures.find_dot_viewer():
-            dot_pictures.show_in_viewer(dot_text(found), program, session.output, "transition graph")
+            dot_pictures.show_in_viewer(transition_graph_dot_text(found), program, session.output, "transition graph")
         elif session.output.is_interactive:
             session.output.info("a window and graphviz's xdot would show the transition graph")
     return not carries_out or (found.outcome is not None and found.outcome.complete)
@@ -72,20 +72,22 @@ def schema_and_scheduler_problems(session: CommandContext, configuration: Config
 
     The CIB's status section is ignored.
     """
-    from standfast.cib.schema_validation import schema_reports
-    from standfast.compat.simulation_text import Injections, SimulateOptions, configuration_problems, run
+    from standfast.cib.schema_validation import schema_violation_reports
+    from standfast.compat.simulation_text import EventsToInject, SimulateOptions, configuration_problems, run
 
     root = _as_cib(configuration)
-    faults = schema_reports(root, "configuration")
+    faults = schema_violation_reports(root, "configuration")
     if faults:
         return faults
-    found = run(root, SimulateOptions(Injections(), run=False), int(session.now_s()), time.localtime(session.now_s()).tm_gmtoff)
+    found = run(
+        root, SimulateOptions(EventsToInject(), run=False), int(session.now_s()), time.localtime(session.now_s()).tm_gmtoff
+    )
     assert found.plan is not None
     # Drop the reports about run-time state: this CIB has no status section, so every node wrongly looks unclean.
     return [report for report in configuration_problems(found) if report.code not in _RUNTIME_STATE_REPORT_CODES]
 
 
-def newly_ignored_resource_errors(
+def new_errors_that_disable_resources(
     session: CommandContext, before: Configuration, after: Configuration, only_ids: Collection[str]
 ) -> tuple[Report, ...]:
     """Return the new errors in the configuration `after` that would make the scheduler ignore, and so stop, a resource.
@@ -107,12 +109,12 @@ def newly_ignored_resource_errors(
 
 def allocation_scores_text(session: CommandContext) -> str:
     """Return the cluster's allocation scores, and its utilization if configured, formatted like `crm_simulate -sUQ`."""
-    from standfast.compat.simulation_text import Injections, OutputParts, SimulateOptions, run, simulation_output_text
+    from standfast.compat.simulation_text import EventsToInject, OutputParts, SimulateOptions, run, simulation_output_text
 
     cib = session.cluster.cib()
     has_utilization = cib.find("configuration//utilization") is not None
     asked = SimulateOptions(
-        Injections(), run=False, is_saved=False, wanted=OutputParts(scores=True, utilization=has_utilization, quiet=True)
+        EventsToInject(), run=False, is_saved=False, wanted=OutputParts(scores=True, utilization=has_utilization, quiet=True)
     )
     return simulation_output_text(run(cib, asked, *_time_and_utc_offset(session)), asked)
 

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
 
 LIVE, DRAFT = "live", "shadow:"
-NODE_STATES = {"online": "nodes_up", "offline": "nodes_down", "unclean": "nodes_failed"}
-TICKET_VERBS = {
+INJECTION_FIELD_BY_NODE_STATE = {"online": "nodes_up", "offline": "nodes_down", "unclean": "nodes_failed"}
+INJECTION_FIELD_BY_TICKET_COMMAND = {
     "grant": "tickets_granted",
     "revoke": "tickets_revoked",
     "activate": "tickets_activated",
@@ -144,13 +144,13 @@ def save(status: SimulatedStatus, target: str, configuration: etree._Element | N
 def inject_events(session: CommandContext, change: str, **events: Any) -> SimulatedStatus:
     """Apply simulated events, such as a node failure, to the session's simulated status.
 
-    The keyword arguments `events` are fields of the class Injections. `change` describes the events for the user.
+    The keyword arguments `events` are fields of the class EventsToInject. `change` describes the events for the user.
     """
-    from standfast.compat.simulation_text import Injections, SimulateOptions, run
+    from standfast.compat.simulation_text import EventsToInject, SimulateOptions, run
 
     found = current_simulated_status(session)
     now_s = int(found.root.get("execution-date") or session.now_s())
-    asked = SimulateOptions(Injections(**events), plan=False, run=False)
+    asked = SimulateOptions(EventsToInject(**events), plan=False, run=False)
     done = run(found.root, asked, now_s, time.localtime(now_s).tm_gmtoff)
     wrong = next((note.text for note in done.notes or () if note.is_error), "")
     if wrong:

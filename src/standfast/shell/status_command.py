@@ -20,9 +20,9 @@ from standfast.diagnosis.fault_reports import (
     SET_CLOCKS_REMEDY,
     clock_skew_warnings,
     disk_fault_reports,
-    fault_reports,
+    network_fault_reports,
+    no_quorum_policy_from_status,
     node_names,
-    quorum_policy,
     slow_operation_warnings,
 )
 from standfast.host.own_links import link_faults_if_degraded
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-RENDERINGS_PER_S_MAX = 4
+REDRAWS_PER_S_MAX = 4
 _VIEWS: dict[str, Callable[[StatusDisplayOptions], StatusDisplayOptions]] = {
     "bynode": lambda view: replace(view, by_node=True, inactive=False),
     "inactive": lambda view: replace(view, inactive=True),
@@ -99,7 +99,7 @@ def show_status(session: CommandContext, words: Sequence[str]) -> bool:
     text, is_good = render(status)
     session.output.write(_colour_if_enabled(session, text, form))
     engine = engine_status()
-    faults = fault_reports(engine, node_names(status), quorum_policy(status))
+    faults = network_fault_reports(engine, node_names(status), no_quorum_policy_from_status(status))
     session.output.print_reports((*disk_fault_reports(status), *link_faults_if_degraded(status, engine), *faults))
     return is_good
 
@@ -190,7 +190,7 @@ def _redraw_status_on_events(session: CommandContext, render: Render) -> bool:
         for event in stream:
             if event.get("kind") in ("hello", "report") or (event.get("kind") == "action" and event.get("state") == "started"):
                 continue
-            pause = 1 / RENDERINGS_PER_S_MAX - (time.monotonic() - drawn_at)
+            pause = 1 / REDRAWS_PER_S_MAX - (time.monotonic() - drawn_at)
             if pause > 0:
                 time.sleep(pause)
             _draw_status(session, render)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from standfast.base.report import Refused
-from standfast.shell.running_cluster import IDLE_TIMEOUT_S, RunningCluster
+from standfast.shell.running_cluster import WAIT_FOR_IDLE_TIMEOUT_S, RunningCluster
 from standfast.shell.shell_output import Output
 
 Json = dict[str, Any]
@@ -41,7 +41,7 @@ class ActionProgressPrinter:
     def start(self) -> None:
         """Subscribe to the cluster's events. Do nothing if the event stream is unavailable."""
         try:
-            stream, self._end = self._cluster.events(IDLE_TIMEOUT_S)
+            stream, self._end = self._cluster.events(WAIT_FOR_IDLE_TIMEOUT_S)
             # Wait for the stream's first message, which confirms the subscription, so that no later event is missed.
             next(stream, None)
         except (Refused, OSError):
@@ -113,7 +113,7 @@ def progress_line(event: Json) -> str:
     return ""
 
 
-def wait_until_idle(cluster: RunningCluster, output: Output, timeout_s: float = IDLE_TIMEOUT_S) -> bool:
+def wait_until_idle(cluster: RunningCluster, output: Output, timeout_s: float = WAIT_FOR_IDLE_TIMEOUT_S) -> bool:
     """Wait until the cluster is idle. Print a message and return False on timeout or Ctrl-C."""
     try:
         if cluster.wait(timeout_s):

@@ -30,11 +30,11 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-FAILURE_ANALYSIS_S_MAX = 60.0
+WHAT_IF_ANALYSIS_CPU_S_MAX = 60.0
 COMMIT_ANALYSIS_CPU_S_MAX = 3.0
 """The CPU time limit for the failure analysis before a commit. It is short, because the user is waiting."""
 FAILURE_WARNINGS_SHOWN_MAX = 5
-_INTERNAL_FIELDS = (
+_FIELDS_OMITTED_FROM_JSON = (
     "edit", "brief", "deletes_constraint", "guarded_command", "failure", "without_details",
     "predicate", "plural", "is_promoted", "is_interrupted",
 )  # fmt: skip
@@ -83,7 +83,7 @@ def explain_resource_placement(
     )
     found = explain(question, name)
     if is_json:
-        session.write_json([_as_json(explanation) for explanation in found])
+        session.write_json([_explanation_as_json(explanation) for explanation in found])
         return True
     lines = [head] if head else []
     for explanation in found:
@@ -111,9 +111,9 @@ def _pending_fencing_lines(session: CommandContext, root: etree._Element) -> lis
 
 
 def _openstack_hint(explanations: Sequence[Explanation], root: etree._Element) -> list[str]:
-    """Return a hint for the user if a failover IP is due to start, but may be held up by OpenStack.
+    """Return a hint for the user if a failover IP is due to start, but may be held up by OpenStackNodeMachine.
 
-    The cluster starts the IP only after OpenStack allows the node to use it (controller/openstack_start_gate.py).
+    The cluster starts the IP only after OpenStackNodeMachine allows the node to use it (controller/openstack_start_gate.py).
     """
     from standfast.openstack import wanted_addresses
 
@@ -147,10 +147,10 @@ def _format_score(score: int) -> str:
 
 
 def _without_internal_fields(pairs: list[tuple[str, Any]]) -> Json:
-    return {key: value for key, value in pairs if key not in _INTERNAL_FIELDS}
+    return {key: value for key, value in pairs if key not in _FIELDS_OMITTED_FROM_JSON}
 
 
-def _as_json(explanation: Explanation) -> Json:
+def _explanation_as_json(explanation: Explanation) -> Json:
     plain = asdict(explanation, dict_factory=_without_internal_fields)
     return {"sentence": explanation.sentence(), **plain}
 
@@ -194,7 +194,7 @@ def analyse_current_single_faults(session: CommandContext, *, uses_evidence: boo
     """
     from standfast.diagnosis.failure_proof import simulate_single_faults
 
-    status, until_s = session.cluster.status(), time.process_time() + FAILURE_ANALYSIS_S_MAX
+    status, until_s = session.cluster.status(), time.process_time() + WHAT_IF_ANALYSIS_CPU_S_MAX
     question, fencings = current_scheduler_input(session), status.get("fencing", ())
     return simulate_single_faults(
         question, _network_splits_in_status(status), fencings, lambda: time.process_time() < until_s, uses_evidence=uses_evidence
@@ -213,7 +213,7 @@ def predict_all_single_failures(session: CommandContext, *, is_json: bool = Fals
     return True
 
 
-def warn_if_failures_worsen(session: CommandContext, configuration: etree._Element) -> bool:
+def warn_if_change_reduces_fault_tolerance(session: CommandContext, configuration: etree._Element) -> bool:
     """Warn about each failure that the cluster tolerates now, but that would do harm under the new `configuration`.
 
     Return True if the loss of a host is among those failures.

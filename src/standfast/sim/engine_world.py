@@ -47,7 +47,7 @@ PORT = 5405
 EVENTS_PER_MS_MAX = 20_000
 """More events than this in one simulated millisecond indicate a livelock, such as a timer in the past or a message loop."""
 
-EVENTS_PER_NODE_PAIR_MAX = 16
+EVENTS_PER_MS_PER_NODE_PAIR_MAX = 16
 """Scales the livelock limit (events per simulated millisecond) for large clusters: this many per pair of nodes.
 
 A normal startup takes nine datagrams per pair, as measured with 64 nodes.
@@ -103,7 +103,7 @@ class EngineWorld:
 
     def run(self, for_us: int) -> None:
         until_us, heap = self.now_us + for_us, self._heap
-        at_once = max(EVENTS_PER_MS_MAX, EVENTS_PER_NODE_PAIR_MAX * len(self.hosts) ** 2)
+        at_once = max(EVENTS_PER_MS_MAX, EVENTS_PER_MS_PER_NODE_PAIR_MAX * len(self.hosts) ** 2)
         checked_us, limit = self.now_us, self.events + at_once
         while heap and heap[0][0] <= until_us:
             self.now_us, _, what = heappop(heap)
@@ -147,7 +147,7 @@ class EngineWorld:
         host.engine = Engine(self.config(node), self.entropy, dict(host.disk))
         if self.device is not None:
             self.device.on_engine_started(host)
-        self._perform(host, host.engine.start(host.local_us(self.now_us)), None)
+        self._perform_effects(host, host.engine.start(host.to_host_time_us(self.now_us)), None)
         self.engine_started(host)
 
     def engine_started(self, host: EngineHost) -> None:
@@ -222,11 +222,11 @@ class EngineWorld:
                 host.queue.append(event)
             return
         self.steps += 1
-        local_us = host.local_us(self.now_us)
+        local_us = host.to_host_time_us(self.now_us)
         assert local_us >= host.stepped_us, "a monotonic clock does not go back"
         host.stepped_us = local_us
         effects = host.engine.step(local_us, event)
-        self._perform(host, effects, event)
+        self._perform_effects(host, effects, event)
 
     def _fire_timer(self, host: EngineHost, timer: int) -> None:
         if host.timer == timer:
@@ -235,11 +235,11 @@ class EngineWorld:
     def arm_engine_timer(self, host: EngineHost) -> None:
         """Schedule the engine's timer for `host.timer_us` on the host's clock, cancelling any earlier setting."""
         host.timer += 1
-        self.at(max(0, host.world_us(host.timer_us) - self.now_us), partial(self._fire_timer, host, host.timer))
+        self.at(max(0, host.to_simulation_time_us(host.timer_us) - self.now_us), partial(self._fire_timer, host, host.timer))
 
     # ---- effects of the engines ----
 
-    def _perform(self, host: EngineHost, effects: tuple[EngineEffect, ...], _event: EngineInput | None) -> None:
+    def _perform_effects(self, host: EngineHost, effects: tuple[EngineEffect, ...], _event: EngineInput | None) -> None:
         for effect in effects:
             self._perform_one(host, effect)
             if host.engine is None:
@@ -248,7 +248,7 @@ class EngineWorld:
     def _perform_one(self, host: EngineHost, effect: EngineEffect) -> None:
         match effect:
             case SendDatagram():
-                self._send(host, self._targets[effect.link, effect.address], effect)
+                self._send_datagram(host, self._targets[effect.link, effect.address], effect)
             case SendPing(link, address, asked_us):
                 self._simulate_ping(host, self._targets[link, address], PingAnswered(link, address, asked_us))
             case CheckLinks():
@@ -287,7 +287,7 @@ class EngineWorld:
     def persist(self, host: EngineHost, name: str, data: bytes) -> None:
         host.disk[name] = data
 
-    def _send(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
+    def _send_datagram(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
         link, data = sent.link, sent.data
         for delay_us in self.network.delivery_delays_us(host.id, target.id, link, len(data), is_probe=sent.is_probe):
             self.at(delay_us, partial(self.deliver_datagram, host, target, link, self._sources[host.id, link], data))

@@ -20,7 +20,7 @@ from standfast.base.report import Refused, error
 from standfast.crm_language.move_constraints import BAN, PREFER, MoveOrBanRequest
 from standfast.diagnosis.explain.english_grammar import english_list, join_causes_and_effect
 from standfast.diagnosis.failover_drill import DRILL_CONSTRAINT_ID_PREFIX
-from standfast.history.failover_list import Failover, PlacementReplay, entries_around
+from standfast.history.failover_list import Failover, PlacementReplay, entries_around_failover
 from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, NO_MANAGER_REASON, PARTED, Entry
 from standfast.history.history_text import format_table
 from standfast.sim.rehearsal_faults import (
@@ -28,7 +28,7 @@ from standfast.sim.rehearsal_faults import (
     NODE_FAULT_DESCRIPTIONS,
     Fault,
     FaultOutcome,
-    FaultRun,
+    FaultSimulation,
     ServiceOutcome,
     applicable_single_faults,
     double_faults,
@@ -38,7 +38,7 @@ from standfast.sim.rehearsed_cluster import RehearsedCluster
 Progress = Callable[[str, int, int], bool]
 """A progress callback that takes (fault description, index, total) and returns False if time has run out."""
 
-LISTED_OUTCOMES_MAX = 30
+DOUBLE_FAULT_OUTCOMES_SHOWN_MAX = 30
 FAULT_PAIRS_PER_OUTCOME_MAX = 5
 """The text report lists at most this many pairs of faults as examples of the same harmful outcome."""
 
@@ -65,11 +65,11 @@ def rehearse(
     If `kinds` is given, only faults of those kinds are simulated. Raise Refused if the simulated cluster rejects the
     configuration.
     """
-    found = RehearsalReport(cluster, FaultRun(cluster, agent_ms).before)
+    found = RehearsalReport(cluster, FaultSimulation(cluster, agent_ms).before)
     faults = tuple(fault for fault in applicable_single_faults(cluster) if not kinds or fault.kind in kinds)
     for number, fault in enumerate(faults):
         on_progress(fault.words, number + 1, len(faults))
-        play = FaultRun(cluster, agent_ms)
+        play = FaultSimulation(cluster, agent_ms)
         outcome = play.inject_and_measure(fault)
         if outcome is not None:
             found.singles.append((fault, play.repair_network_fault(fault, outcome)))
@@ -78,7 +78,7 @@ def rehearse(
         if number >= doubles_max or not on_progress(f"{one.words}, then {other.words}", number + 1, min(len(pairs), doubles_max)):
             found.left_out = len(pairs) - number
             break
-        play = FaultRun(cluster, agent_ms)
+        play = FaultSimulation(cluster, agent_ms)
         play.inject_and_measure(one)
         outcome = play.inject_and_measure(other)
         if outcome is not None:
@@ -86,7 +86,7 @@ def rehearse(
     return found
 
 
-def _time_text(us: int | None) -> str:
+def _duration_text(us: int | None) -> str:
     if us is None:
         return "for good"
     if us < 10 * US_PER_MS:
@@ -96,7 +96,7 @@ def _time_text(us: int | None) -> str:
 
 def _outage_text(result: ServiceOutcome) -> str:
     """Format the time for which a service was unavailable to clients."""
-    return "until repaired" if result.is_back else _time_text(result.away_us)
+    return "until repaired" if result.is_back else _duration_text(result.away_us)
 
 
 def _multiple_active_text(result: ServiceOutcome) -> str:
@@ -106,9 +106,11 @@ def _multiple_active_text(result: ServiceOutcome) -> str:
     where = " and ".join(result.twice)
     if result.doubled_us is None:
         return f"as long as this lasts: {where}"
-    parts = [_time_text(result.doubled_us)] if result.doubled_us else []
+    parts = [_duration_text(result.doubled_us)] if result.doubled_us else []
     if result.mended_us != 0:
-        parts.append("for good once repaired" if result.mended_us is None else f"{_time_text(result.mended_us)} once repaired")
+        parts.append(
+            "for good once repaired" if result.mended_us is None else f"{_duration_text(result.mended_us)} once repaired"
+        )
     return f"{', '.join(parts)}: {where}"
 
 
@@ -193,13 +195,13 @@ def _harmful_double_faults(report: RehearsalReport) -> dict[tuple[str, ...], lis
                 reasons.setdefault(result.cause, []).append(result.service if result.cause else result.why)
             if result.twice and not first.twice and not second.twice:
                 twice.append(f"{result.service} has two holders: {_multiple_active_text(result)}")
-        lost = _sentences_by_reason(reasons)
+        lost = _not_running_sentences(reasons)
         if lost or twice:
             bad.setdefault((*lost, *twice), []).append(f"{one.words}; then {other.words}")
     return bad
 
 
-def _sentences_by_reason(reasons: dict[str, list[str]]) -> list[str]:
+def _not_running_sentences(reasons: dict[str, list[str]]) -> list[str]:
     """Return sentences that say which services are not running and why, one for each reason.
 
     `reasons` maps each reason to the names of the affected services. As an exception, the key "" maps to complete sentences,
@@ -224,13 +226,13 @@ def _double_fault_lines(report: RehearsalReport) -> list[str]:
     lines.append(
         "  only outcomes that neither fault causes alone are shown" if bad else "  no pair is worse than its two faults alone"
     )
-    for sentences, pairs in list(bad.items())[:LISTED_OUTCOMES_MAX]:
+    for sentences, pairs in list(bad.items())[:DOUBLE_FAULT_OUTCOMES_SHOWN_MAX]:
         lines += [f"  {sentence}" for sentence in sentences]
         lines += [f"    {pair}" for pair in pairs[:FAULT_PAIRS_PER_OUTCOME_MAX]]
         if len(pairs) > FAULT_PAIRS_PER_OUTCOME_MAX:
             lines.append(f"    and {_format_count(len(pairs) - FAULT_PAIRS_PER_OUTCOME_MAX, 'pair')} more (-o json, --picture)")
-    if len(bad) > LISTED_OUTCOMES_MAX:
-        lines.append(f"  and {len(bad) - LISTED_OUTCOMES_MAX} more such outcomes (-o json, --picture)")
+    if len(bad) > DOUBLE_FAULT_OUTCOMES_SHOWN_MAX:
+        lines.append(f"  and {len(bad) - DOUBLE_FAULT_OUTCOMES_SHOWN_MAX} more such outcomes (-o json, --picture)")
     return lines
 
 
@@ -247,7 +249,7 @@ def _summary_lines(report: RehearsalReport) -> list[str]:
         ends = [(result.away_us, fault.words) for fault, result in single if result.away_us is not None]
         worst_us, worst = max(ends, key=lambda end: end[0], default=(0, ""))
         twice = [fault for fault, result in single if result.twice]
-        parts = [f"away {_time_text(worst_us)} at most ({worst})" if worst_us else "never away and back"]
+        parts = [f"away {_duration_text(worst_us)} at most ({worst})" if worst_us else "never away and back"]
         parts.append(
             f"stops for good in {len(lost)} of {len(single)} single and {lost_twice} of {len(report.doubles)} double faults"
         )
@@ -286,7 +288,7 @@ def _outcome_json(outcome: FaultOutcome) -> dict[str, Any]:
     return {"rests": outcome.rests, "services": [_service_json(result) for result in outcome.results if result.is_affected]}
 
 
-_STYLE = (
+_REPORT_CSS = (
     "body{font:14px sans-serif;margin:1em}"
     "table{border-collapse:collapse;margin:1em 0}td,th{border:1px solid #ddd;padding:3px 6px;"
     "text-align:left}.grid td{min-width:14px;height:14px;padding:0}.none{background:#f4f4f4}.short{background:#cdebc5}"
@@ -302,7 +304,7 @@ SEVERITY_LEGEND = (
 SHORT_OUTAGE_US = 5 * US_PER_S
 
 
-def _severity_class(results: tuple[ServiceOutcome, ...]) -> str:
+def _severity_css_class(results: tuple[ServiceOutcome, ...]) -> str:
     """Return the CSS class from SEVERITY_LEGEND that describes the worst of these outcomes."""
     if any(result.before and result.away_us is None for result in results):
         return "lost"
@@ -318,7 +320,7 @@ def format_report_html(report: RehearsalReport) -> str:
     notes = "".join(f"<p>{escape(note)}</p>" for note in report.cluster.notes)
     left_out = f"<p>{report.left_out} double faults were left out.</p>" if report.left_out else ""
     return (
-        f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title><style>{_STYLE}</style>'
+        f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title><style>{_REPORT_CSS}</style>'
         f"<h1>{escape(title)}</h1>{notes}<table>{legend}</table><h2>Single faults</h2>{_single_faults_table(report)}"
         f"<h2>Double faults</h2><p>Row first, column when that has been dealt with. Point at a field to read it.</p>{left_out}"
         f"{_double_faults_table(report)}</html>\n"
@@ -339,7 +341,7 @@ def _service_outcome_cell(result: ServiceOutcome) -> str:
         return '<td class="none"></td>'
     twice = f"; two holders {_multiple_active_text(result)}" if result.twice else ""
     told = f"{_movement_text(result)}, away {_outage_text(result)}{twice}"
-    return f'<td class="{_severity_class((result,))}" title="{escape(result.why)}">{escape(told)}</td>'
+    return f'<td class="{_severity_css_class((result,))}" title="{escape(result.why)}">{escape(told)}</td>'
 
 
 def _double_faults_table(report: RehearsalReport) -> str:
@@ -358,7 +360,7 @@ def _double_fault_cell(first_fault: str, second_fault: str, outcome: FaultOutcom
         return "<td></td>"
     lines = [f"{first_fault}; then {second_fault}"]
     lines += [f"{f.service}: {_movement_text(f)}, away {_outage_text(f)} {f.why}" for f in outcome.results if f.is_affected]
-    return f'<td class="{_severity_class(outcome.results)}" title="{escape(chr(10).join(lines))}"></td>'
+    return f'<td class="{_severity_css_class(outcome.results)}" title="{escape(chr(10).join(lines))}"></td>'
 
 
 # ---- replay of a recorded failover ----
@@ -410,7 +412,7 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
     views = [entry for entry in before if entry.kind == "view" and entry.node == failover.target]
     members = (*views[-1].facts.get("members", ()), failover.source, failover.target) if views else ()
 
-    around = entries_around(entries, failover)
+    around = entries_around_failover(entries, failover)
     starts = [dict(entry.facts.get("phases", ())) for entry in around if entry.kind == "taken" and "address" not in entry.facts]
     agent_ms = max((round(phases["served"]) for phases in starts if "served" in phases), default=ASSUMED_START_DURATION_MS)
     fenced = [entry for entry in around if entry.kind == "fencing" and entry.facts.get("node") == failover.source]
@@ -427,7 +429,7 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     """
     source, target, name = failover.source, failover.target, failover.resource
     addresses = [
-        entry.facts for entry in PlacementReplay(entries_around(entries, failover)).entries if entry.facts.get("address")
+        entry.facts for entry in PlacementReplay(entries_around_failover(entries, failover)).entries if entry.facts.get("address")
     ]
     # If the old node lost a failover IP because it was declared down, assume that clients could not reach it either.
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)
@@ -451,17 +453,17 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     if sign is None or sign.kind == "begun":
         basis = "it was started again afterwards" if sign else "it has not been heard since, so this is a guess"
         return Fault("power", (source,), NODE_FAULT_DESCRIPTIONS["power"].format(source)), basis
-    if sign.at_us < _declared_down_us(entries, failover) + US_PER_S:
+    if sign.at_us < _node_declared_down_at_us(entries, failover) + US_PER_S:
         return cut
     lasting_us = min(sign.at_us - failover.began_us, 3 * FREEZE_DURATION_US)
-    fault = Fault("freeze", (source,), f"{source} stalls for {_time_text(lasting_us)}", lasting_us)
+    fault = Fault("freeze", (source,), f"{source} stalls for {_duration_text(lasting_us)}", lasting_us)
     waits = [dict(facts.get("phases", ())) for facts in addresses if facts.get("from") == source]
     if any(phases.get("noticed", 0) + phases.get("served", 0) > HUNG_NODE_TAKEOVER_THRESHOLD_MS for phases in waits):
-        fault = Fault("stall", (source,), f"the processes of {source} stall for {_time_text(lasting_us)}", lasting_us)
-    return fault, f"it noticed nothing for {_time_text(sign.at_us - failover.began_us)}, and was not restarted"
+        fault = Fault("stall", (source,), f"the processes of {source} stall for {_duration_text(lasting_us)}", lasting_us)
+    return fault, f"it noticed nothing for {_duration_text(sign.at_us - failover.began_us)}, and was not restarted"
 
 
-def _declared_down_us(entries: Sequence[Entry], failover: Failover) -> int:
+def _node_declared_down_at_us(entries: Sequence[Entry], failover: Failover) -> int:
     """Return the time at which the cluster declared the failover's old node down.
 
     The failover's history entry normally records that time, but not after fencing. The time of the membership change in which
@@ -482,14 +484,14 @@ def replay(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
         what = f"{missing[0]} is not in corosync.conf" if missing else f"{failover.resource} is no longer configured"
         raise Refused(error("replay.unknown", what, "so this failover cannot be played"))
 
-    pinned = _pinned_configuration(cluster, record.places)
+    pinned = _configuration_with_placement(cluster, record.places)
     # Location constraints have put the services on the nodes where they ran before the real failover.
     # First try to remove those constraints again before the fault is injected.
     # A service without stickiness may then move away too early. In that case, start over and keep the constraints.
     for lets_go in (True, False):
-        play = FaultRun(replace(cluster, configuration=pinned), record.agent_ms)
+        play = FaultSimulation(replace(cluster, configuration=pinned), record.agent_ms)
         steps = [Fault("leave", (node,), "") for node in names if record.members and node not in record.members]
-        steps += [Fault("configure", (_pinned_configuration(cluster, {}),), "")] if lets_go else []
+        steps += [Fault("configure", (_configuration_with_placement(cluster, {}),), "")] if lets_go else []
         ready = [play.before, *map(play.inject_and_measure, steps)][-1]
         if ready is not None and failover.source in ready.outcome_of_service(failover.resource).after:
             break
@@ -501,13 +503,15 @@ def replay(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
         raise Refused(
             error("replay.restart", f"{failover.resource} was stopped and started by hand", "there is no fault to play")
         )
-    fault = record.fault or Fault("configure", (_pinned_configuration(cluster, {failover.resource: failover.target}),), "")
+    fault = record.fault or Fault(
+        "configure", (_configuration_with_placement(cluster, {failover.resource: failover.target}),), ""
+    )
     outcome = play.inject_and_measure(fault)
     assert outcome is not None
     return play.repair_network_fault(fault, outcome)
 
 
-def _pinned_configuration(cluster: RehearsedCluster, node_by_service: Mapping[str, str]) -> str:
+def _configuration_with_placement(cluster: RehearsedCluster, node_by_service: Mapping[str, str]) -> str:
     """Return the cluster's configuration XML with constraints that put each service on the node given in `node_by_service`.
 
     Existing moves, bans and standby settings are removed, because they may have been made after the failover that is replayed.
@@ -534,7 +538,7 @@ def replay_text(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) 
     failover = record.failover
     way = f"stays on {failover.target}" if failover.source == failover.target else f"{failover.source} -> {failover.target}"
     rows = [("", "SERVICE", "GOES", "AWAY", "TWO HOLDERS")]
-    rows.append(("recorded", failover.resource, way, _time_text(int(failover.unserved_ms * US_PER_MS)), ""))
+    rows.append(("recorded", failover.resource, way, _duration_text(int(failover.unserved_ms * US_PER_MS)), ""))
     touched = dict.fromkeys(each.service for outcome in outcomes.values() for each in outcome.results if each.is_affected)
     whys = []
     for name, outcome in outcomes.items():
@@ -571,7 +575,9 @@ def _client_impact_text(outcome: FaultOutcome, service: str) -> str:
             f"are without {result.service} until {'the network is repaired' if result.is_back else 'an administrator steps in'}"
         )
     else:
-        away = f"are without {result.service} for {_time_text(result.away_us)}" if result.away_us else f"keep {result.service}"
+        away = (
+            f"are without {result.service} for {_duration_text(result.away_us)}" if result.away_us else f"keep {result.service}"
+        )
     return f"clients {away}" + (f", and two nodes hold {english_list(twice)} at once (split brain)" if twice else "")
 
 

@@ -136,7 +136,7 @@ def _inject_node_fault(world: RehearsalWorld, fault: Fault, node: NodeId) -> Non
         case "power":
             world.power_off(node)
         case "isolate":
-            _isolate(world, node)
+            _isolate_node(world, node)
         case "freeze" | "paused":
             world.freeze(node)
             world.at(fault.lasting_us, lambda: world.thaw(node, clock_stood=fault.kind == "paused"))
@@ -161,32 +161,32 @@ def _configure(world: RehearsalWorld, configuration: str) -> None:
     machine.ask(lambda _answer: None, "cib.apply", {"operations": [change], "client": "people"})
 
 
-def _isolate(world: RehearsalWorld, node: NodeId) -> None:
+def _isolate_node(world: RehearsalWorld, node: NodeId) -> None:
     if world.device is not None:
         world.device.cuts[node] = True
-    _cut_links(world, node, world.hosts, range(world.links))
-    _cut_segment(world, node, (*world.hosts, *world.segment.clients))
+    _cut_cluster_links(world, node, world.hosts, range(world.links))
+    _cut_failover_ip_network(world, node, (*world.hosts, *world.segment.clients))
 
 
 def _inject_network_fault(world: RehearsalWorld, fault: Fault, nodes: dict[str, NodeId]) -> None:
     if fault.kind == "pair":
-        _cut_links(world, nodes[fault.what[0]], [nodes[fault.what[1]]], range(world.links))
+        _cut_cluster_links(world, nodes[fault.what[0]], [nodes[fault.what[1]]], range(world.links))
         return
     link = int(fault.what[-1])
     for node in [nodes[fault.what[0]]] if fault.kind == "cable" else world.hosts:
-        _cut_links(world, node, world.hosts, [link])
+        _cut_cluster_links(world, node, world.hosts, [link])
         if link == 0 and world.cluster.shared:
-            _cut_segment(world, node, world.segment.clients)
+            _cut_failover_ip_network(world, node, world.segment.clients)
 
 
-def _cut_links(world: RehearsalWorld, node: NodeId, others: Iterable[NodeId], links: Iterable[int]) -> None:
+def _cut_cluster_links(world: RehearsalWorld, node: NodeId, others: Iterable[NodeId], links: Iterable[int]) -> None:
     for other, link in product(others, links):
         if other != node:
             world.cut_link_one_way(node, other, link)
             world.cut_link_one_way(other, node, link)
 
 
-def _cut_segment(world: RehearsalWorld, node: NodeId, ports: Iterable[int]) -> None:
+def _cut_failover_ip_network(world: RehearsalWorld, node: NodeId, ports: Iterable[int]) -> None:
     for port in ports:
         if port != node:
             world.segment.cut(node, port)
@@ -220,7 +220,7 @@ def _fail_service(world: RehearsalWorld, fault: Fault, nodes: dict[str, NodeId])
 
 
 SIMULATION_STEP_US = 500 * US_PER_MS
-STABLE_AFTER_US = 12 * US_PER_S
+QUIET_TIME_UNTIL_STABLE_US = 12 * US_PER_S
 """The cluster is considered stable after this long without a change to any service."""
 
 STABILIZE_TIMEOUT_US = 150 * US_PER_S
@@ -276,7 +276,7 @@ class FaultOutcome:
         return next(result for result in self.results if result.service == service)
 
 
-class FaultRun:
+class FaultSimulation:
     """One simulated cluster into which faults are injected. The same cluster and faults always give the same outcome."""
 
     def __init__(self, cluster: RehearsedCluster, agent_ms: int) -> None:
@@ -286,10 +286,12 @@ class FaultRun:
         for machine in self._world.machines.values() if cluster.fencing_ms else ():
             machine.agents.fencing_ms, machine.agents.power_off_node = (
                 cluster.fencing_ms,
-                partial(self._power_off_target, machine.name),
+                partial(self._simulate_fencing, machine.name),
             )
         self._world.boot_and_configure()
-        self.before = self._outcome({service.id: ((), ()) for service in cluster.services}, rests=self._run_until_stable(0))
+        self.before = self._collect_service_outcomes(
+            {service.id: ((), ()) for service in cluster.services}, rests=self._run_until_stable(0)
+        )
 
     def inject_and_measure(self, fault: Fault) -> FaultOutcome | None:
         """Inject a fault, wait for the cluster to stabilize, and return the outcome. Return None if the target is not running."""
@@ -300,9 +302,11 @@ class FaultRun:
             return None
         if fault.kind == "isolate":
             self._cut_off.add(fault.what[0])
-        return self._outcome(before, rests=self._run_until_stable(fault.lasting_us + world.cluster.fencing_ms * US_PER_MS))
+        return self._collect_service_outcomes(
+            before, rests=self._run_until_stable(fault.lasting_us + world.cluster.fencing_ms * US_PER_MS)
+        )
 
-    def _power_off_target(self, fencing_node: str, target: str) -> bool:
+    def _simulate_fencing(self, fencing_node: str, target: str) -> bool:
         """Simulate fencing by powering off `target` for good. Return False if `fencing_node` is isolated and cannot do so."""
         if fencing_node in self._cut_off:
             return False
@@ -339,11 +343,11 @@ class FaultRun:
         while world.now_us < begun_us + STABILIZE_TIMEOUT_US:
             world.run(SIMULATION_STEP_US)
             world.update_service_records()
-            if world.now_us - max(world.changed_us, begun_us + at_least_us) >= STABLE_AFTER_US:
+            if world.now_us - max(world.changed_us, begun_us + at_least_us) >= QUIET_TIME_UNTIL_STABLE_US:
                 return True
         return False
 
-    def _outcome(self, before: dict[str, Places], *, rests: bool) -> FaultOutcome:
+    def _collect_service_outcomes(self, before: dict[str, Places], *, rests: bool) -> FaultOutcome:
         world = self._world
         lost = [name for name, record in world.records.items() if self._cut_off >= set(record.places)]
         why, causes, blocked = self._explain_lost_services(lost)
@@ -370,7 +374,7 @@ class FaultRun:
 
         Return (the full explanation for each service, only the cause for each service, the names of the blocked resources).
         """
-        cib = self._world.surviving_cib()
+        cib = self._world.cib_of_largest_partition()
         if cib is None:
             cause = "no node is left"
             return {name: f"{cause}, so {name} is not running." for name in lost}, dict.fromkeys(lost, cause), []

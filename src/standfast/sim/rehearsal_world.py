@@ -142,7 +142,7 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
         """Put a node into standby as `crm node standby` does, through the first manager that can accept the change."""
         for by in (node, *self.hosts):
             manager = self.machines[by].node
-            if manager is not None and not self.machines[by].is_paused and manager.controller.is_synced:
+            if manager is not None and not self.machines[by].is_paused and manager.controller.is_cib_synced:
                 xml = (
                     f'<node id="{node}" uname="{self.name_of(node)}"><instance_attributes id="nodes-{node}">'
                     f'<nvpair id="nodes-{node}-standby" name="standby" value="on"/></instance_attributes></node>'
@@ -151,10 +151,10 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
                 self._apply_cib_change(by, change, lambda _answer: None)
                 return
 
-    def surviving_cib(self) -> Cib | None:
+    def cib_of_largest_partition(self) -> Cib | None:
         """Return the CIB of the largest partition, or None if no manager is running and synchronized."""
         running = [machine.node.controller for machine in self.machines.values() if machine.node and not machine.is_paused]
-        parts = [(len(one.managers.view.members), one.cib) for one in running if one.is_synced and one.managers.view]
+        parts = [(len(one.managers.view.members), one.cib) for one in running if one.is_cib_synced and one.managers.view]
         return max(parts, key=lambda part: part[0])[1] if parts else None
 
 
@@ -220,7 +220,7 @@ class ServiceRecord:
 
 
 SIMULATION_STEP_US = 250 * US_PER_MS
-FREEZE_STEP_US = 50 * US_PER_MS
+FROZEN_NODE_SIMULATION_STEP_US = 50 * US_PER_MS
 WARM_UP_US = 5 * US_PER_S
 """How long a newly booted simulated cluster runs before a fault is injected.
 
@@ -247,7 +247,7 @@ def simulate_partitions(
     frozen_ms = None
     for name in state.members:
         world = _PartitionSimulation(config, quorum, state, name)
-        split = world.lose_host(name)
+        split = world.simulate_host_loss(name)
         # Taking over from a frozen node can take longer than from a powered-off one.
         # The difference is the same for every node, so it is measured only once.
         if frozen_ms is None and split.address_ms is not None:
@@ -257,7 +257,7 @@ def simulate_partitions(
         yield replace(split, frozen_ms=frozen_ms or 0)
     for link in range(world.links):
         if sum((name, link) not in state.pulled for name in state.members) > 1:  # Skip links that have already failed.
-            split = _PartitionSimulation(config, quorum, state, state.members[0]).lose_link(link)
+            split = _PartitionSimulation(config, quorum, state, state.members[0]).simulate_link_loss(link)
             number = sorted({number for node in config.nodelist for number, _ in node.addresses})[link]
             yield replace(split, addresses=tuple(filter(None, (dict(node.addresses).get(number) for node in config.nodelist))))
 
@@ -289,11 +289,11 @@ class _PartitionSimulation(RehearsalWorld):
         if unknown := [name for name in state.members if name not in self._nodes]:
             raise Refused(error("rehearse.nodes", f"{unknown[0]} is a member, but corosync.conf does not list it"))
         self.boot_and_configure()
-        self._set_up_state(state)
+        self._reproduce_existing_faults(state)
 
-    def _set_up_state(self, state: MembershipSimulationInput) -> None:
+    def _reproduce_existing_faults(self, state: MembershipSimulationInput) -> None:
         for name, link in state.pulled:
-            self._cut(self._nodes[name], link)
+            self._disconnect_node_from_link(self._nodes[name], link)
         if self.device is not None and not state.has_third_vote:
             self.device.stop()
         for name in [name for name in self._nodes if name not in state.members]:
@@ -308,9 +308,9 @@ class _PartitionSimulation(RehearsalWorld):
             self._lost_us.setdefault(node, self.now_us)
         super().deliver_to_manager(host, event)
 
-    def _send(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
+    def _send_datagram(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
         self._sent_us[host.id] = self.now_us
-        super()._send(host, target, sent)
+        super()._send_datagram(host, target, sent)
 
     def _run_until_halfway_between_heartbeats(self, node: NodeId) -> None:
         """Advance the simulation to halfway between two heartbeats of `node`.
@@ -321,7 +321,7 @@ class _PartitionSimulation(RehearsalWorld):
         interval_us = self.times.heartbeat_us
         self.run((self._sent_us.get(node, self.now_us) + interval_us // 2 - self.now_us) % interval_us)
 
-    def lose_host(self, name: str) -> PartitionsAfterFault:
+    def simulate_host_loss(self, name: str) -> PartitionsAfterFault:
         self._run_until_halfway_between_heartbeats(self._nodes[name])
         node, begun_us = self._nodes[name], self.now_us
         was_holder = all(record.places == (name,) for record in self.records.values())
@@ -347,17 +347,17 @@ class _PartitionSimulation(RehearsalWorld):
         begun_us = self.now_us
         self.pause_processes(self._nodes[name])
         while self.now_us < begun_us + self._rest_us and set(self.records["address"].places) <= {name}:
-            self.run(FREEZE_STEP_US)
+            self.run(FROZEN_NODE_SIMULATION_STEP_US)
             self.update_service_records()
         return (self.now_us - begun_us) // US_PER_MS
 
-    def lose_link(self, link: int) -> PartitionsAfterFault:
+    def simulate_link_loss(self, link: int) -> PartitionsAfterFault:
         for node in self.hosts:
-            self._cut(node, link)
+            self._disconnect_node_from_link(node, link)
         self.run(self._rest_us)
         return PartitionsAfterFault(NETWORK, str(link), self._partitions())
 
-    def _cut(self, node: NodeId, link: int) -> None:
+    def _disconnect_node_from_link(self, node: NodeId, link: int) -> None:
         """Cut a node's cluster traffic on one link. Clients can still reach every node."""
         for other in self.hosts:
             if other != node:

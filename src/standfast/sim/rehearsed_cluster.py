@@ -96,7 +96,7 @@ def rehearsed_cluster(
 
     ids = {node.id: NodeId(position + 1) for position, node in enumerate(nodelist)}
     notes: list[str] = []
-    called = _node_names_by_id(config, root, names, notes)
+    called = _node_names_in_nodelist_order(config, root, names, notes)
     named = {ids[node.id]: name for node, name in zip(nodelist, called, strict=True)}
     tie = quorum.auto_tie_breaker_node
     if isinstance(tie, tuple):
@@ -106,7 +106,7 @@ def rehearsed_cluster(
     if configuration is None:
         raise Refused(error("rehearse.cib", "the CIB has no configuration", "", "cibadmin -Q > FILE"))
 
-    services = _services(configuration)
+    services = _services_of_configuration(configuration)
     _assign_simulated_node_ids(configuration, named, notes)
     _add_promotion_scores(configuration, services, notes)
     _add_fencing_notes(configuration, quorum, notes)
@@ -120,14 +120,14 @@ def rehearsed_cluster(
         quorum=quorum,
         times=timeouts_from_config(config),
         policy=_cluster_option_value(configuration, "no-quorum-policy", "stop"),
-        shared=any(_shares_subnet_with_link(service, rings) for service in services if service.address) or links == 1,
+        shared=any(_is_in_cluster_link_subnet(service, rings) for service in services if service.address) or links == 1,
         services=services,
         configuration=etree.tostring(configuration, encoding="unicode"),
         notes=tuple(notes),
     )
 
 
-def with_third_vote(cluster: RehearsedCluster) -> RehearsedCluster:
+def with_quorum_device(cluster: RehearsedCluster) -> RehearsedCluster:
     """Return a copy of the cluster with a quorum device added (see docs/third-vote.md).
 
     Raise Refused if the cluster does not have exactly two nodes, or already has a quorum device.
@@ -178,7 +178,7 @@ def _set_option(configuration: etree._Element, name: str, value: str) -> None:
     etree.SubElement(pairs, "nvpair", id=f"rehearsed-{name}", name=name, value=value)
 
 
-def _services(configuration: etree._Element) -> tuple[Service, ...]:
+def _services_of_configuration(configuration: etree._Element) -> tuple[Service, ...]:
     primitives = (
         (element, _template_or_self(configuration, element)) for element in configuration.iterfind("resources//primitive")
     )
@@ -202,7 +202,9 @@ def _add_fencing_notes(configuration: etree._Element, quorum: QuorumSettings, no
         notes.append(f"{race.what}: {race.why} ({race.remedy})")
 
 
-def _node_names_by_id(config: ClusterConfig, root: etree._Element, given_names: tuple[str, ...], notes: list[str]) -> list[str]:
+def _node_names_in_nodelist_order(
+    config: ClusterConfig, root: etree._Element, given_names: tuple[str, ...], notes: list[str]
+) -> list[str]:
     nodelist = config.nodelist
     if given_names:
         if len(set(given_names)) != len(nodelist):
@@ -311,7 +313,7 @@ def _failover_ip_and_network(element: etree._Element) -> tuple[str, str]:
         return "", ""
 
 
-def _shares_subnet_with_link(service: Service, link_addresses: list[str | None]) -> bool:
+def _is_in_cluster_link_subnet(service: Service, link_addresses: list[str | None]) -> bool:
     """Return True if the failover IP `service` is in the same subnet as one of `link_addresses`, the nodes' ring0 addresses."""
     network = ip_network(service.network)
     try:

@@ -28,10 +28,10 @@ from standfast.engine.quorum.qnetd_messages import (
     Ring,
     ServerError,
     Vote,
+    decode_ring_id,
     encode_message,
     encode_ring_option,
     read_options,
-    read_ring,
 )
 from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership
 from standfast.sim.simulated_engine import EngineHost, SimulationWorld
@@ -114,18 +114,18 @@ class SimulatedQuorumDevice:
             self._world.at(10 * US_PER_MS, lambda: self._process_client_queue(node))
             return
         client = self._clients[node]
-        effects = client.step(host.local_us(self._world.now_us), inbox.popleft())
+        effects = client.step(host.to_host_time_us(self._world.now_us), inbox.popleft())
         client.check()
         for effect in effects:
-            self._perform(host, host.life, effect)
+            self._perform_client_effect(host, host.life, effect)
 
-    def _perform(self, host: EngineHost, incarnation: int, effect: qnetd.ClientEffect) -> None:
+    def _perform_client_effect(self, host: EngineHost, incarnation: int, effect: qnetd.ClientEffect) -> None:
         match effect:
             case ThirdVoteAnswer():
                 self._world.give(host.id, effect)
             case SetTimer(at_us):
                 number = self._timers[host.id] = self._timers.get(host.id, 0) + 1
-                delay_us = max(0, host.world_us(at_us) - self._world.now_us)
+                delay_us = max(0, host.to_simulation_time_us(at_us) - self._world.now_us)
                 self._world.at(delay_us, lambda: self._on_timer(host.id, incarnation, number))
             case qnetd.Connect():
                 self._connect(host, incarnation)
@@ -133,7 +133,7 @@ class SimulatedQuorumDevice:
                 line = self._lines.get(host.id)
                 # If the connection is gone, drop the data. An event that reports the loss is already on its way to the client.
                 if line is not None:
-                    self._send(line.up, data, lambda: self._deliver_next_data_to_server(line))
+                    self._send_after_network_delay(line.up, data, lambda: self._deliver_next_data_to_server(line))
             case qnetd.Disconnect():
                 self._close_connection(host.id)
             case LogReport(report):
@@ -147,7 +147,7 @@ class SimulatedQuorumDevice:
 
     # ---- connections ----
 
-    def _send(self, queue: deque[bytes | None], data: bytes | None, on_arrival: Callable[[], None]) -> None:
+    def _send_after_network_delay(self, queue: deque[bytes | None], data: bytes | None, on_arrival: Callable[[], None]) -> None:
         queue.append(data)
         self._world.at(self.delay_us, on_arrival)
 
@@ -156,7 +156,7 @@ class SimulatedQuorumDevice:
         if line is not None:
             line.is_closed_by_client = True
             if is_powered:
-                self._send(line.up, None, lambda: self._deliver_next_data_to_server(line))
+                self._send_after_network_delay(line.up, None, lambda: self._deliver_next_data_to_server(line))
 
     def _connect(self, host: EngineHost, incarnation: int) -> None:
         self._number += 1
@@ -198,7 +198,7 @@ class SimulatedQuorumDevice:
     def _send_to_clients(self, messages: list[tuple[int, bytes]]) -> None:
         for number, data in messages:
             line = self._open[number]
-            self._send(line.down, data, partial(self._deliver_next_data_to_client, line))
+            self._send_after_network_delay(line.down, data, partial(self._deliver_next_data_to_client, line))
 
     def _deliver_next_data_to_client(self, connection: SimulatedConnection) -> None:
         if connection.is_closed_by_client:
@@ -222,7 +222,7 @@ class SimulatedQuorumDevice:
         if self.server is not None:
             for number in self.server.timed_out_connections(self._world.now_us):
                 line = self._open.pop(number)
-                self._send(line.down, None, partial(self._deliver_next_data_to_client, line))
+                self._send_after_network_delay(line.down, None, partial(self._deliver_next_data_to_client, line))
                 self._send_to_clients(self.server.on_connection_lost(number))
         self._world.at(TIMEOUT_CHECK_INTERVAL_US, self._close_timed_out_connections)
 
@@ -230,7 +230,7 @@ class SimulatedQuorumDevice:
         """Stop the server, and close all its connections."""
         self.server = None
         for line in self._open.values():
-            self._send(line.down, None, partial(self._deliver_next_data_to_client, line))
+            self._send_after_network_delay(line.down, None, partial(self._deliver_next_data_to_client, line))
         self._open.clear()
 
     def start(self, *, is_old: bool = False) -> None:
@@ -239,16 +239,16 @@ class SimulatedQuorumDevice:
             self.server = SimulatedQnetd(is_old=is_old)
 
 
-ALL_MESSAGES = b"".join(n.to_bytes(2, "big") for n in MessageKind)
-ALL_OPTIONS = b"".join(n.to_bytes(2, "big") for n in Option)
-ALGORITHMS = b"".join(n.to_bytes(2, "big") for n in range(4))
+ENCODED_SUPPORTED_MESSAGES = b"".join(n.to_bytes(2, "big") for n in MessageKind)
+ENCODED_SUPPORTED_OPTIONS = b"".join(n.to_bytes(2, "big") for n in Option)
+ENCODED_SUPPORTED_ALGORITHMS = b"".join(n.to_bytes(2, "big") for n in range(4))
 MESSAGE_BYTES_MAX = (1 << 15).to_bytes(4, "big")
 LOWEST, HIGHEST = 1, 2
 V3_0_TIMEOUT_CHECK_INTERVAL_US = 10 * US_PER_S
 
 
 @dataclass(slots=True)
-class Client:
+class QnetdClientState:
     """The server's state for one client connection."""
 
     number: int
@@ -278,7 +278,7 @@ class SimulatedQnetd:
         That version also lacks the option KEEP_ACTIVE, with which a tie goes to the partition that already has the vote.
         """
         self._is_old, self._looked_us = is_old, 0
-        self.clients: dict[int, Client] = {}
+        self.clients: dict[int, QnetdClientState] = {}
         self._active: tuple[int, ...] = ()
         self._is_telling_losers = False
         self._out: list[tuple[int, bytes]] = []
@@ -286,7 +286,7 @@ class SimulatedQnetd:
     # ---- connections -------------------------------------------------------------------------------------------------
 
     def on_connection_opened(self, now_us: int, connection_id: int) -> None:
-        self.clients[connection_id] = Client(connection_id, heard_us=now_us)
+        self.clients[connection_id] = QnetdClientState(connection_id, heard_us=now_us)
 
     def on_connection_lost(self, connection_id: int) -> list[tuple[int, bytes]]:
         """Handle a closed connection, and return the (connection, bytes) to send to the remaining clients."""
@@ -328,12 +328,12 @@ class SimulatedQnetd:
         out, self._out = self._out, []
         return out
 
-    def _send_to_client(self, client: Client, data: bytes) -> None:
+    def _send_to_client(self, client: QnetdClientState, data: bytes) -> None:
         self._out.append((client.number, data))
 
     # ---- messages ----------------------------------------------------------------------------------------------------
 
-    def _on_message(self, client: Client, kind: MessageKind, body: bytes) -> None:
+    def _on_message(self, client: QnetdClientState, kind: MessageKind, body: bytes) -> None:
         options = read_options(body)
         given = dict(options)
         number = int.from_bytes(given[Option.NUMBER], "big")
@@ -358,29 +358,35 @@ class SimulatedQnetd:
             case _:
                 raise AssertionError(f"a client of ours does not send {kind.name}")
 
-    def _on_init(self, client: Client, message_number: int, options: dict[int, bytes]) -> None:
+    def _on_init(self, client: QnetdClientState, message_number: int, options: dict[int, bytes]) -> None:
         node = int.from_bytes(options[Option.NODE], "big")
         if any(other.node == node for other in self.clients.values()):
             code = ServerError.DUPLICATE_NODE
         else:
             code, client.node = ServerError.NONE, node
-            client.ring = read_ring(options[Option.RING])
+            client.ring = decode_ring_id(options[Option.RING])
             client.silence_us_max = int.from_bytes(options[Option.HEARTBEAT], "big") * US_PER_MS * 3 // 2
             breaker = Reader(options[Option.TIE_BREAKER])
             client.tie_breaker = breaker.u8("mode"), breaker.u32("node")
-        known = ALL_OPTIONS.removesuffix(Option.KEEP_ACTIVE.to_bytes(2, "big")) if self._is_old else ALL_OPTIONS
+        known = (
+            ENCODED_SUPPORTED_OPTIONS.removesuffix(Option.KEEP_ACTIVE.to_bytes(2, "big"))
+            if self._is_old
+            else ENCODED_SUPPORTED_OPTIONS
+        )
         answer = (
-            Writer().u16(Option.ERROR).u16(2).u16(code).u16(Option.MESSAGES).u16(len(ALL_MESSAGES)).raw(ALL_MESSAGES)
+            Writer().u16(Option.ERROR).u16(2).u16(code).u16(Option.MESSAGES).u16(len(ENCODED_SUPPORTED_MESSAGES)).raw(ENCODED_SUPPORTED_MESSAGES)
             .u16(Option.OPTIONS).u16(len(known)).raw(known).u16(Option.NUMBER).u16(4).u32(message_number)
             .u16(Option.REQUEST_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX).u16(Option.REPLY_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX)
-            .u16(Option.ALGORITHMS).u16(len(ALGORITHMS)).raw(ALGORITHMS).done()
+            .u16(Option.ALGORITHMS).u16(len(ENCODED_SUPPORTED_ALGORITHMS)).raw(ENCODED_SUPPORTED_ALGORITHMS).done()
         )  # fmt: skip
         self._send_to_client(client, Writer().u16(MessageKind.INIT_REPLY).u32(len(answer)).raw(answer).done())
 
-    def _on_node_list(self, client: Client, message_number: int, options: dict[int, bytes], nodes: tuple[int, ...]) -> None:
+    def _on_node_list(
+        self, client: QnetdClientState, message_number: int, options: dict[int, bytes], nodes: tuple[int, ...]
+    ) -> None:
         kind, vote = NodeListKind(options[Option.LIST_KIND][0]), Vote.ASK_LATER
         if kind is NodeListKind.MEMBERSHIP:
-            client.ring, client.members = read_ring(options[Option.RING]), nodes
+            client.ring, client.members = decode_ring_id(options[Option.RING]), nodes
             client.heuristics = options.get(Option.HEURISTICS, b"\0")[0]
             vote = Vote.NO_CHANGE if self._run_ffsplit() else Vote.WAIT
         else:
@@ -407,7 +413,7 @@ class SimulatedQnetd:
                 if other.ring != client.ring or set(client.members) - set(other.members):
                     return False
 
-        best: Client | None = None
+        best: QnetdClientState | None = None
         for client in clients:
             if client.members and client.configured and self._is_better_partition(client, best, by_node):
                 best = client
@@ -420,13 +426,15 @@ class SimulatedQnetd:
             self._grant_vote_to_winners()
         return True
 
-    def _is_better_partition(self, candidate: Client, best: Client | None, by_node: dict[int, Client]) -> bool:
+    def _is_better_partition(
+        self, candidate: QnetdClientState, best: QnetdClientState | None, by_node: dict[int, QnetdClientState]
+    ) -> bool:
         if 2 * len(candidate.members) != len(candidate.configured):
             return 2 * len(candidate.members) > len(candidate.configured)
         if best is None:
             return True
 
-        def score(client: Client) -> tuple[int, int]:
+        def score(client: QnetdClientState) -> tuple[int, int]:
             there = [by_node[node] for node in client.members if node in by_node]
             worth = {Heuristics.PASSED: 1, Heuristics.FAILED: -1}
             return len(there) + sum(worth.get(Heuristics(other.heuristics), 0) for other in there), len(there)
@@ -457,7 +465,7 @@ class SimulatedQnetd:
         self._is_telling_losers = False
         self._send_vote(Vote.ACK)
 
-    def _on_vote_info_reply(self, client: Client, message_number: int) -> None:
+    def _on_vote_info_reply(self, client: QnetdClientState, message_number: int) -> None:
         if message_number != client.votes_sent:
             return
         client.to_tell = Vote.UNDEFINED

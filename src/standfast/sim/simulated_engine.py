@@ -56,15 +56,15 @@ class EngineHost:
         """True if the engine process exists, even if it is paused."""
         return self.engine is not None
 
-    def local_us(self, world_us: int) -> int:
+    def to_host_time_us(self, world_us: int) -> int:
         return world_us + self.clock_us + (world_us * self.ppm // MILLION if self.ppm else 0)
 
-    def world_us(self, local_us: int) -> int:
+    def to_simulation_time_us(self, local_us: int) -> int:
         """Convert a time on this host's own clock to the simulation's global time, rounding up."""
         if not self.ppm:
             return local_us - self.clock_us
         at_us = (local_us - self.clock_us) * MILLION // (MILLION + self.ppm)
-        while self.local_us(at_us) < local_us:
+        while self.to_host_time_us(at_us) < local_us:
             at_us += 1
         return at_us
 

@@ -30,11 +30,11 @@ from standfast.client.history_source import read_history
 from standfast.compat.alert_calls import describe_alert
 from standfast.compat.date_text import ctime_text
 from standfast.history.history_text import events_text, without_duplicates
-from standfast.tools.alert_retries import TemporaryFailure, deliver, replace_invalid_utf8
+from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver, replace_invalid_utf8
 
 TLS_PORT = 465
 STARTTLS_PORT = 587
-EVENTS_SHOWN = 10
+HISTORY_EVENTS_PER_MAIL = 10
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -71,7 +71,7 @@ def _submit_to_smtp_server(message: EmailMessage, environment: Mapping[str, str]
     except UnicodeError:
         raise Refused(error("alert.mail", what, "the host, user or password has invalid characters", remedy)) from None
     except OSError as fault:
-        failure = TemporaryFailure if _is_temporary_smtp_error(fault) else Refused
+        failure = TemporaryDeliveryFailure if _is_temporary_smtp_error(fault) else Refused
         raise failure(error("alert.mail", what, str(fault), remedy)) from fault
     if refused:
         raise Refused(error("alert.mail", f"{host}:{port} does not accept mail for {', '.join(refused)}", "", remedy))
@@ -115,10 +115,10 @@ def _last_events() -> str:
     """Return the latest events as `crm history` prints them, or "" if the manager does not answer quickly."""
     try:
         with Connection("manager", timeout_s=2.0) as manager:
-            entries = without_duplicates(read_history(manager.call, limit=5 * EVENTS_SHOWN))
+            entries = without_duplicates(read_history(manager.call, limit=5 * HISTORY_EVENTS_PER_MAIL))
     except (Refused, OSError, ValueError):
         return ""
-    return events_text(entries[-EVENTS_SHOWN:], lambda at_us: ctime_text(at_us // US_PER_S))
+    return events_text(entries[-HISTORY_EVENTS_PER_MAIL:], lambda at_us: ctime_text(at_us // US_PER_S))
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 DEFAULT_VRRP_PRIORITY = "100"
-MANAGER_TIMEOUT_S = 2.0
+MANAGER_REPLY_TIMEOUT_S = 2.0
 BOOT_SETTLE_TIMEOUT_S = 20.0
 """How long to wait for the cluster to settle after this host boots. It must stay below an alert agent's timeout of 30 s."""
 
@@ -87,7 +87,7 @@ def _state_after_boot(environment: Mapping[str, str]) -> str:
     from standfast.client.daemon_connection import Connection
 
     try:
-        with Connection("manager", timeout_s=BOOT_SETTLE_TIMEOUT_S + MANAGER_TIMEOUT_S) as manager:
+        with Connection("manager", timeout_s=BOOT_SETTLE_TIMEOUT_S + MANAGER_REPLY_TIMEOUT_S) as manager:
             if manager.call("status")["local_node"] != environment.get("CRM_alert_node"):
                 return ""
             manager.call("wait", timeout_s=BOOT_SETTLE_TIMEOUT_S)
@@ -116,7 +116,7 @@ def _state_after_stop(environment: Mapping[str, str]) -> str:
     from standfast.client.daemon_connection import Connection
 
     try:
-        with Connection("manager", timeout_s=MANAGER_TIMEOUT_S) as manager:
+        with Connection("manager", timeout_s=MANAGER_REPLY_TIMEOUT_S) as manager:
             root = etree.fromstring(manager.call("cib.query")["xml"].encode())
     except (Refused, OSError):
         return "BACKUP"

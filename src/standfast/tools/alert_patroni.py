@@ -89,7 +89,7 @@ def _handle_alert(environment: Mapping[str, str]) -> None:
             (each for each in _query_resources_section().iter("primitive") if each.get("id") == environment["resource"]), None
         )
         time.sleep(failover_ip_lifetime_s(address) + IP_LEASE_EXPIRY_MARGIN_S)
-        if _is_lost_host_unable_to_serve(node, environment["resource"]):
+        if _has_lost_host_surely_dropped_ip(node, environment["resource"]):
             _release_leader_key(environment, config, node)
 
 
@@ -137,7 +137,7 @@ def is_node_online_or_to_be_fenced(node: str, status: Mapping[str, Any]) -> bool
     return is_back or dict(status["situation"]["options"]).get("fencing-enabled") == "true"
 
 
-def why_host_might_still_serve(node: str, resource: str, status: Mapping[str, Any], quorum: Mapping[str, Any]) -> str:
+def why_host_might_still_hold_ip(node: str, resource: str, status: Mapping[str, Any], quorum: Mapping[str, Any]) -> str:
     """Return the reason why the lost host `node` might still hold the failover IP `resource`, or "" if it certainly cannot."""
     options = dict(status["situation"]["options"])
     if resource not in _managed_resource_ids(status["situation"]["resources"]):
@@ -173,12 +173,12 @@ def _query_resources_section() -> etree._Element:
         return etree.fromstring(manager.call("cib.query", scope="resources")["xml"].encode())
 
 
-def _is_lost_host_unable_to_serve(node: str, resource: str) -> bool:
+def _has_lost_host_surely_dropped_ip(node: str, resource: str) -> bool:
     with Connection("manager", timeout_s=5.0) as manager, Connection("engine", timeout_s=5.0) as engine:
         status, quorum = manager.call("status"), engine.call("engine.status")["status"]["quorum"]
     if is_node_online_or_to_be_fenced(node, status):
         return False
-    if why := why_host_might_still_serve(node, resource, status, quorum):
+    if why := why_host_might_still_hold_ip(node, resource, status, quorum):
         raise Refused(error("patroni.unsure", f"Patroni waits for its ttl before it replaces {node}", why))
     return True
 

@@ -13,12 +13,12 @@ DELIVERY_TIMEOUT_S = 25.0
 """All attempts should end within this time, because the manager kills an alert agent after 30 s by default."""
 
 
-class TemporaryFailure(Refused):
+class TemporaryDeliveryFailure(Refused):
     """A delivery failed in a way that another attempt may overcome."""
 
 
 def deliver(attempt: Callable[[float], None]) -> None:
-    """Deliver an alert by calling `attempt`, and retry after a pause if that raises TemporaryFailure.
+    """Deliver an alert by calling `attempt`, and retry after a pause if that raises TemporaryDeliveryFailure.
 
     `attempt` gets its timeout in seconds as its argument. Raise Refused if it fails permanently or too often.
     """
@@ -26,7 +26,7 @@ def deliver(attempt: Callable[[float], None]) -> None:
     for pause_s in (*PAUSES_S, None):
         try:
             attempt(min(ATTEMPT_TIMEOUT_S, max(1.0, end_s - time.monotonic())))
-        except TemporaryFailure:
+        except TemporaryDeliveryFailure:
             if pause_s is None or time.monotonic() + pause_s >= end_s:
                 raise
             time.sleep(pause_s)

@@ -23,10 +23,10 @@ from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
-from standfast.base.secret_values import ALERT_RECIPIENT_NAME, masked_value
+from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, masked_value
 from standfast.cli.tool_runner import run_alert_agent
 from standfast.compat.alert_calls import describe_alert
-from standfast.tools.alert_retries import TemporaryFailure, deliver, replace_invalid_utf8
+from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver, replace_invalid_utf8
 
 ALERT_VARIABLE_PREFIX = "CRM_alert_"
 
@@ -103,16 +103,16 @@ def _send_request(request: urllib.request.Request, host: str, timeout_s: float) 
         answer.close()
         status = f"HTTP Error {answer.code}"
         if location := answer.headers.get("Location"):
-            other = masked_value(ALERT_RECIPIENT_NAME, location) if "://" in location else "another path"
+            other = masked_value(ALERT_RECIPIENT_SETTING_NAME, location) if "://" in location else "another path"
             why = f"{status}, a redirect to {other}"
             raise Refused(error("alert.webhook", what, why, "make the final URL the alert's recipient")) from None
         is_busy = answer.code in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
-        failure = TemporaryFailure if is_busy or answer.code >= HTTPStatus.INTERNAL_SERVER_ERROR else Refused
+        failure = TemporaryDeliveryFailure if is_busy or answer.code >= HTTPStatus.INTERNAL_SERVER_ERROR else Refused
         raise failure(error("alert.webhook", what, status, "try it with curl")) from None
     except (http.client.InvalidURL, ValueError):
         raise Refused(error("alert.url", what, "the URL is invalid", "correct the alert's recipient")) from None
     except (OSError, http.client.HTTPException) as fault:
-        raise TemporaryFailure(error("alert.webhook", what, str(fault), "try it with curl")) from None
+        raise TemporaryDeliveryFailure(error("alert.webhook", what, str(fault), "try it with curl")) from None
 
 
 if __name__ == "__main__":

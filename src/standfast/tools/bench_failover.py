@@ -70,7 +70,7 @@ def _bench_engines(runs: int, *, is_json: bool) -> int:
     if is_json:
         _print_json("engine", runs, results=rows, left_out=left_out)
     else:
-        _print_engines(rows)
+        _print_engine_benchmark_table(rows)
         for reason in left_out.values():
             _log(reason)
     return 0
@@ -108,7 +108,7 @@ def _measure_message_burst(cluster: EngineCluster, sender: Client, burst_argumen
     return sender.filled[-1]
 
 
-def _print_engines(rows: Sequence[Row]) -> None:
+def _print_engine_benchmark_table(rows: Sequence[Row]) -> None:
     table = Table(title="Ordered messages, one sender: messages/s (latency: median, 99th percentile)")
     table.add_column("members", justify="right")
     table.add_column("bytes", justify="right")
@@ -118,13 +118,14 @@ def _print_engines(rows: Sequence[Row]) -> None:
     for members in BENCHMARK_CLUSTER_SIZES:
         for size, _ in THROUGHPUT_CASES:
             cells = [
-                _median_cell([r for r in rows if (r["engine"], r["members"], r["bytes"]) == (e, members, size)]) for e in present
+                _format_median_throughput([r for r in rows if (r["engine"], r["members"], r["bytes"]) == (e, members, size)])
+                for e in present
             ]
             table.add_row(str(members), str(size), *cells)
     _make_console(110).print(table)
 
 
-def _median_cell(rows: Sequence[Row]) -> str:
+def _format_median_throughput(rows: Sequence[Row]) -> str:
     if not rows:
         return "-"
     middle = sorted(rows, key=lambda row: row["per_s"])[len(rows) // 2]
@@ -134,7 +135,7 @@ def _median_cell(rows: Sequence[Row]) -> str:
 NODES_MAX = 16
 """The most nodes that the benchmark starts, limited by the lab network's addresses and a typical machine's memory."""
 
-MEMBERSHIP_FAULTS = ("silent", "killed")
+NODE_LOSS_FAULT_KINDS = ("silent", "killed")
 NODE_LOSS_GOAL_S = 1.0
 START_S, NEW_VIEW_S, BACK_S, SETTLE_S = 120.0, 30.0, 120.0, 3.0
 TOKEN_MS, COEFFICIENT_MS, CONSENSUS = 3000, 650, 1.2
@@ -155,7 +156,7 @@ def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
         started_s = cluster.agree(*cluster.names, timeout_s=START_S)
         _log(f"{nodes} nodes have one view {started_s:.1f} s after the last was started")
         for run in range(runs):
-            for number, fault in enumerate(MEMBERSHIP_FAULTS):
+            for number, fault in enumerate(NODE_LOSS_FAULT_KINDS):
                 victim = cluster.names[(2 * run + number) % nodes]
                 time.sleep(SETTLE_S)
                 took_s = _measure_node_loss(cluster, victim, fault)
@@ -164,8 +165,8 @@ def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     if is_json:
         _print_json("membership", runs, corosync_seconds=_corosync_detection_s(nodes), results=rows)
     else:
-        _print_membership(rows, nodes)
-    return int(any(statistics.median(_detection_times(rows, fault)) > NODE_LOSS_GOAL_S for fault in MEMBERSHIP_FAULTS))
+        _print_node_loss_detection_table(rows, nodes)
+    return int(any(statistics.median(_detection_times(rows, fault)) > NODE_LOSS_GOAL_S for fault in NODE_LOSS_FAULT_KINDS))
 
 
 def _measure_node_loss(cluster: EngineCluster, failed_node: str, fault: str) -> float:
@@ -196,9 +197,9 @@ def _detection_times(rows: list[Row], fault: str) -> list[float]:
     return [row["seconds"] for row in rows if row["fault"] == fault]
 
 
-def _print_membership(rows: list[Row], nodes: int) -> None:
+def _print_node_loss_detection_table(rows: list[Row], nodes: int) -> None:
     table = Table("one of so many hosts", "is", "median", "worst", "runs", "goal", "Corosync, by its formula")
-    for fault in MEMBERSHIP_FAULTS:
+    for fault in NODE_LOSS_FAULT_KINDS:
         times = _detection_times(rows, fault)
         middle, worst = f"{statistics.median(times) * 1000:.0f} ms", f"{max(times) * 1000:.0f} ms"
         table.add_row(
@@ -246,7 +247,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return EXIT_INTERRUPTED
 
     if options.json:
-        sys.stdout.write(json.dumps(as_json(values, failures, missing, options.runs or RUNS), indent=1) + "\n")
+        sys.stdout.write(json.dumps(failover_results_as_json(values, failures, missing, options.runs or RUNS), indent=1) + "\n")
     else:
         _print_results(values, kinds, failures)
 
@@ -322,7 +323,7 @@ def _stacks_with_default_settings(stack_classes: list[type[Stack]]) -> list[type
     return [kind for kind in stack_classes if kind.name in STACKS]
 
 
-def as_json(values: Values, failures: list[str], missing: dict[str, str], runs: int) -> dict[str, Any]:
+def failover_results_as_json(values: Values, failures: list[str], missing: dict[str, str], runs: int) -> dict[str, Any]:
     """Return the results as JSON, with one entry for each stack and measure that holds the median and all values."""
     rows = [
         {
@@ -375,7 +376,7 @@ def _print_results(values: Values, stack_classes: list[type[Stack]], failures: l
     console = _make_console(120)
     tables = [_default_settings_results_table(values, _stacks_with_default_settings(stack_classes))]
     if stack_classes != _stacks_with_default_settings(stack_classes):
-        tables += (_all_stacks_table(values, stack_classes), _ratios_table(values))
+        tables += (_all_stacks_table(values, stack_classes), _outage_ratios_table(values))
     for table in tables:
         if table.row_count:
             console.print(table)
@@ -387,11 +388,11 @@ def _all_stacks_table(values: Values, stack_classes: list[type[Stack]]) -> Table
     measures = [m for m in MEASURES if m.key in (*FAULTS_IN_TURNS, "idle") and any(key == m.key for _, key in values)]
     table = Table("stack, tolerated silence", *(m.title for m in measures), title="Defaults and tuned: medians (all values)")
     for kind in stack_classes if measures else ():
-        table.add_row(kind.title, *(_table_cell(m, values.get((kind.name, m.key), [])) for m in measures))
+        table.add_row(kind.title, *(_format_median_and_values(m, values.get((kind.name, m.key), [])) for m in measures))
     return table
 
 
-def _ratios_table(values: Values) -> Table:
+def _outage_ratios_table(values: Values) -> Table:
     titles = {m.key: m.title for m in MEASURES}
     table = Table("outage", "tolerated silence", "ratio", "goal", "", title="Standfast's median divided by keepalived's")
     for each in outage_ratios(values):
@@ -422,7 +423,7 @@ def _default_settings_results_table(values: Values, stack_classes: list[type[Sta
             continue
         ours = values.get((STANDFAST_STACK_NAME, m.key), [])
         verdict = "" if m.goal is None or not ours else _format_goal_result(is_reached=not is_goal_missed(m, ours))
-        cells = [_table_cell(m, values.get((kind.name, m.key), [])) for kind in stack_classes]
+        cells = [_format_median_and_values(m, values.get((kind.name, m.key), [])) for kind in stack_classes]
         table.add_row(m.title, *cells, "" if m.goal is None else format_value(m, m.goal), verdict)
     return table
 
@@ -438,7 +439,7 @@ def format_value(measure: Measure, value: float | None) -> str:
     return f"{value * 1000:.0f} ms" if value < 1 else f"{value:.2f} s"
 
 
-def _table_cell(measure: Measure, values: Sequence[float | None]) -> str:
+def _format_median_and_values(measure: Measure, values: Sequence[float | None]) -> str:
     if not values:
         return "-"
     every = "" if len(values) == 1 else f" [dim]({', '.join(format_value(measure, value) for value in values)})[/dim]"

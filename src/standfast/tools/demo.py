@@ -87,7 +87,7 @@ def _run_demo(options: argparse.Namespace) -> int:
         with screen if is_live else contextlib.nullcontext():
             is_ok = demonstration.play()
         if is_json:
-            sys.stdout.write(json.dumps(as_json(demonstration), indent=1) + "\n")
+            sys.stdout.write(json.dumps(demo_results_as_json(demonstration), indent=1) + "\n")
         elif is_live:
             console.print(summary_that_fits_terminal(demonstration, console))
         else:
@@ -127,7 +127,7 @@ def format_outage(outage_s: float) -> str:
     return f"{outage_s * 1000:.0f} ms" if outage_s < 1 else f"{outage_s:.2f} s"
 
 
-def as_json(demonstration: Demonstration) -> dict[str, Any]:
+def demo_results_as_json(demonstration: Demonstration) -> dict[str, Any]:
     """Return the demo's results as a JSON object.
 
     In it, `interval_s` is how often the test client sends a request, and `outage_s` is the longest time without a reply.

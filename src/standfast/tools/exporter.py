@@ -92,14 +92,14 @@ def _run_exporter(argv: Sequence[str]) -> int:
     ended = threading.Event()
     for sign in (signal.SIGTERM, signal.SIGINT):
         signal.signal(sign, lambda *_: ended.set())
-    server = _serve(host, port, registry)
+    server = _start_metrics_server(host, port, registry)
     ended.wait()
     server.shutdown()
     server.server_close()
     return 0
 
 
-def _serve(host: str, port: int, registry: CollectorRegistry) -> WSGIServer:
+def _start_metrics_server(host: str, port: int, registry: CollectorRegistry) -> WSGIServer:
     """Start the HTTP server on `host`, or on all IPv6 and IPv4 addresses if it is empty. Raise Refused if it cannot listen."""
     fault = None
     for place in (host,) if host else ALL_ADDRESSES:
@@ -159,7 +159,7 @@ class ClusterCollector:
 
     @staticmethod
     def _pacemaker_metrics() -> list[MetricFamily]:
-        with _connect("manager") as manager:
+        with _connect_to_daemon("manager") as manager:
             status = manager.call("status")
             cib = manager.call("cib.query", scope="constraints")["xml"]
         text = render_xml(status, "crm_mon --output-as=xml")
@@ -172,7 +172,7 @@ class ClusterCollector:
         ]
 
     def _history_metrics(self) -> list[MetricFamily]:
-        with _connect("manager") as manager:
+        with _connect_to_daemon("manager") as manager:
             entries = replay_placements(read_history(manager.call))
             local = str(manager.call("node.local")["name"])
         now_us = time.time_ns() // 1000
@@ -212,7 +212,7 @@ class _CollectorThread(threading.Thread):
         self.seconds = time.monotonic() - begun_s
 
 
-def _connect(daemon: str) -> Connection:
+def _connect_to_daemon(daemon: str) -> Connection:
     """Connect to a daemon through its read-only socket if this user may, otherwise through the normal haclient socket."""
     may_watch = os.access(os.path.join(RUN_DIR, f"{daemon}-watch.sock"), os.W_OK)
     return Connection(f"{daemon}-watch" if may_watch else daemon, timeout_s=DAEMON_TIMEOUT_S)
@@ -279,7 +279,7 @@ def _manager_metrics() -> list[MetricFamily]:
     They show how often a failover IP's lifetime was renewed late, how many operations are queued, and how long the manager
     takes to sync its journal to disk.
     """
-    with _connect("manager") as manager:
+    with _connect_to_daemon("manager") as manager:
         figures = manager.call("node.figures")
     writes = figures["journal_writes"]
     bounds = [*((str(float(bound_s)), count) for bound_s, count in writes["buckets"]), ("+Inf", writes["count"])]
@@ -299,7 +299,7 @@ def _manager_metrics() -> list[MetricFamily]:
 
 
 def _corosync_metrics() -> list[MetricFamily]:
-    with _connect("engine") as engine:
+    with _connect_to_daemon("engine") as engine:
         status: dict[str, Any] = engine.call("engine.status")["status"]
     others = [peer for peer in status["peers"] if peer["node"] != status["local"]]
     figures = {

@@ -1,4 +1,4 @@
-"""`fence_openstack` is Standfast's own fence agent for servers in an OpenStack cloud.
+"""`fence_openstack` is Standfast's own fence agent for servers in an OpenStackNodeMachine cloud.
 
 It implements FenceAgentAPI, and takes name=value lines on stdin or command-line options. This module finds the credentials and
 makes the HTTP calls that openstack/fence_server.py requests. It never prints a password.
@@ -19,12 +19,12 @@ from standfast.base.input_limits import read_all_within_limit
 from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import run_fence_agent, say
 from standfast.openstack.fence_server import NAME, FenceResult, FenceSettings, SendRequests, fence, metadata, parse_fence_settings
-from standfast.openstack.openstack_effects import HttpRequest, Reply, read_reply, request_fields
+from standfast.openstack.openstack_effects import HttpRequest, Reply, parse_worker_reply, worker_request_fields
 
 OPENRC_BYTES_MAX = 1 << 16
 PASSWORD_SCRIPT_TIMEOUT_S = 20
 PASSWORD_PLACEHOLDER = "$OS_PASSWORD_INPUT"
-"""The text that an openrc file from OpenStack's dashboard (Horizon) has in place of a password.
+"""The text that an openrc file from OpenStackNodeMachine's dashboard (Horizon) has in place of a password.
 
 Such a file prompts for the password when it is sourced.
 """
@@ -71,7 +71,7 @@ def run_fencing(settings: FenceSettings) -> FenceResult:
     with ThreadPoolExecutor(4) as threads:
 
         def call(request: HttpRequest) -> Reply:
-            return read_reply(cloud.call(request_fields(request, settings.call_timeout_ms)))
+            return parse_worker_reply(cloud.call(worker_request_fields(request, settings.call_timeout_ms)))
 
         try:
             step = next(steps)

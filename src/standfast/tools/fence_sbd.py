@@ -120,7 +120,7 @@ def _pending_fencing_by_node(disks: list[str], *, needs_all: bool) -> dict[str, 
     nodes: dict[str, bool] = {}
     failed: list[DiskOutcome] = []
     missing = len(disks) if needs_all else len(disks) // 2 + 1
-    for outcome in run_on_disks(disks, _slots_text, DISK_TIMEOUT_S):
+    for outcome in run_on_disks(disks, _slot_states_as_text, DISK_TIMEOUT_S):
         if not outcome.is_done:
             failed.append(outcome)
             continue
@@ -132,7 +132,7 @@ def _pending_fencing_by_node(disks: list[str], *, needs_all: bool) -> dict[str, 
     raise _failed_disks_error(f"{len(failed)} of {len(disks)} SBD disks cannot be read", failed)
 
 
-def _slots_text(disk: SbdDisk) -> str:
+def _slot_states_as_text(disk: SbdDisk) -> str:
     return "".join(
         f"{'-' if disk.read_mailbox(slot).message in FENCING_MESSAGES else '+'}{name}\n" for slot, name in disk.slots()
     )

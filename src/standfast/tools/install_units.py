@@ -44,7 +44,7 @@ SANDBOX_HIDDEN_FOLDERS = ("/root", "/home", "/tmp", "/var/tmp")  # noqa: S108  #
 """The folders that the sandboxed systemd units of the web interface and the exporter cannot see."""
 
 _EXEC_LINE_PATTERN = re.compile(r"^(Exec\w+=)/usr/s?bin/", re.MULTILINE)
-_UNIT_SAFE_PATH_PATTERN = re.compile(r"[\w./+-]+")
+_PATH_ALLOWED_IN_UNIT_PATTERN = re.compile(r"[\w./+-]+")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -82,9 +82,9 @@ def install(root: Path, commands_folder: Path) -> None:
     if is_packaged("standfast.service"):
         remedy = "if the engine's unit is missing: apt-get install standfast-engine"
         raise Refused(error("install.packaged", "the units come from a package or from `./run install` here", "", remedy))
-    if any(commands_folder.is_relative_to(folder) for folder in SANDBOX_HIDDEN_FOLDERS) or not _UNIT_SAFE_PATH_PATTERN.fullmatch(
-        str(commands_folder)
-    ):
+    if any(
+        commands_folder.is_relative_to(folder) for folder in SANDBOX_HIDDEN_FOLDERS
+    ) or not _PATH_ALLOWED_IN_UNIT_PATTERN.fullmatch(str(commands_folder)):
         why = "the units cannot see home or temporary folders, and take no special characters in a path"
         remedy = "install Standfast into a virtualenv such as /opt/standfast, and run this there"
         raise Refused(

@@ -28,9 +28,9 @@ from standfast.cli.option_parser import Options, option, parse_options
 from standfast.cli.tool_runner import run_tool, say
 from standfast.client import web_page
 from standfast.client.web_page import PORT, is_loopback, parse_host_and_port
-from standfast.runtime.local_host import notify_ready
+from standfast.runtime.local_host import notify_systemd_ready
 from standfast.web.page_routes import HttpServer, PageRoutes
-from standfast.web.user_access import LoggedInUser, Logins, receive_connections
+from standfast.web.user_access import LoggedInUser, LoginStore, receive_connections
 
 CONCURRENT_LOGINS_MAX = 16
 LOGIN_TIMEOUT_S = 5.0
@@ -88,7 +88,7 @@ async def serve_web_interface(
         what = f"the page is not served on {host} without TLS"
         raise Refused(error("web.tls", what, "", "crm web enable ADDRESS makes a certificate"), exit_code=EXIT_USAGE)
 
-    logins: Logins[LoggedInUser] = Logins(os.urandom, LoggedInUser.close)
+    logins: LoginStore[LoggedInUser] = LoginStore(os.urandom, LoggedInUser.close)
     server = HttpServer(PageRoutes(logins, time.monotonic, is_secure=tls is not None).answer)
     try:
         port = await server.start(host, port, tls)
@@ -101,7 +101,7 @@ async def serve_web_interface(
     shown = socket.gethostname() if host in ("0.0.0.0", "::") else f"[{host}]" if ":" in host else host  # noqa: S104
     answer = {"address": f"http{'s' if tls else ''}://{shown}:{port}/", "fingerprint": fingerprint}
     door = _LoginSocket(logins, answer)
-    notify_ready()
+    notify_systemd_ready()
     on_started(answer["address"])
     while not stop_event.is_set():
         logins.drop_expired(time.monotonic())
@@ -137,7 +137,7 @@ class _LoginSocket:
     (client/web_page.py). A user without access cannot open such a connection, so this socket can be open to every local user.
     """
 
-    def __init__(self, logins: Logins[LoggedInUser], answer: dict[str, str]) -> None:
+    def __init__(self, logins: LoginStore[LoggedInUser], answer: dict[str, str]) -> None:
         """Create the login socket and start accepting connections. Raise Refused if that fails."""
         self._logins = logins
         self._answer = answer
@@ -169,11 +169,11 @@ class _LoginSocket:
         if len(self._tasks) >= CONCURRENT_LOGINS_MAX:
             user.close()
             return
-        task = asyncio.get_running_loop().create_task(self._log_in(user))
+        task = asyncio.get_running_loop().create_task(self._handle_login_request(user))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _log_in(self, user_socket: socket.socket) -> None:
+    async def _handle_login_request(self, user_socket: socket.socket) -> None:
         with user_socket:
             user_socket.settimeout(0)
             try:

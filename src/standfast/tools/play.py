@@ -31,7 +31,7 @@ usage: standfast play [NODES]            2 to 9 hosts (default 2) on this machin
 
 Type the other commands in any terminal of the same user, or without `standfast play` at the prompt of the first.
 """
-IN_NAMESPACE_FLAG = "inside"
+INSIDE_USER_NAMESPACE_ARGUMENT = "inside"
 """An internal argument with which `standfast play` tells its re-executed self that it now runs inside the user namespace."""
 WELCOME_TEXT = """
 The failover IP 172.16.0.100 is on {holder}. Try these commands:
@@ -55,7 +55,7 @@ def _run_play_command(words: Sequence[str]) -> int:
         return 0
     if words and not words[0].isdigit():
         return run_practice_command(words, PlayCluster.find)
-    nodes, is_inside = int(words[0]) if words else 2, words[1:] == [IN_NAMESPACE_FLAG]
+    nodes, is_inside = int(words[0]) if words else 2, words[1:] == [INSIDE_USER_NAMESPACE_ARGUMENT]
     if (len(words) > 1 and not is_inside) or not 2 <= nodes <= NODES_MAX:
         raise Refused(
             error("play.usage", f"the number of hosts must be 2 to {NODES_MAX}", "", "standfast play --help"),
@@ -142,7 +142,7 @@ def _create_cluster_directory() -> None:
 def _run_practice_cluster(node_count: int) -> int:
     """Start the practice cluster, and run its prompt until the user quits."""
     place = folder()
-    enter_user_namespace([sys.executable, "-m", "standfast.tools.play", str(node_count), IN_NAMESPACE_FLAG])
+    enter_user_namespace([sys.executable, "-m", "standfast.tools.play", str(node_count), INSIDE_USER_NAMESPACE_ARGUMENT])
     if not is_possible():
         raise Refused(
             error("play.tools", "unshare and setpriv are needed", "", "apt-get install util-linux"), exit_code=EXIT_USAGE

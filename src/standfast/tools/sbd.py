@@ -28,7 +28,7 @@ from standfast.config.service_defaults import (
 from standfast.host.sbd_disk import SbdDisk
 from standfast.runtime.host_watchdog import WatchdogDevice, WatchdogInfo, find_watchdogs
 from standfast.runtime.local_host import own_node_name, read_environment_files
-from standfast.runtime.sbd_disk_tasks import DISK_TIMEOUT_S, DiskOutcome, run_on_disks, slot_of, write_message_to_disks
+from standfast.runtime.sbd_disk_tasks import DISK_TIMEOUT_S, DiskOutcome, require_node_slot, run_on_disks, write_message_to_disks
 from standfast.sbd.disk_format import SLOT_COUNT, WORDS, Header, Mailbox, Message
 
 HELP = """\
@@ -281,7 +281,7 @@ def _ping_node(call: SbdInvocation) -> bool:
     node = own if call.word(0) == "LOCAL" else call.word(0)
 
     def ping(disk: SbdDisk) -> str:
-        slot = slot_of(disk, node)
+        slot = require_node_slot(disk, node)
         disk.write_mailbox(slot, Mailbox(Message.TEST, own))
         for _ in range(disk.header().msgwait_s + 1):
             if disk.read_mailbox(slot).message != Message.TEST:

@@ -21,9 +21,9 @@ from standfast.runtime.host_watchdog import HostReset, WatchdogDevice
 from standfast.runtime.local_host import lock_memory_and_raise_priority
 from standfast.runtime.logs import Log
 from standfast.runtime.sbd_disk_tasks import run_on_disks
-from standfast.runtime.sbd_watcher_process import WatcherHost
+from standfast.runtime.sbd_watcher_process import SbdWatcherRunner
 from standfast.runtime.supervisor import set_process_name
-from standfast.sbd.disk_format import Header, header_bytes, parse_header
+from standfast.sbd.disk_format import Header, encode_header_sector, parse_header
 from standfast.sbd.watcher import ResetHost, WatcherSettings
 
 LOG_FLUSH_TIMEOUT_S = 0.5
@@ -57,7 +57,9 @@ def _wait_for_first_disk_header(settings: SbdSettings) -> Header:
     is_told = False
     while True:
         outcomes = []
-        for outcome in run_on_disks(settings.devices, lambda disk: header_bytes(disk.header()).hex(), settings.read_timeout_s):
+        for outcome in run_on_disks(
+            settings.devices, lambda disk: encode_header_sector(disk.header()).hex(), settings.read_timeout_s
+        ):
             if outcome.is_done:
                 return parse_header(bytes.fromhex(outcome.text))
             outcomes.append(f"{outcome.path}: {outcome.text}")
@@ -141,10 +143,10 @@ def _run_watcher(
             device.disarm()
             return
         if reset.action == "crashdump":  # Keep the watchdog from resetting the host while the kernel writes its crash dump.
-            _prepare_watchdog_for_dump(device, settings.crashdump_timeout_s)
+            _prepare_watchdog_for_crash_dump(device, settings.crashdump_timeout_s)
         HostReset().reset_or_power_off(reset.action, reset.why.as_one_line(), flushes=reset.flushes)
 
-    host = WatcherHost(rules, header, node, device, Path(RUN_DIR), log.report, take_down, Path(settings.pid_file), on_armed)
+    host = SbdWatcherRunner(rules, header, node, device, Path(RUN_DIR), log.report, take_down, Path(settings.pid_file), on_armed)
     code = asyncio.run(host.run())
     log.close()
     return code
@@ -177,7 +179,7 @@ def _timeout_warnings(settings: WatcherSettings, header: Header) -> tuple[Report
     return (warning("sbd.msgwait", what, "", remedy),)
 
 
-def _prepare_watchdog_for_dump(device: WatchdogDevice, timeout_s: int) -> None:
+def _prepare_watchdog_for_crash_dump(device: WatchdogDevice, timeout_s: int) -> None:
     if not timeout_s:
         device.disarm()
         return

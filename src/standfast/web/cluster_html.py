@@ -34,13 +34,13 @@ from standfast.web.page_frame import (
     Content,
     Html,
     action_of_command,
+    action_preview_link,
     aside,
     button_link,
     button_row,
     element,
     join_html,
     page_url,
-    preview_link,
     render_command,
     render_event_list,
     render_state_badge,
@@ -50,7 +50,7 @@ from standfast.web.page_frame import (
 from standfast.web.timeline_html import SHOWN_ADDRESSES_MAX, render_timeline
 
 SECTIONS_BY_COLUMN = ("services", "failovers"), ("nodes", "events")
-START_BUTTONS_MAX, TROUBLES_MAX = 3, 10
+START_BUTTONS_MAX, UNCOLLAPSED_PROBLEMS_MAX = 3, 10
 """Limits of the overview page: how many stopped resources get a Start button, and how many problems are shown uncollapsed."""
 
 UNCOLLAPSED_SERVICES_MAX = 15
@@ -144,7 +144,12 @@ def _render_stopped_resources(stopped_resources: Sequence[Stopped]) -> Html | No
         by = f" ({each.by})" if each.by else ""
         what = f" is {each.state} by an administrator{by}. To start it: "
         lines.append(
-            element("li", element("span", resource_link(each.id), what, render_command(start.command)), " ", preview_link(start))
+            element(
+                "li",
+                element("span", resource_link(each.id), what, render_command(start.command)),
+                " ",
+                action_preview_link(start),
+            )
         )
     more = len(stopped_resources) - START_BUTTONS_MAX
     lines += [element("li", f"{more} more are marked below.")] if more > 0 else []
@@ -173,7 +178,7 @@ def render_manager_down_banner(refused: Refused) -> Html:
 def _render_problems(view: ClusterView) -> Html:
     if not view.troubles:
         return element("section", id="troubles", hidden=True)
-    first, others = view.troubles[:TROUBLES_MAX], view.troubles[TROUBLES_MAX:]
+    first, others = view.troubles[:UNCOLLAPSED_PROBLEMS_MAX], view.troubles[UNCOLLAPSED_PROBLEMS_MAX:]
     shown = element("ul", *map(_render_problem, first), class_="troubles")
     rest = element("ul", *map(_render_problem, others), class_="troubles")
     folded = element("details", element("summary", f"{len(others)} more"), rest, id="more-troubles") if others else None
@@ -194,14 +199,14 @@ def _remedy_buttons(finding: Finding) -> Iterator[Html]:
         name = finding.resource.partition(":")[0]
         yield button_link("Why?", page_url("resource", name))
         if finding.at_s:
-            yield preview_link(Action("cleanup", name), "Clean up …")
+            yield action_preview_link(Action("cleanup", name), "Clean up …")
     elif (action := action_of_command(" ".join(finding.remedy_steps.commands) or finding.remedy)) is not None:
-        yield preview_link(action)
+        yield action_preview_link(action)
 
 
 def _render_nodes(view: ClusterView) -> Html:
     rows = table(("Name", "State", "Resources", "Links"), map(_render_node, view.nodes))
-    whole = None if view.in_maintenance else button_row(preview_link(Action("maintain-all")))
+    whole = None if view.in_maintenance else button_row(action_preview_link(Action("maintain-all")))
     return section("nodes", "Nodes", rows, whole)
 
 
@@ -389,7 +394,7 @@ def _searchable_text(service: ServiceView) -> str:
 def _service_buttons(service: ServiceView) -> Html:
     short = {"clear": "Clear …", "start": "Start …", "stop": "Stop …"}
     offered = [action for action in actions_offered_for_service(service) if not (service.should_run and action.name == "stop")]
-    links = [preview_link(action, short[action.name], described=action.label) for action in offered]
+    links = [action_preview_link(action, short[action.name], described=action.label) for action in offered]
     if service.should_run:
         why = f"Why is {service.id} not running?"
         links.append(element("a", "Why?", href=page_url("resource", service.id), class_="button", aria_label=why))

@@ -32,7 +32,7 @@ from standfast.diagnosis.cluster_findings import (
     findings,
     headline,
     is_local_node_isolated,
-    seconds_until_rejoin,
+    seconds_until_rejoin_by_node_id,
     unavailable_services,
 )
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -224,7 +224,7 @@ def _address_views(
     starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
     for service in sorted((each for each in services if each.id in addresses), key=lambda each: each.tone != BAD):
         holders = () if service.is_suspended else service.nodes
-        spans = _serving_periods(replay, service.id, now_us)
+        spans = _periods_on_each_node(replay, service.id, now_us)
         ended = replay.resources.get(service.id, ReplayedResourceState()).ended
         if not holders:
             since_us = ended.at_us if ended is not None else 0
@@ -238,7 +238,7 @@ def _address_views(
         yield AddressView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
 
 
-def _serving_periods(replay: PlacementReplay, resource: str, now_us: int) -> list[ServingPeriod]:
+def _periods_on_each_node(replay: PlacementReplay, resource: str, now_us: int) -> list[ServingPeriod]:
     """Return the periods during which each node served the resource, oldest first."""
     spans: list[ServingPeriod] = []
     for entry in replay.entries:
@@ -289,7 +289,9 @@ def _isolation_notice(status: Json, situation: ObservedClusterState, engine: Jso
 def _reachable_node_ids(engine: Json | None) -> set[str]:
     """Return the ids of the nodes from which this node receives traffic, whether they are members or not."""
     peers = (engine or {}).get("peers", ())
-    return {str(peer["node"]) for peer in peers if any(is_up for _, is_up in peer["links"])} | {*seconds_until_rejoin(engine)}
+    return {str(peer["node"]) for peer in peers if any(is_up for _, is_up in peer["links"])} | {
+        *seconds_until_rejoin_by_node_id(engine)
+    }
 
 
 def _node_view(node: NodeStatus, status: Json, engine: Json | None) -> NodeView:
@@ -355,17 +357,17 @@ def _build_service_views(situation: ObservedClusterState, root: etree._Element) 
         _describe_manual_moves_and_bans(root),
         {lack.resource: lack.what for lack in unavailable_services(situation)},
     )
-    return tuple(service for top in situation.resources for service in _service_views_of(top, situation, configured))
+    return tuple(service for top in situation.resources for service in _service_view_with_members(top, situation, configured))
 
 
-def _service_views_of(
+def _service_view_with_members(
     resource: ResourceStatus, situation: ObservedClusterState, extras: ServiceListExtras
 ) -> Iterator[ServiceView]:
     if resource.kind != "group":
         yield _service_view(resource, situation, extras)
         return
 
-    members = _mark_blocked_members([_service_view(member, situation, extras, resource) for member in resource.children])
+    members = _mark_members_stopped_by_order([_service_view(member, situation, extras, resource) for member in resource.children])
     nodes = _nodes_of(resource)
     state = f"{'Started' if is_fully_active(resource) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
     is_off = is_disabled(resource)
@@ -383,7 +385,7 @@ def _service_views_of(
     yield from members
 
 
-def _mark_blocked_members(members: Sequence[ServiceView]) -> list[ServiceView]:
+def _mark_members_stopped_by_order(members: Sequence[ServiceView]) -> list[ServiceView]:
     """Mark the group members that are stopped only because an earlier member was stopped on purpose."""
     out: list[ServiceView] = []
     stopped = ""

@@ -46,7 +46,7 @@ class UndoableCommit:
 def run(connection: ManagerConnection, words: Sequence[str]) -> tuple[bool, str]:
     """Run a crm command, and return (success, output)."""
     session, said = _new_shell_session(connection)
-    return session.run_words(words), said.getvalue().strip()
+    return session.run_command_line(words), said.getvalue().strip()
 
 
 def configure(connection: ManagerConnection, text: str) -> tuple[UndoableCommit | None, str]:
@@ -72,7 +72,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[UndoableCommit 
     session.edit = EditState(before)
     is_good = all(map(session.run_statement, found))
     typed = session.edit.now  # Keep this user's edits for undo, before the commit merges in other users' changes.
-    is_good = is_good and session.run_words(["commit"])
+    is_good = is_good and session.run_command_line(["commit"])
     return UndoableCommit(text, before, typed) if is_good else None, said.getvalue().strip()
 
 
@@ -195,12 +195,12 @@ class InMemoryCib(CibFile):
         """
         if verb != "resource.cleanup":
             return super().call(verb, **{name: value for name, value in arguments.items() if name != "user"})
-        from standfast.diagnosis.explain.suggested_changes import clean_up
+        from standfast.diagnosis.explain.suggested_changes import clean_up_resource
 
         root = self.root()
         names = resource_ids_affected_by_cleanup(root, str(arguments["resource"]), whole=arguments.get("whole") is True)
         for name in names:
-            clean_up(name)(root)
+            clean_up_resource(name)(root)
         self._data = etree.tostring(root)
         return {"cleaned": [[name, ""] for name in names]}
 

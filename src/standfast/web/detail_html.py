@@ -11,7 +11,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.history.failover_list import Failover
 from standfast.history.history_entries import Entry
-from standfast.history.history_text import PHASE_DESCRIPTIONS, Clock, describe_entry, format_outage
+from standfast.history.history_text import PHASE_DESCRIPTIONS, Clock, describe_entry, format_outage_phrase
 from standfast.web.cluster_html import actions_offered_for_service, node_link, resource_link
 from standfast.web.cluster_view import BAD, GOOD, NOTE, ClusterView
 from standfast.web.page_frame import (
@@ -20,6 +20,7 @@ from standfast.web.page_frame import (
     Html,
     PageVisitor,
     action_of_command,
+    action_preview_link,
     aside,
     button_link,
     button_row,
@@ -27,7 +28,6 @@ from standfast.web.page_frame import (
     form,
     join_html,
     page_url,
-    preview_link,
     render_command,
     render_confirm_form,
     render_event_list,
@@ -50,7 +50,7 @@ NODE_WHAT_IF_EVENTS = {"down": "it crashes", "leaves": "it shuts down cleanly"}
 Standby and the like need no such button, because each action on the page has its own preview.
 """
 
-NO_FAILOVER_WARNINGS = {
+MAINTENANCE_WARNING_BY_ACTION = {
     "maintain-all": "There is no failover during maintenance. Services and addresses keep running where they are, but nothing "
     "monitors them. If a node or a service fails, it stays down until you type: crm maintenance off",
     "maintain-node": "The services and addresses on {node} keep running, but nothing monitors them. They can still fail over "
@@ -104,7 +104,7 @@ def resource_page(view: ClusterView, name: str, details: ResourceDetails, foreca
     parts = [
         element("section", element("h1", name), *now),
         section("why", "Why", *map(_render_explanation, details.reasons)),
-        section("actions", "Actions", button_row(*map(preview_link, (*own, *moves, *others)))),
+        section("actions", "Actions", button_row(*map(action_preview_link, (*own, *moves, *others)))),
         section("if", "What would happen", asked, _render_forecast(forecast) if forecast is not None else None),
         _render_parameters(name, details.parameters),
         section("past", "Recent events", render_event_list(details.events)) if details.events else None,
@@ -145,7 +145,12 @@ def _render_explanation(explanation: Explanation) -> Html:
 def _render_remedy(remedy: PredictedRemedy) -> tuple[Content, ...]:
     action = action_of_command(remedy.command)
     result = f" {remedy.result}" if remedy.result else ""
-    return render_command(remedy.command), result, " " if action else None, preview_link(action, "Preview …") if action else None
+    return (
+        render_command(remedy.command),
+        result,
+        " " if action else None,
+        action_preview_link(action, "Preview …") if action else None,
+    )
 
 
 def _render_node_scores(evaluation: NodeEvaluation) -> Html:
@@ -178,7 +183,7 @@ def node_page(view: ClusterView, name: str, forecast: Forecast | None) -> Html:
     parts = [
         element("section", element("h1", name), *(element("p", render_state_badge(node.state, node.tone)) for node in found)),
         section("runs", "Running on this node", element("p", names if runs else "Nothing.")),
-        section("actions", "Actions", button_row(*map(preview_link, actions))),
+        section("actions", "Actions", button_row(*map(action_preview_link, actions))),
         section("if", "What would happen", button_row(*asked), _render_forecast(forecast) if forecast is not None else None),
     ]
     return join_html(parts)
@@ -199,7 +204,7 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: Clock) ->
     rows = [(name, format_duration(ms), PHASE_DESCRIPTIONS.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")
     measured = aside(f"Measured by {failover.target}, {basis}.") if basis else None
-    head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {format_outage(failover.unserved_ms)}")
+    head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {format_outage_phrase(failover.unserved_ms)}")
     parts = [
         element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}")),
         section(
@@ -229,17 +234,17 @@ def _render_phase_bar(phases: Sequence[tuple[str, float]]) -> Html:
     return element("svg", *parts, class_="bar", role="img", aria_label="The phases, to scale; the table has the figures")
 
 
-def preview_page(action: Action, visitor: PageVisitor, plan: Forecast) -> Html:
+def action_preview_page(action: Action, visitor: PageVisitor, plan: Forecast) -> Html:
     """Render the page that shows what an administrative action is predicted to do, with a button to confirm the action."""
     ends = {"move": ("cleared", "clear"), "stop": ("started", "start")}.get(action.name)
     stays = f"This stays until it is {ends[0]}: crm resource {quoted(ends[1])} {quoted(action.resource)}" if ends else ""
-    stays = NO_FAILOVER_WARNINGS.get(action.name, stays).format(resource=action.resource, node=action.node)
+    stays = MAINTENANCE_WARNING_BY_ACTION.get(action.name, stays).format(resource=action.resource, node=action.node)
     return element(
         "section",
         element("h1", action.label),
         element("p", "Equivalent command: ", render_command(action.command)),
         element("h2", "What will happen"),
-        _render_forecast(plan) if plan.steps or plan.nodes or action.name not in NO_FAILOVER_WARNINGS else None,
+        _render_forecast(plan) if plan.steps or plan.nodes or action.name not in MAINTENANCE_WARNING_BY_ACTION else None,
         element("p", render_state_badge(stays, NOTE)) if stays else None,
         button_row(render_confirm_form(action, visitor), element("a", "Cancel", href="/", class_="button quiet")),
     )

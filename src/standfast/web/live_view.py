@@ -210,7 +210,7 @@ class ClusterReader:
         """Query the daemons and return the cluster state that the web interface shows. May raise Refused."""
         status, entries, engine = await asyncio.gather(self.manager.call("status"), self.entries(), self.engine_status())
         self._now_s = int(status["now_s"])
-        cib, is_stale = await self._cib_with_configuration_version(str(status["version"]))
+        cib, is_stale = await self._cached_or_fetched_cib(str(status["version"]))
         record = entries if self._may_read_record else None
         try:
             view = self._build_view(ViewApiReplies(status, cib, engine, record, is_stale))
@@ -277,7 +277,7 @@ class ClusterReader:
                 status["wire"] = (await self.manager.call("network.look", hosts=[*hosts], port=status["port"]))["wire"]
         return status
 
-    async def _cib_with_configuration_version(self, version: str) -> tuple[etree._Element, bool]:
+    async def _cached_or_fetched_cib(self, version: str) -> tuple[etree._Element, bool]:
         """Return a CIB whose configuration matches the CIB version `version`, from the cache if possible.
 
         Also return whether the status section of that CIB is outdated.
@@ -346,7 +346,7 @@ class LiveView:
         news = asyncio.Event()
         self._listeners.append(news)
         if self._refreshing is None or self._refreshing.done():
-            self._refreshing = asyncio.get_running_loop().create_task(self._refresh())
+            self._refreshing = asyncio.get_running_loop().create_task(self._refresh_while_browsers_listen())
             self._refreshing.add_done_callback(lambda _task: self.wake_event_streams())
 
         sent: dict[str, Html] = {}
@@ -377,7 +377,7 @@ class LiveView:
         for news in self._listeners:
             news.set()
 
-    async def _refresh(self) -> None:
+    async def _refresh_while_browsers_listen(self) -> None:
         if self._has_events is None:
             try:
                 await self._reader.manager.subscribe("events", self._on_event)

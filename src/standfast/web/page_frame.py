@@ -115,7 +115,7 @@ def table(headings: Sequence[str], rows: Iterable[Sequence[Content]]) -> Html:
     return element("table", top, element("tbody", *body))
 
 
-def preview_link(action: Action, label: str = "", described: str = "") -> Html:
+def action_preview_link(action: Action, label: str = "", described: str = "") -> Html:
     """Render a button that opens the page on which the user reviews `action` before confirming it.
 
     `described` is the label for screen readers.

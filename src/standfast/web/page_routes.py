@@ -21,17 +21,17 @@ import h11
 from standfast.base.dataclass import dataclass
 from standfast.base.input_limits import format_size
 from standfast.base.report import Refused, error
-from standfast.history.failover_list import entries_around, failovers, find_by_number_or_id
+from standfast.history.failover_list import entries_around_failover, failovers, find_by_number_or_id
 from standfast.history.history_text import describe_entry, without_duplicates
 from standfast.web import crm_commands, detail_html
 from standfast.web.cluster_html import render_overview_columns, title
 from standfast.web.page_frame import PageVisitor, action_from_form, page
 from standfast.web.resource_logs import fetch_resource_logs
-from standfast.web.user_access import SESSION_S, LoggedInUser, Logins
+from standfast.web.user_access import SESSION_S, LoggedInUser, LoginStore
 
 FAILED_LOGIN_DELAY_S = 1.0
 """How long the web server delays its response to a wrong log-in ticket, to slow down guessing."""
-RESOURCE_EVENTS_MAX = 12
+RESOURCE_PAGE_EVENTS_MAX = 12
 FILES = {"/page.css": "text/css; charset=utf-8", "/page.js": "text/javascript; charset=utf-8"}
 PLAIN = "text/plain; charset=utf-8"
 _PACKAGE_DIR = Path(__file__).parent
@@ -68,7 +68,7 @@ COMMON_RESPONSE_HEADERS = {
 class PageRoutes:
     """Authenticates each request and routes it to its page."""
 
-    def __init__(self, logins: Logins[LoggedInUser], now_s: Callable[[], float], *, is_secure: bool) -> None:
+    def __init__(self, logins: LoginStore[LoggedInUser], now_s: Callable[[], float], *, is_secure: bool) -> None:
         """Set up the request handlers. `now_s` is a monotonic clock, and `is_secure` is True if the pages are served over TLS."""
         self._logins = logins
         self._now_s = now_s
@@ -172,7 +172,7 @@ async def _serve_resource_page(access: LoggedInUser, visitor: PageVisitor, name:
     supposed = await access.command(crm_commands.forecast_resource_failure, name) if event == "fails" else None
     view = await access.reader.view()
     entries = without_duplicates(await access.reader.entries())
-    about = [entry for entry in entries if entry.facts.get("resource") == name][: -RESOURCE_EVENTS_MAX - 1 : -1]
+    about = [entry for entry in entries if entry.facts.get("resource") == name][: -RESOURCE_PAGE_EVENTS_MAX - 1 : -1]
     past = [(access.reader.format_timestamp(entry.at_us), describe_entry(entry)) for entry in about]
     logs = await fetch_resource_logs(access.reader.manager, view, name)
     details = detail_html.ResourceDetails(reasons, access.reader.resource_parameters(name), past, logs)
@@ -194,7 +194,7 @@ async def _serve_failover_page(access: LoggedInUser, visitor: PageVisitor, failo
     chosen = find_by_number_or_id(failovers(entries), failover_id)
     if chosen is None:
         raise Refused(error("web.failover", "this failover is not in the history", "", "crm history failovers"))
-    around = without_duplicates(entries_around(entries, chosen))
+    around = without_duplicates(entries_around_failover(entries, chosen))
     return Response(
         200,
         page(
@@ -206,7 +206,7 @@ async def _serve_failover_page(access: LoggedInUser, visitor: PageVisitor, failo
 async def _serve_preview_page(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
     action = action_from_form(request.query)
     plan = await access.command(crm_commands.preview, action.words)
-    return Response(200, page(action.label, visitor, detail_html.preview_page(action, visitor, plan)))
+    return Response(200, page(action.label, visitor, detail_html.action_preview_page(action, visitor, plan)))
 
 
 async def _configure(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
@@ -304,11 +304,11 @@ class HttpServer:
         if len(self._open) >= CONNECTIONS_MAX or [*self._open.values()].count(peer) >= PEER_CONNECTIONS_MAX:
             writer.transport.abort()
             return
-        task = asyncio.get_running_loop().create_task(self._serve(reader, writer))
+        task = asyncio.get_running_loop().create_task(self._serve_connection(reader, writer))
         self._open[task] = peer
         task.add_done_callback(self._open.pop)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         try:
             while True:

@@ -13,7 +13,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 from standfast.history.failover_list import Failover, count_incidents
 from standfast.history.history_entries import MOVED
-from standfast.history.history_text import CAUSE_LABELS, format_outage
+from standfast.history.history_text import CAUSE_LABELS, format_outage_phrase
 from standfast.web.cluster_view import AddressView, ClusterView
 from standfast.web.page_frame import Html, aside, element, join_html, page_url
 
@@ -73,7 +73,7 @@ def render_timeline(view: ClusterView, range_name: str = "") -> Html:
     addresses = view.addresses[:SHOWN_ADDRESSES_MAX]
     colours = {node.name: f"node{number % NODE_COLOUR_COUNT}" for number, node in enumerate(view.nodes)}
 
-    lanes = {ip.address: list(_render_holder_segments(ip, axis, colours)) for ip in addresses}
+    lanes = {ip.address: list(_render_ip_location_segments(ip, axis, colours)) for ip in addresses}
     lane_names = {ip.id: ip.address for ip in addresses}
     unplanned_on_top = sorted(failovers[:FAILOVER_MARKERS_MAX], key=lambda each: each[1].cause != MOVED)
     for when, failover in unplanned_on_top:
@@ -109,7 +109,7 @@ def _render_range_links(current_name: str) -> Html:
     return element("nav", *links, aria_label="Range of the timeline", class_="ranges")
 
 
-def _render_holder_segments(ip: AddressView, axis: TimeAxis, colours: Mapping[str, str]) -> Iterator[Html]:
+def _render_ip_location_segments(ip: AddressView, axis: TimeAxis, colours: Mapping[str, str]) -> Iterator[Html]:
     if ip.spans:  # Draw a "down" bar under the nodes' segments, so that it shows only where no node had the IP.
         left = axis.position_percent(ip.spans[0].from_us)
         yield element("rect", x=f"{left:.2f}%", width=f"{100 - left:.2f}%", y="30%", height="70%", class_="down")
@@ -131,7 +131,7 @@ def _render_failover_marker(when: str, failover: Failover, axis: TimeAxis) -> Ht
     """
     cause = CAUSE_LABELS.get(failover.cause, failover.cause)
     x = f"{axis.position_percent(failover.entry.at_us):.2f}%"
-    outage = format_outage(failover.unserved_ms)
+    outage = format_outage_phrase(failover.unserved_ms)
     tooltip = f"{when} {failover.resource}: {failover.source} → {failover.target} ({cause}), {outage}"
     line = element("line", x1=x, x2=x, y1="30%", y2="100%")
     sign = element("text", "▽" if failover.cause == MOVED else "▼", x=x, y="28%")

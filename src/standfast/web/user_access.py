@@ -21,7 +21,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import Entropy
 from standfast.base.report import Refused, error
 from standfast.client.local_files import RUN_DIR
-from standfast.client.web_page import HANDED_OVER_DAEMONS, MESSAGE_BYTES_MAX
+from standfast.client.web_page import DAEMONS_CONNECTED_AT_LOGIN, MESSAGE_BYTES_MAX
 from standfast.web.crm_commands import UndoableCommit
 from standfast.web.live_view import BlockingUserConnection, ClusterReader, LiveView, UserConnection
 
@@ -46,14 +46,14 @@ def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.sock
     Return the user's request (TICKET or STATUS) and the connections, keyed by daemon name. Raise ValueError or OSError for any
     message that client/web_page.py would not send.
     """
-    data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(HANDED_OVER_DAEMONS))
+    data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(DAEMONS_CONNECTED_AT_LOGIN))
     connections = [socket.socket(fileno=handle) for handle in handles]
     with contextlib.ExitStack() as opened:
         for connection in connections:
             opened.enter_context(connection)
         wanted, *names = json.loads(data)
         named = dict(zip(names, connections, strict=True))
-        if HANDED_OVER_DAEMONS[0] not in named or not all(
+        if DAEMONS_CONNECTED_AT_LOGIN[0] not in named or not all(
             _is_connected_to_daemon(name, connection) for name, connection in named.items()
         ):
             raise ValueError("these connections do not lead to this node's daemons")
@@ -62,7 +62,7 @@ def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.sock
 
 
 def _is_connected_to_daemon(name: str, connection: socket.socket) -> bool:
-    is_known = name in HANDED_OVER_DAEMONS and connection.family == socket.AF_UNIX
+    is_known = name in DAEMONS_CONNECTED_AT_LOGIN and connection.family == socket.AF_UNIX
     # Build the socket's path with os.path.join, as the clients do, so that the two strings compare equal.
     return is_known and connection.getpeername() == os.path.join(RUN_DIR, f"{name}.sock")  # noqa: PTH118
 
@@ -129,7 +129,7 @@ class LoggedInUser:
 
 
 @dataclass(frozen=True, slots=True)
-class Login(Generic[Access]):
+class LoginSession(Generic[Access]):
     """A log-in session. `token` is the CSRF token for its forms, and `until_s` its expiry time."""
 
     access: Access
@@ -137,7 +137,7 @@ class Login(Generic[Access]):
     until_s: float
 
 
-class Logins(Generic[Access]):
+class LoginStore(Generic[Access]):
     """Stores the web interface's log-in tickets and sessions, keyed by the digests of their secrets.
 
     A ticket is a one-time code that stands for a user's daemon connections (`Access`). It can be redeemed within TICKET_S. It
@@ -155,7 +155,7 @@ class Logins(Generic[Access]):
         self._entropy = entropy
         self._drop = drop
         self._tickets: dict[bytes, tuple[float, Access]] = {}
-        self._sessions: dict[bytes, Login[Access]] = {}
+        self._sessions: dict[bytes, LoginSession[Access]] = {}
 
     def issue_ticket(self, now_s: float, access: Access) -> str:
         """Create and return a one-time log-in ticket, such as `k7dq-2mfa-9xtu-w3pb`."""
@@ -173,12 +173,12 @@ class Logins(Generic[Access]):
         if found is None:
             return None
         cookie = self._entropy(32).hex()
-        self._sessions[_digest(cookie)] = Login(found[1], self._entropy(16).hex(), now_s + SESSION_S)
+        self._sessions[_digest(cookie)] = LoginSession(found[1], self._entropy(16).hex(), now_s + SESSION_S)
         while len(self._sessions) > SESSIONS_MAX:
             self._drop(self._sessions.pop(next(iter(self._sessions))).access)
         return cookie
 
-    def find(self, now_s: float, cookie: str) -> Login[Access] | None:
+    def find(self, now_s: float, cookie: str) -> LoginSession[Access] | None:
         session = self._sessions.get(_digest(cookie))
         return session if session is not None and session.until_s > now_s else None
 

@@ -14,7 +14,7 @@ from standfast.cib.journal import HEAD, checksum
 from standfast.cib.journal import JournalWritePlanner
 from standfast.cib.journal import recover_newest_record
 
-GOOD = encode_record(1, JournalPayload(7, Cib.empty().without_status()))
+GOOD = encode_record(1, JournalPayload(7, Cib.empty().xml_without_status()))
 MEMORY_MB = 192
 """64 KiB of zlib data can expand to the 32 MiB of XML that a record may hold. The XML is buffered and then parsed."""
 CPU_MS = 1500
@@ -36,4 +36,4 @@ def _recovered(data: bytes) -> None:
         found.cib.check()
         assert found.size_bytes == len(data)
         assert 0 <= found.lost_bytes <= len(data)
-        JournalWritePlanner(found).write(JournalPayload(found.lineage, found.cib.without_status()))
+        JournalWritePlanner(found).write(JournalPayload(found.lineage, found.cib.xml_without_status()))

@@ -1,4 +1,4 @@
-"""Fuzzes the parsing of HTTP responses from an OpenStack service or a proxy.
+"""Fuzzes the parsing of HTTP responses from an OpenStackNodeMachine service or a proxy.
 
 The input's first line is `STATUS RETRY-AFTER`, and the rest is the body. The body also serves as instance metadata.
 """
@@ -13,7 +13,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.openstack import openstack_effects, neutron_api
 from standfast.openstack.openstack_effects import HttpRequest, Service
 from standfast.openstack.neutron_api import ERROR_DETAIL_CHARS_MAX, ResponseVerdict, error_text, classify_response
-from standfast.openstack.openstack_effects import read_reply
+from standfast.openstack.openstack_effects import parse_worker_reply
 from standfast.runtime.cloud_worker import CloudApiClient
 
 REQUESTS = tuple(HttpRequest(service, method, "/v2.0/ports") for service in Service for method in ("GET", "PUT", "DELETE"))
@@ -50,11 +50,16 @@ def one(data: bytes) -> None:
     )
     cloud._region = object()
     answer = cloud.call({"service": "network", "method": "GET", "path": "/v2.0/ports", "timeout_ms": 1})
-    reply = read_reply(json.loads(json.dumps(answer)))
+    reply = parse_worker_reply(json.loads(json.dumps(answer)))
     for request in REQUESTS:
         assert classify_response(request, reply) in ResponseVerdict
     assert len(error_text(reply)) <= ERROR_DETAIL_CHARS_MAX
-    for read in (neutron_api.parse_ports, neutron_api.parse_subnets, neutron_api.parse_servers, neutron_api.parse_written_port):
+    for read in (
+        neutron_api.parse_ports,
+        neutron_api.parse_subnets,
+        neutron_api.parse_servers,
+        neutron_api.parse_port_from_write_response,
+    ):
         with contextlib.suppress(Malformed):
             read(reply.body)
     with contextlib.suppress(Malformed):

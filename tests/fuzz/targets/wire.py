@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 
 from standfast.base.ids import NodeId
-from standfast.engine.embedded.links.encryption import AuthKey, ClusterKey, KeyRing, cluster_tag
+from standfast.engine.embedded.links.encryption import AuthKey, ClusterKey, KeyRing, cluster_name_hash
 from standfast.engine.embedded.links.links import Links, LinksConfig
 from standfast.engine.embedded.links.encryption import DatagramHeader, LinkDatagramKind, encrypt_datagram
 from standfast.engine.packet_format import read_packet, write_packet, write_record
@@ -19,7 +19,7 @@ ADDRESSES = {A: (("10.0.0.1", 5405),), B: (("10.0.0.2", 5405),)}
 KEY = AuthKey(bytes(range(128)))
 OTHER_KEY = AuthKey(bytes(range(1, 129)))
 CLUSTER = ClusterKey(KEY, "fuzz")
-TAG = cluster_tag("fuzz")
+TAG = cluster_name_hash("fuzz")
 
 
 def one(data: bytes) -> None:

@@ -41,7 +41,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from standfast.agents.ip.ip_effects import InterfaceAddress, SourcedRoute
+from standfast.agents.ip.ip_effects import InterfaceAddress, RouteWithSourceAddress
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_effects import OperatorCommand
 from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT
@@ -68,7 +68,7 @@ RELEASED_NAMES = {
 QNETD_US, SLOW_QNETD_US = 300, 400 * US_PER_MS
 """The one-way network delay to the qnetd server: normal, and when the server is slow."""
 
-ADDED_ROUTE = SourcedRoute("10.9.0.0/16", ADDRESS, is_connected=False, is_hosts_own=False)
+ADDED_ROUTE = RouteWithSourceAddress("10.9.0.0/16", ADDRESS, is_connected=False, is_hosts_own=False)
 """A route with the failover IP as its source, as the Route agent would add it."""
 
 CONDITION_KEYS = ("delay_us", "jitter_us", "loss", "duplication", "corruption")

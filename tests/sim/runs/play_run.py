@@ -271,7 +271,7 @@ class ClusterRun:
                 return f"L1: n{node} is in no view"
             if not life.quorum.quorate and not world.goes_on_alone:
                 return f"L1: n{node} is not quorate"
-            if machine.node is None or not machine.node.controller.is_synced:
+            if machine.node is None or not machine.node.controller.is_cib_synced:
                 return f"L1: n{node} does not agree on a document"
             views[node] = life.view
         if len({view.id for view in views.values()}) > 1 or not set(core) <= set(views[core[0]].members):

@@ -126,7 +126,7 @@ class CheckedEngines(EngineWorld):
         twin = EngineHost(node, original.clock_us, original.ppm, life=original.life, disk=dict(original.disk))
         self.twins[node] = twin
         twin.engine = Engine(self.config(node), self.entropy, dict(twin.disk))
-        self._perform(twin, twin.engine.start(twin.local_us(self.now_us)), None)
+        self._perform_effects(twin, twin.engine.start(twin.to_host_time_us(self.now_us)), None)
 
     def end_twin(self, node: NodeId) -> None:
         """The copy is switched off."""
@@ -138,8 +138,8 @@ class CheckedEngines(EngineWorld):
         twin = self.twins.get(target.id)
         return target if twin is None or self._neighbours.happens(500) else twin
 
-    def _send(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
-        super()._send(host, self._machine(target) if self.twins else target, sent)
+    def _send_datagram(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:
+        super()._send_datagram(host, self._machine(target) if self.twins else target, sent)
 
     def deliver_datagram(
         self, source: EngineHost, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes
@@ -150,7 +150,7 @@ class CheckedEngines(EngineWorld):
         else:
             super().deliver_datagram(source, target, link, source_address, data)
 
-    def _perform(self, host: EngineHost, effects: tuple[EngineEffect, ...], event: EngineInput | None) -> None:
+    def _perform_effects(self, host: EngineHost, effects: tuple[EngineEffect, ...], event: EngineInput | None) -> None:
         if self.is_traced:
             self._hash(host, event, effects)
         for effect in effects:
@@ -187,11 +187,11 @@ class CheckedEngines(EngineWorld):
         """S10: what does not decrypt is not answered, and no process is told of it. (What was due anyway may go out with it.)"""
         assert target.engine is not None
         self.steps += 1
-        is_due = target.local_us(self.now_us) >= target.timer_us
-        effects = target.engine.step(target.local_us(self.now_us), DatagramReceived(link, source_address, data))
+        is_due = target.to_host_time_us(self.now_us) >= target.timer_us
+        effects = target.engine.step(target.to_host_time_us(self.now_us), DatagramReceived(link, source_address, data))
         moved = [effect for effect in effects if not isinstance(effect, SetTimer | LogReport)]
         assert is_due or not moved, f"S10: a datagram that does not open made node {target.id} do {moved}"
-        self._perform(target, effects, DatagramReceived(link, source_address, data))
+        self._perform_effects(target, effects, DatagramReceived(link, source_address, data))
 
     def _hash(self, host: EngineHost, event: EngineInput | None, effects: tuple[EngineEffect, ...]) -> None:
         parts = [b"%d %d " % (self.now_us, host.id)]

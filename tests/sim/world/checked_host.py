@@ -113,7 +113,7 @@ class CheckedKeeper(SimulatedKeeper):
         super()._step(event)
         self._steps += 1
         if self.keeper is not None and self._steps % CHECK_EVERY == 0 and not self.is_paused:
-            self.keeper.check(self.host.local_us(self.world.now_us))
+            self.keeper.check(self.host.to_host_time_us(self.world.now_us))
 
     def _perform_next(self) -> None:
         if not self._machine.is_interrupted():
@@ -186,13 +186,13 @@ class CheckedHost(SimulatedHost):
         self.writes_until_kill = max(0, self.writes_until_kill - 1)
         return is_last
 
-    def _on_write_done(self) -> None:
+    def _on_journal_write_done(self) -> None:
         is_written = self.is_running and self.disk.pending_writes and self.disk.is_working and not self.is_frozen
         if is_written and self.is_last_write():
             self.disk.complete_write()
             self.world.kill_manager(self.id)
         else:
-            super()._on_write_done()
+            super()._on_journal_write_done()
 
     def has_run(self, for_us: int, process: SimulatedProcess[Any, Any] | None = None) -> bool:
         """Whether the manager, or this process of the host, has run all that time, however slowly."""
@@ -231,7 +231,7 @@ class CheckedHost(SimulatedHost):
         effects = super()._decide(event)
         for effect in effects:
             if isinstance(effect, SetTimer):
-                invariants.armed(self, effect, self.host.local_us(self.world.now_us))
+                invariants.armed(self, effect, self.host.to_host_time_us(self.world.now_us))
         self.world.traced(self.id, event, effects)
         return effects
 

@@ -20,7 +20,7 @@ from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused
-from standfast.base.side_messages import MANAGER_MESSAGE
+from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Cib, Version, compact_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
@@ -338,7 +338,7 @@ class ClusterInvariants:
             case Delivered(view_id, seq) | ClientAbsent(view_id, seq):
                 self._read_to[machine.id] = view_id, seq
         level = machine.node.controller.identity.level if machine.node is not None else NEWEST_PROTOCOL_LEVEL
-        if level == NEWEST_PROTOCOL_LEVEL or not isinstance(event, Delivered) or event.payload[:1] != MANAGER_MESSAGE:
+        if level == NEWEST_PROTOCOL_LEVEL or not isinstance(event, Delivered) or event.payload[:1] != MANAGER_MESSAGE_PREFIX:
             return
         message = manager_messages.decode(event.payload[1:])
         parts = [type(each) for entry in message.all_attachments for each in (entry.order, entry.event)]
@@ -356,7 +356,7 @@ class ClusterInvariants:
             return
 
         controller = node.controller
-        is_synced = controller.is_synced
+        is_synced = controller.is_cib_synced
         if is_synced and not known.was_synced:
             if known.digest and controller.cib.version == known.version:
                 same = controller.cib.digest() == known.digest

@@ -160,7 +160,7 @@ class EngineInvariants:
             case Stable(view_id, seq):
                 self._stable(host, life, view_id, seq)
             case MembershipConfirmed(until_us):
-                self._on_confirmation(host, life, host.world_us(until_us))
+                self._on_confirmation(host, life, host.to_simulation_time_us(until_us))
 
     # ---- S14 ------------------------------------------------------------------------------------------------------
 

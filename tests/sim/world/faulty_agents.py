@@ -12,7 +12,7 @@ from enum import StrEnum
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
-from standfast.sim.cluster.simulated_processes import NOT_RUNNING, PROMOTED, AgentProcess, ProcessorShare, SimulatedAgents
+from standfast.sim.cluster.simulated_processes import NOT_RUNNING, PROMOTED, AgentProcess, SimulatedAgents, SimulatedCpuBacklog
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import SimulationWorld
 
@@ -46,7 +46,11 @@ class FaultyAgents(SimulatedAgents):
     """One host's. `overlap` is called when two run for one service at once; `begun_us` is when a service's last one began."""
 
     def __init__(
-        self, chance: SeededRandom, world: SimulationWorld, exited: Callable[[int, AgentExited], None], processor: ProcessorShare
+        self,
+        chance: SeededRandom,
+        world: SimulationWorld,
+        exited: Callable[[int, AgentExited], None],
+        processor: SimulatedCpuBacklog,
     ) -> None:
         super().__init__(world.at, exited)
         self._chance, self._world, self._processor = chance, world, processor
@@ -76,8 +80,8 @@ class FaultyAgents(SimulatedAgents):
         self.begun_us[process.resource] = self._world.now_us
         behaviour = self.behaviours.get(process.resource, AgentBehaviour())
         if process.action not in behaviour.hangs.split(","):
-            took_us = self._processor.elapsed_us(self._chance.between(2_000, 30_000)) + behaviour.slow_ms * US_PER_MS
-            self._at(took_us, lambda: self._finish(process))
+            took_us = self._processor.duration_of_work_us(self._chance.between(2_000, 30_000)) + behaviour.slow_ms * US_PER_MS
+            self._at(took_us, lambda: self._finish_agent_action(process))
 
     def end(self, life: int, effect: KillAgent) -> None:
         process = self.processes.get((life, effect.run))

@@ -41,7 +41,7 @@ from standfast.openstack.openstack_effects import (
 )
 from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
 from standfast.openstack.wanted_addresses import DesiredAddress
-from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, address_of, mac_of
+from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, mac_of, permanent_address_of
 from standfast.sim.seeded_random import SeededRandom
 from tests.sim.world.checked_host import CheckedHost
 from tests.sim.world.cluster_invariants import FOR_EVER_US
@@ -100,7 +100,7 @@ class FaultyNeutron:
         self.ports: dict[NodeId, str] = {}
         self._servers: dict[NodeId, str] = {}
         for node in world.hosts:
-            own = self.cloud.add_node(world.name_of(node), NET, address_of(node))
+            own = self.cloud.add_node(world.name_of(node), NET, permanent_address_of(node))
             self.cloud.ports[own]["mac_address"] = _mac(node)
             self.cloud.ports[own]["fixed_ips"].append(
                 {"subnet_id": self.cloud.subnets[1]["id"], "ip_address": f"2001:db8::{node:x}"}

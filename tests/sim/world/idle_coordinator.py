@@ -45,7 +45,7 @@ class IdleCoordinator:
 
     def _version_if_idle(self) -> Version | None:
         node = self._machine.node
-        if node is None or not node.controller.is_coordinator or not node.controller.is_synced:
+        if node is None or not node.controller.is_coordinator or not node.controller.is_cib_synced:
             return None
         coordinator = node.controller._role._coordinator
         if not coordinator.is_cluster_idle or coordinator.plan is None:

@@ -60,7 +60,7 @@ class SimulatedWatchdog:
 
     @property
     def _local_us(self) -> int:
-        return self._machine.host.local_us(self._world.now_us)
+        return self._machine.host.to_host_time_us(self._world.now_us)
 
     def _tick(self, watcher: Watcher) -> None:
         """Once a second, while the host is not frozen."""

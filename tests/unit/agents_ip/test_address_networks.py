@@ -13,14 +13,14 @@ from typing import Any
 import pytest
 
 from standfast.agents.ip.address_place import routes_to_restore
-from standfast.agents.ip.ip_effects import InterfaceAddress, NetworkState, SourcedRoute
+from standfast.agents.ip.ip_effects import InterfaceAddress, NetworkState, RouteWithSourceAddress
 from standfast.host.address_networks import ArpFrame, closed_port_warnings, network_type_reports, proxy_arp_reports
 
 VIP = "172.16.0.100"
 HOST = NetworkState(addresses=(InterfaceAddress("eth0", "172.16.0.10", 24, "", None),))
-DEFAULT = SourcedRoute("0.0.0.0/0", VIP, is_connected=False, is_hosts_own=True)
-CONNECTED = SourcedRoute("172.16.0.0/24", VIP, is_connected=True, is_hosts_own=True)
-OF_A_RESOURCE = SourcedRoute("10.9.0.0/16", VIP, is_connected=False, is_hosts_own=False)
+DEFAULT = RouteWithSourceAddress("0.0.0.0/0", VIP, is_connected=False, is_hosts_own=True)
+CONNECTED = RouteWithSourceAddress("172.16.0.0/24", VIP, is_connected=True, is_hosts_own=True)
+OF_A_RESOURCE = RouteWithSourceAddress("10.9.0.0/16", VIP, is_connected=False, is_hosts_own=False)
 LOST = (DEFAULT, OF_A_RESOURCE, CONNECTED)
 
 

@@ -12,8 +12,9 @@ from lxml import etree
 
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
-    GroupsChanged,
+    AddressGroupsChanged,
     Interface,
+    MajorityChanged,
     MayHoldAddressesUntil,
     Neighbour,
     NeighbourHeard,
@@ -23,9 +24,8 @@ from standfast.agents.ip.ip_effects import (
     PeerSuspected,
     RunIpOperation,
     ShareWitnesses,
-    SplitSuspected,
     SurveyReachability,
-    UnmanagedChanged,
+    UnmanagedResourcesChanged,
     WitnessesShared,
 )
 from standfast.agents.ip.isolation_check import IsolationCheck
@@ -42,7 +42,7 @@ def standby(recipient=STATICS[0].ip):
     rig.run(10 * MS)
     rig.living = {CLIENT_IP: CLIENT}
     rig.give(WitnessesShared("eth0", (recipient,), (CLIENT_IP,)))
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     return rig
 
 
@@ -90,7 +90,7 @@ def suspecting(*, holder_answers=False):
 
 def takeover_ms(rig, *, after_ms=5):
     """Declare the peer down and start the address. Return how long it takes until the first announcement, or None."""
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.give(PeerSuspected(is_suspect=False))
     rig.run(after_ms * MS)
     started_us = rig.now
@@ -137,7 +137,7 @@ def test_isolated_holder_stops_announcing_at_once():
     rig = Rig().started()
     rig.give(WitnessesShared("eth0", (STATICS[0].ip,), (CLIENT_IP,)))
     rig.cut = True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.announced.clear()
     rig.run(3 * S)
     assert rig.announced == []
@@ -148,7 +148,7 @@ def standby_of_a_holder_without_neighbours():
     rig = Rig()
     rig.run(10 * MS)
     rig.give(WitnessesShared("eth0", (STATICS[0].ip,), ()))
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.operate("start")
     rig.run(100 * MS)
     return rig
@@ -219,8 +219,8 @@ def test_holder_yields_its_address_to_a_probing_peer_only_if_an_ip_in_its_group_
     rig.give(
         RunIpOperation(90, "inner", "monitor", (("ip", "10.1.0.1"), ("nic", "eth1"), ("cidr_netmask", "24")), 20_000, probe=True)
     )
-    rig.give(GroupsChanged((("inner", "vip"),) if is_grouped else ()))
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(AddressGroupsChanged((("inner", "vip"),) if is_grouped else ()))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     assert rig.is_up, "a lone survivor keeps what it can serve"
     rig.give(NeighbourHeard("eth0", VIP, PEER, "probe"))
@@ -229,7 +229,7 @@ def test_holder_yields_its_address_to_a_probing_peer_only_if_an_ip_in_its_group_
 
 def unmanaged():
     rig = Rig().started()
-    rig.give(UnmanagedChanged(("vip",)))
+    rig.give(UnmanagedResourcesChanged(("vip",)))
     rig.confirming = False
     return rig
 
@@ -260,7 +260,7 @@ def test_unmanaged_address_that_is_deleted_by_hand_stays_down_and_is_reported():
 def test_address_is_removed_if_maintenance_ends_without_a_confirmed_membership():
     rig = unmanaged()
     rig.run(10 * S)
-    rig.give(UnmanagedChanged(()))
+    rig.give(UnmanagedResourcesChanged(()))
     rig.run(6 * S)
     assert not rig.is_up
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from standfast.agents.ip.ip_effects import AddressesRevoked, KernelRefused, SendAddressProbe, SplitSuspected
+from standfast.agents.ip.ip_effects import AddressesRevoked, KernelRefused, MajorityChanged, SendAddressProbe
 from standfast.base.effects import TimerFired
 from standfast.base.operations import Rc
 from tests.unit.agents_ip.ip_rig import MS, VIP, Rig, S
@@ -97,7 +97,7 @@ def test_monitor_reports_not_running_if_the_ip_reappears_after_it_was_revoked():
 
 def test_failure_to_remove_the_ip_during_a_suspected_split_brain_is_reported_once():
     rig = Rig().started()
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.stubborn = True
 
     rig.set_link(carrier=False)

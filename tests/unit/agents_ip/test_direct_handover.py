@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.agents.ip.direct_handover import HANDOVER_WAIT_US, handover_signal
-from standfast.agents.ip.failover_ip import PREPARED_START_TIMEOUT_US
-from standfast.agents.ip.ip_effects import AddressesRevoked, HandoverSignalHeard, RunIpOperation, UnmanagedChanged
+from standfast.agents.ip.failover_ip import EARLY_ADDRESS_START_TIMEOUT_US
+from standfast.agents.ip.ip_effects import AddressesRevoked, HandoverSignalHeard, RunIpOperation, UnmanagedResourcesChanged
 from standfast.runtime.keeper import handover_frames
 from tests.unit.agents_ip.ip_rig import MS, OWN, SEED, Rig, S
 
@@ -78,7 +78,7 @@ def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it_and_its_start_
 def test_new_node_removes_a_handed_over_ip_if_no_start_operation_follows():
     rig = waiting_successor()
     rig.give(HandoverSignalHeard(RELEASED))
-    rig.run(PREPARED_START_TIMEOUT_US + MS)
+    rig.run(EARLY_ADDRESS_START_TIMEOUT_US + MS)
     assert rig.puts
     assert not rig.is_up
 
@@ -92,7 +92,7 @@ def test_new_node_does_not_take_the_ip_after_a_timeout_a_stall_maintenance_or_ex
         case "stall":
             rig.now += 30 * MS
         case "maintenance":
-            rig.give(UnmanagedChanged(("vip",)))
+            rig.give(UnmanagedResourcesChanged(("vip",)))
         case "exclusion":
             rig.give(AddressesRevoked("this node stalled"))
     rig.give(HandoverSignalHeard(RELEASED))

@@ -6,9 +6,9 @@ from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.agents.ip.duplicate_holders import (
     ADDRESS_CONFLICT_DURATION_US_MAX,
     LONG_PROBE_SERIES_US_MIN,
-    RELEASE_DELAY_IF_CONNECTED_US,
+    RELEASE_DELAY_IF_NOT_ISOLATED_US,
 )
-from standfast.agents.ip.ip_effects import Neighbour, NeighbourHeard, SplitSuspected
+from standfast.agents.ip.ip_effects import MajorityChanged, Neighbour, NeighbourHeard
 from tests.unit.agents_ip.ip_rig import CLIENT, PEERS, VIP, Rig, S
 
 LOWER_MAC = bytes.fromhex("010000000002")
@@ -21,7 +21,7 @@ def holder_in_a_split():
     rig.known = (Neighbour(PEERS[0], LOWER_MAC, 0), Neighbour("172.16.0.200", CLIENT, 30))
     rig.living = {"172.16.0.200": CLIENT}
     rig.started()
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(S)
     return rig
 
@@ -30,7 +30,7 @@ def test_ip_holder_that_never_lost_its_network_sends_no_arp_probe_when_its_peer_
     rig = holder_in_a_split()
     rig.log.clear()
 
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
 
     assert rig.log == []
 
@@ -43,7 +43,7 @@ def test_delay_before_giving_up_a_duplicate_ip_restarts_if_peer_announcements_ar
     rig.give(PEER_ANNOUNCEMENT)
     assert rig.is_up
 
-    rig.run(RELEASE_DELAY_IF_CONNECTED_US)
+    rig.run(RELEASE_DELAY_IF_NOT_ISOLATED_US)
     rig.give(PEER_ANNOUNCEMENT)
     assert not rig.is_up
 
@@ -52,7 +52,7 @@ def test_delay_before_giving_up_a_duplicate_ip_restarts_if_peer_announcements_ar
 def test_node_takes_back_an_ip_from_an_unpingable_peer_only_after_the_peer_stops_announcing_it(is_announcing):
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
-    rig.run(RELEASE_DELAY_IF_CONNECTED_US)
+    rig.run(RELEASE_DELAY_IF_NOT_ISOLATED_US)
     rig.give(PEER_ANNOUNCEMENT)
     rig.switch_until, rig.switch_says, rig.switch_answers_all = 1_000 * S, LOWER_MAC, True  # ARP replies come, but no echo.
     rig.puts.clear()

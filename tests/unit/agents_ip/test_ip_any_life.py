@@ -9,7 +9,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from standfast.agents.ip.ip_effects import AddressesRevoked, AnnounceAgain, Neighbour, NeighbourHeard, SplitSuspected
+from standfast.agents.ip.ip_effects import AddressesRevoked, AnnounceAgain, MajorityChanged, Neighbour, NeighbourHeard
 from standfast.base.operations import CancelNativeOperation
 from tests.repeats import examples
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, PEERS, VIP, VIP6, Rig, S, reborn
@@ -149,7 +149,7 @@ class AnyLife(RuleBasedStateMachine):
 
     @rule(on=st.booleans())
     def split_possible_while_suspended(self, on: bool) -> None:
-        self.rig.give(SplitSuspected(is_alone=on))
+        self.rig.give(MajorityChanged(is_alone=on))
 
     @rule(on=st.booleans())
     def the_switch_fails(self, on: bool) -> None:
@@ -166,7 +166,7 @@ class AnyLife(RuleBasedStateMachine):
     @rule()
     def long_cut_off_it_holds_nothing(self) -> None:
         """A node that knows that it is cut off stays without the address, whatever it was asked before."""
-        self.rig.give(SplitSuspected(is_alone=True))
+        self.rig.give(MajorityChanged(is_alone=True))
         self.rig.cut, self.rig.known = True, (Neighbour("172.16.0.200", CLIENT, 0),)
         self.rig.operate("start", self.parameters)
         self.rig.run(9 * S)

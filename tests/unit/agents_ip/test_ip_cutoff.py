@@ -14,13 +14,13 @@ from standfast.agents.ip.ip_effects import (
     Interface,
     InterfaceAddress,
     KernelRefused,
+    MajorityChanged,
     Neighbour,
     NeighbourHeard,
     NetworkState,
     PeersChanged,
     ReachabilitySurveyDone,
     Route,
-    SplitSuspected,
     SurveyReachability,
 )
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
@@ -43,7 +43,7 @@ def cut_off() -> Rig:
     """The holder, a second and a half after its switch failed and its view shrank."""
     rig = holding()
     rig.cut = True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(1500 * MS)
     assert not rig.is_up
     rig.log.clear()
@@ -55,7 +55,7 @@ def cut_off() -> Rig:
 
 def test_node_with_a_majority_sends_no_reachability_probes() -> None:
     rig = holding()
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.run(60 * S)
     assert rig.is_up
     assert not rig.surveys
@@ -64,7 +64,7 @@ def test_node_with_a_majority_sends_no_reachability_probes() -> None:
 def test_isolated_holder_suspends_the_address_after_one_second() -> None:
     rig = holding()
     rig.cut = True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     begun = rig.now
     rig.run(999 * MS)
     assert rig.is_up
@@ -86,7 +86,7 @@ def test_isolated_holder_suspends_the_address_after_one_second() -> None:
 def test_survivor_keeps_the_address_if_a_client_answers() -> None:
     rig = holding()
     del rig.living[PEERS[0]]
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(60 * S)
     assert rig.is_up
     assert not rig.changed
@@ -96,7 +96,7 @@ def test_survivor_keeps_the_address_if_a_client_answers() -> None:
 def test_survivor_that_knows_no_neighbouring_hosts_keeps_the_address() -> None:
     rig = holding(client=False)
     rig.living = {}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(60 * S)
     assert rig.is_up
     assert not rig.changed
@@ -109,7 +109,7 @@ def test_silence_of_a_newly_added_peer_does_not_suspend_the_address(is_told: boo
     if is_told:
         rig.give(PeersChanged(PEERS))
     rig.living = {}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(60 * S)
     assert rig.is_up == is_told
 
@@ -117,7 +117,7 @@ def test_silence_of_a_newly_added_peer_does_not_suspend_the_address(is_told: boo
 def test_survivor_suspends_the_address_if_it_is_cut_off_later() -> None:
     rig = holding()
     del rig.living[PEERS[0]]
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(10 * S)
     rig.cut = True
     rig.run(3100 * MS)
@@ -128,7 +128,7 @@ def test_address_is_suspended_if_a_client_first_seen_during_a_split_goes_silent(
     """The kernel knew only the peer; a client is heard while the node is alone, and then everything falls silent."""
     rig = holding(client=False)
     rig.living = {"172.16.0.201": CLIENT}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(3 * S)
     rig.cut = True
     rig.run(3100 * MS)
@@ -143,7 +143,7 @@ def test_silence_of_stale_neighbours_peers_or_failover_ips_does_not_suspend_the_
     """Somebody of long ago, another address of the dead peer, and the failover IP itself."""
     rig = holding()
     rig.known, rig.living = (PEER_SEEN, known), {}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(10 * S)
     assert rig.is_up
 
@@ -151,7 +151,7 @@ def test_silence_of_stale_neighbours_peers_or_failover_ips_does_not_suspend_the_
 def test_reachability_check_refused_by_the_kernel_is_retried_and_the_address_stays_up() -> None:
     rig = holding()
     rig.cut = True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     survey = rig.surveys.pop("eth0")
     rig.queue.clear()
     rig.give(KernelRefused(survey, "Operation not permitted", is_permission=True))
@@ -220,7 +220,7 @@ def test_suspended_address_stays_down_without_a_confirmed_membership() -> None:
 def test_probe_operation_after_the_split_reports_a_suspended_address_as_stopped() -> None:
     rig = cut_off()
     rig.cut = False
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     assert rig.done[rig.operate("monitor", probe=True)].rc == 7
     rig.run(30 * S)
     assert not rig.is_up
@@ -230,7 +230,7 @@ def test_probe_operation_after_the_split_reports_a_suspended_address_as_stopped(
 
 def test_suspended_address_is_reported_stopped_five_seconds_after_the_split_ends() -> None:
     rig = cut_off()
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.run(4900 * MS)
     assert [c.rc for c in rig.changed] == [190]
     rig.run(200 * MS)
@@ -245,7 +245,7 @@ def test_isolated_holder_yields_when_the_peer_answers_again() -> None:
     """A standby was cut off: nobody but the dead or distant peer was ever seen, so it holds. The cut heals."""
     rig = holding(client=False)
     rig.cut, rig.stranger, rig.stranger_until = True, PEER, 60 * S
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     assert rig.is_up
     rig.cut = False
@@ -257,7 +257,7 @@ def test_isolated_holder_yields_when_the_peer_answers_again() -> None:
 def test_isolated_holder_gives_up_a_duplicate_address_at_once_if_there_are_clients() -> None:
     rig = holding(client=False)
     rig.cut, rig.stranger, rig.stranger_until = True, PEER, 60 * S
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     rig.cut = False
     rig.living["172.16.0.200"] = CLIENT
@@ -271,7 +271,7 @@ def isolated_holder(mac: bytes) -> Rig:
     rig = holding(client=False)
     rig.known = (Neighbour(PEERS[0], mac, 0),)
     rig.cut, rig.stranger = True, mac
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     rig.cut = False
     return rig
@@ -280,7 +280,7 @@ def isolated_holder(mac: bytes) -> Rig:
 def test_isolated_sole_holder_keeps_the_address_when_the_split_ends() -> None:
     rig = isolated_holder(PEER)
     rig.announced.clear()
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.give(AnnounceAgain())
     assert rig.announced == [], "first it is asked for"
     rig.run(10 * S)
@@ -293,7 +293,7 @@ def test_isolated_sole_holder_keeps_the_address_when_the_split_ends() -> None:
 def test_isolated_holder_gives_up_the_address_after_a_split_if_the_other_holder_has_a_lower_mac() -> None:
     rig = isolated_holder(bytes.fromhex("010000000002"))
     rig.stranger_until = rig.now + 60 * S
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.run(5 * MS)
     assert not rig.is_up
     assert "takes precedence" in rig.changed[0].reason
@@ -304,7 +304,7 @@ def test_isolated_holder_gives_up_the_address_after_a_split_if_the_other_holder_
 def test_after_a_split_the_lower_mac_keeps_the_address_only_if_the_other_holder_soon_drops_it(other_ms: int, kept: bool) -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + other_ms * MS
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.run(S)
     assert rig.is_up is kept
 
@@ -312,7 +312,7 @@ def test_after_a_split_the_lower_mac_keeps_the_address_only_if_the_other_holder_
 def test_node_that_gave_up_a_duplicate_address_restores_it_when_the_other_holder_drops_it() -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + 20 * S
-    rig.give(SplitSuspected(is_alone=False))
+    rig.give(MajorityChanged(is_alone=False))
     rig.run(20 * S)
     assert not rig.is_up
     assert rig.done[rig.operate("monitor")].rc == 190
@@ -326,7 +326,7 @@ def test_holder_keeps_the_address_if_another_host_has_it_configured_statically()
     rig = holding()
     rig.known = (Neighbour(PEERS[0], lower, 0), CLIENT_SEEN)
     rig.stranger, rig.stranger_until = lower, 60 * S
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(20 * S)
     assert not rig.changed
     assert "ip.claimed" in rig.told
@@ -346,7 +346,7 @@ def test_address_is_announced_at_once_when_the_interface_mac_changes() -> None:
 def test_isolated_sole_holder_keeps_the_address_when_a_client_appears() -> None:
     rig = holding(client=False)
     rig.living = {}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     rig.living = {"172.16.0.201": CLIENT}
     rig.log.clear()
@@ -360,7 +360,7 @@ def test_lower_mac_keeps_the_address_if_clients_reached_both_holders(mac: bytes,
     rig = holding()
     rig.known = (Neighbour(PEERS[0], mac, 0), CLIENT_SEEN)
     rig.stranger, rig.stranger_until, rig.is_keeper = mac, 60 * S, True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(190 * MS)
     assert rig.is_up, "who held it unseen goes before"
     rig.run(100 * MS)
@@ -372,7 +372,7 @@ def test_holder_keeps_a_duplicated_address_if_the_peer_gives_it_up_first(mac: by
     rig = holding()
     rig.known = (Neighbour(PEERS[0], mac, 0), CLIENT_SEEN)
     rig.stranger, rig.stranger_until = mac, rig.now + 90 * MS
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(10 * S)
     assert rig.is_up
     assert rig.changed == []
@@ -380,7 +380,7 @@ def test_holder_keeps_a_duplicated_address_if_the_peer_gives_it_up_first(mac: by
 
 def test_holder_keeps_the_address_if_a_host_outside_the_cluster_announces_it() -> None:
     rig = holding()
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(100 * MS)
     rig.give(NeighbourHeard("eth0", VIP, bytes.fromhex("000000000001"), "announcement"))
     assert rig.is_up
@@ -392,7 +392,7 @@ def test_holder_keeps_the_address_if_a_host_outside_the_cluster_announces_it() -
 def test_address_of_a_lone_survivor_returns_after_each_link_flap() -> None:
     rig = holding()
     del rig.living[PEERS[0]]
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     for _ in range(3):
         rig.set_link(carrier=False)
@@ -407,7 +407,7 @@ def test_address_of_a_lone_survivor_returns_after_each_link_flap() -> None:
 def test_suspended_address_stays_down_until_the_switch_port_forwards() -> None:
     """A switch port that learns for 30 s: the carrier is there, the other half is not heard."""
     rig = holding()
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(1 * S)
     rig.set_link(carrier=False)
     rig.cut = True
@@ -423,7 +423,7 @@ def test_start_without_carrier_on_an_isolated_node_suspends_the_address_until_th
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     run = rig.operate("start")
     assert rig.done[run].rc == 190
     assert "no carrier" in rig.done[run].reason
@@ -442,7 +442,7 @@ def plugged_in(*, slow_port: bool = True) -> Rig:
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(S)
     rig.cut = slow_port
     rig.living = {PEERS[0]: PEER}
@@ -501,7 +501,7 @@ def test_link_that_just_came_up_is_probed_until_a_host_answers(peer: str) -> Non
     rig.run(10 * S)
     assert not rig.surveys
     rig.living = {}
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.operate("start")
     rig.run(200 * MS)
     assert rig.is_up
@@ -529,7 +529,7 @@ def test_reachability_probe_interrupted_by_a_carrier_loss_is_repeated() -> None:
     link = Interface("eth0", 2, OWN, is_up=True, carrier=True)
     plugged, pulled = NetworkState((link,), (), ROUTES), NetworkState((replace(link, carrier=False),), (), ROUTES)
     isolation.on_network_changed(0, NetworkState(), plugged)
-    isolation.on_split_changed(0, is_alone=True)
+    isolation.on_split_possibility_changed(0, is_alone=True)
     asked = (SurveyReachability("eth0", PEERS, 1000),)
     assert isolation.take_due_surveys(0, ("eth0",), plugged) == asked
     assert not isolation.take_due_surveys(1, ("eth0",), plugged)
@@ -546,7 +546,7 @@ def test_reachability_probe_interrupted_by_a_carrier_loss_is_repeated() -> None:
 def test_takeover_is_not_delayed_on_a_link_that_has_not_just_come_up() -> None:
     rig = Rig()
     rig.run(10 * MS)
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.operate("start")
     rig.run(200 * MS)
     assert rig.is_up
@@ -561,7 +561,7 @@ def test_carrier_loss_fails_the_address_while_the_node_has_a_majority() -> None:
 @pytest.mark.parametrize("is_alone", [True, False])
 def test_address_is_removed_if_its_connected_network_disappears(*, is_alone: bool) -> None:
     rig = holding()
-    rig.give(SplitSuspected(is_alone=is_alone))
+    rig.give(MajorityChanged(is_alone=is_alone))
     rig.routes = ()
     rig.tell_network()
     rig.run(900 * MS)
@@ -613,7 +613,7 @@ def test_start_on_an_isolated_node_is_suspended() -> None:
 
 INTERRUPTIONS: dict[str, Callable[[Rig], object]] = {
     "healed": lambda rig: setattr(rig, "cut", False),
-    "views met": lambda rig: rig.give(SplitSuspected(is_alone=False)),
+    "views met": lambda rig: rig.give(MajorityChanged(is_alone=False)),
     "stopped": lambda rig: rig.operate("stop"),
     "started": lambda rig: rig.operate("start"),
     "revoked": lambda rig: rig.give(AddressesRevoked("this node leaves the cluster")),
@@ -631,12 +631,12 @@ AT_MS = [0, 1, 20, 500, 999, 1000, 1001, 1002, 1290, 1310, 1400, 3000]
 def test_isolated_node_handles_an_interruption_at_any_point_of_suspending_its_address(how: str, after_ms: int) -> None:
     rig = holding()
     rig.cut = True
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.run(after_ms * MS)
     INTERRUPTIONS[how](rig)
     rig.confirming &= how != "revoked"
     if how == "reborn":
-        rig.give(SplitSuspected(is_alone=True))
+        rig.give(MajorityChanged(is_alone=True))
     rig.run(7 * S)
     if how == "frozen":
         assert not rig.is_up
@@ -657,7 +657,7 @@ def test_reconnected_node_handles_an_interruption_at_any_point_of_restoring_its_
     INTERRUPTIONS[how](rig)
     rig.confirming &= how != "revoked"
     if how == "reborn":
-        rig.give(SplitSuspected(is_alone=True))
+        rig.give(MajorityChanged(is_alone=True))
     rig.run(10 * S)
     if how == "frozen":
         assert not rig.is_up
@@ -677,7 +677,7 @@ def test_reconnected_node_handles_an_interruption_at_any_point_of_restoring_its_
 
 def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> None:
     isolation = IsolationCheck(PEERS)
-    isolation.on_split_changed(0, is_alone=True)
+    isolation.on_split_possibility_changed(0, is_alone=True)
     network = NetworkState(routes=(Route("172.16.0.0/24", "eth0", 0),))
     assert isolation.take_due_surveys(0, ("eth0", "eth1"), network) == (
         SurveyReachability("eth0", PEERS, 1000),
@@ -696,9 +696,9 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
 
 def test_reachability_result_from_an_earlier_split_is_ignored() -> None:
     isolation = IsolationCheck()
-    isolation.on_split_changed(0, is_alone=True)
+    isolation.on_split_possibility_changed(0, is_alone=True)
     isolation.take_due_surveys(0, ("eth0",), NetworkState())
-    isolation.on_split_changed(0, is_alone=False)
+    isolation.on_split_possibility_changed(0, is_alone=False)
     isolation.on_reachability_result(S, ReachabilitySurveyDone("eth0", (CLIENT_SEEN,), ()), ())
     isolation.check()
     assert isolation.result("eth0") is ReachabilityResult.UNKNOWN
@@ -714,7 +714,7 @@ def test_parameters_of_a_suspended_address_stay_stored() -> None:
 
 def test_isolated_node_restores_its_address_once_its_membership_lease_is_renewed_again() -> None:
     rig = holding()
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.confirming = False
     rig.run(3 * S)
     assert not rig.is_up, "nothing is held beyond the evidence"

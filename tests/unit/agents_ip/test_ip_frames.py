@@ -21,7 +21,7 @@ from standfast.runtime.keeper.arp_ndp import (
     destination_ip_of_frame,
     echo_request,
     failover_ip_traffic_filter,
-    is_own_request_reflected,
+    is_arp_reply_made_by_switch,
     nd_advertisement,
     nd_duplicate_address_probe,
     nd_filter,
@@ -157,7 +157,7 @@ def as_told(message: bytes, kind: int) -> bytes:
 
 
 def test_netlink_request_to_add_an_address_parses_back_into_the_same_address() -> None:
-    message = netlink_messages.add_address_request(PUT, 7, 42)
+    message = netlink_messages.build_add_address_request(PUT, 7, 42)
     ((kind, flags, whole),) = netlink_messages.split_messages(message)
     assert (kind, flags, netlink_messages.sequence_number_of(whole)) == (netlink_messages.NEWADDR, 0x1 | 0x4 | 0x100 | 0x400, 42)
     assert netlink_messages.parse_address_message(message) == netlink_messages.Address(
@@ -165,9 +165,9 @@ def test_netlink_request_to_add_an_address_parses_back_into_the_same_address() -
     )
     assert b"\x0e\x00\x06\x00" not in message
     v6 = PutAddress("eth0", "fd00::100", 64, None, None, None, None, noprefixroute=False, nodad=True, before_us=0)
-    assert netlink_messages.parse_address_message(netlink_messages.add_address_request(v6, 7, 1)) == netlink_messages.Address(
-        7, "fd00::100", 64, "", None, frozenset()
-    )
+    assert netlink_messages.parse_address_message(
+        netlink_messages.build_add_address_request(v6, 7, 1)
+    ) == netlink_messages.Address(7, "fd00::100", 64, "", None, frozenset())
 
 
 def test_netlink_cache_tracks_link_messages_but_ignores_bridge_port_messages() -> None:
@@ -191,9 +191,9 @@ def test_netlink_cache_tracks_link_messages_but_ignores_bridge_port_messages() -
 
 def test_netlink_cache_reports_deleted_addresses_but_not_renewed_ones() -> None:
     picture = KernelNetworkCache()
-    put = as_told(netlink_messages.add_address_request(PUT, 7, 1), netlink_messages.NEWADDR)
+    put = as_told(netlink_messages.build_add_address_request(PUT, 7, 1), netlink_messages.NEWADDR)
     drop = as_told(
-        netlink_messages.delete_address_request(DropAddress("eth0", "172.16.0.100", 24), 7, 1), netlink_messages.DELADDR
+        netlink_messages.build_delete_address_request(DropAddress("eth0", "172.16.0.100", 24), 7, 1), netlink_messages.DELADDR
     )
     assert picture.apply(netlink_messages.NEWADDR, put)
     assert not picture.apply(netlink_messages.NEWADDR, put)
@@ -228,14 +228,14 @@ def test_corrupt_netlink_body_is_rejected_or_ignored(body: bytes, kind: int) -> 
 
 def test_netlink_requests_have_the_expected_bytes() -> None:
     """The expected bytes are those that pyroute2 0.9.7 writes for the same requests."""
-    routes = netlink_messages.dump_request(netlink_messages.GETROUTE, netlink_messages.INET6, 7)
+    routes = netlink_messages.build_dump_request(netlink_messages.GETROUTE, netlink_messages.INET6, 7)
     assert routes.hex() == "1c0000001a00010307000000000000000a000000fe00000100000000"
     put = PutAddress("eth0", "10.0.0.1", 24, None, None, "10.0.0.255", "eth0:1", noprefixroute=False, nodad=False, before_us=0)
-    assert netlink_messages.add_address_request(put, 3, 9).hex() == (
+    assert netlink_messages.build_add_address_request(put, 3, 9).hex() == (
         "580000001400050509000000000000000218000003000000080002000a000001080001000a0000010800080000000000"
         "14000600ffffffffffffffff0000000000000000080004000a0000ff0b000300657468303a310000"
     )
-    assert netlink_messages.delete_address_request(DropAddress("eth0", "fe80::1", 32), 3, 9).hex() == (
+    assert netlink_messages.build_delete_address_request(DropAddress("eth0", "fe80::1", 32), 3, 9).hex() == (
         "400000001500050009000000000000000a2000000300000014000200fe8000000000000000000000000000011400010"
         "0fe800000000000000000000000000001"
     )
@@ -260,10 +260,12 @@ def test_arp_and_ndp_requests_to_neighbours_have_the_expected_bytes() -> None:
 def test_own_arp_request_reflected_as_a_reply_is_recognised_by_its_padding() -> None:
     reply = bytearray(arp_request(MAC, "172.16.0.10", "172.16.0.1"))
     reply[21] = 2
-    assert is_own_request_reflected(bytes(reply))
-    assert not is_own_request_reflected(bytes(reply[:42]))
-    assert not is_own_request_reflected(bytes(reply[:42]) + bytes(18))
-    assert not is_own_request_reflected(echo_request(MAC, MAC, "172.16.0.10", "172.16.0.1")), "every host returns an echo's data"
+    assert is_arp_reply_made_by_switch(bytes(reply))
+    assert not is_arp_reply_made_by_switch(bytes(reply[:42]))
+    assert not is_arp_reply_made_by_switch(bytes(reply[:42]) + bytes(18))
+    assert not is_arp_reply_made_by_switch(echo_request(MAC, MAC, "172.16.0.10", "172.16.0.1")), (
+        "every host returns an echo's data"
+    )
 
 
 def test_packet_filter_passes_only_echo_replies_and_packets_to_failover_ips() -> None:

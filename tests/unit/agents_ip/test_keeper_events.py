@@ -83,7 +83,9 @@ def test_list_of_unmanaged_addresses_is_updated_only_when_the_manager_sends_one(
     keeper.step(1, ip.KeeperClusterSettings(is_allowed=False, unmanaged=("vip",)))
     keeper.step(2, ip.KeeperClusterSettings(is_allowed=False))
 
-    assert [event for event in passed_on if isinstance(event, ip.UnmanagedChanged)] == [ip.UnmanagedChanged(("vip",))]
+    assert [event for event in passed_on if isinstance(event, ip.UnmanagedResourcesChanged)] == [
+        ip.UnmanagedResourcesChanged(("vip",))
+    ]
 
 
 def test_operation_result_is_dropped_while_no_manager_is_connected(monkeypatch: pytest.MonkeyPatch) -> None:

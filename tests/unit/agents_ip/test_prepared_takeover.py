@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.agents.ip.failover_ip import PREPARED_START_TIMEOUT_US
+from standfast.agents.ip.failover_ip import EARLY_ADDRESS_START_TIMEOUT_US
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     LeaveAddressesUp,
+    MajorityChanged,
     NeighbourHeard,
     PeerDeclaredDown,
     PeerSuspected,
     PreparedAddress,
-    SplitSuspected,
-    UnmanagedChanged,
+    UnmanagedResourcesChanged,
     WitnessesShared,
 )
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, SEED, STATICS, VIP, Rig, S
@@ -36,7 +36,7 @@ def suspecting(*, suspicion_ms=188, waited_ms=None, holder_answers=False, is_cut
 
 
 def declare_down(rig):
-    rig.give(SplitSuspected(is_alone=True))
+    rig.give(MajorityChanged(is_alone=True))
     rig.give(PeerDeclaredDown((PreparedAddress("vip", SEED),)))
     rig.give(PeerSuspected(is_suspect=False))
 
@@ -67,7 +67,8 @@ def test_address_is_not_added_ahead_of_its_start_unless_arp_probes_show_it_free(
 
 
 @pytest.mark.parametrize(
-    "event", [NeighbourHeard("eth0", VIP, PEER, "probe"), UnmanagedChanged(("vip",)), AddressesRevoked("this node stalled")]
+    "event",
+    [NeighbourHeard("eth0", VIP, PEER, "probe"), UnmanagedResourcesChanged(("vip",)), AddressesRevoked("this node stalled")],
 )
 def test_ip_is_not_taken_over_early_after_a_peers_arp_probe_or_if_it_is_unmanaged_or_revoked(event):
     rig = suspecting()
@@ -90,8 +91,8 @@ def test_address_added_ahead_of_its_start_is_removed_if_no_start_follows(unmanag
     rig = suspecting()
     declare_down(rig)
     rig.run(10 * MS)
-    rig.give(UnmanagedChanged(unmanaged))
-    rig.run(PREPARED_START_TIMEOUT_US)
+    rig.give(UnmanagedResourcesChanged(unmanaged))
+    rig.run(EARLY_ADDRESS_START_TIMEOUT_US)
     assert not rig.is_up
     assert (rig.changed, rig.remembered) == ([], {})
 
@@ -102,7 +103,7 @@ def test_address_added_ahead_of_its_start_is_removed_if_the_node_leaves_in_maint
     rig.run(10 * MS)
 
     rig.give(LeaveAddressesUp(("vip",)))
-    rig.run(PREPARED_START_TIMEOUT_US)
+    rig.run(EARLY_ADDRESS_START_TIMEOUT_US)
 
     assert not rig.is_up
     assert "ip.left-up" not in rig.told

@@ -10,11 +10,13 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.cib.schema_table import VERSIONS
-from standfast.cib.schema_validation import grammar, schema_violations
+from standfast.cib.schema_validation import grammar_for_version, schema_violations
 
 EVERYTHING = Path(__file__).with_name("everything.xml").read_bytes()
 _PARSER = etree.XMLParser(remove_blank_text=True)
-_DEFINITIONS = [grammar(version).definition(name) for version in VERSIONS for name in grammar(version).names()]
+_DEFINITIONS = [
+    grammar_for_version(version).definition(name) for version in VERSIONS for name in grammar_for_version(version).names()
+]
 TAGS = sorted({tag for pattern in _DEFINITIONS for tag in pattern.children()})
 NAMES = sorted({name for pattern in _DEFINITIONS for name in pattern.attributes()} - {"validate-with"})
 VALUES = [
@@ -37,7 +39,7 @@ def spoilt(chance: random.Random, version: str) -> Element:
     """A document that is nearly of that version."""
     root = everything()
     if chance.random() < 0.7:
-        for name in set(root.keys()) - set(grammar(version).definition("cib").attributes()):
+        for name in set(root.keys()) - set(grammar_for_version(version).definition("cib").attributes()):
             del root.attrib[name]
         while found := schema_violations(root, version):
             for fault in found:

@@ -60,7 +60,7 @@ def test_serialized_document_parses_back_unchanged() -> None:
         assert again.to_compact_xml() == cib.to_compact_xml()
         assert again.digest() == cib.digest()
     assert Cib.parse_trusted(cib.to_compact_xml()).digest() == cib.digest()
-    assert Cib.parse_trusted(cib.without_status()).to_compact_xml() == cib.to_compact_xml()
+    assert Cib.parse_trusted(cib.xml_without_status()).to_compact_xml() == cib.to_compact_xml()
 
 
 def test_digest_changes_with_any_part_of_the_document() -> None:

@@ -17,7 +17,7 @@ from tests.repeats import examples
 def document(epoch: int, padding: int = 0) -> bytes:
     cib = Cib.empty(Version(0, epoch, 0))
     cib.root.set("update-client", "x" * padding)
-    return cib.without_status()
+    return cib.xml_without_status()
 
 
 def file_of(*epochs: int) -> tuple[bytes, list[int]]:

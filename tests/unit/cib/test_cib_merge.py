@@ -20,7 +20,7 @@ from standfast.cib.change_format import Change, Origin
 from standfast.cib.cib_document import Cib, compact_xml
 from standfast.cib.cib_effects import Past, State
 from standfast.cib.merge_documents import RECORDED_CONFLICTS_MAX, MergedCib, MergeSource, merge_sources
-from standfast.cib.schema_validation import schema_reports
+from standfast.cib.schema_validation import schema_violation_reports
 from tests.repeats import examples
 
 BEFORE, HERE, THERE = State(7, (0, 5, 0)), State(8, (0, 6, 0)), State(9, (0, 6, 0))
@@ -194,7 +194,7 @@ def test_merge_conflict_can_be_dismissed() -> None:
     assert len(sentences(found.cib)) == 2
     for left in (1, 0):
         own = merge_conflicts.read_conflict_records(found.cib.root)[0].id
-        apply(found.cib, Change((merge_conflicts.delete_conflict_operation(found.cib.root, own),), Origin(level=3)))
+        apply(found.cib, Change((merge_conflicts.operation_to_delete_conflict(found.cib.root, own),), Origin(level=3)))
         assert len(sentences(found.cib)) == left
 
 
@@ -252,7 +252,7 @@ def test_same_new_id_for_different_kinds_of_object_is_a_conflict() -> None:
     here, there = services(a="1"), services(a="1", x="1")
     here.places["x"] = ("a", 5)
     found = merged(services(a="1"), here, there)
-    assert not schema_reports(found.cib.root)
+    assert not schema_violation_reports(found.cib.root)
     assert found.cib.root.find(".//rsc_location[@id='x']") is not None
     assert taken(found.cib, 0).root.find(".//primitive[@id='x']") is not None
 
@@ -363,7 +363,7 @@ def check_any(seed: int) -> None:
     base = edited(services(a="1", b="1", c="1", d="1"), chance, "z")
     here, there = edited(base, chance, "x"), edited(base, chance, "y")
     found = merged(base, here, there)
-    assert not schema_reports(found.cib.root)
+    assert not schema_violation_reports(found.cib.root)
     assert found.cib.to_compact_xml() == merged(base, here, there).cib.to_compact_xml(), "not the same on all nodes"
 
     before, ours, theirs, result = (things(each.configuration) for each in (base.cib(), here.cib(), there.cib(), found.cib))
@@ -375,7 +375,7 @@ def check_any(seed: int) -> None:
     for number, conflict in enumerate(found.conflicts):
         assert conflict.patch, conflict
         after = taken(found.cib, number)
-        assert not schema_reports(after.root)
+        assert not schema_violation_reports(after.root)
         assert (
             len(merge_conflicts.read_conflict_records(after.root))
             == len(merge_conflicts.read_conflict_records(found.cib.root)) - 1

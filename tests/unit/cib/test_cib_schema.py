@@ -16,7 +16,7 @@ from standfast.cib.schema_validation import (
     conforms_to_schema,
     describe_element,
     find_matching_schema_version,
-    grammar,
+    grammar_for_version,
     schema_violations,
     version_from_schema_name,
 )
@@ -56,7 +56,7 @@ def told(before: str, after: str) -> list[str]:
 @pytest.mark.parametrize("version", VERSIONS)
 def test_all_element_definitions_of_each_schema_version_parse_and_refer_to_known_elements(version: str) -> None:
     """Definitions are normally parsed on first use, so this test parses all of them."""
-    table = grammar(version)
+    table = grammar_for_version(version)
     needed = {child for name in table.names() for child in table.definition(name).children().values()}
     assert needed - {*table.names(), "nothing", "status"} == set()
     assert table.definition("nothing").is_complete

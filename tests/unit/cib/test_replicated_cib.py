@@ -216,7 +216,7 @@ def test_cib_changed_without_quorum_loses_to_a_cib_confirmed_by_a_majority() -> 
         known = recover_newest_record(world.hosts[node].disk)
         assert known is not None
         world.hosts[node].disk = encode_record(
-            known.serial, JournalPayload(known.lineage, known.cib.without_status(), known.agreed)
+            known.serial, JournalPayload(known.lineage, known.cib.xml_without_status(), known.agreed)
         )
         world.start(node)
     world.run()
@@ -248,7 +248,7 @@ def test_epoch_rises_if_a_configuration_is_replaced_by_another_with_the_same_epo
         world.crash(node)
         known = recover_newest_record(host.disk)
         assert known is not None
-        host.disk = encode_record(known.serial, JournalPayload(known.lineage, known.cib.without_status(), known.agreed))
+        host.disk = encode_record(known.serial, JournalPayload(known.lineage, known.cib.xml_without_status(), known.agreed))
     world.start(1)
     world.run()
     world.settle_views([[1, 2]])

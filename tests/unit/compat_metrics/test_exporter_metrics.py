@@ -194,7 +194,7 @@ def test_exporter_uses_the_manager_socket_if_the_watch_socket_is_forbidden(
         for name, listener in (("manager", manager), ("manager-watch", watched)):
             listener.bind(str(tmp_path / f"{name}.sock"))
             listener.listen()
-        with exporter._connect("manager") as connection:
+        with exporter._connect_to_daemon("manager") as connection:
             assert connection.path == str(tmp_path / "manager.sock")
 
 

@@ -12,8 +12,8 @@ from standfast.base.ids import NodeId
 from standfast.compat.corosync_text import (
     MemberTableOptions,
     addresses_text,
+    cmap_from_status,
     cmap_lines,
-    cmap_of,
     links_text,
     members_text,
     nodes_text,
@@ -149,7 +149,7 @@ def test_quorumtool_omits_the_vote_section_if_votequorum_is_not_configured() -> 
 
 
 def test_cmapctl_shows_the_members() -> None:
-    lines = cmap_lines(cmap_of(plain(ALONE))).splitlines()
+    lines = cmap_lines(cmap_from_status(plain(ALONE))).splitlines()
     assert [line for line in lines if "members" in line] == [
         "runtime.members.2886729738.config_version (u64) = 0",
         "runtime.members.2886729738.ip (str) = r(0) ip(172.16.0.10) ",
@@ -157,12 +157,12 @@ def test_cmapctl_shows_the_members() -> None:
         "runtime.members.2886729738.status (str) = joined",
     ]
     assert lines == sorted(lines)
-    assert "r(0) ip(172.16.0.20)" in cmap_lines(cmap_of(plain(WHOLE)))
+    assert "r(0) ip(172.16.0.20)" in cmap_lines(cmap_from_status(plain(WHOLE)))
 
 
 def test_cmap_value_reported_by_the_cluster_layer_overrides_the_computed_one() -> None:
     status = plain(replace(WHOLE, cmap=(("runtime.members.2886729748.join_count", "u32", "7"),)))
-    assert cmap_of(status)["runtime.members.2886729748.join_count"] == ("u32", "7")
+    assert cmap_from_status(status)["runtime.members.2886729748.join_count"] == ("u32", "7")
 
 
 def test_stats_map_lists_the_engine_counters() -> None:

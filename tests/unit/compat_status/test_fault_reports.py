@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.report import Severity
-from standfast.diagnosis.fault_reports import fault_reports, partition_causes
+from standfast.diagnosis.fault_reports import network_fault_reports, partition_causes
 from standfast.engine.quorum.votequorum import no_quorum_warning
 
 PEERS = [
@@ -18,7 +18,7 @@ NODES = {"7": "one", "8": "two", "9": "three"}
 
 def told(code: str, what: str = "", why: str = "", remedy: str = "") -> str:
     fault = {"code": code, "severity": "warning", "what": what, "why": why, "remedy": remedy, "lasts_ms": 0}
-    (report,) = fault_reports({"peers": PEERS, "faults": [fault]}, NODES)
+    (report,) = network_fault_reports({"peers": PEERS, "faults": [fault]}, NODES)
     return report.as_one_line()
 
 
@@ -45,13 +45,13 @@ def test_fault_report_keeps_an_ip_address_where_the_address_itself_matters(
 
 def test_fault_report_keeps_the_address_of_an_unknown_node() -> None:
     fault = {"code": "quorum.none", "severity": "warning", "what": "no 172.16.0.20", "why": "", "remedy": "", "lasts_ms": 0}
-    assert fault_reports({"peers": PEERS, "faults": [fault]}, {})[0].what == "no 172.16.0.20"
+    assert network_fault_reports({"peers": PEERS, "faults": [fault]}, {})[0].what == "no 172.16.0.20"
 
 
 def test_missing_quorum_is_only_informational_if_the_policy_ignores_it() -> None:
     lack = no_quorum_warning("1 of 2 votes, 2 needed", ("two",), 1, waits_for_all=False)
     fault = {"code": lack.code, "severity": "warning", "what": lack.what, "why": lack.why, "remedy": lack.remedy, "lasts_ms": 0}
-    (report,) = fault_reports({"peers": PEERS, "faults": [fault]}, NODES, "ignore")
+    (report,) = network_fault_reports({"peers": PEERS, "faults": [fault]}, NODES, "ignore")
     assert report.severity is Severity.INFO
     assert report.as_one_line().startswith("services keep running without quorum")
     assert "corosync-quorumtool" not in report.as_one_line()

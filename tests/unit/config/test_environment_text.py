@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.config.service_defaults import read_environment, set_variable
+from standfast.config.service_defaults import parse_environment_file, set_variable
 
 
 @pytest.mark.parametrize(
@@ -25,5 +25,5 @@ def test_set_variable_replaces_the_last_assignment_or_adds_one_if_there_is_none(
 
 @given(st.text("AB=#\"' \n1/;"), st.sampled_from(["/dev/a", "/dev/a;/dev/b", "-T -n x", "5", ""]))
 def test_set_variable_changes_one_variable_and_preserves_the_others(text: str, value: str) -> None:
-    before, after = read_environment(text), read_environment(set_variable(text, "C", value))
+    before, after = parse_environment_file(text), parse_environment_file(set_variable(text, "C", value))
     assert after == {**before, "C": value}

@@ -1,4 +1,4 @@
-"""A simulated cluster on OpenStack in the mode `fenced`."""
+"""A simulated cluster on OpenStackNodeMachine in the mode `fenced`."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
-from standfast.base.side_messages import MANAGER_MESSAGE
+from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.controller import node_effects as fx
 from standfast.controller.manager_messages import Cancel, Execute, RunFencing, decode
 from standfast.controller.outgoing_messages import FLUSH_TIMER
@@ -48,7 +48,7 @@ class FreezingRig(Rig):
         if self.view[view.id.coordinator][0].id != view.id:
             self.unsent += ((sender, view_seq, payload),)
             return
-        if self.freezes_at is not None and payload[:1] == MANAGER_MESSAGE:
+        if self.freezes_at is not None and payload[:1] == MANAGER_MESSAGE_PREFIX:
             for entry in decode(payload[1:]).all_attachments:
                 if isinstance(entry.order, self.freezes_at):
                     self.frozen, self.freezes_at = self.hosts[entry.order.target].name, None

@@ -137,7 +137,7 @@ class Site(Rig):
         said = io.StringIO()
         output = Output(said, said, is_interactive=False, environment={})
         session = Session(output, RunningCluster(lambda _timeout_s: _Link(self, node)), now_s=lambda: self.now.wall_s)
-        return session.run_words(words), session.custom_exit_code, said.getvalue()
+        return session.run_command_line(words), session.custom_exit_code, said.getvalue()
 
     def type(self, *lines: str) -> None:
         """On the first node that is up. The rig stands in for ssh."""

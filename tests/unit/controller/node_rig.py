@@ -39,7 +39,7 @@ from standfast.engine.engine_effects import MembershipSummary
 from standfast.processes.keeper import KeeperEffect, KeeperInput
 from standfast.processes.manager import ManagerEventRouter, NodeSettings
 from standfast.scheduler.incremental_planner import IncrementalPlanner
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, AddressClient, NetworkSegment
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, FailoverIpClient, NetworkSegment
 from standfast.sim.cluster.simulated_host import NetworkChange, SimulatedHost, SimulatedKeeper
 from standfast.sim.cluster.simulated_kernel import DiskFault, HeldAddress, SimulatedDisk, SimulatedKernel
 from standfast.sim.cluster.simulated_processes import SimulatedScheduler
@@ -137,9 +137,9 @@ class Host(SimulatedHost):
                 assert undocumented(answer) == []
                 self.answers.setdefault(connection, []).append(answer)
 
-    def _on_write_done(self) -> None:
+    def _on_journal_write_done(self) -> None:
         if not self.is_slow:
-            super()._on_write_done()
+            super()._on_journal_write_done()
 
     def _retry_failed_disk(self) -> None:
         """A disk stays broken until `Rig.mend_disk`."""
@@ -180,7 +180,7 @@ class Rig:
         self.plans = PlanCheck(every=1)
         self._kernels: dict[NodeId, SimulatedKernel] = {}
         self.segment = Segment(self, SeededRandom(1, "segment"), self._kernels, self._hears)  # type: ignore[arg-type]
-        self.segment.clients[FIRST_CLIENT_PORT] = AddressClient(FIRST_CLIENT_PORT)
+        self.segment.clients[FIRST_CLIENT_PORT] = FailoverIpClient(FIRST_CLIENT_PORT)
         self.hosts = {NodeId(n): self.boot(NodeId(n)) for n in range(1, count + 1)}
         for host in self.hosts.values():
             self.begin(host)
@@ -245,7 +245,7 @@ class Rig:
     def newest_level(self, node: NodeId) -> int:
         return self.levels.get(f"n{node}", NEWEST_PROTOCOL_LEVEL)
 
-    def peers_of(self, node: NodeId) -> tuple[str, ...]:
+    def peer_addresses(self, node: NodeId) -> tuple[str, ...]:
         return ()
 
     def random_planning_time_us(self) -> int:
@@ -383,7 +383,7 @@ class Rig:
         host = self.host(name)
         host.is_slow = False
         for _ in list(host.disk.pending_writes):
-            host._on_write_done()
+            host._on_journal_write_done()
 
     def touch_network(self, host: Host, effect: KeeperEffect) -> None:
         """An effect of the keeper. `ran` notes each address that comes or goes."""

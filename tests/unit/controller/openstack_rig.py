@@ -1,4 +1,4 @@
-"""A simulated cluster on a simulated OpenStack."""
+"""A simulated cluster on a simulated OpenStackNodeMachine."""
 
 from __future__ import annotations
 

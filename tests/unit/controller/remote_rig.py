@@ -11,8 +11,8 @@ from standfast.remote.remote_effects import (
     ConnectionClosed,
     ConnectionDataReceived,
     ConnectionOpened,
+    ManagerRepliedToTool,
     OpenConnection,
-    ToolAnswered,
     WriteToConnection,
 )
 from standfast.remote.tool_sessions import AskManager
@@ -45,7 +45,7 @@ class RemoteRig(Rig):
         """Answers for commands on the remote host go back there."""
         match effect:
             case fx.Answer(connection, message) if connection < 0:
-                reply = ToolAnswered(-connection, message)
+                reply = ManagerRepliedToTool(-connection, message)
                 self.at(10, lambda: self.step(host, reply))
             case AskManager():
                 question = remote_tool_request(effect, 990)

@@ -36,7 +36,7 @@ class Node:
         for request in requests:
             self.orders.submit(request)
         assert self.out.take_effects() == ()
-        self.orders.request_confirmation()
+        self.orders.request_membership_confirmation()
         self.orders.check()
         sent = [effect for effect in self.out.take_effects() if isinstance(effect, ToEngine)]
         assert len(sent) == 1

@@ -20,7 +20,7 @@ from standfast.controller.connection_exchange import (
     ListsRequest,
     ListUpdate,
 )
-from standfast.controller.served_addresses import ServedAddress, ServedAddresses
+from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import View, ViewId
 
 IP, IP6 = "172.16.0.100", "fd00::100"
@@ -180,28 +180,28 @@ def operate(served, action, rc=Rc.OK, resource="vip", **parameters):
 
 @pytest.mark.parametrize("action", ["start", "monitor"])
 def test_connections_are_tracked_from_a_successful_operation_until_the_stop(action):
-    served = ServedAddresses()
+    served = ServedAddressTracker()
     assert operate(served, action) == ((VIP, True),)
     assert operate(served, "monitor") == ()
     assert operate(served, "stop") == ((VIP, False),)
 
 
 def test_suspended_failover_ip_has_its_connections_tracked_only_once_it_is_back_up():
-    served = ServedAddresses()
+    served = ServedAddressTracker()
     assert operate(served, "start", Rc.DEGRADED) == ()
     assert served.on_answer(NativeResourceChanged("vip", Rc.OK, "")) == ((VIP, True),)
     assert served.on_answer(NativeResourceChanged("vip", Rc.DEGRADED, "")) == ((VIP, False),)
 
 
 def test_connections_are_not_tracked_after_failed_start_or_validate_all_or_with_tickling_off():
-    served = ServedAddresses()
+    served = ServedAddressTracker()
     assert operate(served, "start", Rc.UNKNOWN_ERROR) == ()
     assert operate(served, "validate-all") == ()
     assert operate(served, "start", tickle_connections="false") == ()
 
 
 def test_connections_of_a_renamed_ip_resource_stay_tracked_when_the_old_resource_stops():
-    served = ServedAddresses()
+    served = ServedAddressTracker()
     operate(served, "start")
     operate(served, "monitor", resource="renamed")
     assert operate(served, "stop") == ()

@@ -1,4 +1,4 @@
-"""OpenstackUpdates caches the absence of a cloud, and the cache must not change the updates that it sends."""
+"""DesiredCloudStateTracker caches the absence of a cloud, and the cache must not change the updates that it sends."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from standfast.base.ids import NodeId
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib
-from standfast.controller.openstack_start_gate import OpenstackUpdates
+from standfast.controller.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.controller.status_records import set_cluster_properties
 
@@ -19,8 +19,8 @@ def cloud(name: str) -> Operation:
     return set_cluster_properties([("openstack-cloud", name), ("openstack-cluster-id", "abc")])
 
 
-def clouds() -> OpenstackUpdates:
-    return OpenstackUpdates(LocalNodeIdentity(NodeId(1), "n1", "1-1", "demo"), PresentManagers(NodeId(1)))
+def clouds() -> DesiredCloudStateTracker:
+    return DesiredCloudStateTracker(LocalNodeIdentity(NodeId(1), "n1", "1-1", "demo"), PresentManagers(NodeId(1)))
 
 
 def test_cached_openstack_refresh_returns_the_same_updates_as_an_uncached_one() -> None:

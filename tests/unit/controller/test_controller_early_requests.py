@@ -20,7 +20,7 @@ def joining() -> Rig:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(rig, "settle", lambda: rig.run(0))
         rig.install(1, 2)
-    assert not rig.host("n1").node.controller.is_synced
+    assert not rig.host("n1").node.controller.is_cib_synced
     return rig
 
 

@@ -1,4 +1,4 @@
-"""In OpenStack mode "exclusive", an address starts only on a node whose port owns it."""
+"""In OpenStackNodeMachine mode "exclusive", an address starts only on a node whose port owns it."""
 
 from __future__ import annotations
 

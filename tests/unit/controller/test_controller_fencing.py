@@ -480,7 +480,7 @@ def test_member_with_a_stalled_disk_is_fenced_after_a_long_stall_but_not_a_short
 
     def stalls_when_agreed(host: Host, effect: object) -> None:
         view = slow.node.controller.managers.view
-        if view is not None and view.id.seq == rig.seq and slow.node.controller.is_synced and not slow.is_slow:
+        if view is not None and view.id.seq == rig.seq and slow.node.controller.is_cib_synced and not slow.is_slow:
             slow.is_slow = True
             touch(slow, fx.Store(b"", rewrite=False))
         touch(host, effect)

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from standfast.base.ids import NodeId
-from standfast.controller.present_managers import FencingGrace, PresentManagers
+from standfast.controller.present_managers import FencingGracePeriod, PresentManagers
 from standfast.engine.engine_contract import LostNodes, Quorum, View, ViewId
 
 
-def patience(*members: int) -> FencingGrace:
+def patience(*members: int) -> FencingGracePeriod:
     managers = PresentManagers(NodeId(1), names={NodeId(n): f"n{n}" for n in (1, 2, 3)})
     view = View(ViewId(1, NodeId(1)), tuple(map(NodeId, members)))
     managers.install(0, view, Quorum(quorate=True, votes=len(members), votes_needed=1, expected_votes=3, reason=""))
-    return FencingGrace(managers)
+    return FencingGracePeriod(managers)
 
 
 def test_missing_node_may_be_fenced_at_once_if_the_engine_sends_no_lost_node_reports() -> None:

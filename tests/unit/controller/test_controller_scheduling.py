@@ -27,7 +27,7 @@ BY_HAND = Origin("root", "test", "n1", 1_782_000_000)
 def test_node_address_in_a_message_is_replaced_by_its_name_despite_trailing_punctuation() -> None:
     managers = PresentManagers(NodeId(1), names={NodeId(2): "two"}, engine_names={NodeId(2): "10.0.0.2"})
     said = "start 10.0.0.2: ask 10.0.0.2. Not 10.0.0.20 or 10.0.0.2:5405"
-    assert managers.with_node_names(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
+    assert managers.text_with_node_names(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
 
 
 def fail(rig: Rig, name: str) -> None:
@@ -131,7 +131,7 @@ class LogReport:
         return self.told()
 
     def agree(self, version: Version, *, replaced: bool) -> list[str]:
-        self.scheduling.on_cib_agreed(version, replaced=replaced)
+        self.scheduling.on_cib_sync_finished(version, replaced=replaced)
         return self.told()
 
     def lose(self, number: int) -> list[str]:

@@ -7,7 +7,7 @@ import pytest
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
-from standfast.base.side_messages import MANAGER_MESSAGE
+from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.change_format import Operation, OpKind
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import ManagerPresent, Settled
@@ -68,11 +68,11 @@ def test_manager_of_an_unsupported_release_is_excluded(level: int, release: str,
     deliver = rig.deliver
 
     def as_older(sender: NodeId, view_seq: int, payload: bytes) -> None:
-        if sender == 2 and payload[:1] == MANAGER_MESSAGE:
+        if sender == 2 and payload[:1] == MANAGER_MESSAGE_PREFIX:
             message = manager_messages.decode(payload[1:])
             if isinstance(message.event, ManagerPresent):
                 older = msgspec.structs.replace(message, event=ManagerPresent(message.event.name, level))
-                payload = MANAGER_MESSAGE + manager_messages.encode(older)
+                payload = MANAGER_MESSAGE_PREFIX + manager_messages.encode(older)
         deliver(sender, view_seq, payload)
 
     monkeypatch.setattr(rig, "deliver", as_older)

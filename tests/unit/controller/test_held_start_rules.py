@@ -1,4 +1,5 @@
-"""Single rules of the starts that wait for a lost host or for OpenStack, with stand-ins for the rest of the controller."""
+"""Single rules of the starts that wait for a lost host or for OpenStackNodeMachine, with stand-ins for the rest of
+the controller."""
 
 from copy import deepcopy
 from types import SimpleNamespace
@@ -10,8 +11,13 @@ from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.ids import US_PER_S
 from standfast.cib.cib_document import Cib
 from standfast.controller.lost_host_start_delay import LostHostStartGate
-from standfast.controller.openstack_start_gate import CLUSTER_ID_RETRY_US, START_DELAY_US_MAX, CloudStartGate, OpenstackUpdates
-from standfast.controller.planning_loop import StartWithdrawn
+from standfast.controller.openstack_start_gate import (
+    CLUSTER_ID_RETRY_US,
+    START_DELAY_US_MAX,
+    CloudStartGate,
+    DesiredCloudStateTracker,
+)
+from standfast.controller.planning_loop import DelayedStartCancelled
 from standfast.openstack.openstack_effects import BlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 
@@ -45,15 +51,15 @@ def test_ip_started_on_two_nodes_in_turn_waits_for_openstack_only_on_the_second(
     wait = CloudStartGate(None, output())
     root = etree.fromstring(CIB.format("member"))
 
-    assert wait.delay_if_needed(root, start(1, "n1", FAILOVER_IP))
-    assert wait.delay_if_needed(root, start(2, "n2", FAILOVER_IP))
+    assert wait.delay_start_if_needed(root, start(1, "n1", FAILOVER_IP))
+    assert wait.delay_start_if_needed(root, start(2, "n2", FAILOVER_IP))
 
     assert wait.starts_awaiting_openstack == (("192.0.2.100", "n2"),)
 
 
 def test_cluster_id_is_written_again_if_the_first_write_was_lost() -> None:
     managers = SimpleNamespace(quorum=QUORUM, coordinator=1, is_coordinator=True)
-    updates = OpenstackUpdates(SimpleNamespace(name="n1", boot="0123456789"), managers)
+    updates = DesiredCloudStateTracker(SimpleNamespace(name="n1", boot="0123456789"), managers)
     cib = Cib.parse_trusted(CIB.format("member").encode())
     writes = []
 
@@ -67,8 +73,8 @@ def test_starts_of_two_addresses_on_different_nodes_can_both_wait_for_openstack(
     gate = CloudStartGate(None, output())
     root = etree.fromstring(CIB.format("member"))
 
-    gate.delay_if_needed(root, start(1, "n1", FAILOVER_IP))
-    gate.delay_if_needed(root, start(2, "n2", FAILOVER_IP, "192.0.2.101"))
+    gate.delay_start_if_needed(root, start(1, "n1", FAILOVER_IP))
+    gate.delay_start_if_needed(root, start(2, "n2", FAILOVER_IP, "192.0.2.101"))
 
     assert gate.starts_awaiting_openstack == (("192.0.2.100", "n1"), ("192.0.2.101", "n2"))
 
@@ -82,11 +88,11 @@ def test_ip_start_waits_for_openstack_to_block_the_port_again_if_a_node_is_lost_
     n2_lost.find("status/node_state[@uname='n2']").set("in_ccm", "false")
     gate.on_cloud_report(BlockedPorts((("n2", "192.0.2.100"),)))
     gate.release_due_starts(n2_lost)
-    assert not gate.delay_if_needed(n2_lost, start(1, "n1", FAILOVER_IP))
+    assert not gate.delay_start_if_needed(n2_lost, start(1, "n1", FAILOVER_IP))
 
     gate.release_due_starts(all_online)
 
-    assert gate.delay_if_needed(n2_lost, start(2, "n1", FAILOVER_IP))
+    assert gate.delay_start_if_needed(n2_lost, start(2, "n1", FAILOVER_IP))
 
 
 def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanned() -> None:
@@ -96,7 +102,7 @@ def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanne
     root = etree.fromstring(CIB.format("member"))
 
     for number in (1, 2):
-        gate.delay_if_needed(root, start(number, "n1", FAILOVER_IP))
+        gate.delay_start_if_needed(root, start(number, "n1", FAILOVER_IP))
 
     assert [report.code for report in reports] == ["openstack.held"]
 
@@ -108,10 +114,10 @@ def test_every_start_that_waits_for_openstack_is_logged_and_withdrawn_after_the_
     gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: True, is_transition_aborting=False), out)
     root = etree.fromstring(CIB.format("member"))
     for number in range(count):
-        assert gate.delay_if_needed(root, SimpleNamespace(key=number, action=start(number, "n1", FAILOVER_IP, ip).action))
+        assert gate.delay_start_if_needed(root, SimpleNamespace(key=number, action=start(number, "n1", FAILOVER_IP, ip).action))
     assert len(reports) == 1
 
     out.now.us = START_DELAY_US_MAX
     feedback = gate.release_due_starts(root)
 
-    assert [type(each) for each in feedback] == [StartWithdrawn] * count
+    assert [type(each) for each in feedback] == [DelayedStartCancelled] * count

@@ -174,7 +174,7 @@ def test_node_attributes_are_restored_after_a_slow_disk_delays_the_nodes_announc
 
     def stalls_when_agreed(host: Host, effect: object) -> None:
         view = slow.node.controller.managers.view
-        if view is not None and view.id.seq == pair.seq and slow.node.controller.is_synced and not slow.is_slow:
+        if view is not None and view.id.seq == pair.seq and slow.node.controller.is_cib_synced and not slow.is_slow:
             slow.is_slow = True
             touch(slow, Store(b"", rewrite=False))
         touch(host, effect)

@@ -169,7 +169,7 @@ def upgrade(rig: Rig, node: NodeId) -> None:
     del rig.view[node]
     rig.hosts[node].is_up = False
     rig.hosts[node] = rig.boot(
-        node, encode_record(known.serial, JournalPayload(known.lineage, known.cib.without_status(), known.agreed))
+        node, encode_record(known.serial, JournalPayload(known.lineage, known.cib.xml_without_status(), known.agreed))
     )
     rig.begin(rig.hosts[node])
 

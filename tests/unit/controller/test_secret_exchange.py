@@ -45,7 +45,7 @@ class Member:
         self.is_disk_full = False
 
     def send(self, now_us):
-        self.exchange.on_files_read(now_us, secret_files.stored_versions(self.folder))
+        self.exchange.on_secret_files_read(now_us, secret_files.stored_secret_versions(self.folder))
         if announcement := self.exchange.due_announcement(now_us):
             yield encode(announcement, self.node, 1)
         if keys := self.exchange.secrets_to_broadcast(now_us):

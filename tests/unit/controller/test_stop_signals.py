@@ -78,7 +78,7 @@ def test_stop_signal_during_cib_synchronisation_still_hands_services_over_cleanl
     for node in ids:
         rig.view[node] = (view, 0)
         rig.say(rig.hosts[node], ViewInstalled(view, rig.quorum(ids)))
-    assert not rig.host(holder).node.controller.is_synced
+    assert not rig.host(holder).node.controller.is_cib_synced
     signal(rig, holder, 2)
     others_go_on(rig, holder)
     other = next(host.name for host in rig.hosts.values() if host.name != holder)

@@ -1,4 +1,4 @@
-"""Tests of starts that wait for OpenStack for reasons that apply in every mode."""
+"""Tests of starts that wait for OpenStackNodeMachine for reasons that apply in every mode."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.controller.openstack_start_gate import CloudStartGate
-from standfast.controller.planning_loop import StartReleased
+from standfast.controller.planning_loop import DelayedStartReleased
 from standfast.openstack.openstack_effects import AddressesInUseElsewhere
 
 VIP = "172.16.0.100"
@@ -26,12 +26,12 @@ def test_address_used_elsewhere_in_the_cloud_is_not_started_until_it_is_free() -
     start: Any = SimpleNamespace(key="k", action=action)
     root = etree.fromstring(CIB.format(cloud="lab"))
 
-    assert not wait.delay_if_needed(root, start), "in mode pairs a start waits for nothing"
+    assert not wait.delay_start_if_needed(root, start), "in mode pairs a start waits for nothing"
     wait.on_cloud_report(AddressesInUseElsewhere(((VIP, "port p belongs to project neighbours"),)))
-    assert wait.delay_if_needed(root, start)
+    assert wait.delay_start_if_needed(root, start)
     assert "port p belongs to project neighbours" in said[0].what
-    assert not wait.delay_if_needed(etree.fromstring(CIB.format(cloud="")), start), "without a cloud nothing is known of it"
+    assert not wait.delay_start_if_needed(etree.fromstring(CIB.format(cloud="")), start), "without a cloud nothing is known of it"
 
     assert wait.release_due_starts(root) == ()
     wait.on_cloud_report(AddressesInUseElsewhere())
-    assert wait.release_due_starts(root) == (StartReleased(start),)
+    assert wait.release_due_starts(root) == (DelayedStartReleased(start),)

@@ -10,7 +10,7 @@ from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.controller.lost_host_start_delay import LostHostStartGate
-from standfast.controller.planning_loop import StartReleased, StartWithdrawn
+from standfast.controller.planning_loop import DelayedStartCancelled, DelayedStartReleased
 from standfast.scheduler.plan_result import Action, ActionKind
 
 CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id="o-p" name="no-quorum-policy" value="{policy}"/>
@@ -51,7 +51,7 @@ def test_service_start_is_delayed_until_the_lost_hosts_stop_deadline(operation: 
     assert [wake.at_us for wake in setting.woken] == [1000]
     assert setting.wait.release_due_starts() == ()
     setting.out.now.us = 1000
-    assert setting.wait.release_due_starts() == (StartReleased(held),)
+    assert setting.wait.release_due_starts() == (DelayedStartReleased(held),)
     assert setting.wait.release_due_starts() == ()
     assert not setting.wait.delay_if_needed(cib(), start())
 
@@ -74,7 +74,7 @@ def test_delayed_start_is_withdrawn_when_the_transition_is_aborted() -> None:
     assert setting.wait.delay_if_needed(cib(), start())
     setting.coordinator.is_transition_aborting = True
     (given_back,) = setting.wait.release_due_starts()
-    assert isinstance(given_back, StartWithdrawn)
+    assert isinstance(given_back, DelayedStartCancelled)
     assert setting.wait.release_due_starts() == ()
 
 
@@ -94,4 +94,4 @@ def test_isolated_host_takes_over_no_service_even_if_quorum_is_ignored(flags: tu
     setting.wait.check()
     (wake,) = setting.woken
     setting.out.now.us = wake.at_us
-    assert setting.wait.release_due_starts() == (StartReleased(held),)
+    assert setting.wait.release_due_starts() == (DelayedStartReleased(held),)

@@ -17,7 +17,7 @@ from standfast.crm_language.lexer import (
     NAME_CHARS_MAX,
     STATEMENTS_MAX,
     TEXT_CHARS_MAX,
-    TOKENS_MAX,
+    TOKENS_PER_STATEMENT_MAX,
     statement_from_words,
     statements,
 )
@@ -61,14 +61,14 @@ def test_input_beyond_the_size_limits_is_refused() -> None:
     with pytest.raises(Refused, match="longer than"):
         statements("#" * (TEXT_CHARS_MAX + 1))
     with pytest.raises(Refused, match="more than"):
-        statements("tag t " + "a " * TOKENS_MAX)
+        statements("tag t " + "a " * TOKENS_PER_STATEMENT_MAX)
     with pytest.raises(Refused, match="more than 50000 statements"):
         statements("primitive a Dummy\n" * (STATEMENTS_MAX + 1))
     assert len(statements("tag t \\\n a\n" * STATEMENTS_MAX)) == STATEMENTS_MAX
     with pytest.raises(Refused, match="has 256 characters: 255 are allowed"):
         parse_text(f"primitive {'a' * (NAME_CHARS_MAX + 1)} Dummy")
     with pytest.raises(Refused, match="more than"):
-        statement_from_words(["tag", *("a" for _ in range(TOKENS_MAX))])
+        statement_from_words(["tag", *("a" for _ in range(TOKENS_PER_STATEMENT_MAX))])
     with pytest.raises(Refused, match="nothing was given"):
         statement_from_words([])
 

@@ -23,7 +23,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.diagnosis import readiness_faults
-from standfast.diagnosis.evidence import TakeoverEvidence, findings_to_json
+from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to_json
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.failure_proof import simulate_single_faults
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
@@ -103,7 +103,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hosts:
 
 def test_standby_that_passes_all_checks_is_unverified_until_it_has_run_the_service(hosts: Hosts) -> None:
     assert hosts.verdict((hosts.folder / "etc/web.log").unlink) == NEVER_RAN
-    assert findings_to_json(TakeoverEvidence(hosts.question)) == ()
+    assert takeover_obstacles_to_json(TakeoverEvidence(hosts.question)) == ()
     hosts.tested(cluster(f"{hosts.web}\n{UNFENCED}location there web 100: beta\n"), "beta")
     assert hosts.verdict() == "Any one node can fail", "the node remembers the run, although the CIB has forgotten it"
     assert hosts.verdict(text=f"{hosts.web} workers=2\n") == NEVER_RAN, "it has not run there with this parameter"
@@ -119,7 +119,7 @@ def test_readiness_report_includes_paths_from_a_config_file_but_not_its_password
 def test_outage_is_predicted_if_the_standby_lacks_a_file(hosts: Hosts, lacking: str) -> None:
     path = getattr(hosts, lacking)
     assert hosts.verdict(path.unlink) == f"If alpha fails, web stays down: {path} is missing on beta"
-    (finding,) = findings_to_json(TakeoverEvidence(hosts.question))
+    (finding,) = takeover_obstacles_to_json(TakeoverEvidence(hosts.question))
     assert (finding["what"], finding["why"]) == ("web would not work on beta", f"{path} is missing on beta")
 
 
@@ -136,7 +136,9 @@ def test_files_are_not_reported_as_different_while_the_nodes_have_different_chec
 def test_expiring_certificate_gives_a_warning_and_an_expired_one_predicts_an_outage(hosts: Hosts) -> None:
     hosts.certificate.write_text(certificate(days=5))
     assert hosts.verdict() == NEVER_RAN
-    assert {each["code"] for each in findings_to_json(TakeoverEvidence(hosts.question))} == {"readiness.certificate-expiring"}
+    assert {each["code"] for each in takeover_obstacles_to_json(TakeoverEvidence(hosts.question))} == {
+        "readiness.certificate-expiring"
+    }
     said = hosts.verdict(lambda: hosts.certificate.write_text(certificate(days=-1)))
     assert said.startswith(f"If alpha fails, web stays down: the certificate {hosts.certificate} on beta expired on ")
 
@@ -162,7 +164,7 @@ def test_files_on_a_file_system_that_moves_with_the_service_are_not_expected_on_
     hosts.write("resource.d/heartbeat/Filesystem", "#!/bin/sh\n", 0o755)
     disk = f"primitive disk ocf:heartbeat:Filesystem params directory={hosts.folder}/etc\n"
     hosts.verdict(lambda: (hosts.site.unlink(), hosts.config.write_text("typo")), f"{disk}{hosts.web}\ngroup shop disk web\n")
-    assert findings_to_json(TakeoverEvidence(hosts.question)) == ()
+    assert takeover_obstacles_to_json(TakeoverEvidence(hosts.question)) == ()
 
 
 def test_outage_is_predicted_if_another_program_uses_the_port_on_the_standby(hosts: Hosts) -> None:
@@ -273,7 +275,7 @@ def test_file_permissions_are_reported_only_if_the_standby_grants_less_access(
     held, own = (
         ResourceResult("", files=(FileResult("/f", FILE_PRESENT, access=FileAccess(*each)),)) for each in (holder, standby)
     )
-    assert bool(list(readiness_faults.access_differences(own, held, "beta", "alpha"))) is is_doubt
+    assert bool(list(readiness_faults.file_access_faults(own, held, "beta", "alpha"))) is is_doubt
 
 
 def test_outage_is_predicted_if_the_standby_lacks_the_user_of_a_systemd_unit(

@@ -175,13 +175,13 @@ def test_membership_lease_in_a_three_node_cluster_needs_heartbeat_acks_from_enou
 def test_engine_confirms_membership_every_second_even_if_the_lease_is_long() -> None:
     """The SBD watcher (sbd/watcher.py) resets its host if confirmations are less frequent."""
     evidence = HeartbeatAckTracker(A, (A, B), shown_us=60_000 * MS)
-    assert evidence.extends_lease_enough(1_000 * MS, 61_000 * MS, 60_000 * MS, is_last=False)
-    assert not evidence.extends_lease_enough(900 * MS, 60_900 * MS, 60_000 * MS, is_last=False)
+    assert evidence.is_lease_extension_worth_sending(1_000 * MS, 61_000 * MS, 60_000 * MS, is_last=False)
+    assert not evidence.is_lease_extension_worth_sending(900 * MS, 60_900 * MS, 60_000 * MS, is_last=False)
 
 
 def test_manager_that_connects_too_late_is_declared_absent_but_still_accepted() -> None:
     client = ManagerLiveness(EngineTimeouts())
-    client.start_attach_deadline(0)
+    client.start_first_connection_timeout(0)
     client.check()
     assert client.deadline_us == EngineTimeouts().manager_start_ms * 1000
     assert client.on_event(client.deadline_us, ManagerEvent.EXPIRED)

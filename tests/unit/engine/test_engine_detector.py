@@ -9,21 +9,21 @@ from hypothesis import strategies as st
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.embedded.engine_settings import EngineTimeouts
-from standfast.engine.embedded.failure_detector import HOLD_DOWN_US, Detector, Peer, PeerEvent, PeerState
+from standfast.engine.embedded.failure_detector import HOLD_DOWN_US, FailureDetector, Peer, PeerEvent, PeerState
 from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
 MS = 1_000
 P = NodeId(2)
 
 
-def detector(told: list[Report] | None = None, **times: int) -> Detector:
-    d = Detector(NodeId(1), [P], EngineTimeouts(**times), {P: "p"}, ([] if told is None else told).append)
+def detector(told: list[Report] | None = None, **times: int) -> FailureDetector:
+    d = FailureDetector(NodeId(1), [P], EngineTimeouts(**times), {P: "p"}, ([] if told is None else told).append)
     d.start(0)
     d.run_timers(0)
     return d
 
 
-def alive_until(d: Detector, until_ms: int, every_ms: int = 100) -> int:
+def alive_until(d: FailureDetector, until_ms: int, every_ms: int = 100) -> int:
     now_ms = 0
     while now_ms <= until_ms:
         d.run_timers(now_ms * MS)
@@ -32,7 +32,7 @@ def alive_until(d: Detector, until_ms: int, every_ms: int = 100) -> int:
     return (now_ms - every_ms) * MS
 
 
-def lost_after(d: Detector, since_us: int) -> int:
+def lost_after(d: FailureDetector, since_us: int) -> int:
     """How long it takes until the peer is not counted in, called exactly when the detector asks for it; in ms."""
     for _ in range(1000):
         now_us = d.next_deadline_us
@@ -53,7 +53,7 @@ def test_silent_peer_is_probed_and_declared_down_at_the_minimum_timeout() -> Non
     assert (now_us - last_us) // MS == 375
 
 
-def answering(d: Detector, since_us: int, until_us: int) -> int:
+def answering(d: FailureDetector, since_us: int, until_us: int) -> int:
     """The peer says nothing, its kernel answers every question until then; when it is lost, in ms since it was heard last."""
     for _ in range(1000):
         now_us = d.next_deadline_us
@@ -129,12 +129,12 @@ def test_peer_timeout_stays_raised_for_an_hour_after_a_stall() -> None:
 def test_local_or_peer_stall_raises_the_timeouts_of_all_peers() -> None:
     other = NodeId(3)
     told: list[Report] = []
-    d = Detector(NodeId(1), [P, other], EngineTimeouts(), {P: "p", other: "q"}, told.append)
+    d = FailureDetector(NodeId(1), [P, other], EngineTimeouts(), {P: "p", other: "q"}, told.append)
     d.start(0)
     d.on_packet(0, P, 7)
     d.compensate_for_local_stall(500 * MS, 400 * MS)
     assert {p.timeout_us for p in d.peers.values()} == {EngineTimeouts().heartbeat_us + 800 * MS}
-    d = Detector(NodeId(1), [P, other], EngineTimeouts(), {P: "p", other: "q"}, told.append)
+    d = FailureDetector(NodeId(1), [P, other], EngineTimeouts(), {P: "p", other: "q"}, told.append)
     d.start(0)
     last_us = alive_until(d, 1_000)
     assert lost_after(d, last_us) == 375
@@ -154,7 +154,7 @@ def test_stall_beyond_the_maximum_timeout_does_not_slow_down_the_next_detection(
     assert lost_after(d, back_us) == 1_500, "a survivor's own confirmation outlasts that, whatever token is"
 
 
-def answer(d: Detector, now_us: int, echo_us: int, held_us: int = 0, queued_us: int = 0) -> None:
+def answer(d: FailureDetector, now_us: int, echo_us: int, held_us: int = 0, queued_us: int = 0) -> None:
     """A heartbeat comes from a peer whose clock is an hour ahead."""
     d.on_heartbeat(now_us, P, Heartbeat(False, now_us - queued_us + 3_600_000 * MS, echo_us, held_us, NO_VIEW, NO_VIEW, 0))
 
@@ -319,7 +319,7 @@ def test_local_stall_does_not_count_as_peer_silence() -> None:
     assert lost_after(d, last_us + 60_000 * MS) == 375
 
 
-def heard_until_counted(d: Detector, since_us: int, boot: int = 7) -> int:
+def heard_until_counted(d: FailureDetector, since_us: int, boot: int = 7) -> int:
     """Heard each 100 ms; the first time at which the peer is counted in."""
     now_us = since_us
     d.on_packet(now_us, P, boot)
@@ -330,7 +330,7 @@ def heard_until_counted(d: Detector, since_us: int, boot: int = 7) -> int:
     return now_us
 
 
-def stays(d: Detector, since_us: int, for_ms: int) -> int:
+def stays(d: FailureDetector, since_us: int, for_ms: int) -> int:
     """Heard each 100 ms for so long."""
     for n in range(0, for_ms, 100):
         d.run_timers(since_us + n * MS)
@@ -338,7 +338,7 @@ def stays(d: Detector, since_us: int, for_ms: int) -> int:
     return since_us + (for_ms - 100) * MS
 
 
-def lost_and_back(d: Detector, now_us: int, stayed_ms: int) -> tuple[int, int]:
+def lost_and_back(d: FailureDetector, now_us: int, stayed_ms: int) -> tuple[int, int]:
     """Lost, silent for 2 s, heard again: when it is counted in and how long that took in ms, after it had stayed for so long."""
     now_us = stays(d, now_us, stayed_ms)
     heard_us = now_us + lost_after(d, now_us) * MS + 2_000 * MS

@@ -123,7 +123,7 @@ def test_one_second_pause_neither_changes_the_view_nor_expires_a_lease(nodes: in
         reaches_us = 0
         for at_us, _, confirmed_by in [each for each in ears.events(MembershipConfirmed) if each[1] == node]:
             assert isinstance(confirmed_by, MembershipConfirmed)
-            assert not reaches_us or world.hosts[node].local_us(at_us) <= reaches_us, "the confirmation had lapsed"
+            assert not reaches_us or world.hosts[node].to_host_time_us(at_us) <= reaches_us, "the confirmation had lapsed"
             reaches_us = confirmed_by.until_us
 
 
@@ -176,14 +176,14 @@ def test_long_paused_node_has_no_lease_left_when_its_peer_forms_a_new_view() -> 
         world.run(3 * US_PER_S)
         (gone_us,) = [at for at, node, view in ears.events(ViewInstalled) if at > paused_us]
         assert 1_300 * US_PER_MS <= gone_us - paused_us <= 1_550 * US_PER_MS
-        assert ends_us - world.hosts[B].local_us(gone_us) <= 250 * US_PER_MS + world.times.heartbeat_us
+        assert ends_us - world.hosts[B].to_host_time_us(gone_us) <= 250 * US_PER_MS + world.times.heartbeat_us
         survivor = [
             (at, confirmed_by)
             for at, n, confirmed_by in ears.events(MembershipConfirmed)
             if n == A and at >= paused_us and isinstance(confirmed_by, MembershipConfirmed)
         ]
         for (_, before), (at_us, _) in itertools.pairwise(survivor):
-            assert world.hosts[A].local_us(at_us) <= before.until_us, "the survivor's own confirmation lapsed meanwhile"
+            assert world.hosts[A].to_host_time_us(at_us) <= before.until_us, "the survivor's own confirmation lapsed meanwhile"
 
 
 def test_lone_node_forms_a_view_after_375_ms_and_a_second_node_joins_quickly() -> None:

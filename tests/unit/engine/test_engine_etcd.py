@@ -19,13 +19,13 @@ from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.etcd import etcd_effects
 from standfast.engine.etcd.etcd_effects import (
     EtcdInput,
-    KeepAlive,
     KeyChange,
     KeysChanged,
     LeaseRenewed,
     MessageBatchWriteAnswered,
     ProposeView,
     PutMessageBatch,
+    RenewLease,
     ReopenSession,
     RevokeLease,
     SessionClosed,
@@ -101,7 +101,7 @@ class Host:
                     self.timer_us = at_us
                 case Persist(name, data):
                     self.disk[name] = data
-                case KeepAlive() | ProposeView() | PutMessageBatch():
+                case RenewLease() | ProposeView() | PutMessageBatch():
                     self.asks.append((effect, self.world.now_us))
                 case RevokeLease():
                     for life in self.world.history.lives:  # whatever an earlier life left behind goes with it
@@ -167,7 +167,7 @@ class World:
         ask, sent_us = host.asks.popleft()
         view_key = etcd_effects.view_key(PREFIX)
         match ask:
-            case KeepAlive():
+            case RenewLease():
                 if host.lease_us:
                     host.lease_us = self.now_us + TTL_S * 1_000_000
                     host.answers.append(LeaseRenewed(sent_us, self._revision_of(view_key)))

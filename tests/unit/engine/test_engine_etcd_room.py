@@ -7,37 +7,37 @@ from dataclasses import replace
 import pytest
 
 from standfast.engine.etcd.etcd_troubles import (
-    DEFRAGMENT_BYTES_MAX,
+    AUTO_DEFRAGMENT_USED_BYTES_MAX,
     REVISIONS_KEPT_BY_COMPACTION,
+    EtcdCompactionPlan,
+    EtcdDiskUsage,
     EtcdSpaceMonitor,
-    SpaceMaintenance,
-    SpaceStatus,
     outdated_version_warning,
 )
 
-QUIET = SpaceStatus(revision=5000, size_bytes=10_000_000, used_bytes=1_000_000, quota_bytes=100_000_000, is_full=False)
+QUIET = EtcdDiskUsage(revision=5000, size_bytes=10_000_000, used_bytes=1_000_000, quota_bytes=100_000_000, is_full=False)
 NEARLY = replace(QUIET, size_bytes=80_000_000)
 FULL = replace(QUIET, size_bytes=100_000_000, is_full=True)
 
 
 def test_etcd_history_is_compacted_in_steps_and_keeps_recent_revisions() -> None:
     room = EtcdSpaceMonitor()
-    assert room.plan_maintenance(replace(QUIET, revision=REVISIONS_KEPT_BY_COMPACTION)) == SpaceMaintenance()
-    assert room.plan_maintenance(QUIET) == SpaceMaintenance(compact_at=4000)
-    assert room.plan_maintenance(replace(QUIET, revision=6000)) == SpaceMaintenance()
-    assert room.plan_maintenance(replace(QUIET, revision=6001)) == SpaceMaintenance(compact_at=5001)
+    assert room.plan_maintenance(replace(QUIET, revision=REVISIONS_KEPT_BY_COMPACTION)) == EtcdCompactionPlan()
+    assert room.plan_maintenance(QUIET) == EtcdCompactionPlan(compact_at=4000)
+    assert room.plan_maintenance(replace(QUIET, revision=6000)) == EtcdCompactionPlan()
+    assert room.plan_maintenance(replace(QUIET, revision=6001)) == EtcdCompactionPlan(compact_at=5001)
 
 
 def test_nearly_full_etcd_is_fully_compacted_and_defragmented() -> None:
     for status in (NEARLY, FULL):
         room = EtcdSpaceMonitor()
-        assert room.plan_maintenance(status) == SpaceMaintenance(compact_at=5000, defragments=True)
-        assert room.plan_maintenance(status) == SpaceMaintenance(compact_at=0, defragments=True), "a revision is compacted once"
+        assert room.plan_maintenance(status) == EtcdCompactionPlan(compact_at=5000, defragments=True)
+        assert room.plan_maintenance(status) == EtcdCompactionPlan(compact_at=0, defragments=True), "a revision is compacted once"
 
 
 def test_large_etcd_database_is_not_defragmented_while_the_cluster_runs() -> None:
     assert NEARLY.is_quick_to_defragment
-    assert not replace(NEARLY, used_bytes=DEFRAGMENT_BYTES_MAX).is_quick_to_defragment
+    assert not replace(NEARLY, used_bytes=AUTO_DEFRAGMENT_USED_BYTES_MAX).is_quick_to_defragment
 
 
 def test_nearly_full_etcd_is_logged_once_and_shown_as_a_fault_until_resolved() -> None:

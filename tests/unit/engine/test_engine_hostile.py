@@ -94,7 +94,7 @@ class Scene:
         """In the liar's name, sealed by the liar's own links."""
         engine = self.world.hosts[self.liar].engine
         assert engine is not None
-        now_us = self.world.hosts[self.liar].local_us(self.world.now_us)
+        now_us = self.world.hosts[self.liar].to_host_time_us(self.world.now_us)
         for datagram in engine._links.send(now_us, receiver, packet):
             source = self.world.address(self.liar, datagram.link)
             self.world.give(receiver, DatagramReceived(datagram.link, source, datagram.data))
@@ -274,7 +274,7 @@ def test_flood_of_fragments_uses_at_most_four_megabytes() -> None:
     assert engine is not None
     liar = scene.world.hosts[C].engine
     assert liar is not None
-    now_us = scene.world.hosts[C].local_us(scene.world.now_us)
+    now_us = scene.world.hosts[C].to_host_time_us(scene.world.now_us)
     for number in range(40):
         cut = liar._links.send(now_us, B, number.to_bytes(4, "big") + bytes(300_000))
         for datagram in cut[:-1]:  # never whole

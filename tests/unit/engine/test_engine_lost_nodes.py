@@ -30,7 +30,7 @@ class Rig:
         self.log: list[str] = []
         for node in (P, Q):
             self.hear(node, 1)
-        self.watch.update_missing(0, (P, Q), (P, Q))
+        self.watch.update_missing_nodes(0, (P, Q), (P, Q))
         self.watch.on_manager_attached(self.output, is_wanted=is_wanted)
 
     def hear(self, node: NodeId, now_us: int) -> None:
@@ -40,7 +40,7 @@ class Rig:
         for node in nodes:
             self.peers[node].on_event(now_us, PeerEvent.LATE)
             self.peers[node].on_event(now_us, PeerEvent.SILENT)
-        self.watch.update_missing(now_us, (P, Q), [node for node in (P, Q) if node not in nodes])
+        self.watch.update_missing_nodes(now_us, (P, Q), [node for node in (P, Q) if node not in nodes])
 
     def told(self, now_us: int) -> list[LostNodes]:
         """What the manager hears, when time has passed until then."""
@@ -67,7 +67,7 @@ def test_a_lost_node_may_be_fenced_when_it_was_silent_for_three_and_a_half_secon
     assert rig.watch.next_deadline_us(rig.peers) == 1 + SILENT_US
     assert rig.told(SILENT_US) == []
     assert rig.told(1 + SILENT_US) == [LostNodes((P,))]
-    rig.watch.update_missing(5 * US_PER_S, (P, Q), (P, Q))
+    rig.watch.update_missing_nodes(5 * US_PER_S, (P, Q), (P, Q))
     assert rig.told(5 * US_PER_S) == [LostNodes(())]
 
 
@@ -105,7 +105,7 @@ def test_host_that_regained_its_carrier_stops_reporting_isolation_once_it_hears_
         rig.hear(P, tenth * US_PER_S // 10)
         rig.told(tenth * US_PER_S // 10)
     assert rig.peers[P].is_reachable
-    rig.watch.update_missing(9 * US_PER_S, (P, Q), (P,))
+    rig.watch.update_missing_nodes(9 * US_PER_S, (P, Q), (P,))
     rig.lose(10 * US_PER_S, P, Q)
     assert rig.told(15 * US_PER_S) == [LostNodes((P, Q))]
 

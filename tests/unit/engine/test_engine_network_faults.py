@@ -36,12 +36,12 @@ class World(CheckedEngines):
     def faults(self, node: NodeId) -> list[tuple[str, int, int]]:
         engine, host = self.hosts[node].engine, self.hosts[node]
         assert engine is not None
-        return [(fault.code, fault.node, fault.link) for fault in engine.status(host.local_us(self.now_us)).faults]
+        return [(fault.code, fault.node, fault.link) for fault in engine.status(host.to_host_time_us(self.now_us)).faults]
 
     def notices(self, node: NodeId) -> list[str]:
         engine, host = self.hosts[node].engine, self.hosts[node]
         assert engine is not None
-        return [notice.code for notice in engine.status(host.local_us(self.now_us)).notices]
+        return [notice.code for notice in engine.status(host.to_host_time_us(self.now_us)).notices]
 
 
 @pytest.mark.slow

@@ -82,7 +82,7 @@ class Tapped(CheckedEngines):
     def inject(self, recorded: Recorded, source: tuple[str, int] | None = None) -> tuple[EngineEffect, ...]:
         """One recorded datagram, and what it leads to beyond what was due anyway."""
         host = self.hosts[recorded.receiver]
-        now_us = host.local_us(self.now_us)
+        now_us = host.to_host_time_us(self.now_us)
         assert now_us < host.timer_us, "something is due: the world has to run first"
         event = DatagramReceived(recorded.link, source or recorded.source, recorded.data)
         effects = self.engine(recorded.receiver).step(now_us, event)
@@ -241,13 +241,13 @@ def test_delayed_datagram_is_accepted_once_and_only_within_the_replay_window() -
     world = Tapped()
     host = world.hosts[B]
     links = world.engine(A)._links
-    held = links.send(world.hosts[A].local_us(world.now_us), B, bytes(9))
+    held = links.send(world.hosts[A].to_host_time_us(world.now_us), B, bytes(9))
     recorded = [Recorded(B, datagram.link, world.address(A, datagram.link), datagram.data) for datagram in held]
     counts, _, _ = replayed_once(world, recorded)
     assert counts["malformed-packets"] == len(recorded), "it was opened"
     counts, _, _ = replayed_once(world, recorded)
     assert counts == {RejectReason.REPLAYED: len(recorded)}
-    late = links.send(world.hosts[A].local_us(world.now_us), B, bytes(9))
+    late = links.send(world.hosts[A].to_host_time_us(world.now_us), B, bytes(9))
     world.run(120 * US_PER_S)
     counts, _, _ = replayed_once(world, [Recorded(B, d.link, world.address(A, d.link), d.data) for d in late])
     assert counts == {RejectReason.REPLAYED: len(late)}

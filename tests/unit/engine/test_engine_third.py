@@ -80,7 +80,7 @@ class Pair:
                 self.quorate[node].append((now_us, quorum.quorate))
                 self.reason = quorum.reason
             case ToClient(MembershipConfirmed(until_us)) if self.quorate[node][-1][1]:  # else it may hold nothing by it
-                self.confirmation_us[node] = self.world.hosts[node].world_us(until_us)
+                self.confirmation_us[node] = self.world.hosts[node].to_simulation_time_us(until_us)
             case _:
                 pass
 
@@ -89,7 +89,7 @@ class Pair:
 
     def step(self, node: NodeId, event: ArbiterInput) -> None:
         host = self.world.hosts[node]
-        for effect in self.arbiters[node].step(host.local_us(self.world.now_us), event):
+        for effect in self.arbiters[node].step(host.to_host_time_us(self.world.now_us), event):
             match effect:
                 case CallCloudApi(_, number, _, request):
                     self.calls.append(str(request))
@@ -99,7 +99,7 @@ class Pair:
                     )  # type: ignore[misc]
                 case SetTimer(at_us):
                     self.timers[node] += 1
-                    mine, delay_us = self.timers[node], max(0, host.world_us(at_us) - self.world.now_us)
+                    mine, delay_us = self.timers[node], max(0, host.to_simulation_time_us(at_us) - self.world.now_us)
                     self.soon(delay_us, lambda n=mine: self.fired(node, n))  # type: ignore[misc]
                 case ThirdVoteAnswer():
                     self.world.give(node, effect)

@@ -104,7 +104,7 @@ def test_membership_is_installed_only_if_this_release_supports_its_protocol_leve
     member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
     origins = tuple(Origin(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
 
-    member.record_handlers(output)[Install](NOW_US, FIRST, Install(view, origins, level))
+    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(view, origins, level))
 
     assert (member.view == view) is is_installed
 
@@ -203,22 +203,22 @@ def test_earlier_clean_leave_of_a_node_does_not_skip_the_takeover_delay_when_it_
     peers[B].on_event(NOW_US, PeerEvent.HEARD)
     watch = LostNodeWatch()
     watch.on_peer_left(B)
-    watch.update_missing(NOW_US, [B], [A])
-    assert watch.all_services_stopped_by_us(peers, [A]) == 0
+    watch.update_missing_nodes(NOW_US, [B], [A])
+    assert watch.missing_nodes_stop_deadline_us(peers, [A]) == 0
 
-    watch.update_missing(NOW_US, [B], [A, B])
-    watch.update_missing(NOW_US, [B], [A])
+    watch.update_missing_nodes(NOW_US, [B], [A, B])
+    watch.update_missing_nodes(NOW_US, [B], [A])
 
-    assert watch.all_services_stopped_by_us(peers, [A]) > NOW_US
+    assert watch.missing_nodes_stop_deadline_us(peers, [A]) > NOW_US
 
 
 def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() -> None:
     watch = LostNodeWatch()
-    watch.update_missing(NOW_US, [B], [A])
+    watch.update_missing_nodes(NOW_US, [B], [A])
     watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
     assert watch.cut_off == "no carrier"
 
-    watch.update_missing(NOW_US, [B], [A, B])
+    watch.update_missing_nodes(NOW_US, [B], [A, B])
     assert watch.cut_off == ""
     watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
     assert watch.cut_off == ""
@@ -278,7 +278,7 @@ def test_view_that_leaves_this_node_out_is_not_installed() -> None:
     view = ViewId(5, A)
     member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
 
-    member.record_handlers(output)[Install](NOW_US, FIRST, Install(view, (Origin(FIRST, NO_VIEW, 0, ONE_VOTE),)))
+    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(view, (Origin(FIRST, NO_VIEW, 0, ONE_VOTE),)))
 
     assert member.view == NO_VIEW
 
@@ -385,7 +385,7 @@ def test_late_duplicate_of_the_proposal_for_the_current_membership_is_ignored() 
     proposal = Propose(ViewId(5, A), (FIRST, SECOND))
     member.on_propose(NOW_US, output, FIRST, proposal)
     origins = tuple(Origin(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
-    member.record_handlers(output)[Install](NOW_US, FIRST, Install(proposal.id, origins))
+    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(proposal.id, origins))
     output.drain()
 
     member.on_propose(NOW_US, output, FIRST, proposal)

@@ -42,7 +42,7 @@ class Pair:
             case ToClient(QuorumChanged(quorum)):
                 self.quorate[node], self.reason[node] = quorum.quorate, quorum.reason
             case ToClient(MembershipConfirmed(until_us)):
-                self.confirmation_us[node] = self.world.hosts[node].world_us(until_us)
+                self.confirmation_us[node] = self.world.hosts[node].to_simulation_time_us(until_us)
 
     def holds(self, node: NodeId) -> bool:
         """Whether it may go on with what it runs."""
@@ -251,7 +251,7 @@ def test_device_vote_counts_once_the_nodelist_shrinks_to_two_nodes() -> None:
     quorum = VoteQuorum(QuorumSettings(device_votes=1), A, votes)
     quorum.on_view(0, (A, B), {})
     assert quorum.current_quorum.votes_needed == 2
-    assert not quorum.has_device
+    assert not quorum.has_quorum_device
     del votes[NodeId(3)]
     assert quorum.apply_nodelist(QuorumSettings(device_votes=1), votes).expected_votes == 3
-    assert quorum.has_device
+    assert quorum.has_quorum_device

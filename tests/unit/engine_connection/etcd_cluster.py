@@ -21,7 +21,7 @@ from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent, ViewInstalled
 from standfast.processes.manager import ManagerEventRouter, NodeSettings
 from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
-from standfast.runtime.manager.cluster_layer_connection import NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes
 from standfast.runtime.other_engines.etcd_client import EtcdError, Json
 from standfast.runtime.other_engines.etcd_connection import EtcdConnection
 from standfast.runtime.other_engines.provider_connection import EngineSocketServer, OutageTolerantConnection
@@ -261,10 +261,10 @@ class EtcdCluster:
             (folder / f"n{n}").mkdir()
             self.hosts[f"n{n}"] = Manager(self, NodeId(n), folder / f"n{n}")
 
-    def names(self, local: NodeId) -> NodeNames:
+    def names(self, local: NodeId) -> ConfiguredNodes:
         nodes = [NodeId(n) for n in range(1, self.count + 1)]
         addresses = {node: (f"172.16.0.{node}0",) for node in nodes}
-        return NodeNames("test", local, "udpu", {n: f"n{n}" for n in nodes}, dict.fromkeys(nodes, 1), addresses)
+        return ConfiguredNodes("test", local, "udpu", {n: f"n{n}" for n in nodes}, dict.fromkeys(nodes, 1), addresses)
 
     def _news(self) -> None:
         for host in self.hosts.values():
@@ -287,7 +287,7 @@ class EtcdCluster:
         """Whether exactly these take part, with one document."""
         hosts = [self.hosts[name] for name in names or self.hosts]
         ids = tuple(sorted(host.id for host in hosts))
-        return all(h.node.controller.managers.present_node_ids == ids and h.node.controller.is_synced for h in hosts) and (
+        return all(h.node.controller.managers.present_node_ids == ids and h.node.controller.is_cib_synced for h in hosts) and (
             len({host.node.controller.cib.digest() for host in hosts}) == 1
         )
 

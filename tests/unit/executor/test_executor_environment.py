@@ -10,8 +10,8 @@ from standfast.base.operations import Agent, AgentClass, Request
 from standfast.base.report import Refused
 from standfast.executor.agent_environment import (
     ENVIRONMENT_BYTES_MAX,
+    PARAMETER_VALUE_BYTES_MAX,
     PARAMETERS_MAX,
-    VALUE_BYTES_MAX,
     ProcessInvocation,
     Settings,
     SystemdUnitInvocation,
@@ -144,10 +144,10 @@ def test_invalid_resource_name_is_refused(name: str) -> None:
     "parameters",
     [
         (("a", "x\0y"),),
-        (("a", "x" * (VALUE_BYTES_MAX + 1)),),
+        (("a", "x" * (PARAMETER_VALUE_BYTES_MAX + 1)),),
         (("a", "\ud800"),),
         tuple((f"p{i}", "") for i in range(PARAMETERS_MAX + 1)),
-        tuple((f"p{i}", "x" * VALUE_BYTES_MAX) for i in range(ENVIRONMENT_BYTES_MAX // VALUE_BYTES_MAX + 1)),
+        tuple((f"p{i}", "x" * PARAMETER_VALUE_BYTES_MAX) for i in range(ENVIRONMENT_BYTES_MAX // PARAMETER_VALUE_BYTES_MAX + 1)),
     ],
 )
 def test_parameter_that_cannot_be_put_in_the_environment_is_refused(parameters: tuple[tuple[str, str], ...]) -> None:

@@ -6,13 +6,13 @@ from standfast.base.fencing_configuration import FenceDevice, FenceLevel, Fencin
 from standfast.base.report import LogReport
 from standfast.fencing import fencing_delay, fencing_topology
 from standfast.fencing.fencing_effects import (
-    AssignJob,
+    AssignFencingJob,
     FenceRequested,
     FencingExecutorsChanged,
+    FencingJobReported,
     FencingJobResult,
     FencingOperationEnded,
     Job,
-    JobReported,
 )
 from standfast.fencing.fencing_requests import AssignedJobs, Requests
 
@@ -25,7 +25,7 @@ def requested() -> tuple[Requests, Job]:
     requests.configuration = FencingConfiguration((SWITCH,))
     requests.step(0, FencingExecutorsChanged(("n1",)))
     effects = requests.step(0, FenceRequested("n2", "off", "admin", "stonith_admin", "n1"))
-    (job,) = (effect.job for effect in effects if isinstance(effect, AssignJob))
+    (job,) = (effect.job for effect in effects if isinstance(effect, AssignFencingJob))
     requests.ordered.on_assigned("n1", job)
     return requests, job
 
@@ -45,7 +45,7 @@ def test_delays_per_node_may_be_written_with_equals_signs() -> None:
 def test_failed_fencing_is_not_logged_as_done() -> None:
     requests, job = requested()
 
-    effects = requests.step(1, JobReported("n1", FencingJobResult(job.id, ok=False, reason="login refused")))
+    effects = requests.step(1, FencingJobReported("n1", FencingJobResult(job.id, ok=False, reason="login refused")))
 
     assert [effect.ok for effect in effects if isinstance(effect, FencingOperationEnded)] == [False]
     assert "fencing.done" not in [effect.report.code for effect in effects if isinstance(effect, LogReport)]
@@ -74,9 +74,9 @@ def test_late_success_of_a_replaced_fencing_job_does_not_complete_the_new_job() 
 def test_cancelled_fencing_job_that_is_needed_again_is_assigned_to_the_same_node() -> None:
     requests, job = requested()
 
-    effects = requests.step(1, JobReported("n1", FencingJobResult(job.id, ok=False, recalled=True)))
+    effects = requests.step(1, FencingJobReported("n1", FencingJobResult(job.id, ok=False, recalled=True)))
 
-    assert [effect.node for effect in effects if isinstance(effect, AssignJob)] == ["n1"]
+    assert [effect.node for effect in effects if isinstance(effect, AssignFencingJob)] == ["n1"]
 
 
 def test_unfencing_that_fails_on_one_node_is_tried_from_another() -> None:
@@ -84,8 +84,8 @@ def test_unfencing_that_fails_on_one_node_is_tried_from_another() -> None:
     requests.configuration = FencingConfiguration((replace(SWITCH, nodes=("n1", "n2")),))
     requests.step(0, FencingExecutorsChanged(("n1", "n2")))
     effects = requests.step(0, FenceRequested("n2", "on", "admin", "stonith_admin", "n1"))
-    (first,) = (effect for effect in effects if isinstance(effect, AssignJob))
+    (first,) = (effect for effect in effects if isinstance(effect, AssignFencingJob))
 
-    effects = requests.step(1, JobReported(first.node, FencingJobResult(first.job.id, ok=False, reason="login refused")))
+    effects = requests.step(1, FencingJobReported(first.node, FencingJobResult(first.job.id, ok=False, reason="login refused")))
 
-    assert [first.node, *(effect.node for effect in effects if isinstance(effect, AssignJob))] == ["n2", "n1"]
+    assert [first.node, *(effect.node for effect in effects if isinstance(effect, AssignFencingJob))] == ["n2", "n1"]

@@ -13,7 +13,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.fencing.device_actions import FencingJobRunner
 from standfast.fencing.fencing_effects import (
-    RECORDS_MAX,
+    FENCING_RECORDS_MAX,
     CancelUnstartedFencingJob,
     FencingApproved,
     FencingDenied,
@@ -204,13 +204,13 @@ def test_each_fencing_job_gets_one_result_and_succeeds_only_if_the_fence_agent_s
 def test_fencing_history_is_bounded_and_finished_records_stay_finished() -> None:
     history = FencingHistory()
     for number in itertools.count():
-        if number > RECORDS_MAX + 20:
+        if number > FENCING_RECORDS_MAX + 20:
             break
         history.add_or_update_record(Record(str(number), "n1", "off", "c", "o", Phase.FAILED, completed_s=number))
         history.check()
-    assert len(history.records()) == RECORDS_MAX
-    assert history.records()[0].id == str(RECORDS_MAX + 20)
-    history.add_or_update_record(Record(str(RECORDS_MAX), "n1", "off", "c", "o", Phase.PENDING))
+    assert len(history.records()) == FENCING_RECORDS_MAX
+    assert history.records()[0].id == str(FENCING_RECORDS_MAX + 20)
+    history.add_or_update_record(Record(str(FENCING_RECORDS_MAX), "n1", "off", "c", "o", Phase.PENDING))
     assert all(r.phase is Phase.FAILED for r in history.records())
     history.delete_finished_records("n1")
     assert history.records() == ()

@@ -9,7 +9,7 @@ import pytest
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.controller import manager_messages
-from standfast.history.entry_exchange import BATCH_ROWS_MAX, EntryExchange, Holdings, Part, batch_of_rows, decode, encode
+from standfast.history.entry_exchange import BATCH_ROWS_MAX, EntryExchange, Holdings, Part, build_entry_batch, decode, encode
 from standfast.history.history_entries import Row
 
 SECOND = 1_000_000
@@ -37,7 +37,7 @@ class Member:
             return encode(said, 1) if said is not None else None
         node, after = said
         found = tuple(self.rows[key] for key in sorted(self.rows) if key[0] == node and key[1] > after)
-        return encode(batch_of_rows(self.node, node, after, found[:BATCH_ROWS_MAX]), 1)
+        return encode(build_entry_batch(self.node, node, after, found[:BATCH_ROWS_MAX]), 1)
 
 
 def run(groups: list[list[Member]], now_us: int, seconds: int) -> int:

@@ -6,13 +6,13 @@ from typing import Any
 
 from standfast.base.durations import format_duration
 from standfast.base.report import error, notice
-from standfast.history.failover_list import downtime_of_addresses, entries_around, failovers, find_by_number_or_id
+from standfast.history.failover_list import downtime_of_addresses, entries_around_failover, failovers, find_by_number_or_id
 from standfast.history.history_entries import Entry, NodeLossTimestamps
 from standfast.history.history_observer import (
     CACHE_ITEMS_MAX,
     REPEATED_REPORT_SUPPRESS_US,
     HistoryObserver,
-    NewEntry,
+    PendingHistoryEntry,
     ResourceFacts,
 )
 from standfast.history.history_text import describe_entry, without_duplicates
@@ -32,7 +32,7 @@ class Watched:
         self.view(0, members, joined=members)
         self.said.clear()
 
-    def take(self, at_ms: float, drafts: tuple[NewEntry, ...]) -> None:
+    def take(self, at_ms: float, drafts: tuple[PendingHistoryEntry, ...]) -> None:
         for draft in drafts:
             number = len(self.said) + 1
             self.said.append(Entry(self.observer.local, number, int(at_ms * MS), draft.kind, draft.facts(self.signs)))
@@ -112,7 +112,7 @@ def test_outage_of_a_lost_node_is_measured_from_its_last_heartbeat() -> None:
 def test_takeover_from_a_node_whose_manager_is_down_is_recorded_as_a_failover() -> None:
     """Its keeper gives the address up. Nothing stops the database."""
     node = Watched("b", "a", "b")
-    node.take(0, (NewEntry("taken", {"resource": "vip", "address": VIP, "on": "a"}),))
+    node.take(0, (PendingHistoryEntry("taken", {"resource": "vip", "address": VIP, "on": "a"}),))
     node.said[0] = node.said[0].attributed_to_remote_node()
     node.unmanaged_on = ("a",)
     node.take(30_000, node.observer.on_report(30_000 * MS, error("controller.manager-absent", "no answer")))
@@ -338,7 +338,7 @@ def test_failover_can_be_looked_up_with_its_timeline_and_downtime() -> None:
     (failover,) = failovers(entries)
     assert find_by_number_or_id([failover], "1") is find_by_number_or_id([failover], "b:2") is failover
     assert find_by_number_or_id([failover], "2") is None
-    assert entries_around(entries, failover) == entries
+    assert entries_around_failover(entries, failover) == entries
     (item,) = downtime_of_addresses(entries, 0, 1360 * MS + 49_000 * MS)
     assert (item.address, item.unplanned_s, item.planned_s, item.causes) == (VIP, 0.49, 0.0, (("node-lost", 1, 0.49),))
     assert round(item.availability_percent, 2) == 99.0

@@ -13,7 +13,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, error
 from standfast.joining.join_exchange import CONVERSATIONS_MAX, Admit, Admitted, JoinClient, JoinServer, Received, Save, SendTo
 from standfast.joining.join_messages import Handshake, JoinPackage, JoinRequest
-from standfast.joining.join_token import INVITATIONS_MAX, TOKEN_USES_MAX, Invitations, JoinToken, read_token
+from standfast.joining.join_token import INVITATIONS_MAX, TOKEN_USES_MAX, Invitations, JoinToken, parse_token
 from standfast.sim.seeded_random import SeededRandom
 
 MEMBER = ("172.16.0.10", 5405)
@@ -38,7 +38,7 @@ class Join:
 
     def invite(self, count: int = 1, ttl_s: int = 1800, addresses: tuple[tuple[str, int], ...] = (MEMBER,)) -> JoinToken:
         token, _ = self.server.invite(self.now_s, addresses, ttl_s, count)
-        return read_token(token.text())
+        return parse_token(token.text())
 
     def to_server(self, source: tuple[str, int], data: bytes) -> list[bytes]:
         """What comes back."""
@@ -213,13 +213,13 @@ def test_join_server_does_not_answer_random_datagrams(data: bytes) -> None:
 @given(st.text(max_size=80))
 def test_arbitrary_text_is_rejected_as_a_token(text: str) -> None:
     with pytest.raises(Refused):
-        read_token(text)
+        parse_token(text)
 
 
 def test_token_parsing_ignores_case_and_spaces_but_detects_any_typo() -> None:
     token = Join().invite()
     text = token.text()
-    assert read_token(" ".join((text[:9], text[9:].upper(), "\n"))) == token
+    assert parse_token(" ".join((text[:9], text[9:].upper(), "\n"))) == token
     for at in range(2, len(text)):
         with pytest.raises(Refused, match="a part is missing or mistyped"):
-            read_token(text[:at] + ("a" if text[at] != "a" else "b") + text[at + 1 :])
+            parse_token(text[:at] + ("a" if text[at] != "a" else "b") + text[at + 1 :])

@@ -107,7 +107,9 @@ def test_benchmark_goal_is_judged_by_the_median_and_a_timeout_counts_as_the_wors
 
 def test_benchmark_json_sets_goals_only_for_standfast_and_lists_skipped_ha_software() -> None:
     values: bench_failover.Values = {("standfast", "cut"): [0.31234567, None, 0.4], ("keepalived", "cut"): [2.5]}
-    document = json.loads(json.dumps(bench_failover.as_json(values, ["run 2: broke"], {"pacemaker": "not here"}, 3)))
+    document = json.loads(
+        json.dumps(bench_failover.failover_results_as_json(values, ["run 2: broke"], {"pacemaker": "not here"}, 3))
+    )
     ours, theirs = document["results"]
     assert (ours["median"], ours["values"], ours["goal"], ours["reached"]) == (0.4, [0.3123, None, 0.4], 0.5, True)
     assert (theirs["stack"], theirs["median"], theirs["goal"], theirs["reached"]) == ("keepalived", 2.5, None, None)

@@ -10,7 +10,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused
 from standfast.engine.embedded.embedded_engine import Engine
-from standfast.engine.embedded.links.sessions import FIRST_RELEASE_LEVELS, ProtocolLevels
+from standfast.engine.embedded.links.sessions import FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels
 from standfast.engine.engine_contract import NetworkFault
 from standfast.engine.engine_effects import EngineEffect
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
@@ -21,7 +21,7 @@ SETTLED_US = 3 * US_PER_S
 NEXT = LOWEST_PROTOCOL_LEVEL + 1
 """The level of a later release, with which the tests exercise a rise of the level."""
 
-UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_LEVELS, ProtocolLevels(2, 2)], ids=["0.1.0", "0.2.0"])
+UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(2, 2)], ids=["0.1.0", "0.2.0"])
 
 
 class Cluster(CheckedEngines):
@@ -58,7 +58,7 @@ class Cluster(CheckedEngines):
     def faults(self, node: NodeId) -> tuple[NetworkFault, ...]:
         engine, host = self.hosts[node].engine, self.hosts[node]
         assert engine is not None
-        return engine.status(host.local_us(self.now_us)).faults
+        return engine.status(host.to_host_time_us(self.now_us)).faults
 
     @property
     def spoken(self) -> list[int]:

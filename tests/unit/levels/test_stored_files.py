@@ -10,7 +10,7 @@ from standfast.cib.journal import JournalPayload, encode_record, recover_newest_
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.config.corosync_conf_edit import setting_digests
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.engine.quorum_settings import StoredQuorum, read_stored_quorum
+from standfast.engine.quorum_settings import StoredQuorum, decode_stored_quorum
 from standfast.engine.view_numbers import decode_view_number_file
 
 FIRST, SECOND = (Path(__file__).parent / f"stored_{release}" for release in ("0.1.0", "0.2.0"))
@@ -41,7 +41,7 @@ def test_journal_of_release_0_2_0_is_readable_although_it_has_no_state_history()
     assert pasts[0] == pasts[1] is not None, "two nodes with the same configuration know that they have it in common"
 
     head = recover_newest_record(
-        encode_record(4, JournalPayload(80, found.cib.without_status(), (0, 3), Past((State(5, (0, 3, 0)),))))
+        encode_record(4, JournalPayload(80, found.cib.xml_without_status(), (0, 3), Past((State(5, (0, 3, 0)),))))
     )
     assert head is not None
     assert head.past == Past((State(5, (0, 3, 0)),))
@@ -57,4 +57,4 @@ def test_corosync_conf_digests_match_those_of_release_0_2_0() -> None:
 
 def test_view_number_and_quorum_files_of_the_first_release_are_readable() -> None:
     assert decode_view_number_file((FIRST / "view-seq").read_bytes()) == 196
-    assert read_stored_quorum((FIRST / "quorum").read_bytes()) == StoredQuorum(3)
+    assert decode_stored_quorum((FIRST / "quorum").read_bytes()) == StoredQuorum(3)

@@ -397,7 +397,7 @@ def test_peer_on_release_0_2_0_answers_the_handshake_and_is_refused_as_too_old(m
     monkeypatch.setattr("standfast.engine.embedded.links.links.read_levels", record_levels)
     lab.meet(A, B)
     assert [levels.is_compatible_with(old.levels) for levels in announced] == [True]
-    assert new.hears_unsupported_release(lab.now_us)
+    assert new.has_heard_peer_with_too_old_release(lab.now_us)
 
     lab.meet(B, A)
     assert lab.codes(A) == ["links.old-release"]

@@ -14,7 +14,7 @@ from standfast.engine.embedded.links.encryption import (
     DatagramHeader,
     KeyRing,
     LinkDatagramKind,
-    cluster_tag,
+    cluster_name_hash,
     encrypt_datagram,
 )
 from standfast.engine.embedded.links.links import Inbound
@@ -211,12 +211,12 @@ def _sealed_by_key_holder(lab: Lab, kind: LinkDatagramKind, content: bytes) -> b
     if kind is LinkDatagramKind.DATA:
         traffic = key.derive_traffic_key(A, a._boot, B, b._boot)
         return encrypt_datagram(
-            traffic.aead, DatagramHeader(kind, cluster_tag("test-cluster"), A, 0, traffic.tag, b"", 900), B, content
+            traffic.aead, DatagramHeader(kind, cluster_name_hash("test-cluster"), A, 0, traffic.tag, b"", 900), B, content
         )
     boot = bytes(16)
     return encrypt_datagram(
         key.handshake_cipher(A, boot),
-        DatagramHeader(kind, cluster_tag("test-cluster"), A, 0, key.fingerprint, boot, 0),
+        DatagramHeader(kind, cluster_name_hash("test-cluster"), A, 0, key.fingerprint, boot, 0),
         B,
         content,
     )

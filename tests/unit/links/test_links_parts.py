@@ -20,13 +20,13 @@ from standfast.engine.embedded.links.encryption import (
     DatagramHeader,
     KeyRing,
     LinkDatagramKind,
-    cluster_tag,
+    cluster_name_hash,
     decrypt_datagram,
     encrypt_datagram,
     parse_datagram_header,
 )
 from standfast.engine.embedded.links.fragments import (
-    FRAGMENT_HEAD_BYTES,
+    FRAGMENT_HEADER_BYTES,
     INCOMPLETE_MESSAGES_MAX,
     MESSAGE_BYTES_MAX,
     REASSEMBLY_BUFFER_BYTES_MAX,
@@ -89,7 +89,7 @@ def test_traffic_key_depends_on_every_derivation_input() -> None:
 def test_datagram_header_survives_an_encoding_round_trip(kind: LinkDatagramKind) -> None:
     is_data = kind is LinkDatagramKind.DATA
     name, boot = (b"8 bytes.", b"") if is_data else (b"4byt", b"16 bytes of boot")
-    head = DatagramHeader(kind, cluster_tag("c"), NodeId(2886729738), 7, name, boot, 2**64 - 1)
+    head = DatagramHeader(kind, cluster_name_hash("c"), NodeId(2886729738), 7, name, boot, 2**64 - 1)
     assert parse_datagram_header(head.packed_bytes() + bytes(16)) == head
 
 
@@ -185,7 +185,7 @@ def test_replay_window_accepts_its_oldest_counter_once_and_rejects_the_one_befor
 @settings(max_examples=examples(150), deadline=None)
 def test_reordered_and_duplicated_fragments_yield_the_message_once(data: st.DataObject) -> None:
     message = data.draw(st.binary(min_size=1, max_size=2000))
-    room = data.draw(st.integers(FRAGMENT_HEAD_BYTES + 1, 400))
+    room = data.draw(st.integers(FRAGMENT_HEADER_BYTES + 1, 400))
     fragments = split_into_fragments(message, room)
     assert max(map(len, fragments)) <= room
     order = data.draw(st.permutations(list(fragments)))
@@ -202,7 +202,7 @@ def test_reordered_and_duplicated_fragments_yield_the_message_once(data: st.Data
 @given(st.sets(st.integers(0, 9)), st.sets(st.integers(0, 9)))
 def test_message_is_reassembled_once_a_retransmission_supplies_the_missing_fragments(first: set[int], second: set[int]) -> None:
     message = bytes(range(200)) * 5
-    fragments = split_into_fragments(message, 100 + FRAGMENT_HEAD_BYTES)
+    fragments = split_into_fragments(message, 100 + FRAGMENT_HEADER_BYTES)
     assembly = Reassembler()
     whole = [assembly.add(0, fragments[index]) for index in (*sorted(first), *sorted(second))]
     assert (message in whole) == (first | second == set(range(10)))
@@ -273,14 +273,14 @@ def test_random_fragments_raise_malformed_or_keep_the_reassembly_buffer_within_i
     ],
 )
 def test_fragment_with_an_invalid_count_index_or_total_is_malformed(place: int, value: bytes, field: str) -> None:
-    fragment = split_into_fragments(bytes(250), 100 + FRAGMENT_HEAD_BYTES)[0]
+    fragment = split_into_fragments(bytes(250), 100 + FRAGMENT_HEADER_BYTES)[0]
     with pytest.raises(Malformed, match=field):
         Reassembler().add(0, fragment[:place] + value + fragment[place + len(value) :])
 
 
 def test_fragments_that_mismatch_the_announced_length_or_hash_are_malformed() -> None:
     assembly = Reassembler()
-    first, second, third = split_into_fragments(bytes(250), 100 + FRAGMENT_HEAD_BYTES)
+    first, second, third = split_into_fragments(bytes(250), 100 + FRAGMENT_HEADER_BYTES)
     assembly.add(0, first)
     assembly.add(0, second)
     with pytest.raises(Malformed, match="more than"):

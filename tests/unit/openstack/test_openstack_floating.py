@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from standfast.openstack.cloud_survey import cloud_status
+from standfast.openstack.cloud_survey import cloud_status_json
 from standfast.openstack.openstack_doctor import diagnose_cloud
 from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
 from standfast.openstack.port_reconciler import DesiredStateChanged, Reconciler
@@ -288,10 +288,10 @@ def test_status_and_doctor_report_attached_and_detached_floating_ips() -> None:
     hold(rig, "a")
     rig.run(25)
     desired = rig.desired(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)
-    shown = cloud_status(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=False))["addresses"][0]
+    shown = cloud_status_json(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=False))["addresses"][0]
     assert (shown["floating_ip"], shown["drift"], shown["owned_by"]) == (FLOATING, [], ["a"])
     floating.update(port_id=None, fixed_ip_address=None, description=f"web [standfast for {VIP} of demo]")
-    shown = cloud_status(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=False))["addresses"][0]
+    shown = cloud_status_json(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=False))["addresses"][0]
     assert (shown["floating_ip"], shown["drift"]) == ("", [f"floating IP {FLOATING} is detached, but should point here"])
     found = diagnose_cloud(desired, query_cloud_state(Worker(rig.cloud), desired, is_deep=True), (5405,))
     (said,) = [finding.report for finding in found if finding.report.code == "openstack.floating-ip-apart"]

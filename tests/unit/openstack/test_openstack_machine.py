@@ -1,4 +1,4 @@
-"""A node's OpenStack room: who it is, what it announces, and what a failover costs."""
+"""A node's OpenStackNodeMachine room: who it is, what it announces, and what a failover costs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from standfast.openstack.openstack_effects import CallCloudApi, Identity, Nic
 from standfast.openstack.openstack_node import (
     CloudConfigured,
     CloudIdentityRead,
-    OpenStack,
+    OpenStackNodeMachine,
     PublishCloudIdentity,
     ReadCloudIdentity,
 )
@@ -31,13 +31,13 @@ def kinds(effects: tuple[object, ...], kind: type) -> list[object]:
 
 
 def test_cloud_module_is_idle_without_the_openstack_cloud_property() -> None:
-    room = OpenStack(1)
+    room = OpenStackNodeMachine(1)
     assert room.step(0, CloudConfigured(None, "a", coordinates=True)) == ()
     assert room.step(10**9, TimerFired()) == ()
 
 
 def test_node_announces_its_openstack_identity_to_the_cluster_only_once() -> None:
-    room = OpenStack(1)
+    room = OpenStackNodeMachine(1)
     assert kinds(room.step(0, CloudConfigured(WISH, "a", coordinates=False)), ReadCloudIdentity)
     found = Identity("server", (CARD,))
     assert kinds(room.step(1, CloudIdentityRead(found)), PublishCloudIdentity) == [PublishCloudIdentity(found)]
@@ -51,7 +51,7 @@ def test_node_announces_its_openstack_identity_to_the_cluster_only_once() -> Non
 
 
 def test_node_keeps_its_known_cloud_identity_while_the_metadata_service_is_down() -> None:
-    room = OpenStack(1)
+    room = OpenStackNodeMachine(1)
     known = replace(WISH, nodes=(DesiredNode("a", "server", (CARD,)), DesiredNode("b")))
     room.step(0, CloudConfigured(known, "a", coordinates=False))
     assert not kinds(room.step(1, CloudIdentityRead(Identity("", (replace(CARD, port=""),)))), PublishCloudIdentity)
@@ -59,7 +59,7 @@ def test_node_keeps_its_known_cloud_identity_while_the_metadata_service_is_down(
 
 
 def test_node_without_a_port_id_retries_the_metadata_service_with_backoff() -> None:
-    room = OpenStack(1)
+    room = OpenStackNodeMachine(1)
     now_us, asked = 0, []
     effects: tuple[object, ...] = room.step(0, CloudConfigured(WISH, "a", coordinates=False))
     while now_us < 3600 * US_PER_S:
@@ -73,7 +73,7 @@ def test_node_without_a_port_id_retries_the_metadata_service_with_backoff() -> N
 
 
 def test_only_the_coordinator_calls_the_openstack_api() -> None:
-    room = OpenStack(1)
+    room = OpenStackNodeMachine(1)
     room.step(0, CloudConfigured(WISH, "a", coordinates=False))
     assert not kinds(room.step(60 * US_PER_S, TimerFired()), CallCloudApi)
     room.step(61 * US_PER_S, CloudConfigured(WISH, "a", coordinates=True))

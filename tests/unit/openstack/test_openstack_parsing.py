@@ -78,7 +78,12 @@ def test_random_port_json_parses_or_raises_malformed(junk: dict[str, Any]) -> No
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.dictionaries(st.sampled_from(("ports", "subnets", "servers", "port")), JUNK, max_size=3))
 def test_random_list_json_parses_or_raises_malformed(junk: dict[str, Any]) -> None:
-    for parse in (neutron_api.parse_ports, neutron_api.parse_subnets, neutron_api.parse_servers, neutron_api.parse_written_port):
+    for parse in (
+        neutron_api.parse_ports,
+        neutron_api.parse_subnets,
+        neutron_api.parse_servers,
+        neutron_api.parse_port_from_write_response,
+    ):
         try:
             parse(junk)
         except Malformed:
@@ -139,9 +144,9 @@ def test_worker_request_is_one_json_line_without_credentials() -> None:
 
 def test_worker_reply_and_identity_are_parsed_from_json() -> None:
     given = {"id": 1, "status": 429, "body": None, "fault": None, "detail": "", "retry_after_s": 7}
-    assert openstack_effects.read_reply(given) == Reply(429, None, None, "", 7)
-    assert openstack_effects.read_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is HttpFault.TLS
-    assert openstack_effects.read_identity({"server": UUID, "nics": [["eth0", "m", ""]]}).nics[0].name == "eth0"
+    assert openstack_effects.parse_worker_reply(given) == Reply(429, None, None, "", 7)
+    assert openstack_effects.parse_worker_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is HttpFault.TLS
+    assert openstack_effects.parse_worker_identity_reply({"server": UUID, "nics": [["eth0", "m", ""]]}).nics[0].name == "eth0"
 
 
 # ---- the table of answers -----------------------------------------------------------------------------------------------

@@ -14,11 +14,11 @@ from standfast.engine.quorum_settings import (
     PeerVotes,
     QuorumSettings,
     StoredQuorum,
+    decode_stored_quorum,
+    encode_stored_quorum,
     read_peer_votes,
-    read_stored_quorum,
     resolve_quorum_rules,
     write_peer_votes,
-    write_stored_quorum,
 )
 from tests.unit.quorum.quorum_lab import Cluster
 
@@ -448,13 +448,13 @@ def test_random_peer_votes_decode_or_raise_malformed(data: bytes) -> None:
 @given(st.binary(max_size=8))
 def test_random_stored_quorum_state_decodes_or_raises_malformed(data: bytes) -> None:
     try:
-        remembered = read_stored_quorum(data)
+        remembered = decode_stored_quorum(data)
     except Malformed:
         return
-    assert write_stored_quorum(remembered) == data
+    assert encode_stored_quorum(remembered) == data
 
 
 def test_stored_quorum_state_survives_a_round_trip() -> None:
-    assert read_stored_quorum(write_stored_quorum(StoredQuorum(7))) == StoredQuorum(7)
+    assert decode_stored_quorum(encode_stored_quorum(StoredQuorum(7))) == StoredQuorum(7)
     with pytest.raises(Malformed, match="version"):
-        read_stored_quorum(b"\2\0\0\0\7")
+        decode_stored_quorum(b"\2\0\0\0\7")

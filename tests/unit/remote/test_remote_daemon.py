@@ -13,7 +13,6 @@ from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent,
 from standfast.cib.cib_document import Cib
 from standfast.executor.agent_environment import Settings
 from standfast.remote.client_requests import (
-    AnswerCaller,
     ClientConnected,
     ClientDataReceived,
     ClientLeft,
@@ -21,7 +20,8 @@ from standfast.remote.client_requests import (
     ExitDaemon,
     LocalCallerDisconnected,
     LocalRequestReceived,
-    StopAccepting,
+    ReplyToLocalCaller,
+    StopAcceptingConnections,
     Terminate,
     ToClient,
 )
@@ -35,7 +35,7 @@ from standfast.remote.remote_session import (
     ToolMessage,
     encode_as_tls_records,
 )
-from standfast.remote.tool_sessions import AskManager, Reply, ToolSessions
+from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions
 
 DUMMY = Agent(AgentClass.OCF, "pacemaker", "Dummy")
 CIB = Cib.parse(
@@ -247,7 +247,7 @@ def test_terminated_daemon_requests_a_shutdown_and_exits_when_the_cluster_discon
     node = Pacemaker(host, 1)
     host.step(Terminate())
     assert [message.get("lrmd_ipc_op") for message in node.heard()] == ["shutdown_req"]
-    assert host.take(StopAccepting)
+    assert host.take(StopAcceptingConnections)
     assert not host.take(ExitDaemon), "services may still run"
     host.step(ClientLeft(1, "it has closed the connection"))
     assert host.take(ExitDaemon)
@@ -273,9 +273,9 @@ def type_command(host: Host, member: Member, **asked: Any) -> Any:
         replies = [
             each for question in questions for each in tools.on_manager_reply(question.number, {"ok": True, "xml": CIB_TEXT})
         ]
-        for reply in (answer for answer in (*answers, *replies) if isinstance(answer, Reply)):
+        for reply in (answer for answer in (*answers, *replies) if isinstance(answer, MessageToTool)):
             member.session.send_to_tool(reply.session, reply.message, reply.reply_to)
-    return host.take(AnswerCaller)[0].reply
+    return host.take(ReplyToLocalCaller)[0].reply
 
 
 def test_commands_on_a_remote_node_are_forwarded_to_the_cluster() -> None:
@@ -351,7 +351,7 @@ def test_remote_node_forwards_a_whole_cib_change_that_does_more_than_set_attribu
 def test_command_exits_with_code_102_if_the_remote_node_has_no_cluster_connection() -> None:
     host = Host()
     host.step(LocalRequestReceived(3, {"id": 1, "verb": "node.local"}, "root"))
-    reply = host.take(AnswerCaller)[0].reply
+    reply = host.take(ReplyToLocalCaller)[0].reply
     assert (reply["exit_code"], reply["reports"][0]["what"]) == (102, "this remote node has no connection to its cluster")
 
 
@@ -359,9 +359,9 @@ def test_pending_command_fails_when_the_cluster_node_disconnects() -> None:
     host = Host()
     Member(host, 1)
     host.step(LocalRequestReceived(3, {"id": 1, "verb": "node.local"}, "root"))
-    assert not host.take(AnswerCaller)
+    assert not host.take(ReplyToLocalCaller)
     host.step(ClientLeft(1, "its host is silent"))
-    assert host.take(AnswerCaller)[0].reply["exit_code"] == 102
+    assert host.take(ReplyToLocalCaller)[0].reply["exit_code"] == 102
 
 
 @pytest.mark.slow

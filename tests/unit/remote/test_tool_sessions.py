@@ -7,7 +7,7 @@ from typing import Any
 from lxml import etree
 
 from standfast.remote.remote_session import RemoteSession, ToolMessage
-from standfast.remote.tool_sessions import AskManager, Reply, ToolSessions, UnsupportedRequestReport
+from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions, UnsupportedRequestReport
 from tests.unit.remote.remote_frames import said_to
 
 NODES = '<nodes><node id="1" uname="n1"/><node id="far" type="remote" uname="far"/></nodes>'
@@ -77,10 +77,12 @@ def test_attribute_query_returns_values_for_one_node_or_all() -> None:
 
 
 def test_remote_node_refuses_tool_requests_for_an_unsupported_daemon_or_task() -> None:
-    assert ToolSessions("far").on_message(1, ToolMessage("new", "stonith-ng", "s", 0, False, "", None)) == (Reply("s", None),)
+    assert ToolSessions("far").on_message(1, ToolMessage("new", "stonith-ng", "s", 0, False, "", None)) == (
+        MessageToTool("s", None),
+    )
     _, (unknown, end) = request("crmd", {"crm_task": "levitate"})
     assert isinstance(unknown, UnsupportedRequestReport)
-    assert end == Reply("s", None)
+    assert end == MessageToTool("s", None)
 
 
 def test_reply_for_a_disconnected_command_is_dropped() -> None:

@@ -16,13 +16,13 @@ from standfast.base.report import Refused
 from standfast.cib.cib_document import Cib
 from standfast.cib.journal import JournalPayload, encode_record
 from standfast.engine.embedded.embedded_engine import Engine
-from standfast.engine.quorum_settings import StoredQuorum, write_stored_quorum
+from standfast.engine.quorum_settings import StoredQuorum, encode_stored_quorum
 from standfast.engine.view_numbers import encode_view_number_file
-from standfast.runtime.engine.join_host import JoinHost
+from standfast.runtime.engine.join_host import JoinServerIo
 from standfast.runtime.journal_file import JournalFile
 from standfast.runtime.manager.manager_process import read_journal
 from standfast.shell import past_decisions
-from standfast.shell.hosts.stored_file_checks import stored_file_findings
+from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.tools.pacemaker import crm_report
 from tests.sim.world.checked_engines import CheckedEngines
 
@@ -30,7 +30,7 @@ XML = Cib.empty().to_compact_xml()
 FILES = {
     "journal": encode_record(1, JournalPayload(1, XML)),
     "engine/view-seq": encode_view_number_file(128, 3),
-    "engine/quorum": write_stored_quorum(StoredQuorum(3)),
+    "engine/quorum": encode_stored_quorum(StoredQuorum(3)),
     "engine/level": b"3\n",
     "engine/file-version": b"5 1 1 0 0 0\n",
     "engine/invitations": b"[]",
@@ -62,7 +62,7 @@ def can_start(folder):
             bytes,
             {path.name: path.read_bytes() for path in (folder / "engine").iterdir()},
         )
-        JoinHost(folder / "engine", None, None, tuple, print)
+        JoinServerIo(folder / "engine", None, None, tuple, print)
         read_journal(folder, NodeId(1), 1)
     except Refused:
         return False
@@ -73,7 +73,7 @@ def can_start(folder):
 @pytest.mark.parametrize("name", FILES)
 def test_damaged_state_file_either_allows_a_start_or_gets_a_working_remedy_from_doctor(folder, name, damage):
     DAMAGES[damage](folder / name)
-    found = stored_file_findings(is_running=False, folder=folder, is_alone=False)
+    found = diagnose_damaged_state_files(is_running=False, folder=folder, is_alone=False)
     assert [each.headline for each in found] == ([] if can_start(folder) else [f"{folder / name} is damaged"])
     for command in found[0].remedy_steps.commands[:-1] if found else ():
         subprocess.run(["sh", "-c", command], check=True)
@@ -84,7 +84,7 @@ def test_damaged_state_file_either_allows_a_start_or_gets_a_working_remedy_from_
 def test_single_node_with_a_damaged_journal_is_told_to_restore_from_the_newest_intact_pe_input(folder, damage):
     DAMAGES[damage](folder / "journal")
     (folder / "pengine/pe-input-1.bz2").write_bytes(b"BZh")
-    (found,) = stored_file_findings(is_running=False, folder=folder, is_alone=True)
+    (found,) = diagnose_damaged_state_files(is_running=False, folder=folder, is_alone=True)
     assert str(folder / "journal") in found.headline
     assert (
         f"CIB_file='{folder}/pengine/pe-input-0.bz2' crm configure save '{folder}/recovered.crm'" in found.remedy_steps.commands
@@ -92,7 +92,7 @@ def test_single_node_with_a_damaged_journal_is_told_to_restore_from_the_newest_i
 
 
 def test_stored_file_check_reports_nothing_for_a_new_node(tmp_path):
-    assert stored_file_findings(is_running=False, folder=tmp_path, is_alone=True) == []
+    assert diagnose_damaged_state_files(is_running=False, folder=tmp_path, is_alone=True) == []
 
 
 def test_append_to_a_deleted_journal_raises_an_error_and_a_rewrite_restores_the_file(tmp_path):

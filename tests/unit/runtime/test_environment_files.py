@@ -9,7 +9,7 @@ from standfast.runtime.local_host import (
     add_missing_environment_variables,
     has_node_started_marker,
     read_environment_files,
-    remove_start_marker,
+    remove_node_started_marker,
     standby_value_at_start,
     variables_for_agents,
 )
@@ -48,9 +48,9 @@ def test_pcmk_node_start_state_applies_when_the_node_starts_but_not_after_a_mana
     assert standby_value_at_start(tmp_path, wanted, told.append) == "on"
     assert has_node_started_marker(tmp_path)
     assert standby_value_at_start(tmp_path, wanted, told.append) == ""  # a crashed manager is started again
-    remove_start_marker(tmp_path)
+    remove_node_started_marker(tmp_path)
     assert standby_value_at_start(tmp_path, {"PCMK_node_start_state": "online"}, told.append) == "off"
-    remove_start_marker(tmp_path)
+    remove_node_started_marker(tmp_path)
     assert not told
     assert standby_value_at_start(tmp_path, {"PCMK_node_start_state": "stand-by"}, told.append) == ""
     assert [report.code for report in told] == ["manager.start-state"]

@@ -149,7 +149,7 @@ def test_crash_before_agreement_keeps_the_previous_corosync_conf(host: Host) -> 
 def test_corosync_conf_received_while_catching_up_replaces_the_old_file_and_keeps_a_backup(host: Host) -> None:
     store_newer_config(host.source, FileTransfer(VERSION, True, NEW), host.path.parent)
     assert host.path.read_text() == NEW
-    assert host.source.outdated_copy_path.read_text() == OLD
+    assert host.source.outdated_file_backup_path.read_text() == OLD
     assert [host.path.with_name(name).stat().st_mode & 0o777 for name in names(host)] == [0o600] * 3
     assert host.path.with_name(VERSION_FILE).read_text().splitlines()[0] == "7 2 1 0 0 0"
 

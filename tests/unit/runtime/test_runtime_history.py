@@ -140,7 +140,7 @@ def test_history_database_is_recreated_if_it_is_corrupted_while_open(tmp_path: P
         with (tmp_path / FILE).open("r+b") as file:
             file.seek(4096)
             file.write(b"x" * 4096)
-        recorder._flush()
+        recorder._flush_queued_entries()
         await until(lambda: log)
         recorder._write("ended", {})
         await recorder.stop()

@@ -9,10 +9,10 @@ import pytest
 from standfast.base.report import Report
 from standfast.config.cluster_config import ClusterConfig
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.joining.join_token import read_token
+from standfast.joining.join_token import parse_token
 from standfast.runtime.api_server import Caller
 from standfast.runtime.engine.corosync_conf_reload import ConfigSource
-from standfast.runtime.engine.join_host import FILE, JoinHost
+from standfast.runtime.engine.join_host import FILE, JoinServerIo
 
 ADDRESS = ("172.16.0.10", 5405)
 
@@ -29,10 +29,10 @@ def test_unreadable_invitations_file_is_reported_and_does_not_block_startup(tmp_
     (tmp_path / FILE).write_bytes(kept)
     told: list[Report] = []
     source = ConfigSource(tmp_path / "corosync.conf", no_config, lambda _: ((), QuorumSettings()))
-    host = JoinHost(tmp_path, source, None, lambda: (ADDRESS,), told.append)
+    host = JoinServerIo(tmp_path, source, None, lambda: (ADDRESS,), told.append)
     assert [report.code for report in told] == [said]
     answer = host.issue_join_token(Caller(1, 1, 0, 0), {})
-    assert read_token(answer["token"]).addresses == (ADDRESS,)
+    assert parse_token(answer["token"]).addresses == (ADDRESS,)
     told.clear()
-    JoinHost(tmp_path, source, None, lambda: (ADDRESS,), told.append)
+    JoinServerIo(tmp_path, source, None, lambda: (ADDRESS,), told.append)
     assert told == []

@@ -11,13 +11,13 @@ from standfast.sbd.disk_format import (
     Header,
     Mailbox,
     Message,
-    header_bytes,
+    encode_header_sector,
+    encode_mailbox_sector,
+    encode_slot_sector,
     is_same_node_name,
-    mailbox_bytes,
     parse_header,
     parse_mailbox,
     parse_slot,
-    slot_bytes,
 )
 
 UUID = bytes.fromhex("0123456789abcdef0123456789abcdef")
@@ -26,13 +26,13 @@ CREATED = bytes.fromhex("5342445f5342445f 02ff0000 00000200 00000005 00000002 00
 
 def test_header_bytes_match_those_written_by_sbd_create() -> None:
     header = Header(512, uuid=UUID)
-    assert header_bytes(header) == CREATED.ljust(512, b"\0")
-    assert parse_header(header_bytes(header)) == header
+    assert encode_header_sector(header) == CREATED.ljust(512, b"\0")
+    assert parse_header(encode_header_sector(header)) == header
     assert header.uuid_text == "01234567-89ab-cdef-0123-456789abcdef"
 
 
 def test_sbd_header_without_a_uuid_is_parsed() -> None:
-    old = bytearray(header_bytes(Header(512, uuid=UUID)))
+    old = bytearray(encode_header_sector(Header(512, uuid=UUID)))
     old[32] = 0
     assert parse_header(bytes(old)).uuid_text == ""
     assert parse_header(bytes(old)).minor_version == 0
@@ -42,26 +42,26 @@ def test_sbd_header_without_a_uuid_is_parsed() -> None:
     ("at", "byte", "said"), [(0, 0, "not an SBD disk"), (8, 3, "only 2 is known"), (14, 0x10, "but the device has 512")]
 )
 def test_invalid_sbd_header_is_rejected_with_the_reason(at: int, byte: int, said: str) -> None:
-    data = bytearray(header_bytes(Header(512, uuid=UUID)))
+    data = bytearray(encode_header_sector(Header(512, uuid=UUID)))
     data[at] = byte
     with pytest.raises(Malformed, match=said):
         parse_header(bytes(data))
 
 
 def test_slot_and_mailbox_sectors_match_the_sbd_format() -> None:
-    assert slot_bytes("node1", 512) == b"\1node1".ljust(512, b"\0")
-    assert parse_slot(slot_bytes("node1", 512)) == "node1"
-    assert parse_slot(slot_bytes("", 4096)) == ""
-    assert mailbox_bytes(Mailbox(Message.RESET, "node2"), 512) == b"\2node2".ljust(512, b"\0")
+    assert encode_slot_sector("node1", 512) == b"\1node1".ljust(512, b"\0")
+    assert parse_slot(encode_slot_sector("node1", 512)) == "node1"
+    assert parse_slot(encode_slot_sector("", 4096)) == ""
+    assert encode_mailbox_sector(Mailbox(Message.RESET, "node2"), 512) == b"\2node2".ljust(512, b"\0")
     assert parse_mailbox(b"\2node2".ljust(512, b"\0")) == Mailbox(Message.RESET, "node2")
     assert is_same_node_name("Node1", "nODE1")
 
 
 def test_slot_name_is_limited_to_63_bytes() -> None:
     longest = "n" * 63
-    assert parse_slot(slot_bytes(longest, 512)) == longest
+    assert parse_slot(encode_slot_sector(longest, 512)) == longest
     with pytest.raises(Malformed, match="longer than the 63 bytes"):
-        slot_bytes("n" * 64, 512)
+        encode_slot_sector("n" * 64, 512)
 
 
 def test_unknown_sbd_mailbox_message_is_parsed_as_undefined_or_as_clear() -> None:
@@ -72,7 +72,7 @@ def test_unknown_sbd_mailbox_message_is_parsed_as_undefined_or_as_clear() -> Non
 def test_corrupted_sector_raises_nothing_other_than_malformed() -> None:
     chance = random.Random(7)
     for _ in range(2000):
-        data = bytearray(header_bytes(Header(512, uuid=UUID)))
+        data = bytearray(encode_header_sector(Header(512, uuid=UUID)))
         for _ in range(chance.randrange(4)):
             data[chance.randrange(60)] = chance.randrange(256)
         parse_slot(bytes(data)), parse_mailbox(bytes(data)).word

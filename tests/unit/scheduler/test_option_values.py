@@ -19,7 +19,7 @@ from standfast.crm_language.option_names import PROPERTIES
 from standfast.scheduler.cluster_model import Cluster
 from standfast.scheduler.cluster_options import CHOICES_BY_OPTION_TYPE, OPTIONS, canonical_option_value, interval_ms, option_value
 from standfast.scheduler.flags_and_policies import QuorumPolicy
-from standfast.scheduler.unpack.unpack_cluster_options import unpack_config
+from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 
 SCORES = (None, "0", "5", "-3", "+7", "INFINITY", "-INFINITY", "12abc", "high")
 NAMES = ("fencing-enabled", "stonith-enabled", "no-quorum-policy", "maintenance-mode", "start-failure-is-fatal", "batch-limit")
@@ -51,7 +51,7 @@ PAIR = st.tuples(st.sampled_from(NAMES), st.sampled_from(VALUES))
 def test_option_value_agrees_with_the_scheduler_for_any_property_sets(sets: Sets) -> None:
     root = cib_with(sets)
     cluster = Cluster(root, 0)
-    unpack_config(cluster)
+    unpack_options_and_defaults(cluster)
 
     assert {name: attribute_value(root, "crm_config", name) for name in NAMES} == {
         name: cluster.raw_options.get(name) for name in NAMES

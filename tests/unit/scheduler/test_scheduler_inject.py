@@ -11,7 +11,7 @@ from lxml import etree
 
 from standfast.base.report import Refused
 from standfast.scheduler import injected_events as events
-from standfast.scheduler.injected_events import Injections, OperationSpec, SimulatedEventNote, parse_operation
+from standfast.scheduler.injected_events import EventsToInject, OperationSpec, SimulatedEventNote, parse_operation
 from standfast.scheduler.plan import unpack
 from standfast.scheduler.simulate import Scenario, Simulation, simulate
 from tests.repeats import examples
@@ -44,12 +44,12 @@ CIB = """
 
 def settled() -> etree._Element:
     """Both nodes came, the ticket was granted, everything was started."""
-    request = Scenario(Injections(nodes_up=("n1", "n2"), tickets_granted=("east",)))
+    request = Scenario(EventsToInject(nodes_up=("n1", "n2"), tickets_granted=("east",)))
     return simulate(etree.fromstring(CIB), request, NOW_S).result
 
 
 def told(root: etree._Element, *, failing: tuple[str, ...] = (), **wanted: object) -> Simulation:
-    return simulate(root, Scenario(Injections(**wanted), failing), NOW_S)  # type: ignore[arg-type]
+    return simulate(root, Scenario(EventsToInject(**wanted), failing), NOW_S)  # type: ignore[arg-type]
 
 
 def changes(found: Simulation) -> list[str]:
@@ -168,7 +168,7 @@ def test_injected_operation_failure_aborts_the_simulated_transition() -> None:
 def test_injected_failure_matches_a_clone_instance_by_plain_or_numbered_id() -> None:
     for name in ("ping", "ping:0", "PING"):
         root = etree.fromstring(CIB)
-        request = Scenario(Injections(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
+        request = Scenario(EventsToInject(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
         found = simulate(root, request, NOW_S)
         assert found.outcome is not None
         text = "\n".join(note.text for note in found.outcome.notes)
@@ -196,7 +196,7 @@ def test_injected_quorum_and_watchdog_values_are_written_to_the_cib() -> None:
 def test_inject_does_not_modify_its_input_cib() -> None:
     root = settled()
     before = etree.tostring(root)
-    wanted = Injections("0", "1", ("n1",), ("n2",), ("n1",), ("a",), ("b",), ("c",), ("d",), ("web_stop_0@n1=1",))
+    wanted = EventsToInject("0", "1", ("n1",), ("n2",), ("n1",), ("a",), ("b",), ("c",), ("d",), ("web_stop_0@n1=1",))
     copy, notes = events.inject_events(root, wanted, unpack(root, NOW_S), NOW_S)
     assert etree.tostring(root) == before != etree.tostring(copy)
     assert len(notes) == 12
@@ -215,7 +215,7 @@ def test_operation_spec_is_parsed_into_resource_task_interval_node_and_rc() -> N
 def test_arbitrary_injection_text_gives_a_valid_plan_or_an_unknown_node_error(text: str, spec: str, quorum: str) -> None:
     root = _SETTLED
     xml_safe = "".join(char for char in text if char.isprintable())
-    wanted = Injections(quorum, tickets_granted=(xml_safe,), operations=(spec, text))
+    wanted = EventsToInject(quorum, tickets_granted=(xml_safe,), operations=(spec, text))
     try:
         found = simulate(root, Scenario(wanted, (spec, text)), NOW_S)
     except Refused as refused:

@@ -291,7 +291,7 @@ class Shell:
     def run(self, *words: str) -> tuple[bool, str, str]:
         """The words of a command line: whether it went well, stdout and stderr of it alone."""
         self.out.seek(0), self.out.truncate(), self.err.seek(0), self.err.truncate()
-        good = self.session.run_words(words)
+        good = self.session.run_command_line(words)
         return good, self.out.getvalue(), self.err.getvalue()
 
     def type(self, *lines: str) -> tuple[bool, str, str]:

@@ -34,7 +34,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
     def words(*given: str) -> tuple[bool, str, str]:
         out.seek(0), out.truncate(), err.seek(0), err.truncate()
-        return session.run_words(given), out.getvalue(), err.getvalue()
+        return session.run_command_line(given), out.getvalue(), err.getvalue()
 
     return words
 

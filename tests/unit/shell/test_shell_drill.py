@@ -111,7 +111,7 @@ class World:
                 continue
             if isinstance(effect, CleanUpFailures):
                 for resource in effect.resources:
-                    suggested_changes.clean_up(resource, effect.node)(self.root)
+                    suggested_changes.clean_up_resource(resource, effect.node)(self.root)
                 self.is_busy = True
                 continue
             self.changes.append(effect)
@@ -310,8 +310,11 @@ def test_weekly_drill_time_resolves_to_the_next_matching_local_time(now: str, th
         drills.next_weekly_occurrence("Sun 04:00", int(datetime.fromisoformat(now).timestamp()), ZoneInfo("Europe/Berlin"))
         == then
     )
-    assert drills.next_weekly_drill_s({"drill-at": "sunday 4:00", "drill-next": then}) == datetime.fromisoformat(then).timestamp()
-    assert drills.next_weekly_drill_s({"drill-at": "Mon 04:00", "drill-next": then}) is None
+    assert (
+        drills.next_weekly_drill_time_s({"drill-at": "sunday 4:00", "drill-next": then})
+        == datetime.fromisoformat(then).timestamp()
+    )
+    assert drills.next_weekly_drill_time_s({"drill-at": "Mon 04:00", "drill-next": then}) is None
 
 
 @pytest.mark.parametrize("at", ["", "Sun", "04:00", "Sun 24:00", "Sunny 04:00", "S 04:00"])
@@ -324,7 +327,7 @@ def test_weekly_drill_that_is_hours_overdue_is_skipped_until_next_week() -> None
     shell = Shell()
     shell.manager.verb_history_add = lambda _request: {}  # type: ignore[attr-defined]
     assert shell.run("drill", "--at", "Sun 04:00")[1].startswith("A drill of all services runs every Sun 04:00, next on ")
-    due_s = drills.next_weekly_drill_s(drills.weekly_drill_schedule(shell.manager.tree()))
+    due_s = drills.next_weekly_drill_time_s(drills.weekly_drill_schedule(shell.manager.tree()))
     assert due_s is not None
     assert (
         drills.is_drill_or_cleanup_due(shell.manager.tree(), due_s - 1),

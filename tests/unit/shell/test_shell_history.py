@@ -49,7 +49,7 @@ def typed(line: str, manager: FakeManager | None = None) -> tuple[bool, str, str
     session = Session(
         Output(out, err, is_interactive=False), RunningCluster((manager or Recording()).connect), now_s=lambda: float(NOW_S)
     )
-    return session.run_words(line.split()), out.getvalue(), err.getvalue()
+    return session.run_command_line(line.split()), out.getvalue(), err.getvalue()
 
 
 def test_history_without_arguments_prints_the_latest_events() -> None:

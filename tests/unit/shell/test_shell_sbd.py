@@ -12,7 +12,7 @@ from lxml import etree
 
 from standfast.base.report import Refused, error
 from standfast.compat.sbd_times import SbdDiskTimeouts, SbdFault, check_sbd_timeouts
-from standfast.config.service_defaults import parse_sbd_settings, read_environment
+from standfast.config.service_defaults import parse_environment_file, parse_sbd_settings
 from standfast.crm_language.configuration import Configuration
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.host import sbd_command
@@ -189,7 +189,7 @@ def test_sbd_watchers_are_restarted_if_a_change_is_interrupted(guarded: World) -
     guarded.is_interrupted = True
     before = signal.getsignal(signal.SIGHUP)
     with pytest.raises(KeyboardInterrupt):
-        guarded.shell.session.run_words(["sbd", "configure", "watchdog-timeout=60"])
+        guarded.shell.session.run_command_line(["sbd", "configure", "watchdog-timeout=60"])
     assert guarded.done == ["reach", "start in maintenance"]
     assert guarded.survives_hangup
     assert guarded.option("maintenance-mode") == "false"
@@ -257,7 +257,7 @@ def test_sbd_crashdump_timeout_can_be_configured_and_purged(guarded: World) -> N
     assert good, err
     assert guarded.disks[A] == {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 128}
     assert guarded.option("stonith-timeout") == "154"
-    own, other = (read_environment(file.read_text()) for file in (guarded.file, guarded.other_file))
+    own, other = (parse_environment_file(file.read_text()) for file in (guarded.file, guarded.other_file))
     assert (own["SBD_OPTS"], own["SBD_TIMEOUT_ACTION"]) == ("-C 120", "flush,crashdump")
     assert (other["SBD_OPTS"], other["SBD_TIMEOUT_ACTION"]) == ("-R -C 120", "flush,crashdump")
     assert parse_sbd_settings(guarded.other_file.read_text()).crashdump_timeout_s == 120
@@ -270,7 +270,7 @@ def test_sbd_crashdump_timeout_can_be_configured_and_purged(guarded: World) -> N
     assert good, err
     assert guarded.disks[A]["msgwait"] == 30
     assert parse_sbd_settings(guarded.other_file.read_text()).action == "reboot"
-    assert read_environment(guarded.other_file.read_text())["SBD_OPTS"] == "-R"
+    assert parse_environment_file(guarded.other_file.read_text())["SBD_OPTS"] == "-R"
 
 
 def test_health_sbd_fix_repairs_inconsistent_timeouts(guarded: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -34,7 +34,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
         out, err = io.StringIO(), io.StringIO()
         session = Session(Output(out, err, is_interactive=False, environment={}))
         session.options.is_forced = "passwd=secret1" in given or "load" in given  # the agent need not be installed here
-        return session.run_words(given), out.getvalue(), err.getvalue()
+        return session.run_command_line(given), out.getvalue(), err.getvalue()
 
     return words
 

@@ -247,7 +247,7 @@ def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def corosync(*words: str) -> tuple[bool, str, str]:
     out, err = io.StringIO(), io.StringIO()
     session = Session(Output(out, err, is_interactive=False, environment={}))
-    return session.run_words(("corosync", *words)), out.getvalue(), err.getvalue()
+    return session.run_command_line(("corosync", *words)), out.getvalue(), err.getvalue()
 
 
 def test_corosync_get_and_set_preserve_the_rest_of_the_file(conf: Path) -> None:

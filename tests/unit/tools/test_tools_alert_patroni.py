@@ -18,7 +18,7 @@ from standfast.tools.alert_patroni import (
     is_node_fenced_alert,
     is_node_lost_alert,
     is_node_online_or_to_be_fenced,
-    why_host_might_still_serve,
+    why_host_might_still_hold_ip,
 )
 
 FENCED = {"CRM_alert_kind": "fencing", "CRM_alert_task": "reboot", "CRM_alert_rc": "0", "CRM_alert_node": "a"}
@@ -60,14 +60,14 @@ def test_patroni_alert_ignores_a_host_that_is_online_or_will_be_fenced() -> None
 def test_patroni_leader_lock_is_released_only_if_the_lost_host_cannot_still_be_serving(
     options: dict[str, str], quorate: bool, flags: list[str], why: str
 ) -> None:
-    assert why_host_might_still_serve("a", "ha-vip", status(options), {"quorate": quorate, "flags": flags}).startswith(why)
+    assert why_host_might_still_hold_ip("a", "ha-vip", status(options), {"quorate": quorate, "flags": flags}).startswith(why)
 
 
 def test_patroni_leader_lock_is_not_released_if_the_failover_ip_is_in_maintenance() -> None:
     """The Patroni on that host may still be the leader."""
     quorum = {"quorate": True, "flags": ["Quorate"]}
-    assert not why_host_might_still_serve("a", "ha-vip", status({}), quorum)
-    assert "ha-vip is in maintenance" in why_host_might_still_serve("a", "ha-vip", status({}, managed=False), quorum)
+    assert not why_host_might_still_hold_ip("a", "ha-vip", status({}), quorum)
+    assert "ha-vip is in maintenance" in why_host_might_still_hold_ip("a", "ha-vip", status({}, managed=False), quorum)
 
 
 def test_patroni_alert_reads_the_failover_ip_lifetime_and_refuses_an_ip_that_never_expires() -> None:

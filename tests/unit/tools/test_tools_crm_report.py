@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.shell.crmsh_options import words_for_crm_report
+from standfast.shell.crmsh_options import translate_report_arguments
 from standfast.shell.hosts import other_nodes
 from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.tools.pacemaker import crm_report
@@ -118,7 +118,7 @@ def test_crm_report_with_replace_overwrites_an_earlier_report_but_no_other_folde
     ],
 )
 def test_crm_report_translates_the_options_of_crmsh(typed: str, meant: str) -> None:
-    assert words_for_crm_report(typed.split()) == meant.split()
+    assert translate_report_arguments(typed.split()) == meant.split()
 
 
 def test_archive_from_another_node_cannot_write_outside_the_report(tmp_path: Path) -> None:

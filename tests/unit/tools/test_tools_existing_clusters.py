@@ -177,9 +177,9 @@ def test_fence_sbd_without_devices_uses_the_disks_of_the_sbd_settings(
     [
         (failure_reasons.REQUEST_TIMEOUT_REASON, True),
         (f"power on alfa: {failure_reasons.agent_timeout_reason(60_000)}", True),
-        (f"power on alfa: {failure_reasons.step_timeout_reason('its host list')}", True),
+        (f"power on alfa: {failure_reasons.agent_query_timeout_reason('its host list')}", True),
         ("power on alfa: login incomplete, try another time", False),
-        (f"{failure_reasons.step_timeout_reason('its status')}; power on bravo: wrong password", False),
+        (f"{failure_reasons.agent_query_timeout_reason('its status')}; power on bravo: wrong password", False),
     ],
 )
 def test_fencing_counts_as_timed_out_if_its_last_failure_is_a_timeout(reason: str, is_timeout: bool) -> None:

@@ -11,7 +11,7 @@ from unittest import mock
 import pytest
 
 from standfast.base.report import Refused
-from standfast.cli.tool_runner import fence_agent_input
+from standfast.cli.tool_runner import read_fence_agent_parameters
 from standfast.fencing import device_actions
 from standfast.openstack.fence_server import FenceResult, parse_fence_settings
 from standfast.tools import fence_openstack, fence_sbd
@@ -20,12 +20,12 @@ from standfast.tools.fence_openstack import cloud_config_from_openrc, cloud_conf
 
 def from_lines(text: str) -> dict[str, str]:
     with mock.patch("sys.stdin", io.StringIO(text)):
-        return fence_agent_input("fence_openstack", [])
+        return read_fence_agent_parameters("fence_openstack", [])
 
 
 def from_options(words: list[str]) -> dict[str, str]:
     with mock.patch("sys.stdin", io.StringIO()):
-        return fence_agent_input("fence_openstack", words)
+        return read_fence_agent_parameters("fence_openstack", words)
 
 
 def test_fence_agent_parses_stdin_lines_and_options_alike() -> None:

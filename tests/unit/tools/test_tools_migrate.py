@@ -13,7 +13,7 @@ from standfast.base.report import Refused, Severity
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.config.service_defaults import SbdSettings
 from standfast.diagnosis import migration_state as state
-from standfast.diagnosis.migration_check import NodeFacts, findings_for_pacemaker, findings_for_standfast
+from standfast.diagnosis.migration_check import NodeFacts, check_migration_to_pacemaker, check_migration_to_standfast
 from standfast.tools.migrate import command, move
 from standfast.tools.migrate.stacks import Stack
 
@@ -48,7 +48,7 @@ def facts(cib: etree._Element, totem: str = "token: 10000", more: str = "") -> N
 
 
 def codes(found: NodeFacts, severity: Severity) -> list[str]:
-    return [report.code for report in findings_for_standfast(found) if report.severity is severity]
+    return [report.code for report in check_migration_to_standfast(found) if report.severity is severity]
 
 
 def primitive(agent: str, **parameters: str) -> str:
@@ -60,9 +60,9 @@ def primitive(agent: str, **parameters: str) -> str:
 
 
 def test_migration_check_gives_no_warnings_for_a_healthy_fully_configured_cluster() -> None:
-    findings = findings_for_standfast(facts(running_cib()))
+    findings = check_migration_to_standfast(facts(running_cib()))
     assert {report.severity for report in findings} == {Severity.NOTICE}
-    assert "after 10 s, not 22 s" in command.findings_text(findings)
+    assert "after 10 s, not 22 s" in command.format_findings(findings)
 
 
 def test_migration_warns_of_faster_failure_detection_if_no_token_is_set() -> None:
@@ -116,12 +116,12 @@ def test_migration_is_blocked_by_an_offline_node_by_diskless_sbd_or_by_a_pending
     assert codes(facts(running_cib(second="offline")), Severity.ERROR) == ["migrate.offline"]
     assert codes(replace(facts(running_cib()), sbd=SbdSettings()), Severity.ERROR) == ["migrate.diskless-sbd"]
     banned = running_cib(constraints='<rsc_location id="ban" rsc="web" node="node1" score="-INFINITY"/>')
-    assert "Move web (node1 -> node2)" in command.findings_text(findings_for_standfast(facts(banned)))
+    assert "Move web (node1 -> node2)" in command.format_findings(check_migration_to_standfast(facts(banned)))
     assert codes(facts(banned), Severity.ERROR) == ["migrate.placement"]
 
 
 def test_health_check_resource_blocks_the_migration_back_to_pacemaker() -> None:
-    findings = findings_for_pacemaker(facts(running_cib(primitive("ocf:standfast:check", check="true"))))
+    findings = check_migration_to_pacemaker(facts(running_cib(primitive("ocf:standfast:check", check="true"))))
     assert [report.code for report in findings if report.severity is Severity.ERROR] == ["migrate.checks"]
 
 
@@ -198,7 +198,7 @@ def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CibStack:
     for node_state in empty.iterfind("status/node_state"):
         etree.SubElement(etree.SubElement(node_state, "transient_attributes"), "instance_attributes")
     stack = CibStack(empty, is_up=False)
-    stack.set_attribute(state.CIB_OFFER_ATTRIBUTE, "0.1", node="2")
+    stack.set_attribute(state.SAVED_CIB_VERSION_ATTRIBUTE, "0.1", node="2")
     return stack
 
 

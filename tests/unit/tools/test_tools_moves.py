@@ -14,7 +14,7 @@ from standfast.crm_language.move_constraints import (
     MoveOrBanRequest,
     build_move_request,
     move_and_ban_constraints,
-    move_source_nodes,
+    nodes_to_move_away_from,
 )
 from standfast.tools.pacemaker import crm_resource
 
@@ -47,9 +47,9 @@ def test_moving_a_resource_that_runs_on_several_nodes_creates_no_ban() -> None:
 
 
 def test_promotable_clone_is_moved_away_from_the_node_where_it_is_promoted() -> None:
-    assert move_source_nodes({"n1": False, "n2": True}) == ["n2"]
-    assert move_source_nodes({"n1": False, "n2": False}) == ["n1", "n2"]
-    assert move_source_nodes({"n1": False, "n2": False}, "Promoted") == []
+    assert nodes_to_move_away_from({"n1": False, "n2": True}) == ["n2"]
+    assert nodes_to_move_away_from({"n1": False, "n2": False}) == ["n1", "n2"]
+    assert nodes_to_move_away_from({"n1": False, "n2": False}, "Promoted") == []
 
 
 def constraints(path: Path) -> list[tuple[str, str, str]]:

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.base.report import Refused
 from standfast.cli.option_parser import parse_options
-from standfast.shell.crmsh_options import words_for_crm_report
+from standfast.shell.crmsh_options import translate_report_arguments
 from standfast.tools.complete import import_command_module
 from tests.unit.doc_scripts import tables
 
@@ -105,7 +105,7 @@ def test_option_abbreviation_that_matches_several_long_standing_options_is_refus
     ("words", "rest"), [(["-S", "-D", "3"], ["--single-node", "--replace"]), (["-D", "web"], ["--replace", "--", "web"])]
 )
 def test_crm_report_depth_argument_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:
-    assert words_for_crm_report(words) == rest
+    assert translate_report_arguments(words) == rest
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from standfast.base.report import Refused
 from standfast.client.web_page import is_loopback, make_certificate, parse_host_and_port
 from standfast.web.live_view import refresh_delay_s
 from standfast.web.page_frame import ACTIONS, Action, action_from_form, action_of_command, element
-from standfast.web.user_access import SESSION_S, SESSIONS_MAX, TICKET_S, TICKETS_MAX, Logins
+from standfast.web.user_access import SESSION_S, SESSIONS_MAX, TICKET_S, TICKETS_MAX, LoginStore
 
 
 class Reader(HTMLParser):
@@ -41,8 +41,8 @@ def test_html_element_escapes_its_text_and_attributes(text: str) -> None:
     assert read.tags == [("p", [("title", text)] if text else [])]
 
 
-def logins(dropped: list[str]) -> Logins[str]:
-    return Logins(Random(7).randbytes, dropped.append)
+def logins(dropped: list[str]) -> LoginStore[str]:
+    return LoginStore(Random(7).randbytes, dropped.append)
 
 
 def test_login_ticket_is_redeemed_for_a_session_that_later_expires() -> None:

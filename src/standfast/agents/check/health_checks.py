@@ -19,7 +19,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.operations import (
-    FIRST_CHECK_RUN_ID,
+    FIRST_HEALTH_CHECK_RUN_ID,
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
@@ -32,7 +32,7 @@ from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text
 
 DEFAULT_CHECK_TIMEOUT_MS = 1_500
-CONSECUTIVE_RESULTS_MAX = 1_000
+FALL_AND_RISE_MAX = 1_000
 _ATTRIBUTE_NAME_PATTERN = re.compile(r"[\w.#-]{1,255}", re.ASCII)
 _HOST_PORT_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+):(\d{1,5})")
 
@@ -110,7 +110,7 @@ def parse_check_target(text: str) -> str | TcpCheckTarget:
 
 def _parse_count_parameter(parameters: dict[str, str], name: str) -> int:
     text = parameters.get(name) or "1"
-    if not text.isdecimal() or not 1 <= int(text) <= CONSECUTIVE_RESULTS_MAX:
+    if not text.isdecimal() or not 1 <= int(text) <= FALL_AND_RISE_MAX:
         raise Refused(error("check.count", f"{name}={text} is not a valid count", "", f"{name}=2"))
     return int(text)
 
@@ -196,7 +196,7 @@ class HealthChecks:
             case CheckResult():
                 return self._on_result(event)
             case AgentExited():
-                return self._on_result(_check_result_of(event))
+                return self._on_result(_check_result_from_command_exit(event))
             case RunNativeOperation(run, request):
                 if request.action == "stop":
                     return self._stop(run, request.resource)
@@ -226,7 +226,7 @@ class HealthChecks:
             return (ProbeTcpService(run_id, asked.target, asked.timeout_ms),)
         # Run the command under timeout(1), so that a hung command is killed even if the cluster manager has exited.
         argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", "/bin/sh", "-c", asked.target)
-        return (RunAgent(FIRST_CHECK_RUN_ID + run_id, argv, self._environment),)
+        return (RunAgent(FIRST_HEALTH_CHECK_RUN_ID + run_id, argv, self._environment),)
 
     def _on_result(self, check_result: CheckResult) -> tuple[CheckEffect, ...]:
         resource, action = self._runs.pop(check_result.run, ("", ""))
@@ -266,7 +266,7 @@ class HealthChecks:
         return NativeOperationDone(run_id, Rc.DEGRADED if found.is_good is False and found.detail else Rc.OK)
 
 
-def _check_result_of(exited: AgentExited) -> CheckResult:
+def _check_result_from_command_exit(exited: AgentExited) -> CheckResult:
     said = exited.failure or " ".join((exited.stderr or exited.stdout).decode(errors="replace").split())
     detail = "no answer in time" if exited.rc == EXIT_TIMEOUT else f"exit code {exited.rc}" + (f" ({said})" if said else "")
-    return CheckResult(exited.run - FIRST_CHECK_RUN_ID, exited.rc == 0, detail)
+    return CheckResult(exited.run - FIRST_HEALTH_CHECK_RUN_ID, exited.rc == 0, detail)

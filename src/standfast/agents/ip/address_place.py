@@ -9,7 +9,14 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from ipaddress import IPv4Interface, ip_network
 
-from standfast.agents.ip.ip_effects import DropAddress, Interface, InterfaceAddress, NetworkState, PutAddress, SourcedRoute
+from standfast.agents.ip.ip_effects import (
+    DropAddress,
+    Interface,
+    InterfaceAddress,
+    NetworkState,
+    PutAddress,
+    RouteWithSourceAddress,
+)
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
@@ -190,8 +197,8 @@ def add_address_effects(
 
 
 def routes_to_restore(
-    lost_routes: Iterable[SourcedRoute], held_ips: Collection[str], network: NetworkState
-) -> Iterator[SourcedRoute]:
+    lost_routes: Iterable[RouteWithSourceAddress], held_ips: Collection[str], network: NetworkState
+) -> Iterator[RouteWithSourceAddress]:
     """Yield the routes to add again, out of those that the kernel deleted along with their source address, a failover IP.
 
     If the host holds that failover IP again (`held_ips`), all its routes are restored unchanged.

@@ -63,7 +63,7 @@ ARP proxy.
 PROBES_PER_ROUND = 8
 PROBE_INTERVAL_US = 10 * US_PER_MS
 
-PROBE_INTERVAL_AFTER_YIELD_US = 200 * US_PER_MS
+PROBE_INTERVAL_AFTER_GIVING_UP_IP_US = 200 * US_PER_MS
 """The interval between ARP probes after this node has given the failover IP up to another cluster node.
 
 The interval is long because the other node may be a virtual machine that is short of CPU time. Such a node is alive but often
@@ -73,7 +73,7 @@ misses eight quick probes, and the address would wrongly seem free.
 PROBE_INTERVAL_AFTER_REPLY_US = 50 * US_PER_MS
 """The delay before the next ARP probe if another host answered the previous one."""
 
-STALL_THRESHOLD_US = 100 * US_PER_MS
+PROBE_TIMER_LATENESS_US_MAX = 100 * US_PER_MS
 """How late an ARP probe's timer may fire before this process counts as stalled, and the probing starts again.
 
 Load alone hardly ever delays a timer this much.
@@ -87,7 +87,7 @@ always late would never take the address.
 PROXY_ARP_MACS_MAX = 4
 """How many ARP proxies are remembered, so that their replies can be ignored. A network usually has one or two."""
 
-KERNEL_LATE_EXPIRY_MARGIN_US = 1_500 * US_PER_MS
+ADDRESS_EXPIRY_MARGIN_US = 1_500 * US_PER_MS
 """The extra time to wait for another host's address to expire. Linux removes an address up to 1.25 s after its lifetime ends."""
 
 ADDRESS_DEFENCE_INTERVAL_US_MIN = 10 * US_PER_S
@@ -134,7 +134,7 @@ class ProbeRound:
 
     @classmethod
     def begin(cls, now_us: int, lease_s: int, *, is_patient: bool = False) -> ProbeRound:
-        interval_us = PROBE_INTERVAL_AFTER_YIELD_US if is_patient else PROBE_INTERVAL_US
+        interval_us = PROBE_INTERVAL_AFTER_GIVING_UP_IP_US if is_patient else PROBE_INTERVAL_US
         return cls(now_us, lease_s * US_PER_S, interval_us, silent_since_us=now_us)
 
     @property
@@ -145,7 +145,7 @@ class ProbeRound:
         until the address's lifetime ends. The timeout covers two lifetimes, in case the daemon died while it was renewing the
         address.
         """
-        return 2 * self.lease_us + KERNEL_LATE_EXPIRY_MARGIN_US
+        return 2 * self.lease_us + ADDRESS_EXPIRY_MARGIN_US
 
     @property
     def is_claim_confirmed(self) -> bool:
@@ -178,7 +178,7 @@ class ProbeRound:
         is_late = self._is_probe_timer_late(now_us)
         has_failed_examination = self.unanswered >= PROBES_PER_ROUND or (must_echo and self._is_ping_reply_overdue(now_us))
         if self.examined and has_failed_examination and not is_late:
-            return replace(self._new_round_ignoring_mac(now_us, self.examined), interval_us=PROBE_INTERVAL_US)
+            return replace(self._restart_probing_ignoring_mac(now_us, self.examined), interval_us=PROBE_INTERVAL_US)
         if self.unanswered and not is_late:
             return replace(self, unanswered=self.unanswered + 1, due_us=now_us + self.interval_us)
         interval_us = self.interval_us if self.first_answer_us is None else PROBE_INTERVAL_AFTER_REPLY_US
@@ -189,7 +189,7 @@ class ProbeRound:
         if kind == ECHO:
             return replace(self, has_echoed=True) if mac == self.examined else self
         if kind == PROXY:
-            return self._new_round_ignoring_mac(now_us, mac) if mac == self.examined else self
+            return self._restart_probing_ignoring_mac(now_us, mac) if mac == self.examined else self
         if kind == REPLY and mac in self.ignored:
             return self
         after = replace(self, unanswered=0, claimant=mac, ignored=tuple(each for each in self.ignored if each != mac))
@@ -208,9 +208,9 @@ class ProbeRound:
 
     def _is_ping_reply_overdue(self, now_us: int) -> bool:
         """Return True if the host that replies to ARP has not answered a ping for a whole lifetime of the address."""
-        return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + KERNEL_LATE_EXPIRY_MARGIN_US
+        return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + ADDRESS_EXPIRY_MARGIN_US
 
-    def _new_round_ignoring_mac(self, now_us: int, mac: bytes) -> ProbeRound:
+    def _restart_probing_ignoring_mac(self, now_us: int, mac: bytes) -> ProbeRound:
         """Return a state that goes back to broadcast probes and ignores replies from `mac`."""
         return replace(
             self,
@@ -225,7 +225,11 @@ class ProbeRound:
         )
 
     def _is_probe_timer_late(self, now_us: int) -> bool:
-        return now_us - self.due_us > STALL_THRESHOLD_US and self.unanswered > 0 and self.restarts < PROBE_ROUND_RESTARTS_MAX
+        return (
+            now_us - self.due_us > PROBE_TIMER_LATENESS_US_MAX
+            and self.unanswered > 0
+            and self.restarts < PROBE_ROUND_RESTARTS_MAX
+        )
 
 
 def prevents_takeover(kind: str, mac: bytes, own_mac: bytes) -> bool:
@@ -290,7 +294,7 @@ class AddressConflictHistory:
     claimed_us: int | None = None
     mac: bytes = b""
 
-    def with_claim_and_response(self, now_us: int, mac: bytes) -> tuple[AddressConflictHistory, AddressConflictResponse]:
+    def record_claim_and_decide_response(self, now_us: int, mac: bytes) -> tuple[AddressConflictHistory, AddressConflictResponse]:
         """Record that the host `mac` has claimed this node's failover IP.
 
         Return the updated history, and how this node should respond.

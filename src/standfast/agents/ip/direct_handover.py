@@ -29,9 +29,9 @@ HANDOVER_WAIT_US = 100 * US_PER_MS
 The old holder keeps serving meanwhile, so a lost signal delays the move but does not interrupt the clients.
 """
 
-READY_INTERVAL_US = 5 * US_PER_MS
+READY_SIGNAL_INTERVAL_US = 5 * US_PER_MS
 
-READY_LATENESS_US_MAX = 20 * US_PER_MS
+READY_SIGNAL_DELAY_US_MAX = 20 * US_PER_MS
 """How late a node may be in repeating its READY signal before it abandons the direct takeover of a failover IP.
 
 A node that stalls for longer might add the address after a third node has taken it. The limit is far below the 80 ms for which
@@ -65,7 +65,7 @@ class DelayedStop:
 
 
 @dataclass(slots=True)
-class _ExpectedAddress:
+class _IncomingHandover:
     """A failover IP that this node is about to take over in a planned move.
 
     This node keeps sending the signal `ready` to the current holder, and `due_us` is the time of the next repeat. The holder
@@ -82,14 +82,14 @@ class _ExpectedAddress:
 class DirectHandovers:
     """Tracks the planned moves in which this node hands a failover IP directly to another node, or receives one.
 
-    Call `drop_stale_expectations` before handling any event, so that a handover that has timed out is not completed.
+    Call `drop_expired_incoming_handovers` before handling any event, so that a handover that has timed out is not completed.
 
     Invariant (`check`): there are at most HANDOVERS_MAX moves in each direction, and none lasts longer than HANDOVER_WAIT_US.
     """
 
     def __init__(self) -> None:
         self._stops: dict[str, DelayedStop] = {}
-        self._expected: dict[str, _ExpectedAddress] = {}
+        self._expected: dict[str, _IncomingHandover] = {}
 
     @property
     def next_deadline_us(self) -> int | None:
@@ -115,39 +115,39 @@ class DirectHandovers:
         self._stops[operation.resource] = DelayedStop(operation, ip, ready, released, now_us + HANDOVER_WAIT_US)
         return True
 
-    def take_stop_that_awaits(self, signal: bytes) -> DelayedStop | None:
+    def pop_stop_waiting_for_signal(self, signal: bytes) -> DelayedStop | None:
         resource = next((resource for resource, stop in self._stops.items() if stop.ready == signal), "")
         return self._stops.pop(resource, None)
 
-    def take_stop_of(self, resource: str) -> DelayedStop | None:
+    def pop_delayed_stop(self, resource: str) -> DelayedStop | None:
         return self._stops.pop(resource, None)
 
-    def take_overdue_stops(self, now_us: int) -> list[DelayedStop]:
+    def pop_overdue_stops(self, now_us: int) -> list[DelayedStop]:
         overdue = [resource for resource, stop in self._stops.items() if now_us >= stop.until_us]
         return [self._stops.pop(resource) for resource in overdue]
 
     # ---- The successor ----
 
-    def expect_address(self, now_us: int, operation: RunIpOperation, start: PreparedStart) -> None:
+    def begin_incoming_handover(self, now_us: int, operation: RunIpOperation, start: PreparedStart) -> None:
         if len(self._expected) < HANDOVERS_MAX:
             ready, released = (handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
-            self._expected[operation.resource] = _ExpectedAddress(start, ready, released, now_us, now_us + HANDOVER_WAIT_US)
+            self._expected[operation.resource] = _IncomingHandover(start, ready, released, now_us, now_us + HANDOVER_WAIT_US)
 
-    def stop_expecting(self, resource: str) -> None:
+    def cancel_incoming_handover(self, resource: str) -> None:
         self._expected.pop(resource, None)
 
-    def drop_stale_expectations(self, now_us: int) -> None:
+    def drop_expired_incoming_handovers(self, now_us: int) -> None:
         for resource, each in tuple(self._expected.items()):
-            if now_us >= each.until_us or now_us - each.due_us > READY_LATENESS_US_MAX:
+            if now_us >= each.until_us or now_us - each.due_us > READY_SIGNAL_DELAY_US_MAX:
                 del self._expected[resource]
 
     def take_due_ready_signals(self, now_us: int) -> list[SendHandoverSignal]:
         due = [each for each in self._expected.values() if now_us >= each.due_us]
         for each in due:
-            each.due_us = now_us + READY_INTERVAL_US
+            each.due_us = now_us + READY_SIGNAL_INTERVAL_US
         return [SendHandoverSignal(each.start.place.interface, each.start.place.ip, each.ready) for each in due]
 
-    def take_start_that_awaits(self, signal: bytes) -> tuple[str, PreparedStart] | None:
+    def pop_start_waiting_for_signal(self, signal: bytes) -> tuple[str, PreparedStart] | None:
         """Remove and return (resource id, start) for the failover IP that its previous holder has released with `signal`.
 
         Return None if this node is not waiting for that signal.

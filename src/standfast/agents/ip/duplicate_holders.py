@@ -31,7 +31,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 RELEASE_DELAY_IF_ISOLATED_US = 100 * US_PER_MS
-RELEASE_DELAY_IF_CONNECTED_US = 200 * US_PER_MS
+RELEASE_DELAY_IF_NOT_ISOLATED_US = 200 * US_PER_MS
 RELEASE_DELAY_IN_SAME_PARTITION_US = 400 * US_PER_MS
 
 ADDRESS_CONFLICT_DURATION_US_MAX = 2 * US_PER_S
@@ -91,7 +91,7 @@ class PeerArpProbeSeries:
             return PeerArpProbeSeries(self.since_us, now_us)
         return PeerArpProbeSeries(now_us, now_us)
 
-    def is_long_series_just_ended(self, now_us: int) -> bool:
+    def is_long_and_recent(self, now_us: int) -> bool:
         """Return True if a peer has been probing this node's failover IP for LONG_PROBE_SERIES_US_MIN or more, until just now.
 
         A peer probes that long only if this node answers ARP but not pings. The peer then concludes that this node cannot
@@ -113,10 +113,10 @@ def duplicate_address_release_delay_us(
     if is_split_possible and was_isolated:
         return 0 if has_witnesses else RELEASE_DELAY_IF_ISOLATED_US
     if is_split_possible:
-        return RELEASE_DELAY_IF_CONNECTED_US if has_higher_mac else None
+        return RELEASE_DELAY_IF_NOT_ISOLATED_US if has_higher_mac else None
     if was_isolated:
         return RELEASE_DELAY_IN_SAME_PARTITION_US
     if precedence is HolderPrecedence.MAJORITY and not has_higher_mac:
         return None
     rank = 2 * precedence + (1 if has_higher_mac else 2)
-    return RELEASE_DELAY_IN_SAME_PARTITION_US + rank * RELEASE_DELAY_IF_CONNECTED_US
+    return RELEASE_DELAY_IN_SAME_PARTITION_US + rank * RELEASE_DELAY_IF_NOT_ISOLATED_US

@@ -2,7 +2,7 @@
 
 Starting a failover IP normally begins with a series of ARP probes (`ProbeRound`), which check that no other host has the
 address. This module begins that series in advance, and the start operation continues it under the usual rules. In particular,
-the start begins a new series if the last probe was sent more than STALL_THRESHOLD_US ago.
+the start begins a new series if the last probe was sent more than PROBE_TIMER_LATENESS_US_MAX ago.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.conflict_detection import (
     PROBE_FRAME_KINDS,
     PROBE_INTERVAL_US,
+    PROBE_TIMER_LATENESS_US_MAX,
     PROBES_PER_ROUND,
-    STALL_THRESHOLD_US,
     ProbeRound,
 )
 from standfast.agents.ip.ip_effects import NeighbourHeard, SendAddressProbe, WatchAddressFrames
@@ -78,7 +78,7 @@ class PreTakeoverArpProbes:
         if not self._rounds:
             return None
         due_us = min(early.probes.due_us for early in self._rounds.values())
-        return due_us if due_us < self._probing_until_us else self._probing_until_us + STALL_THRESHOLD_US
+        return due_us if due_us < self._probing_until_us else self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX
 
     def start_probing(
         self, now_us: int, addresses: Iterable[tuple[AddressPlacement, int]], suspicion_us: int = 0
@@ -102,13 +102,13 @@ class PreTakeoverArpProbes:
     def end(self, now_us: int) -> None:
         """Stop sending ARP probes, because the peer has answered again or has been declared down.
 
-        Further probes could disturb another node that takes over. The probes already sent stay usable for STALL_THRESHOLD_US,
-        so keep listening that long for hosts that claim the addresses.
+        Further probes could disturb another node that takes over. The probes already sent stay usable for
+        PROBE_TIMER_LATENESS_US_MAX, so keep listening that long for hosts that claim the addresses.
         """
         self._probing_until_us = min(self._probing_until_us, now_us)
 
     def on_timer(self, now_us: int) -> list[WatchAddressFrames | SendAddressProbe]:
-        if now_us >= self._probing_until_us + STALL_THRESHOLD_US:
+        if now_us >= self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX:
             return [*self._discard_all()]
         effects: list[WatchAddressFrames | SendAddressProbe] = []
         for early in self._rounds.values():
@@ -128,7 +128,7 @@ class PreTakeoverArpProbes:
             return []
         return self.discard(frame.ip)
 
-    def probes_reusable_by_start(self, now_us: int, placement: AddressPlacement, *, is_split_possible: bool) -> ProbeRound | None:
+    def probe_round_to_continue(self, now_us: int, placement: AddressPlacement, *, is_split_possible: bool) -> ProbeRound | None:
         """Return the ARP probes sent in advance for a failover IP, so that its start operation can continue them.
 
         Return None if there are none, or if another node is probing for the same address while the cluster may be split. In

@@ -49,7 +49,7 @@ from standfast.agents.ip.conflict_detection import (
 )
 from standfast.agents.ip.duplicate_holders import (
     ADDRESS_CONFLICT_DURATION_US_MAX,
-    RELEASE_DELAY_IF_CONNECTED_US,
+    RELEASE_DELAY_IF_NOT_ISOLATED_US,
     DuplicateAddressConflict,
     HolderPrecedence,
     PeerArpProbeSeries,
@@ -68,6 +68,7 @@ from standfast.agents.ip.ip_effects import (
     IpEffect,
     KernelRefused,
     LeaveAddressesUp,
+    MajorityChanged,
     ManagerConnected,
     MayHoldAddressesUntil,
     NeighbourHeard,
@@ -80,9 +81,8 @@ from standfast.agents.ip.ip_effects import (
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
-    SplitSuspected,
     SurveyReachability,
-    UnmanagedChanged,
+    UnmanagedResourcesChanged,
     WatchAddressFrames,
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters
@@ -109,11 +109,11 @@ ADDRESS_ADD_RECHECK_DELAY_US = 250 * US_PER_MS
 arrives within a millisecond.
 """
 
-ADD_TIMEOUT_US = US_PER_S
-REMOVE_RETRY_US = 100 * US_PER_MS
+ADDRESS_ADD_TIMEOUT_US = US_PER_S
+ADDRESS_REMOVAL_RETRY_INTERVAL_US = 100 * US_PER_MS
 REMOVAL_ATTEMPTS_MAX = 5
 
-ADDRESS_RESTORES_MAX = 50
+DELETED_ADDRESS_RESTORES_MAX = 50
 """How many times an address that another program deletes is added again within ADDRESS_RESTORE_COUNT_WINDOW_US. One `netplan
 apply` deletes the address four times.
 """
@@ -147,10 +147,10 @@ SUSPENDED_ADDRESS_GRACE_US = 5 * US_PER_S
 If no operation arrives in this time, the address is reported as not running.
 """
 
-PREPARED_START_TIMEOUT_US = US_PER_S
+EARLY_ADDRESS_START_TIMEOUT_US = US_PER_S
 """How long a failover IP that was added early, to speed up a takeover, may stay up without the cluster's start operation."""
 
-PROBE_PAUSE_US = US_PER_S
+SUSPENDED_ARP_PROBE_PAUSE_US = US_PER_S
 """How long this node waits before it checks again, by ARP, whether another host still holds a suspended failover IP."""
 
 ANNOUNCING_PEER_ALIVE_TIMEOUT_US = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
@@ -159,7 +159,7 @@ ANNOUNCING_PEER_ALIVE_TIMEOUT_US = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
 The time covers two periods of these announcements, because one may be lost.
 """
 
-ANNOUNCEMENTS_UNTIL_REACHABLE = 5
+GRATUITOUS_ARPS_UNTIL_REACHABLE = 5
 """After this many gratuitous ARP announcements, which take 1.1 s, the clients' packets are expected to arrive at this node."""
 
 
@@ -181,7 +181,7 @@ STOPPED, VALIDATING, PROBING, ADDING, HELD, UNMANAGED, ADOPTING, SUSPENDED, REMO
 PHASE_UNCHANGED = Phase(0)
 ANY_PHASE = ~PHASE_UNCHANGED
 PHASES_WITH_DEADLINE = PROBING | ADDING | ADOPTING | SUSPENDED | REMOVING
-LEASED_PHASES = ADDING | HELD
+PHASES_WITH_ADDRESS_LEASE = ADDING | HELD
 PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
 """The phases in which a network interface has been chosen for the failover IP, and its parameters are known."""
 
@@ -193,7 +193,7 @@ class FailoverIp:
 
     * A managed address is added or renewed only while this node's membership is confirmed, and never outlives its lease.
     * A lost address comes back only through a new start. A suspended address comes back only after unanswered probes.
-    * An address is up without a start for at most PREPARED_START_TIMEOUT_US, and never becomes permanent meanwhile.
+    * An address is up without a start for at most EARLY_ADDRESS_START_TIMEOUT_US, and never becomes permanent meanwhile.
     * An operation is remembered exactly until it is answered or cancelled.
     * Every change of phase is listed in TRANSITIONS.
     """
@@ -319,7 +319,7 @@ class FailoverIp:
         name = f"{self._resource} in {self._phase.name}"
         assert not self._unlisted_transition, f"{name}: {self._unlisted_transition} is not in TRANSITIONS"
         assert (self._placement is not None) == (self._phase in PHASES_WITH_INTERFACE), name
-        assert (self._lease is not None) == (self._phase in LEASED_PHASES), name
+        assert (self._lease is not None) == (self._phase in PHASES_WITH_ADDRESS_LEASE), name
         assert self._lease is None or now_us < self._lease.valid_until_us(member_until_us), f"{name} outlives its lease"
         assert self._probes is None or self._phase in VALIDATING | PROBING | SUSPENDED, name
         if self._phase in VALIDATING | PROBING:
@@ -327,23 +327,23 @@ class FailoverIp:
         elif self._phase not in ADDING | REMOVING:
             assert self._run is None, f"{name}: run {self._run} is never answered"
         if self._start_awaited_until_us is not None:
-            assert self._phase in LEASED_PHASES | SUSPENDED, name
+            assert self._phase in PHASES_WITH_ADDRESS_LEASE | SUSPENDED, name
             assert now_us < self._start_awaited_until_us, f"{name} was never started"
-        assert len(self._restores_us) <= ADDRESS_RESTORES_MAX, name
+        assert len(self._restores_us) <= DELETED_ADDRESS_RESTORES_MAX, name
 
     @property
     def _parameters(self) -> Parameters:
         assert self._placement is not None, self._resource
         return self._placement[0]
 
-    def _link(self, context: AddressStepContext) -> Interface | None:
+    def _find_chosen_interface(self, context: AddressStepContext) -> Interface | None:
         return places.find_interface(self.placement.interface, context.network)
 
-    def _link_fault(self, context: AddressStepContext) -> str:
+    def _interface_unusable_reason(self, context: AddressStepContext) -> str:
         return places.interface_unusable_reason(self.placement, self._parameters, context.network)
 
     def _was_isolated(self, context: AddressStepContext) -> bool:
-        return context.isolation.was_isolated(context.now_us, self.placement.interface)
+        return context.isolation.was_recently_isolated(context.now_us, self.placement.interface)
 
     def _address_in_use_reason(self) -> str:
         assert self._probes is not None
@@ -374,7 +374,7 @@ class FailoverIp:
         # Only then can the check for other holders be skipped, because a limited lifetime may end at any moment.
         is_permanent = any(copy.valid_s is None for copy in places.address_copies_on_host(place.ip, context.network))
         self._was_configured = self._phase is STOPPED and is_permanent
-        if self._phase in LEASED_PHASES | UNMANAGED:
+        if self._phase in PHASES_WITH_ADDRESS_LEASE | UNMANAGED:
             # The start places the address on another interface or prefix, so remove the old copy first.
             self._remove_from_all_interfaces(context)
         fault = places.interface_unusable_reason(place, start.parameters, context.network)
@@ -402,7 +402,7 @@ class FailoverIp:
         self._enter_phase_on_interface(ADDING, start.raw_parameters, start.parameters, start.place)
         self._is_handover = start.early_probes is None
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
-        self._start_awaited_until_us = context.now_us + PREPARED_START_TIMEOUT_US
+        self._start_awaited_until_us = context.now_us + EARLY_ADDRESS_START_TIMEOUT_US
         self._add_address(context)
 
     def _may_add_ahead_of_start(self, context: AddressStepContext, start: PreparedStart) -> bool:
@@ -418,7 +418,7 @@ class FailoverIp:
         may_be_cut_off = isolation.lacks_answer_since(context.now_us, interface, probes.silent_since_us)
         return probes.verdict(context.now_us) is ProbeVerdict.FREE and not may_be_cut_off
 
-    def _undo_prepared_start(self, context: AddressStepContext) -> None:
+    def _remove_address_added_early(self, context: AddressStepContext) -> None:
         what = f"{self.ip} was added for a move that the cluster did not carry out, and is removed"
         self._log(notice("ip.takeover-undone", what, where=self._resource))
         self._remove_from_all_interfaces(context)
@@ -461,7 +461,7 @@ class FailoverIp:
             self._enter_phase_on_interface(VALIDATING, self._raw_parameters, validate.parameters, place)
             self._continue_validation(context)
 
-    def _on_monitor_stopped(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_stopped(self, context: AddressStepContext, monitor: Monitor) -> None:
         """Answer a monitor operation while the resource is stopped on this node.
 
         The address may be up anyway, left by the IPaddr2 shell agent or by a stop during maintenance. This state machine then
@@ -492,7 +492,7 @@ class FailoverIp:
         else:
             self._emit(NativeOperationDone(run, Rc.NOT_RUNNING, self._down_reason or f"{ip} is not on this node"))
 
-    def _on_monitor_held(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_held(self, context: AddressStepContext, monitor: Monitor) -> None:
         self._orphan_us = self._start_awaited_until_us = None
         if monitor.operation.probe:
             self._emit(NativeOperationDone(monitor.operation.run, Rc.OK, ""))
@@ -509,7 +509,7 @@ class FailoverIp:
             ReadNetworkState(), NativeOperationDone(monitor.operation.run, Rc.OK, remark)
         )  # Read the network state again, in case netlink missed a change.
 
-    def _on_monitor_suspended(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_suspended(self, context: AddressStepContext, monitor: Monitor) -> None:
         self._orphan_us = None
         run = monitor.operation.run
         if self._may_retake_address(context) and not monitor.operation.probe:
@@ -535,9 +535,9 @@ class FailoverIp:
         if self._orphan_us is not None and context.now_us >= self._orphan_us:
             self._give_up_address(context, "it was still up and was kept, but the cluster did not ask for it")
         if self._start_awaited_until_us is not None and context.now_us >= self._start_awaited_until_us:
-            self._undo_prepared_start(context)
+            self._remove_address_added_early(context)
 
-    def _on_revoked(self, context: AddressStepContext, revoked: AddressesRevoked) -> None:
+    def _on_addresses_revoked(self, context: AddressStepContext, revoked: AddressesRevoked) -> None:
         if not (self._phase is UNMANAGED and revoked.spares_unmanaged):
             self._give_up_address(context, revoked.reason)
 
@@ -555,18 +555,18 @@ class FailoverIp:
         interface = self.placement.interface
         if survey.interface != interface:
             return
-        is_announced = self._announcements is not None and self._announcements.sent >= ANNOUNCEMENTS_UNTIL_REACHABLE
+        is_announced = self._announcements is not None and self._announcements.sent >= GRATUITOUS_ARPS_UNTIL_REACHABLE
         if context.isolation.is_cut_off(interface, is_announced=is_announced):
-            self._suspend(context, context.isolation.cut_off_reason(interface))
+            self._suspend_address(context, context.isolation.cut_off_reason(interface))
 
-    def _on_split_changed(self, _context: AddressStepContext, split: SplitSuspected) -> None:
+    def _on_split_changed(self, _context: AddressStepContext, split: MajorityChanged) -> None:
         if split.is_alone:
             self._seniority = HolderPrecedence.INCUMBENT
 
     # ---- Probing: VALIDATING, PROBING and SUSPENDED ----
 
     def _continue_validation(self, context: AddressStepContext, _event: object = None) -> None:
-        if fault := self._link_fault(context):
+        if fault := self._interface_unusable_reason(context):
             self._fail_operation(fault, Rc.NOT_INSTALLED)
         elif self._probes is not None and self._probes.is_claim_confirmed:
             self._fail_operation(self._address_in_use_reason())
@@ -580,19 +580,19 @@ class FailoverIp:
     def _continue_start(self, context: AddressStepContext, _event: object = None) -> None:
         interface = self.placement.interface
         is_still_configured = self._was_configured and bool(places.address_copies_on_host(self.placement.ip, context.network))
-        if fault := self._link_fault(context):
+        if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
         elif context.isolation.is_cut_off(interface, is_announced=False):
-            self._suspend(context, context.isolation.cut_off_reason(interface))
+            self._suspend_address(context, context.isolation.cut_off_reason(interface))
         elif not context.is_member:
             # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
             self._probes = None
             if context.now_us >= self._deadline_us:
                 self._fail_operation("the cluster layer does not confirm this node's membership, so it may not hold addresses")
-        elif self._is_handover or is_still_configured or not places.is_ethernet(self._link(context)):
+        elif self._is_handover or is_still_configured or not places.is_ethernet(self._find_chosen_interface(context)):
             self._add_address(context)
         elif context.isolation.is_link_settling(interface):
-            self._suspend(context, f"the link of {interface} has just come up and no host answers on it yet")
+            self._suspend_address(context, f"the link of {interface} has just come up and no host answers on it yet")
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
@@ -641,13 +641,13 @@ class FailoverIp:
             verdict = ProbeVerdict.PROBE
         if verdict is ProbeVerdict.PROBE:
             is_exempt = self._has_yielded and now_us < self._echo_exempt_until_us
-            must_echo = context.isolation.is_peer(self._probes.examined) and not is_exempt
+            must_echo = context.isolation.is_peer_mac(self._probes.examined) and not is_exempt
             self._probes = self._probes.with_probe_sent(now_us, must_echo=must_echo)
             self._emit(SendAddressProbe(interface, self.placement.ip, self._probes.examined))
         return verdict
 
     def _on_frame_while_probing(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
-        link = self._link(context)
+        link = self._find_chosen_interface(context)
         # If another host probes for the same address, the two MAC addresses decide which host yields.
         # validate-all never adds the address, so it passes an empty MAC and never yields.
         own_mac = b"" if link is None or self._phase is VALIDATING else link.mac
@@ -703,7 +703,7 @@ class FailoverIp:
         self._emit(*places.add_address_effects(self.placement, self._parameters, context.network, lifetime_s, before_us))
 
     def _on_network_change_while_adding(self, context: AddressStepContext, _event: NetworkChanged) -> None:
-        if fault := self._link_fault(context):
+        if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
             return
         copy = places.address_on_chosen_interface(self.placement, context.network)
@@ -727,12 +727,12 @@ class FailoverIp:
             )
             self._emit(NativeResourceChanged(self._resource, Rc.OK, ""))
         self._down_reason = ""
-        if self._is_handover and places.is_ethernet(self._link(context)):
+        if self._is_handover and places.is_ethernet(self._find_chosen_interface(context)):
             self._emit(
                 SendAddressProbe(self.placement.interface, self.placement.ip)
             )  # In a planned handover, the start skips the ARP check for a duplicate address, so send one probe afterwards.
 
-    def _on_timer_adding(self, context: AddressStepContext, _event: TimerFired) -> None:
+    def _on_timer_while_adding(self, context: AddressStepContext, _event: TimerFired) -> None:
         if context.now_us < self._deadline_us:
             return
         if self._has_reread_kernel:
@@ -740,24 +740,24 @@ class FailoverIp:
             self._give_up_address(context, f"{what}, though the kernel did not refuse it")
             return
         self._reread_network_state()
-        self._deadline_us = context.now_us + ADD_TIMEOUT_US - ADDRESS_ADD_RECHECK_DELAY_US
+        self._deadline_us = context.now_us + ADDRESS_ADD_TIMEOUT_US - ADDRESS_ADD_RECHECK_DELAY_US
 
     def _reread_network_state(self) -> None:
         self._has_reread_kernel = True
         self._emit(ReadNetworkState())
 
-    def _on_recover(self, context: AddressStepContext, recover: Recover) -> None:
+    def _on_recover_after_restart(self, context: AddressStepContext, recover: Recover) -> None:
         try:
             place = places.choose_address_placement(recover.parameters, context.network)
         except Refused:
             # The failover IP cannot still be up, because no interface of this host is in its subnet any more.
-            self._report_expired()
+            self._report_address_expired()
             return
         copy = next(
             (each for each in places.address_copies_on_host(place.ip, context.network) if each.interface == place.interface), None
         )
         if copy is None:
-            self._report_expired()
+            self._report_address_expired()
             return
         if places.address_on_chosen_interface(place, context.network) is None:
             place = replace(place, prefix=copy.prefix)
@@ -767,7 +767,7 @@ class FailoverIp:
         self._has_reread_kernel = False
         self._on_membership_while_adopting(context)
 
-    def _report_expired(self) -> None:
+    def _report_address_expired(self) -> None:
         reason = "the kernel removed it before it could be renewed"
         self._emit(PersistHeldAddress(self._resource, None), NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
 
@@ -783,7 +783,7 @@ class FailoverIp:
     def _on_network_change_while_adopting(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if places.address_on_chosen_interface(self.placement, context.network) is None:
             self._give_up_address(context, "the kernel's lease ended before this node's membership was confirmed")
-        elif fault := self._link_fault(context):
+        elif fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
         elif self._has_reread_kernel and context.is_member:
             self._phase = HELD
@@ -805,10 +805,10 @@ class FailoverIp:
             self._renew_address_lifetime(context)
 
     def _on_network_change_while_held(self, context: AddressStepContext, _event: NetworkChanged) -> None:
-        if fault := self._link_fault(context):
+        if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
             return
-        link = self._link(context)
+        link = self._find_chosen_interface(context)
         if link is not None and link.mac != self._announced_mac:
             self._restart_announcements(context)  # A bond or a bridge has changed its MAC, and clients still use the old one.
         if places.has_route_to_network(self.placement, self._parameters, context.network):
@@ -819,7 +819,7 @@ class FailoverIp:
             self._restore_deleted_address(context)
         elif (
             places.is_host_address_secondary(self.placement, context.network)
-            and self._record_and_count_restores(context.now_us) <= ADDRESS_RESTORES_MAX
+            and self._record_restore_and_count_recent(context.now_us) <= DELETED_ADDRESS_RESTORES_MAX
         ):
             self._emit(remove_address_effect(self.placement))
             # The kernel has made the host's own address secondary to the failover IP.
@@ -829,9 +829,9 @@ class FailoverIp:
     def _restore_deleted_address(self, context: AddressStepContext) -> None:
         """Add the address again after another program has deleted it."""
         ip, interface = self.placement.ip, self.placement.interface
-        count = self._record_and_count_restores(context.now_us)
+        count = self._record_restore_and_count_recent(context.now_us)
         window_s = ADDRESS_RESTORE_COUNT_WINDOW_US // US_PER_S
-        if count > ADDRESS_RESTORES_MAX:
+        if count > DELETED_ADDRESS_RESTORES_MAX:
             self._give_up_address(context, f"something keeps deleting {ip} from {interface}: {count} times in {window_s} s")
             return
         if count <= LOGGED_ADDRESS_RESTORES_MAX:
@@ -841,14 +841,14 @@ class FailoverIp:
         self._renew_address_lifetime(context)
         self._restart_announcements(context)
 
-    def _record_and_count_restores(self, now_us: int) -> int:
+    def _record_restore_and_count_recent(self, now_us: int) -> int:
         """Record one restoration, and return how many there were within ADDRESS_RESTORE_COUNT_WINDOW_US."""
         recent_us = tuple(at_us for at_us in self._restores_us if now_us - at_us < ADDRESS_RESTORE_COUNT_WINDOW_US)
-        if len(recent_us) < ADDRESS_RESTORES_MAX:
+        if len(recent_us) < DELETED_ADDRESS_RESTORES_MAX:
             self._restores_us = (*recent_us, now_us)
         return len(recent_us) + 1
 
-    def _on_kernel_refusal_held(self, context: AddressStepContext, refusal: KernelRefused) -> None:
+    def _on_kernel_refusal_while_held(self, context: AddressStepContext, refusal: KernelRefused) -> None:
         if isinstance(refusal.effect, PutAddress):
             self._give_up_address(context, refusal.reason)
 
@@ -856,15 +856,15 @@ class FailoverIp:
         now_us, dispute = context.now_us, self._dispute
         if self._announcements is not None and now_us >= self._announcements.due_us:
             self._announcements = self._announcements.with_announcement_sent(now_us)
-            self._announce(context)
+            self._send_gratuitous_arp(context)
         if dispute is None or dispute.recheck_us is None or now_us < dispute.recheck_us:
             return
         self._dispute = replace(dispute, recheck_us=None)
-        if context.isolation.is_peer(dispute.mac):
+        if context.isolation.is_peer_mac(dispute.mac):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
             if not self._was_isolated(context):
                 # Also send a gratuitous ARP. A node that holds the same IP answers it even if its firewall drops pings.
-                self._announce(context)
+                self._send_gratuitous_arp(context)
 
     def _on_announce_again(self, context: AddressStepContext, _event: AnnounceAgain) -> None:
         """Restart the series of gratuitous ARP announcements for the failover IP.
@@ -878,15 +878,15 @@ class FailoverIp:
         schedule = AnnouncementSchedule.begin(context.now_us, self._parameters.arp_count, self._parameters.arp_interval_ms)
         self._announcements = schedule.with_announcement_sent(context.now_us)
         if not skips_first:
-            self._announce(context)
+            self._send_gratuitous_arp(context)
 
-    def _announce(self, context: AddressStepContext) -> None:
+    def _send_gratuitous_arp(self, context: AddressStepContext) -> None:
         """Send a gratuitous ARP for the failover IP, unless this node may be cut off from the network.
 
         While this node is cut off, another node may be serving the clients. If the network returned just then, the gratuitous
         ARP would draw the clients away from that node.
         """
-        link = self._link(context)
+        link = self._find_chosen_interface(context)
         self._announced_mac = b"" if link is None else link.mac
         if places.is_ethernet(link) and not context.isolation.may_be_cut_off(context.now_us, self.placement.interface):
             self._emit(Announce(self.placement.interface, self.placement.ip, self._announced_mac))
@@ -902,10 +902,10 @@ class FailoverIp:
         self._on_reachability_result(context, survey)
         if self._phase is not HELD or survey.interface != self.placement.interface or not survey.answered:
             return
-        if self._was_isolated(context) or context.isolation.includes_peer(survey.answered):
+        if self._was_isolated(context) or context.isolation.includes_peer_address(survey.answered):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
-    def _on_split_changed_held(self, context: AddressStepContext, split: SplitSuspected) -> None:
+    def _on_split_change_while_held(self, context: AddressStepContext, split: MajorityChanged) -> None:
         """Handle the start or end of a suspected network split while this node holds the failover IP.
 
         If the split has ended and this node was cut off, send an ARP probe to check whether another node has the address too.
@@ -916,7 +916,7 @@ class FailoverIp:
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
     def _on_frame_while_held(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
-        is_peer = context.isolation.is_peer(frame.mac)
+        is_peer = context.isolation.is_peer_mac(frame.mac)
         if frame.kind in PROBE_FRAME_KINDS and context.isolation.is_split_possible and context.is_group_cut_off(self._resource):
             self._yield_address_to_peer(
                 context, "another address of its group has lost its network here, and another node is taking over"
@@ -937,7 +937,7 @@ class FailoverIp:
 
         Return True if this node gives the address up, now or after a delay.
         """
-        now_us, isolation, link = context.now_us, context.isolation, self._link(context)
+        now_us, isolation, link = context.now_us, context.isolation, self._find_chosen_interface(context)
         if link is None:
             return False
         is_new = self._dispute is None or now_us - self._dispute.since_us >= ADDRESS_CONFLICT_DURATION_US_MAX
@@ -945,14 +945,14 @@ class FailoverIp:
         is_announcement = claim.kind in ANNOUNCEMENT_FRAME_KINDS
         dispute = replace(dispute, mac=claim.mac, announcer=claim.mac if is_announcement else dispute.announcer)
         self._dispute = dispute
-        if not isolation.is_peer(claim.mac):
+        if not isolation.is_peer_mac(claim.mac):
             if dispute.recheck_us is None and not isolation.is_split_possible:
                 self._learn_peer_macs(context)
-                self._dispute = replace(dispute, recheck_us=now_us + RELEASE_DELAY_IF_CONNECTED_US)
+                self._dispute = replace(dispute, recheck_us=now_us + RELEASE_DELAY_IF_NOT_ISOLATED_US)
             return False
 
         peer = f"another node of this cluster ({mac_text(claim.mac)})"
-        if isolation.is_split_possible and is_announcement and self._peer_probes.is_long_series_just_ended(now_us):
+        if isolation.is_split_possible and is_announcement and self._peer_probes.is_long_and_recent(now_us):
             self._yield_address_to_peer(
                 context, f"{peer} has taken it over, because this node answers neither heartbeats nor ping"
             )
@@ -972,7 +972,7 @@ class FailoverIp:
             if is_new and not was_isolated:
                 # Both nodes hold the failover IP, and it may be the other node that must give it up.
                 # Send a gratuitous ARP so that the other node notices the conflict.
-                self._announce(context)
+                self._send_gratuitous_arp(context)
             return True
         if not was_isolated and dispute.announcer != claim.mac:
             return False
@@ -980,9 +980,9 @@ class FailoverIp:
         return True
 
     def _defend_address(self, context: AddressStepContext, claim: NeighbourHeard) -> None:
-        self._claims, response = self._claims.with_claim_and_response(context.now_us, claim.mac)
-        if response.should_defend or (context.isolation.is_peer(claim.mac) and claim.kind in ANNOUNCEMENT_FRAME_KINDS):
-            self._announce(context)
+        self._claims, response = self._claims.record_claim_and_decide_response(context.now_us, claim.mac)
+        if response.should_defend or (context.isolation.is_peer_mac(claim.mac) and claim.kind in ANNOUNCEMENT_FRAME_KINDS):
+            self._send_gratuitous_arp(context)
         mac = mac_text(claim.mac)
         what = f"{self.placement.ip}, which this node holds, is also claimed by {mac} on {self.placement.interface}"
         remedy = f"find that host: ip neigh | grep {quoted(mac)}, or that MAC in the switch's table"
@@ -993,7 +993,7 @@ class FailoverIp:
 
     # ---- UNMANAGED ----
 
-    def _on_unmanaged_changed_held(self, context: AddressStepContext, _event: UnmanagedChanged) -> None:
+    def _on_managed_change_while_held(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
         if self._resource in context.unmanaged:
             self._make_address_permanent(context)
 
@@ -1017,7 +1017,7 @@ class FailoverIp:
         self._orphan_us = None
         self._clear_held_state()
 
-    def _on_unmanaged_changed(self, context: AddressStepContext, _event: UnmanagedChanged) -> None:
+    def _on_managed_change_while_unmanaged(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
         """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
 
         The address gets a limited lifetime once this node is confirmed as a cluster member. If no confirmation comes, the
@@ -1051,11 +1051,11 @@ class FailoverIp:
 
     def _suspend_or_give_up_address(self, context: AddressStepContext, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
         if context.isolation.is_split_possible:
-            self._suspend(context, reason)
+            self._suspend_address(context, reason)
         else:
             self._give_up_address(context, reason, rc)
 
-    def _suspend(self, context: AddressStepContext, reason: str) -> None:
+    def _suspend_address(self, context: AddressStepContext, reason: str) -> None:
         if self._phase is not PROBING:
             self._emit(*self._address_removal_effects(context, (self.ip,)), ReadNetworkState())
         self._clear_held_state()
@@ -1073,7 +1073,7 @@ class FailoverIp:
 
     def _yield_address_to_peer(self, context: AddressStepContext, reason: str) -> None:
         """Remove the failover IP so that another node can have it. This node adds it again if it later becomes free."""
-        self._suspend(context, reason)
+        self._suspend_address(context, reason)
         self._has_yielded = True
         self._echo_exempt_until_us = context.now_us + ANNOUNCING_PEER_ALIVE_TIMEOUT_US
 
@@ -1102,13 +1102,15 @@ class FailoverIp:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
             self._down_reason = self._address_in_use_reason()
-            self._pause_probing(context.now_us + PROBE_PAUSE_US)
+            self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
 
     def _is_network_usable(self, context: AddressStepContext) -> bool:
         """Return True if the interface can serve the address and is not known to be cut off."""
-        if self._link_fault(context) or not places.has_route_to_network(self.placement, self._parameters, context.network):
+        if self._interface_unusable_reason(context) or not places.has_route_to_network(
+            self.placement, self._parameters, context.network
+        ):
             return False
-        if not (places.is_ethernet(self._link(context)) and context.isolation.is_split_possible):
+        if not (places.is_ethernet(self._find_chosen_interface(context)) and context.isolation.is_split_possible):
             return True
         if context.isolation.is_link_settling(self.placement.interface):
             return False
@@ -1141,11 +1143,11 @@ class FailoverIp:
         elif self._removals == REMOVAL_ATTEMPTS_MAX + 1:
             self._log(error("ip.stuck", "the address cannot be removed", _format_address_list(remaining), where=self._resource))
 
-    def _on_kernel_refusal_suspended(self, context: AddressStepContext, refusal: KernelRefused) -> None:
+    def _on_kernel_refusal_while_suspended(self, context: AddressStepContext, refusal: KernelRefused) -> None:
         if isinstance(refusal.effect, SendAddressProbe):  # A probe that was never sent cannot show that the address is free.
-            self._pause_probing(context.now_us + PROBE_PAUSE_US)
+            self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
 
-    def _on_split_changed_suspended(self, context: AddressStepContext, split: SplitSuspected) -> None:
+    def _on_split_change_while_suspended(self, context: AddressStepContext, split: MajorityChanged) -> None:
         self._on_split_changed(context, split)
         self._pause_probing(0 if self._may_retake_address(context) else context.now_us + SUSPENDED_ADDRESS_GRACE_US)
 
@@ -1203,7 +1205,7 @@ class FailoverIp:
     def _await_removal(self, context: AddressStepContext) -> None:
         self._phase = REMOVING
         self._removals = 1
-        self._deadline_us = context.now_us + REMOVE_RETRY_US
+        self._deadline_us = context.now_us + ADDRESS_REMOVAL_RETRY_INTERVAL_US
         self._emit(ReadNetworkState())
 
     def _on_network_change_while_removing(self, context: AddressStepContext, _event: NetworkChanged) -> None:
@@ -1214,7 +1216,7 @@ class FailoverIp:
         elif self._removals == 1:
             self._retry_removal(context)
 
-    def _on_timer_removing(self, context: AddressStepContext, _event: TimerFired) -> None:
+    def _on_timer_while_removing(self, context: AddressStepContext, _event: TimerFired) -> None:
         if context.now_us < self._deadline_us:
             return
         if self._removals < REMOVAL_ATTEMPTS_MAX:
@@ -1232,7 +1234,7 @@ class FailoverIp:
 
     def _retry_removal(self, context: AddressStepContext) -> None:
         self._removals += 1
-        self._deadline_us = context.now_us + REMOVE_RETRY_US
+        self._deadline_us = context.now_us + ADDRESS_REMOVAL_RETRY_INTERVAL_US
         self._emit(*self._address_removal_effects(context, self._removing), ReadNetworkState())
 
     def _finish_removal(self, rc: int, reason: str) -> None:
@@ -1308,76 +1310,77 @@ _Ip = FailoverIp
 # fmt: off
 TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     # Columns: the phases in which the row applies, the event, its handler, and the phases that may follow.
-    (ANY_PHASE,                   Start,            _Ip._on_start,                   PROBING | ADDING | SUSPENDED | STOPPED),
-    (ANY_PHASE,                   Stop,             _Ip._on_stop,                    REMOVING),
-    (ANY_PHASE,                   ValidateAllOperation,         _Ip._on_validate,                VALIDATING),
-    (ANY_PHASE,                   CancelNativeOperation,        _Ip._on_cancel,                  STOPPED | REMOVING),
-    (PHASES_WITH_INTERFACE,                AddressesRevoked,          _Ip._on_revoked,                 STOPPED | REMOVING),
-    (PHASES_WITH_INTERFACE,                CheckLeaseExpiry,      _Ip._on_check_expiry,            SUSPENDED | REMOVING),
-    (LEASED_PHASES | ADOPTING,     ManagerConnected, _Ip._on_manager_connected,       PHASE_UNCHANGED),
+    (ANY_PHASE, Start,                 _Ip._on_start,    PROBING | ADDING | SUSPENDED | STOPPED),
+    (ANY_PHASE, Stop,                  _Ip._on_stop,     REMOVING),
+    (ANY_PHASE, ValidateAllOperation,  _Ip._on_validate, VALIDATING),
+    (ANY_PHASE, CancelNativeOperation, _Ip._on_cancel,   STOPPED | REMOVING),
 
-    (STOPPED,               PreparedStart,    _Ip._on_prepared_start,          ADDING),
-    (STOPPED,               Monitor,          _Ip._on_monitor_stopped,         ADDING | UNMANAGED),
-    (STOPPED,               Recover,          _Ip._on_recover,                 ADOPTING),
+    (PHASES_WITH_INTERFACE,                AddressesRevoked, _Ip._on_addresses_revoked, STOPPED | REMOVING),
+    (PHASES_WITH_INTERFACE,                CheckLeaseExpiry, _Ip._on_check_expiry,      SUSPENDED | REMOVING),
+    (PHASES_WITH_ADDRESS_LEASE | ADOPTING, ManagerConnected, _Ip._on_manager_connected, PHASE_UNCHANGED),
 
-    (VALIDATING,            Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (VALIDATING,            TimerFired,       _Ip._continue_validation,        STOPPED),
-    (VALIDATING,            NetworkChanged,   _Ip._continue_validation,        STOPPED),
-    (VALIDATING,            NeighbourHeard,   _Ip._on_frame_while_validating,        STOPPED),
-    (VALIDATING,            KernelRefused,           _Ip._on_kernel_refusal,                  STOPPED),
+    (STOPPED,    PreparedStart,             _Ip._on_prepared_start,                 ADDING),
+    (STOPPED,    Monitor,                   _Ip._on_monitor_while_stopped,          ADDING | UNMANAGED),
+    (STOPPED,    Recover,                   _Ip._on_recover_after_restart,          ADOPTING),
 
-    (PROBING,               Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (PROBING,               TimerFired,       _Ip._continue_start,             ADDING | SUSPENDED | STOPPED),
-    (PROBING,               MayHoldAddressesUntil,     _Ip._continue_start,             ADDING | SUSPENDED | STOPPED),
-    (PROBING,               NetworkChanged,   _Ip._continue_start,             ADDING | SUSPENDED | STOPPED),
-    (PROBING,               NeighbourHeard,   _Ip._on_frame_while_probing,           PHASE_UNCHANGED),
-    (PROBING,               ReachabilitySurveyDone,         _Ip._on_reachability_while_probing,        SUSPENDED),
-    (PROBING,               SplitSuspected,   _Ip._on_split_changed,           PHASE_UNCHANGED),
-    (PROBING,               KernelRefused,           _Ip._on_kernel_refusal,                  STOPPED),
+    (VALIDATING, Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (VALIDATING, TimerFired,                _Ip._continue_validation,               STOPPED),
+    (VALIDATING, NetworkChanged,            _Ip._continue_validation,               STOPPED),
+    (VALIDATING, NeighbourHeard,            _Ip._on_frame_while_validating,         STOPPED),
+    (VALIDATING, KernelRefused,             _Ip._on_kernel_refusal,                 STOPPED),
 
-    (ADDING,                Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (ADDING,                TimerFired,       _Ip._on_timer_adding,            REMOVING),
-    (ADDING,                NetworkChanged,   _Ip._on_network_change_while_adding,          HELD | SUSPENDED | REMOVING),
-    (ADDING,                ReachabilitySurveyDone,         _Ip._on_reachability_result,                SUSPENDED),
-    (ADDING,                SplitSuspected,   _Ip._on_split_changed,           PHASE_UNCHANGED),
-    (ADDING,                KernelRefused,           _Ip._on_kernel_refusal,                  REMOVING),
+    (PROBING,    Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (PROBING,    TimerFired,                _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
+    (PROBING,    MayHoldAddressesUntil,     _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
+    (PROBING,    NetworkChanged,            _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
+    (PROBING,    NeighbourHeard,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
+    (PROBING,    ReachabilitySurveyDone,    _Ip._on_reachability_while_probing,     SUSPENDED),
+    (PROBING,    MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
+    (PROBING,    KernelRefused,             _Ip._on_kernel_refusal,                 STOPPED),
 
-    (HELD,                  Monitor,          _Ip._on_monitor_held,            PHASE_UNCHANGED),
-    (HELD,                  TimerFired,       _Ip._on_timer_held,              PHASE_UNCHANGED),
-    (HELD,                  MayHoldAddressesUntil,     _Ip._on_membership_while_held,         UNMANAGED | SUSPENDED | REMOVING),
-    (HELD,                  NetworkChanged,   _Ip._on_network_change_while_held,            SUSPENDED | REMOVING),
-    (HELD,                  NeighbourHeard,   _Ip._on_frame_while_held,              SUSPENDED),
-    (HELD,                  ReachabilitySurveyDone,         _Ip._on_reachability_while_held,           SUSPENDED),
-    (HELD,                  SplitSuspected,   _Ip._on_split_changed_held,      PHASE_UNCHANGED),
-    (HELD,                  KernelRefused,           _Ip._on_kernel_refusal_held,             REMOVING),
-    (HELD,                  AnnounceAgain,    _Ip._on_announce_again,          PHASE_UNCHANGED),
-    (HELD,                  UnmanagedChanged, _Ip._on_unmanaged_changed_held,  UNMANAGED),
-    (HELD,                  LeaveAddressesUp,          _Ip._on_leave_addresses_up,                STOPPED),
+    (ADDING,     Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (ADDING,     TimerFired,                _Ip._on_timer_while_adding,             REMOVING),
+    (ADDING,     NetworkChanged,            _Ip._on_network_change_while_adding,    HELD | SUSPENDED | REMOVING),
+    (ADDING,     ReachabilitySurveyDone,    _Ip._on_reachability_result,            SUSPENDED),
+    (ADDING,     MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
+    (ADDING,     KernelRefused,             _Ip._on_kernel_refusal,                 REMOVING),
 
-    (UNMANAGED,             Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (UNMANAGED,             NetworkChanged,   _Ip._on_network_change_while_unmanaged,       STOPPED),
-    (UNMANAGED,             UnmanagedChanged, _Ip._on_unmanaged_changed,       ADOPTING),
-    (UNMANAGED,             LeaveAddressesUp,          _Ip._on_leave_addresses_up,                STOPPED),
+    (HELD,       Monitor,                   _Ip._on_monitor_while_held,             PHASE_UNCHANGED),
+    (HELD,       TimerFired,                _Ip._on_timer_held,                     PHASE_UNCHANGED),
+    (HELD,       MayHoldAddressesUntil,     _Ip._on_membership_while_held,          UNMANAGED | SUSPENDED | REMOVING),
+    (HELD,       NetworkChanged,            _Ip._on_network_change_while_held,      SUSPENDED | REMOVING),
+    (HELD,       NeighbourHeard,            _Ip._on_frame_while_held,               SUSPENDED),
+    (HELD,       ReachabilitySurveyDone,    _Ip._on_reachability_while_held,        SUSPENDED),
+    (HELD,       MajorityChanged,           _Ip._on_split_change_while_held,        PHASE_UNCHANGED),
+    (HELD,       KernelRefused,             _Ip._on_kernel_refusal_while_held,      REMOVING),
+    (HELD,       AnnounceAgain,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
+    (HELD,       UnmanagedResourcesChanged, _Ip._on_managed_change_while_held,      UNMANAGED),
+    (HELD,       LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
-    (ADOPTING,              Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (ADOPTING,              MayHoldAddressesUntil,     _Ip._on_membership_while_adopting,     PHASE_UNCHANGED),
-    (ADOPTING,              NetworkChanged,   _Ip._on_network_change_while_adopting,        HELD | SUSPENDED | REMOVING),
-    (ADOPTING,              ReachabilitySurveyDone,         _Ip._on_reachability_result,                SUSPENDED),
-    (ADOPTING,              SplitSuspected,   _Ip._on_split_changed,           PHASE_UNCHANGED),
+    (UNMANAGED,  Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (UNMANAGED,  NetworkChanged,            _Ip._on_network_change_while_unmanaged, STOPPED),
+    (UNMANAGED,  UnmanagedResourcesChanged, _Ip._on_managed_change_while_unmanaged, ADOPTING),
+    (UNMANAGED,  LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
-    (SUSPENDED,             Monitor,          _Ip._on_monitor_suspended,       STOPPED),
-    (SUSPENDED,             TimerFired,       _Ip._try_retake_address,                 ADDING | STOPPED),
-    (SUSPENDED,             MayHoldAddressesUntil,     _Ip._try_retake_address,                 ADDING | STOPPED),
-    (SUSPENDED,             NetworkChanged,   _Ip._on_network_change_while_suspended,       ADDING | STOPPED),
-    (SUSPENDED,             NeighbourHeard,   _Ip._on_frame_while_probing,           PHASE_UNCHANGED),
-    (SUSPENDED,             ReachabilitySurveyDone,         _Ip._on_reachability_while_suspended,      ADDING | STOPPED),
-    (SUSPENDED,             SplitSuspected,   _Ip._on_split_changed_suspended, PHASE_UNCHANGED),
-    (SUSPENDED,             KernelRefused,           _Ip._on_kernel_refusal_suspended,        PHASE_UNCHANGED),
-    (SUSPENDED,             ManagerConnected, _Ip._on_manager_connected,       PHASE_UNCHANGED),
+    (ADOPTING,   Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (ADOPTING,   MayHoldAddressesUntil,     _Ip._on_membership_while_adopting,      PHASE_UNCHANGED),
+    (ADOPTING,   NetworkChanged,            _Ip._on_network_change_while_adopting,  HELD | SUSPENDED | REMOVING),
+    (ADOPTING,   ReachabilitySurveyDone,    _Ip._on_reachability_result,            SUSPENDED),
+    (ADOPTING,   MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
 
-    (REMOVING,              Monitor,          _Ip._on_monitor,                 PHASE_UNCHANGED),
-    (REMOVING,              TimerFired,       _Ip._on_timer_removing,          STOPPED),
-    (REMOVING,              NetworkChanged,   _Ip._on_network_change_while_removing,        STOPPED),
+    (SUSPENDED,  Monitor,                   _Ip._on_monitor_while_suspended,        STOPPED),
+    (SUSPENDED,  TimerFired,                _Ip._try_retake_address,                ADDING | STOPPED),
+    (SUSPENDED,  MayHoldAddressesUntil,     _Ip._try_retake_address,                ADDING | STOPPED),
+    (SUSPENDED,  NetworkChanged,            _Ip._on_network_change_while_suspended, ADDING | STOPPED),
+    (SUSPENDED,  NeighbourHeard,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
+    (SUSPENDED,  ReachabilitySurveyDone,    _Ip._on_reachability_while_suspended,   ADDING | STOPPED),
+    (SUSPENDED,  MajorityChanged,           _Ip._on_split_change_while_suspended,   PHASE_UNCHANGED),
+    (SUSPENDED,  KernelRefused,             _Ip._on_kernel_refusal_while_suspended, PHASE_UNCHANGED),
+    (SUSPENDED,  ManagerConnected,          _Ip._on_manager_connected,              PHASE_UNCHANGED),
+
+    (REMOVING,   Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (REMOVING,   TimerFired,                _Ip._on_timer_while_removing,           STOPPED),
+    (REMOVING,   NetworkChanged,            _Ip._on_network_change_while_removing,  STOPPED),
 )
 # fmt: on
 

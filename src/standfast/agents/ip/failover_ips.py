@@ -26,7 +26,7 @@ from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import (
     HELD,
-    LEASED_PHASES,
+    PHASES_WITH_ADDRESS_LEASE,
     PHASES_WITH_INTERFACE,
     REMOVING,
     STOPPED,
@@ -36,15 +36,16 @@ from standfast.agents.ip.failover_ip import (
 )
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
+    AddressGroupsChanged,
     AdoptAddress,
     Announce,
     EnablePromoteSecondaries,
-    GroupsChanged,
     HandoverSignalHeard,
     InterfaceAddress,
     IpEffect,
     IpInput,
     KernelRefused,
+    MajorityChanged,
     MayHoldAddressesUntil,
     NeighbourHeard,
     NeighboursRead,
@@ -55,15 +56,14 @@ from standfast.agents.ip.ip_effects import (
     PeerSuspected,
     PersistHeldAddress,
     PreparedAddress,
-    PutRoute,
     ReachabilitySurveyDone,
     ReadNeighbours,
     ReadNetworkState,
+    RestoreRoute,
     RunIpOperation,
     ShareWitnesses,
-    SplitSuspected,
     SurveyReachability,
-    UnmanagedChanged,
+    UnmanagedResourcesChanged,
     WitnessesShared,
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters, parse, parse_ip_only
@@ -80,7 +80,7 @@ RESOURCES_MAX = 1024
 DEFERRED_REQUESTS_MAX = 256
 """The most requests that are queued at startup, until the kernel has listed this host's interfaces and addresses."""
 
-STRAY_REPORT_INTERVAL_US = 5 * US_PER_S
+STRAY_ADDRESS_REPORT_INTERVAL_US = 5 * US_PER_S
 """The minimum time between two reports that another program has added a failover IP to this host. A network manager may add
 the address again as soon as it is removed.
 """
@@ -110,7 +110,7 @@ class FailoverIps:
         self._configured: dict[str, tuple[str, Parameters]] = {}
         """Maps each IP address seen in a request to its resource id and parameters. The most recently used address is last."""
         self._stray_ips: tuple[str, ...] = ()
-        self._strays_reported_us = -STRAY_REPORT_INTERVAL_US
+        self._strays_reported_us = -STRAY_ADDRESS_REPORT_INTERVAL_US
         self._early_requests: BoundedQueue[RunIpOperation | AdoptAddress] = BoundedQueue(DEFERRED_REQUESTS_MAX)
         self._timer_us: int | None = None
         self._effects: list[IpEffect] = []
@@ -128,8 +128,8 @@ class FailoverIps:
             self._member_until_us = max(self._member_until_us, event.until_us)
             self._grace_s = math.ceil(event.grace_us / US_PER_S)
         self._deliver_to_all(CheckLeaseExpiry())
-        self._handovers.drop_stale_expectations(now_us)
-        for stop in self._handovers.take_overdue_stops(now_us):
+        self._handovers.drop_expired_incoming_handovers(now_us)
+        for stop in self._handovers.pop_overdue_stops(now_us):
             self._run_delayed_stop(stop)
         self._dispatch_event(event)
         self._effects += self._handovers.take_due_ready_signals(now_us)
@@ -139,7 +139,7 @@ class FailoverIps:
             self._effects += self._isolation.begin_witness_list_update(now_us, interface)
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
-        self._effects += self._isolation.take_due_surveys(now_us, interfaces, self._network, self._ips())
+        self._effects += self._isolation.take_due_surveys(now_us, interfaces, self._network, self._own_ips())
         self._set_timer(interfaces)
         effects, self._effects = tuple(self._effects), []
         return effects
@@ -162,7 +162,7 @@ class FailoverIps:
 
     def check(self, now_us: int) -> None:
         """Assert that the state of all failover IPs is consistent at the time `now_us`. Call this after `step`."""
-        ips = self._ips()
+        ips = self._own_ips()
         assert len(ips) == len(set(ips)), ips
         assert len(self._configured) <= RESOURCES_MAX, len(self._configured)
         self._isolation.check()
@@ -177,17 +177,17 @@ class FailoverIps:
             case RunIpOperation() | AdoptAddress() if self._is_network_known:
                 self._on_request(event)
             case RunIpOperation() | AdoptAddress():
-                self._defer(event)
+                self._defer_until_network_known(event)
             case MayHoldAddressesUntil():
                 self.late_renewals += sum(machine.is_renewal_late(self._now_us) for machine in self._machines.values())
                 self._deliver_to_all(event)
             case AddressesRevoked():
                 self._member_until_us = 0
                 self._deliver_to_all(event)
-            case UnmanagedChanged(resources):
+            case UnmanagedResourcesChanged(resources):
                 self._unmanaged = frozenset(resources)
                 self._deliver_to_all(event)
-            case GroupsChanged(groups):
+            case AddressGroupsChanged(groups):
                 self._groups = groups
             case NetworkChanged():
                 self._on_network_changed(event)
@@ -196,7 +196,7 @@ class FailoverIps:
                 self._deliver_to_all(event, event.ip)
             case PeerSuspected() | PeerDeclaredDown() | HandoverSignalHeard():
                 self._on_peer_or_handover_event(event)
-            case PeersChanged() | SplitSuspected() | ReachabilitySurveyDone() | NeighboursRead() | WitnessesShared():
+            case PeersChanged() | MajorityChanged() | ReachabilitySurveyDone() | NeighboursRead() | WitnessesShared():
                 self._on_isolation_event(event)
             case KernelRefused():
                 self._on_kernel_refusal(event)
@@ -209,21 +209,21 @@ class FailoverIps:
                 self._on_peer_suspected(event)
             case PeerDeclaredDown(addresses):
                 for address in addresses:
-                    self._start_prepared_address(address)
+                    self._take_over_address_early(address)
             case HandoverSignalHeard(signal):
                 self._on_handover_signal(signal)
 
     def _on_isolation_event(
-        self, event: PeersChanged | SplitSuspected | ReachabilitySurveyDone | NeighboursRead | WitnessesShared
+        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | NeighboursRead | WitnessesShared
     ) -> None:
         match event:
             case PeersChanged(addresses):
                 self._isolation.on_peers_changed(addresses)
-            case SplitSuspected(is_alone):
-                self._isolation.on_split_changed(self._now_us, is_alone=is_alone)
+            case MajorityChanged(is_alone):
+                self._isolation.on_split_possibility_changed(self._now_us, is_alone=is_alone)
                 self._deliver_to_all(event)
             case ReachabilitySurveyDone():
-                trusted = self._isolation.on_reachability_result(self._now_us, event, self._ips())
+                trusted = self._isolation.on_reachability_result(self._now_us, event, self._own_ips())
                 if self._isolation.is_split_possible:
                     self._deliver_to_all(trusted)
             case NeighboursRead():
@@ -235,7 +235,7 @@ class FailoverIps:
         if isinstance(event.effect, SurveyReachability):
             self._isolation.on_survey_send_failed(self._now_us, event.effect.interface)
         elif not isinstance(
-            event.effect, ReadNetworkState | EnablePromoteSecondaries | PutRoute | ReadNeighbours | ShareWitnesses
+            event.effect, ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbours | ShareWitnesses
         ):
             self._effects += self._early_probes.discard(event.effect.ip)
             self._deliver_to_all(event, event.effect.ip)
@@ -249,7 +249,7 @@ class FailoverIps:
         for interface in dict.fromkeys(place.interface for place, _ in addresses):
             self._effects += self._isolation.survey_while_peer_suspect(interface)
 
-    def _start_prepared_address(self, address: PreparedAddress) -> None:
+    def _take_over_address_early(self, address: PreparedAddress) -> None:
         """Take over a failover IP from a peer that was just declared down, without waiting for the cluster's start operation.
 
         This needs the ARP probes that were sent while the peer was only suspected of being down, which show that the address
@@ -260,19 +260,19 @@ class FailoverIps:
         except Refused:
             return
         place = self._find_address_placement(parameters)
-        if place is None or place.ip in self._ips():
+        if place is None or place.ip in self._own_ips():
             return
-        probes = self._early_probes.probes_reusable_by_start(
+        probes = self._early_probes.probe_round_to_continue(
             self._now_us, place, is_split_possible=self._isolation.is_split_possible
         )
         if probes is not None:
             self._deliver_to_resource(address.resource, PreparedStart(address.parameters, parameters, place, probes))
-        if place.ip in self._ips():
+        if place.ip in self._own_ips():
             self._early_probes.forget_probes_but_keep_listening(place.ip)
 
     def _takeover_candidate_addresses(self) -> Iterator[tuple[AddressPlacement, int]]:
         """Yield each failover IP that this node could take over, as (address with interface and prefix, lease in seconds)."""
-        own_ips = set(self._ips())
+        own_ips = set(self._own_ips())
         for ip, (resource, parameters) in self._configured.items():
             place = None if ip in own_ips or resource in self._unmanaged else self._find_address_placement(parameters)
             if place is None or places.interface_unusable_reason(place, parameters, self._network):
@@ -293,26 +293,26 @@ class FailoverIps:
             self._on_request(self._early_requests.pop())
 
         lost = (route for route in event.lost_routes if route.source in self._configured)
-        held_ips = [machine.ip for machine in self._addresses_in_phases(LEASED_PHASES)]
-        self._effects += map(PutRoute, places.routes_to_restore(lost, held_ips, event.state))
+        held_ips = [machine.ip for machine in self._addresses_in_phases(PHASES_WITH_ADDRESS_LEASE)]
+        self._effects += map(RestoreRoute, places.routes_to_restore(lost, held_ips, event.state))
         self._stray_ips = tuple(copy.ip for copy in self._externally_added_addresses())
 
     def _deliver_to_all(self, event: object, ip: str | None = None) -> None:
         """Deliver the event to every state machine or, if `ip` is given, to the one that has this address."""
         if not self._machines:
             return
-        context = self._context()
+        context = self._step_context()
         for machine in tuple(self._machines.values()):
             if ip is None or ip == machine.ip:
-                self._deliver(context, machine, event)
+                self._deliver_to_state_machine(context, machine, event)
 
     def _deliver_to_resource(self, resource: str, event: object) -> None:
         """Deliver the event to the resource's state machine, which is created if necessary."""
         if resource not in self._machines:
             self._machines[resource] = FailoverIp(resource)
-        self._deliver(self._context(), self._machines[resource], event)
+        self._deliver_to_state_machine(self._step_context(), self._machines[resource], event)
 
-    def _deliver(self, context: AddressStepContext, machine: FailoverIp, event: object) -> None:
+    def _deliver_to_state_machine(self, context: AddressStepContext, machine: FailoverIp, event: object) -> None:
         self._effects += machine.handle(context, event)
         if machine.is_idle:
             del self._machines[machine.resource]
@@ -329,7 +329,7 @@ class FailoverIps:
 
     # ---- Queries ----
 
-    def _context(self) -> AddressStepContext:
+    def _step_context(self) -> AddressStepContext:
         return AddressStepContext(
             self._now_us,
             self._member_until_us,
@@ -337,13 +337,13 @@ class FailoverIps:
             self._network,
             self._isolation,
             self._unmanaged,
-            self._is_group_cut_off,
+            self._has_group_lost_a_network,
         )
 
     def _addresses_in_phases(self, phases: Phase) -> list[FailoverIp]:
         return [machine for machine in self._machines.values() if machine.phase in phases]
 
-    def _ips(self) -> tuple[str, ...]:
+    def _own_ips(self) -> tuple[str, ...]:
         return tuple(machine.ip for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE))
 
     def _interfaces_in_use(self) -> tuple[str, ...]:
@@ -353,13 +353,15 @@ class FailoverIps:
         )
         return tuple(name for name in names if places.is_ethernet(places.find_interface(name, self._network)))
 
-    def _is_group_cut_off(self, resource: str) -> bool:
+    def _has_group_lost_a_network(self, resource: str) -> bool:
         """Return True if a failover IP in the group of `resource` is down because this node has lost that IP's network."""
         members = {member for group in self._groups if resource in group for member in group}
         down = members.difference(self.held())
-        return any(self._is_cut_off(parameters) for member, parameters in self._configured.values() if member in down)
+        return any(
+            self._is_address_network_lost(parameters) for member, parameters in self._configured.values() if member in down
+        )
 
-    def _is_cut_off(self, parameters: Parameters) -> bool:
+    def _is_address_network_lost(self, parameters: Parameters) -> bool:
         place = self._find_address_placement(parameters)
         if place is None or places.interface_unusable_reason(place, parameters, self._network):
             return True
@@ -380,7 +382,7 @@ class FailoverIps:
         if self._addresses_in_phases(REMOVING):
             # Report nothing during a removal: the address being removed would look as if another program had added it.
             return []
-        not_held = self._configured.keys() - self._ips()
+        not_held = self._configured.keys() - self._own_ips()
         links = {link.name for link in self._network.interfaces if places.is_ethernet(link)}
         found = (seen for seen in self._network.addresses if seen.ip in not_held and seen.interface in links)
         return [seen for seen in found if places.is_hosts_own_address(seen)]
@@ -389,11 +391,11 @@ class FailoverIps:
         """Tell the manager about failover IPs that another program has added to this host. They are not removed here, because
         only the manager knows whether their resource is managed and runs on another node.
         """
-        if not self._stray_ips or self._now_us - self._strays_reported_us < STRAY_REPORT_INTERVAL_US:
+        if not self._stray_ips or self._now_us - self._strays_reported_us < STRAY_ADDRESS_REPORT_INTERVAL_US:
             return
         self._strays_reported_us = self._now_us
         for ip in self._stray_ips:
-            if ip in self._configured and ip not in self._ips():
+            if ip in self._configured and ip not in self._own_ips():
                 self._effects.append(NativeResourceChanged(self._configured[ip][0], Rc.OK, exit_reasons.stray_address_reason(ip)))
 
     def _remove_stray_addresses(self, operation: RunIpOperation, ip: str) -> None:
@@ -413,7 +415,9 @@ class FailoverIps:
         """
         place = self._find_address_placement(parameters)
         if place is not None and places.is_ethernet(places.find_interface(place.interface, self._network)):
-            self._handovers.expect_address(self._now_us, operation, PreparedStart(operation.parameters, parameters, place, None))
+            self._handovers.begin_incoming_handover(
+                self._now_us, operation, PreparedStart(operation.parameters, parameters, place, None)
+            )
 
     def _delay_stop_for_handover(self, operation: RunIpOperation, ip: str) -> bool:
         """Postpone the stop of `ip` until the node that takes it over is ready. Return True if the stop was postponed.
@@ -431,17 +435,17 @@ class FailoverIps:
             self._stop(stop.operation, stop.ip)
 
     def _on_handover_signal(self, signal: bytes) -> None:
-        if (stop := self._handovers.take_stop_that_awaits(signal)) is not None:
+        if (stop := self._handovers.pop_stop_waiting_for_signal(signal)) is not None:
             self._stop(stop.operation, stop.ip, stop.released)
-        elif (released := self._handovers.take_start_that_awaits(signal)) is not None:
+        elif (released := self._handovers.pop_start_waiting_for_signal(signal)) is not None:
             resource, start = released
-            if start.place.ip not in self._ips():
+            if start.place.ip not in self._own_ips():
                 self._effects += self._early_probes.discard(start.place.ip)
                 self._deliver_to_resource(resource, start)
 
     # ---- Requests ----
 
-    def _defer(self, request: RunIpOperation | AdoptAddress) -> None:
+    def _defer_until_network_known(self, request: RunIpOperation | AdoptAddress) -> None:
         self._effects.append(ReadNetworkState())
         if not self._early_requests.is_full:
             self._early_requests.push(request)
@@ -450,11 +454,11 @@ class FailoverIps:
 
     def _on_request(self, request: RunIpOperation | AdoptAddress) -> None:
         # Run a postponed stop of this resource first, so that its requests stay in order.
-        self._run_delayed_stop(self._handovers.take_stop_of(request.resource))
-        self._handovers.stop_expecting(request.resource)
+        self._run_delayed_stop(self._handovers.pop_delayed_stop(request.resource))
+        self._handovers.cancel_incoming_handover(request.resource)
         try:
             parameters = parse(request.parameters)
-            self._record_configured(request.resource, parameters)
+            self._remember_address_parameters(request.resource, parameters)
             if isinstance(request, AdoptAddress) or request.action != "start":
                 self._effects += self._early_probes.discard(str(parameters.ip))
             if isinstance(request, AdoptAddress):
@@ -462,9 +466,9 @@ class FailoverIps:
             else:
                 self._on_operation(request, parameters)
         except Refused as refused:
-            self._on_refused(request, refused)
+            self._on_invalid_request(request, refused)
 
-    def _record_configured(self, resource: str, parameters: Parameters) -> None:
+    def _remember_address_parameters(self, resource: str, parameters: Parameters) -> None:
         ip = str(parameters.ip)
         self._configured.pop(ip, None)
         self._configured[ip] = (resource, parameters)
@@ -490,7 +494,7 @@ class FailoverIps:
             case _:
                 self._report_operation_result(operation, Rc.UNIMPLEMENT_FEATURE, f"IPaddr2 has no action {operation.action}")
 
-    def _on_refused(self, request: RunIpOperation | AdoptAddress, refused: Refused) -> None:
+    def _on_invalid_request(self, request: RunIpOperation | AdoptAddress, refused: Refused) -> None:
         if isinstance(request, AdoptAddress):
             report = warning("ip.adopt", "cannot be adopted", str(refused), where=request.resource)
             self._effects += (LogReport(report), PersistHeldAddress(request.resource, None))
@@ -509,7 +513,7 @@ class FailoverIps:
             self._report_operation_result(operation, Rc.UNKNOWN_ERROR, f"this node manages {RESOURCES_MAX} addresses already")
         else:
             place = places.choose_address_placement(parameters, self._network)
-            probes = self._early_probes.probes_reusable_by_start(
+            probes = self._early_probes.probe_round_to_continue(
                 self._now_us, place, is_split_possible=self._isolation.is_split_possible
             )
             if probes is not None:
@@ -539,7 +543,7 @@ class FailoverIps:
 
     def _validate(self, operation: RunIpOperation, parameters: Parameters) -> None:
         place = places.choose_address_placement(parameters, self._network)
-        if place.ip in self._ips():
+        if place.ip in self._own_ips():
             self._report_operation_result(operation, Rc.OK, f"{place.ip} is already managed here")
         else:
             self._deliver_to_resource(operation.resource, ValidateAllOperation(operation, parameters, place))

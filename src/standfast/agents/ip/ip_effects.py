@@ -67,7 +67,7 @@ class Route:
 
 
 @dataclass(frozen=True, slots=True)
-class SourcedRoute:
+class RouteWithSourceAddress:
     """An IPv4 route with a preferred source address (`src`). Removing that address silently deletes the route.
 
     - `is_connected` is True if the route has no gateway.
@@ -145,7 +145,7 @@ class NetworkChanged:
     """
 
     state: NetworkState
-    lost_routes: tuple[SourcedRoute, ...] = ()
+    lost_routes: tuple[RouteWithSourceAddress, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +214,7 @@ class PeerDeclaredDown:
 
 
 @dataclass(frozen=True, slots=True)
-class SplitSuspected:
+class MajorityChanged:
     """This node's partition has lost the majority of the votes (`is_alone` is True), or has regained it.
 
     Without a majority, another partition may be starting addresses too. This node then checks whether it is cut off from the
@@ -255,14 +255,14 @@ class AddressesRevoked:
 
 
 @dataclass(frozen=True, slots=True)
-class UnmanagedChanged:
+class UnmanagedResourcesChanged:
     """Event: the set of unmanaged resources (maintenance-mode, is-managed=false) has changed to `resources`."""
 
     resources: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class GroupsChanged:
+class AddressGroupsChanged:
     """From now on, the failover IPs in each of `groups` must run on the same node."""
 
     groups: tuple[tuple[str, ...], ...]
@@ -384,13 +384,13 @@ class DropAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class PutRoute:
+class RestoreRoute:
     """Effect: add back a route that the kernel deleted along with its source address, unless an equivalent route exists.
 
     If the route's `source` is "", the route is added without a preferred source address.
     """
 
-    route: SourcedRoute
+    route: RouteWithSourceAddress
 
 
 @dataclass(frozen=True, slots=True)
@@ -541,7 +541,7 @@ class PersistHeldAddress:
 KernelEffect = (
     PutAddress
     | DropAddress
-    | PutRoute
+    | RestoreRoute
     | ResetTcpConnections
     | SendAddressProbe
     | SurveyReachability
@@ -569,12 +569,12 @@ IpInput = (
     | PeerSuspected
     | PeerDeclaredDown
     | HandoverSignalHeard
-    | SplitSuspected
+    | MajorityChanged
     | ReachabilitySurveyDone
     | NeighboursRead
     | WitnessesShared
-    | UnmanagedChanged
-    | GroupsChanged
+    | UnmanagedResourcesChanged
+    | AddressGroupsChanged
     | AddressesRevoked
     | AnnounceAgain
     | ManagerConnected

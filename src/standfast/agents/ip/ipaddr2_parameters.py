@@ -67,7 +67,7 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     The exit code is OCF_ERR_CONFIGURED, because the parameters are wrong on every node. The names that the cluster adds
     (`CRM_meta_*`, `crm_feature_set`) are ignored.
     """
-    given = {name: value.strip() for name, value in parameters if value.strip() and not _is_added_by_cluster(name)}
+    given = {name: value.strip() for name, value in parameters if value.strip() and not _is_cluster_meta_parameter(name)}
     faults: list[Refused] = []
 
     def read(name: str, parser: Callable[[str, str], object]) -> object | None:
@@ -110,7 +110,7 @@ def parse_ip_only(parameters: tuple[tuple[str, str], ...]) -> Address | None:
     return None
 
 
-def _is_added_by_cluster(name: str) -> bool:
+def _is_cluster_meta_parameter(name: str) -> bool:
     return name.startswith("CRM_meta_") or name == "crm_feature_set"
 
 

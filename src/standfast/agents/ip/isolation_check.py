@@ -84,10 +84,10 @@ EARLY_SURVEY_ANSWER_VALIDITY_US = 300 * US_PER_MS
 Such a reply lets a takeover begin before the first test of the network after the peer's loss has a result.
 """
 
-SURVEY_RETRY_US = US_PER_S
+SURVEY_RETRY_DELAY_US = US_PER_S
 """The delay before a survey of the neighbouring hosts is retried if its requests could not be sent."""
 
-WITNESS_CHECK_INTERVAL_US = 10 * US_PER_S
+NEIGHBOUR_PING_INTERVAL_US = 10 * US_PER_S
 """How often this node pings its neighbouring hosts, on an interface behind a hypervisor's virtual switch.
 
 The pings find out which hosts normally answer. A host that misses one round of pings is no longer expected to answer. If all
@@ -107,7 +107,7 @@ WITNESS_REFRESH_AGE_S = WITNESS_AGE_S_MAX // 2
 Nodes use recently heard hosts to test whether they are cut off. Without these requests, idle clients would drop off that list.
 """
 
-SHARING_AFTER_ANNOUNCEMENT_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
+WITNESS_SHARING_DURATION_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
 """How long after announcing a failover IP (by gratuitous ARP) a node keeps telling its peers about new neighbouring hosts.
 
 Only the holder of a failover IP should do so. A holder announces periodically, so a node that has not announced for this long
@@ -152,7 +152,7 @@ class _InterfaceSurvey:
 
 
 @dataclass(slots=True)
-class _WitnessCheck:
+class _PeriodicPingCheck:
     """Which neighbouring hosts on one interface normally answer pings, and when to ping them again.
 
     A hypervisor's virtual switch (`is_virtual`) answers ARP even without an uplink, so only pings can test the network behind
@@ -193,7 +193,7 @@ class IsolationCheck:
         self.peers = peers
         self.is_split_possible = False
         self._surveys: dict[str, _InterfaceSurvey] = {}
-        self._censuses: dict[str, _WitnessCheck] = {}
+        self._censuses: dict[str, _PeriodicPingCheck] = {}
         self._are_censuses_current = False
         self._shared: dict[str, _SharedWitnesses] = {}
         self._neighbours_read_us: dict[str, int] = {}
@@ -270,9 +270,9 @@ class IsolationCheck:
     def _expects_answer(self, now_us: int, interface: str) -> bool:
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
-        return self.has_witnesses(interface) or bool(self._shared_witnesses(now_us, interface))
+        return self.has_witnesses(interface) or bool(self._unexpired_shared_witnesses(now_us, interface))
 
-    def was_isolated(self, now_us: int, interface: str) -> bool:
+    def was_recently_isolated(self, now_us: int, interface: str) -> bool:
         """Return True if this node could reach no host on `interface` at some time in the last RECENT_ISOLATION_WINDOW_US.
 
         While the cluster may be split, also return True until the first test of the interface has a result.
@@ -304,10 +304,10 @@ class IsolationCheck:
         """
         return interface in self._censuses and self._censuses[interface].is_virtual
 
-    def is_peer(self, mac: bytes) -> bool:
+    def is_peer_mac(self, mac: bytes) -> bool:
         return mac in self._peer_macs
 
-    def includes_peer(self, ips: tuple[str, ...]) -> bool:
+    def includes_peer_address(self, ips: tuple[str, ...]) -> bool:
         return any(ip in self.peers for ip in ips)
 
     def has_witnesses(self, interface: str) -> bool:
@@ -315,13 +315,13 @@ class IsolationCheck:
 
     # ---- Changes of the cluster and the network ----
 
-    def on_split_changed(self, now_us: int, *, is_alone: bool) -> None:
+    def on_split_possibility_changed(self, now_us: int, *, is_alone: bool) -> None:
         """Record whether the cluster may be split (`is_alone`). If that has changed, forget on which interfaces hosts
         answered.
         """
         if is_alone == self.is_split_possible:
             return
-        self._silent_until_us |= {name: now_us for name in self._surveys if self.was_isolated(now_us, name)}
+        self._silent_until_us |= {name: now_us for name in self._surveys if self.was_recently_isolated(now_us, name)}
         self.is_split_possible = is_alone
         self._surveys.clear()
         for census in self._censuses.values():
@@ -399,7 +399,7 @@ class IsolationCheck:
         """
         name = event.interface
         announced_us = self._neighbours_read_us.get(name)
-        if find_interface(name, network) is None or announced_us is None or now_us - announced_us > SHARING_AFTER_ANNOUNCEMENT_US:
+        if find_interface(name, network) is None or announced_us is None or now_us - announced_us > WITNESS_SHARING_DURATION_US:
             return ()
         self._record_peer_macs(event.known)
         ips = tuple(ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)[:SHARED_NEIGHBOURS_MAX]
@@ -411,7 +411,7 @@ class IsolationCheck:
 
         Only recently heard hosts are used to test a node's network. A reply makes an idle host count as recently heard again.
         """
-        ages_s = [seen.age_s for seen in event.known if seen.ip not in self.peers and not self.is_peer(seen.mac)]
+        ages_s = [seen.age_s for seen in event.known if seen.ip not in self.peers and not self.is_peer_mac(seen.mac)]
         if not ages_s or min(ages_s) < WITNESS_REFRESH_AGE_S or not self._may_run_extra_survey(event.interface):
             return ()
         return (SurveyReachability(event.interface, (), SURVEY_REPLY_TIME_MS),)
@@ -435,14 +435,14 @@ class IsolationCheck:
         Hosts from earlier reports are kept as far as there is room, because a holder that has only just taken over does not
         know the previous holder's clients yet.
         """
-        former_ips = tuple(ip for ip in self._hosts_to_ask(interface) if ip not in ips)
+        former_ips = tuple(ip for ip in self._all_shared_host_ips(interface) if ip not in ips)
         self._shared[interface] = _SharedWitnesses(ips, now_us, former_ips[: SHARED_NEIGHBOURS_MAX - len(ips)])
 
-    def _hosts_to_ask(self, interface: str) -> tuple[str, ...]:
+    def _all_shared_host_ips(self, interface: str) -> tuple[str, ...]:
         shared = self._shared.get(interface)
         return () if shared is None else (*shared.ips, *shared.former_ips)
 
-    def _shared_witnesses(self, now_us: int, interface: str) -> tuple[str, ...]:
+    def _unexpired_shared_witnesses(self, now_us: int, interface: str) -> tuple[str, ...]:
         shared = self._shared.get(interface)
         if shared is None or now_us - shared.shared_us > WITNESS_AGE_S_MAX * US_PER_S:
             return ()
@@ -451,7 +451,7 @@ class IsolationCheck:
     def _recent_non_cluster_hosts(self, neighbours: tuple[Neighbour, ...]) -> list[str]:
         """Return the recently seen neighbours that are not cluster nodes, with the most recent first."""
         recent = sorted((seen for seen in neighbours if seen.age_s <= WITNESS_AGE_S_MAX), key=lambda seen: seen.age_s)
-        return [seen.ip for seen in recent if seen.ip not in self.peers and not self.is_peer(seen.mac)]
+        return [seen.ip for seen in recent if seen.ip not in self.peers and not self.is_peer_mac(seen.mac)]
 
     # ---- Starting surveys ----
 
@@ -468,7 +468,9 @@ class IsolationCheck:
         """
         if interface not in self._shared or not self._may_run_extra_survey(interface):
             return ()
-        return (SurveyReachability(interface, self._hosts_to_ask(interface), SURVEY_REPLY_TIME_MS, ends_at_first_answer=True),)
+        return (
+            SurveyReachability(interface, self._all_shared_host_ips(interface), SURVEY_REPLY_TIME_MS, ends_at_first_answer=True),
+        )
 
     def take_due_surveys(
         self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: tuple[str, ...] = ()
@@ -480,7 +482,7 @@ class IsolationCheck:
         for name, since_us in tuple(self._settling_since_us.items()):
             if now_us - since_us >= SWITCH_PORT_SETTLING_US:
                 self._end_link_settling(name)
-        due = list(self._take_due_witness_checks(now_us, network))
+        due = list(self._take_due_ping_checks(now_us, network))
         for name in self._interfaces_to_survey(interfaces, network):
             survey = self._surveys.setdefault(name, _InterfaceSurvey(now_us))
             if not survey.is_running and now_us >= survey.due_us:
@@ -492,7 +494,7 @@ class IsolationCheck:
         """Return when the next reachability survey or periodic ping check is due, or None if none is."""
         wanted = self._interfaces_to_survey(interfaces, network)
         waiting = (survey for name, survey in self._surveys.items() if name in wanted and not survey.is_running)
-        return min((*(survey.due_us for survey in waiting), *self._witness_check_due_times().values()), default=None)
+        return min((*(survey.due_us for survey in waiting), *self._ping_check_due_times().values()), default=None)
 
     def _survey_effect(self, interface: str, network: NetworkState, failover_ips: tuple[str, ...]) -> SurveyReachability:
         survey = self._surveys[interface]
@@ -505,19 +507,19 @@ class IsolationCheck:
             return SurveyReachability(interface, ips, window_ms, is_strict=True, served=failover_ips)
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
-            interface, _limited_unique_addresses(*survey.witnesses, *peers, *self._hosts_to_ask(interface)), window_ms
+            interface, _limited_unique_addresses(*survey.witnesses, *peers, *self._all_shared_host_ips(interface)), window_ms
         )
 
-    def _take_due_witness_checks(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
+    def _take_due_ping_checks(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
         if not self._are_censuses_current:
             self._are_censuses_current = True
             names = [link.name for link in network.interfaces if is_ethernet(link) and link.is_up and link.carrier]
             with_peers = [name for name in names if any(":" not in ip for ip in self._peers_on(name, network))]
-            self._censuses = {name: self._censuses.get(name) or _WitnessCheck(now_us) for name in with_peers}
-        for name, due_us in self._witness_check_due_times().items():
+            self._censuses = {name: self._censuses.get(name) or _PeriodicPingCheck(now_us) for name in with_peers}
+        for name, due_us in self._ping_check_due_times().items():
             if now_us >= due_us:
                 census = self._censuses[name]
-                census.due_us = now_us + WITNESS_CHECK_INTERVAL_US if census.is_virtual else None
+                census.due_us = now_us + NEIGHBOUR_PING_INTERVAL_US if census.is_virtual else None
                 yield SurveyReachability(
                     name,
                     _limited_unique_addresses(*self._peers_on(name, network), *census.witnesses),
@@ -525,7 +527,7 @@ class IsolationCheck:
                     is_strict=True,
                 )
 
-    def _witness_check_due_times(self) -> dict[str, int]:
+    def _ping_check_due_times(self) -> dict[str, int]:
         """Return, for each interface, when to ping the neighbouring hosts next, to learn which of them normally answer.
 
         No pings are due while the cluster may be split, or on a link that has just come up. The test of whether this node is
@@ -544,7 +546,7 @@ class IsolationCheck:
         """
         if not self._settling_since_us and not self.is_split_possible:
             return ()
-        settling = (name for name in self._settling_since_us if _leads_to_network(name, network))
+        settling = (name for name in self._settling_since_us if _is_ethernet_with_routable_address(name, network))
         return tuple(dict.fromkeys((*(interfaces if self.is_split_possible else ()), *settling)))
 
     def _peers_on(self, interface: str, network: NetworkState) -> tuple[str, ...]:
@@ -564,7 +566,7 @@ class IsolationCheck:
         """
         name = event.interface
         self._record_peer_macs(event.known)
-        census = self._update_witness_check(now_us, event, failover_ips)
+        census = self._update_ping_check(now_us, event, failover_ips)
         # `event.mirrored` lists the ARP replies that a switch or router made by turning this node's request around.
         # Unless the interface is behind a virtual switch, they count as answers: a router does that only for its own address.
         if census is None:
@@ -582,7 +584,7 @@ class IsolationCheck:
                 *event.answered,
                 *survey.witnesses,
                 *self._recent_non_cluster_hosts(event.known),
-                *self._shared_witnesses(now_us, name),
+                *self._unexpired_shared_witnesses(now_us, name),
             )
             survey.witnesses = _limited_unique_addresses(*(ip for ip in seen if ip not in self.peers and ip not in failover_ips))
         else:
@@ -606,25 +608,25 @@ class IsolationCheck:
         """Schedule another reachability check on `interface`, because the ARP requests of the last one could not be sent."""
         if interface in self._surveys:
             self._surveys[interface].is_running = False
-            self._surveys[interface].due_us = now_us + SURVEY_RETRY_US
+            self._surveys[interface].due_us = now_us + SURVEY_RETRY_DELAY_US
 
-    def _update_witness_check(
+    def _update_ping_check(
         self, now_us: int, event: ReachabilitySurveyDone, failover_ips: tuple[str, ...]
-    ) -> _WitnessCheck | None:
+    ) -> _PeriodicPingCheck | None:
         """Update and return the list of hosts that answer pings, if the tested interface is behind a virtual switch.
 
         A hypervisor's virtual switch answers ARP itself, so only pings can test the network there. Return None for any other
         interface.
         """
         census = self._censuses.get(event.interface)
-        if census is None or not (census.is_virtual or self.includes_peer(event.mirrored)):
+        if census is None or not (census.is_virtual or self.includes_peer_address(event.mirrored)):
             return None
         census.is_virtual = True
-        census.due_us = census.due_us or now_us + WITNESS_CHECK_INTERVAL_US
+        census.due_us = census.due_us or now_us + NEIGHBOUR_PING_INTERVAL_US
         if not event.is_strict:
             return census
         if event.answered or (census.was_empty and not self.is_split_possible):
-            cluster_ips = (*self.peers, *failover_ips, *(seen.ip for seen in event.known if self.is_peer(seen.mac)))
+            cluster_ips = (*self.peers, *failover_ips, *(seen.ip for seen in event.known if self.is_peer_mac(seen.mac)))
             census.witnesses = _limited_unique_addresses(*(ip for ip in event.answered if ip not in cluster_ips))
         census.was_empty = not event.answered
         return census
@@ -645,7 +647,7 @@ def _limited_unique_addresses(*ips: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(ips))[:NEIGHBOURS_MAX]
 
 
-def _leads_to_network(interface: str, network: NetworkState) -> bool:
+def _is_ethernet_with_routable_address(interface: str, network: NetworkState) -> bool:
     """Return True if the interface leads to an Ethernet network, which is assumed if it has an address that is not link-local.
     This excludes the host's end of a container's link, which has at most a link-local address.
     """

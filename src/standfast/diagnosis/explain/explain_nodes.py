@@ -28,7 +28,7 @@ from standfast.diagnosis.explain.explanation import (
 from standfast.scheduler.actions.current_locations import assigned_node, resource_nodes
 from standfast.scheduler.cluster_model import Colocation, Node, Resource, primitives, self_and_ancestors
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int_or
-from standfast.scheduler.placement.choose_node import is_last_resort_node
+from standfast.scheduler.placement.choose_node import is_failback_to_node_delayed
 from standfast.scheduler.placement.colocation_scores import colocations_as_dependent
 from standfast.scheduler.placement.promotion import promotion_score
 from standfast.scheduler.placement.score_changes import add_scores, score_text
@@ -60,7 +60,7 @@ An explanation mentions them once for the resource, instead of once for each nod
 """
 _TICKET_SCORE_SOURCES = ("__no_ticket__", "__loss_of_ticket__", "__ticket_standby__", "__stateful_without_ticket__")
 _EXPLANATION_CLAUSES_MAX = 3
-_PERSISTENT_BAN_CODES = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
+_CAUSES_SHOWN_FOR_UNAVAILABLE_NODE = ("why.banned", "why.failed", "why.not-opted-in", "why.ticket")
 """The causes, such as a ban, that an explanation lists even for a node that is offline or otherwise unavailable.
 
 They would still keep the resource off that node once the node is available again.
@@ -73,11 +73,11 @@ def evaluate_node(context: ExplainContext, rsc: Resource, node: Node) -> NodeEva
     score = -INFINITY if entry is None else entry.score
     ledger = [r for r in context.cluster.reasons if r.resource == rsc.id and r.node == node.name]
     unavailable = _unavailable_node_cause(node)
-    causes = _score_causes(context, rsc, node, score, ledger)
+    causes = _negative_score_causes(context, rsc, node, score, ledger)
     if unavailable is not None:
-        causes = [unavailable, *(cause for cause in causes if cause.code in _PERSISTENT_BAN_CODES)]
+        causes = [unavailable, *(cause for cause in causes if cause.code in _CAUSES_SHOWN_FOR_UNAVAILABLE_NODE)]
     is_usable = node.is_available() and score >= 0
-    if is_usable and is_last_resort_node(rsc, node) and rsc.assigned is not node and score >= rsc.assigned_score:
+    if is_usable and is_failback_to_node_delayed(rsc, node) and rsc.assigned is not node and score >= rsc.assigned_score:
         is_usable, causes = False, [_failback_delay_cause(context, rsc, node)]
     shown = tuple(ScorePart(r.points, r.source, r.sentence) for r in ledger)
     return NodeEvaluation(node.name, score, is_usable, _node_score_phrase(score, causes, ledger), tuple(causes), shown)
@@ -185,7 +185,7 @@ def _unavailable_node_cause(node: Node) -> Cause | None:
 
 def _failback_delay_cause(context: ExplainContext, rsc: Resource, node: Node) -> Cause:
     what = f"was lost and is back, and gets no service before {context.clock(node.calm_from_s)} while there is another node"
-    edit = suggested_changes.without_node_attributes(node.name, [FAILBACK_AFTER_ATTRIBUTE])
+    edit = suggested_changes.delete_node_attributes(node.name, [FAILBACK_AFTER_ATTRIBUTE])
     return Cause(
         "why.came-back",
         what,
@@ -195,7 +195,7 @@ def _failback_delay_cause(context: ExplainContext, rsc: Resource, node: Node) ->
     )
 
 
-def _score_causes(
+def _negative_score_causes(
     context: ExplainContext, rsc: Resource, node: Node, score: int, score_reasons: list[ScoreReason]
 ) -> list[Cause]:
     """Return why `rsc` has a negative score on `node`, or an empty list if the score is not negative.
@@ -205,7 +205,7 @@ def _score_causes(
     if score >= 0:
         return []
     if not score_reasons:
-        return [_not_opted_in_cause(rsc, node)]
+        return [_opt_in_cluster_ban_cause(rsc, node)]
     against = [r for r in score_reasons if r.points <= -INFINITY] or [r for r in score_reasons if r.points < 0]
     causes: list[Cause] = []
     sources = list(dict.fromkeys(r.source for r in against))
@@ -219,7 +219,7 @@ def _score_causes(
     return causes
 
 
-def _not_opted_in_cause(rsc: Resource, node: Node) -> Cause:
+def _opt_in_cluster_ban_cause(rsc: Resource, node: Node) -> Cause:
     what = "is not allowed by anything (symmetric-cluster=false)"
     return Cause(
         "why.not-opted-in",
@@ -236,7 +236,7 @@ def _cause_of_score_reason(context: ExplainContext, rsc: Resource, node: Node, r
     if source in _TICKET_SCORE_SOURCES:
         return _ticket_cause(rsc)
 
-    colocation = next((c for c in _colocations(rsc) if c.id == source), None)
+    colocation = next((c for c in _colocations_involving(rsc) if c.id == source), None)
     if colocation is not None:
         return _colocation_cause(rsc, node, colocation)
 
@@ -286,7 +286,7 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
             "why.failed",
             what,
             remedy=remedy,
-            edit=suggested_changes.clean_up(rsc.id),
+            edit=suggested_changes.clean_up_resource(rsc.id),
             brief=brief.replace(NODE_NAMES_PLACEHOLDER, node.name),
             failure=failure,
         )
@@ -294,7 +294,7 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
         what = f"is banned because an operation of {rsc.id} failed there"
 
     remedy = f"crm resource cleanup {rsc.xml_id} {quoted(node.name)}"
-    edit = suggested_changes.clean_up(rsc.id, node.name)
+    edit = suggested_changes.clean_up_resource(rsc.id, node.name)
     return Cause(
         "why.failed", what + said, node.name, remedy=remedy, edit=edit, brief=brief, failure=failure, without_details=what
     )
@@ -317,7 +317,7 @@ def _ticket_cause(rsc: Resource) -> Cause:
     return Cause("why.ticket", what, remedy=command, edit=suggested_changes.grant_ticket(name))
 
 
-def _colocations(rsc: Resource) -> list[Colocation]:
+def _colocations_involving(rsc: Resource) -> list[Colocation]:
     return [c for part in self_and_ancestors(rsc) for c in (*part.this_with, *part.with_this)]
 
 
@@ -355,15 +355,15 @@ def _utilization_cause(rsc: Resource, node: Node) -> Cause:
 
 
 def _node_health_cause(context: ExplainContext, node: Node, reason: ScoreReason) -> Cause:
-    ill = {k: v for k, v in node.attrs.items() if k.startswith("#health") and _is_unhealthy(v)}
+    ill = {k: v for k, v in node.attrs.items() if k.startswith("#health") and _is_health_value_bad(v)}
     said = ", ".join(f"{key}={value}" for key, value in ill.items())
     strategy = context.cluster.option("node-health-strategy")
     what = f"is not healthy ({said or score_text(reason.points)}, node-health-strategy={strategy})"
     remedy = f"after the repair: crm_attribute -N {quoted(node.name)} -n {quoted(next(iter(ill), '#health'))} -D -l reboot"
-    return Cause("why.health", what, node.name, remedy=remedy, edit=suggested_changes.without_node_attributes(node.name, ill))
+    return Cause("why.health", what, node.name, remedy=remedy, edit=suggested_changes.delete_node_attributes(node.name, ill))
 
 
-def _is_unhealthy(value: str) -> bool:
+def _is_health_value_bad(value: str) -> bool:
     return value.lower() in ("red", "yellow") or parse_int_or(value, 0) < 0
 
 
@@ -372,7 +372,7 @@ def _location_constraint_cause(context: ExplainContext, rsc: Resource, node: Nod
     parent = element.getparent()
     holder = parent if element.tag == "rule" and parent is not None else element
     name = holder.get("id") or ""
-    rule = (_unknown_node_names_note(context, element) or _rule_text(element, node)) if element.tag == "rule" else ""
+    rule = (_unknown_node_names_note(context, element) or _describe_location_rule(element, node)) if element.tag == "rule" else ""
     verb = "banned (-INFINITY)" if reason.points <= -INFINITY else f"disliked ({score_text(reason.points)})"
     since = context.since(name)
     what = f"is {verb} by {name}{rule}" + (f" since {context.clock(since)}" if since is not None else "")
@@ -398,7 +398,7 @@ def _unknown_node_names_note(context: ExplainContext, rule: etree._Element) -> s
     return f" (it allows only {english_list(only, 'or')}, and no node has that name)"
 
 
-def _rule_text(rule: etree._Element, node: Node) -> str:
+def _describe_location_rule(rule: etree._Element, node: Node) -> str:
     """Describe a rule's expressions with the node's current attribute values, such as ` (pingd lt 1: it is 0)`."""
     parts = []
     for expression in list(rule.iter("expression"))[:_EXPLANATION_CLAUSES_MAX]:

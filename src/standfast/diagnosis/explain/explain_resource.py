@@ -43,7 +43,7 @@ from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Change
 
 _DEPENDENCY_DEPTH_MAX = 8
-_BLOCKING_TASKS = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
+_TASKS_THAT_CAN_BLOCK_START = ("start", "running", "promote", "promoted", "load_stopped", "stonith", "stop", "demote")
 
 
 def _cluster_wide_causes(context: ExplainContext, rsc: Resource) -> tuple[Cause, ...]:
@@ -156,11 +156,22 @@ def _blocked_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
         failure = quoted_failure(last.entry, rsc.xml_id) if last is not None else None
         remedy = f"see to it{f' on {english_list(active)}' if active else ''}, then: crm resource cleanup {rsc.xml_id}"
         return [
-            Cause(BLOCKED_CAUSE_CODE, what, remedy=remedy, edit=suggested_changes.clean_up(rsc.id), brief=brief, failure=failure)
+            Cause(
+                BLOCKED_CAUSE_CODE,
+                what,
+                remedy=remedy,
+                edit=suggested_changes.clean_up_resource(rsc.id),
+                brief=brief,
+                failure=failure,
+            )
         ]
     if any(r.resource == rsc.id and r.source == "on-fail" for r in context.cluster.reasons):
         what = f"an operation of {rsc.id} failed, and its on-fail=stop keeps it stopped"
-        return [Cause("why.on-fail", what, remedy=f"crm resource cleanup {rsc.xml_id}", edit=suggested_changes.clean_up(rsc.id))]
+        return [
+            Cause(
+                "why.on-fail", what, remedy=f"crm resource cleanup {rsc.xml_id}", edit=suggested_changes.clean_up_resource(rsc.id)
+            )
+        ]
 
     return []
 
@@ -217,11 +228,13 @@ def _collect_blocking_causes(op: Op, rsc: Resource, causes: dict[str, Cause], vi
         return
     visited.add(op.id)
     blockers = [
-        r.op for r in op.before if not r.op.flags & RUNNABLE and r.flags & ~Order.ORDERED and r.op.task in _BLOCKING_TASKS
+        r.op
+        for r in op.before
+        if not r.op.flags & RUNNABLE and r.flags & ~Order.ORDERED and r.op.task in _TASKS_THAT_CAN_BLOCK_START
     ]
     for blocker in blockers:
         other = blocker.rsc
-        if other is None or other is rsc or other.is_inside(rsc) or rsc.is_inside(other):
+        if other is None or other is rsc or other.is_descendant_of(rsc) or rsc.is_descendant_of(other):
             _collect_blocking_causes(blocker, rsc, causes, visited, depth + 1)
         else:
             task = blocker.task.removesuffix("_0")
@@ -247,9 +260,9 @@ _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = 
 
 REMEDY_SIMULATIONS_MAX = 10
 LARGE_CIB_SIMULATIONS_MAX = 3
-LARGE_CIB_NODES_TIMES_RESOURCES = 5000
+LARGE_CLUSTER_SIZE_THRESHOLD = 5000
 """The cluster size (nodes times resources) above which fewer remedies are simulated, because each scheduler run is slow."""
-BLOCKING_RESOURCES_MAX = 4
+EXPLAINED_BLOCKING_RESOURCES_MAX = 4
 _PENDING_CHANGE_TEXT = {
     "Move": "is about to move",
     "Migrate": "is about to migrate",
@@ -307,10 +320,11 @@ def explain_from_scheduler_run(
 
     At most `trials_max` remedies are simulated for each primitive of the resource.
     """
-    if len(context.cluster.nodes) * len(context.cluster.resources) > LARGE_CIB_NODES_TIMES_RESOURCES:
+    if len(context.cluster.nodes) * len(context.cluster.resources) > LARGE_CLUSTER_SIZE_THRESHOLD:
         trials_max = min(trials_max, LARGE_CIB_SIMULATIONS_MAX)
     return tuple(
-        _explain(scheduler_input, context, leaf, trials_max) for leaf in _primitives_to_explain(context.cluster, resource_id)
+        _explain_primitive(scheduler_input, context, leaf, trials_max)
+        for leaf in _primitives_to_explain(context.cluster, resource_id)
     )
 
 
@@ -338,7 +352,7 @@ def _primitives_to_explain(cluster: Cluster, resource_id: str) -> list[Resource]
     return leaves
 
 
-def _explain(scheduler_input: SchedulerInput, context: ExplainContext, rsc: Resource, trials_max: int) -> Explanation:
+def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext, rsc: Resource, trials_max: int) -> Explanation:
     cluster = context.cluster
     causes = [*_cluster_wide_causes(context, rsc), *why_not_promoted(context, rsc)]
 
@@ -362,7 +376,7 @@ def _explain(scheduler_input: SchedulerInput, context: ExplainContext, rsc: Reso
 
     active = tuple(node.name for node in rsc.active_nodes)
     shown = tuple(
-        _without_text_if_node_is_usable(place, is_placed=bool(target or active), is_decided=bool(causes)) for place in places
+        _omit_irrelevant_node_text(place, is_placed=bool(target or active), is_decided=bool(causes)) for place in places
     )
     if _is_active_and_blocked(active, causes):
         if rsc.blocked:  # While the resource is blocked, obstacles to starting it elsewhere are irrelevant.
@@ -377,7 +391,7 @@ def _is_active_and_blocked(nodes: tuple[str, ...], causes: Iterable[Cause]) -> b
     return bool(nodes) and any(cause.code == BLOCKED_CAUSE_CODE for cause in causes)
 
 
-def _without_text_if_node_is_usable(evaluation: NodeEvaluation, *, is_placed: bool, is_decided: bool) -> NodeEvaluation:
+def _omit_irrelevant_node_text(evaluation: NodeEvaluation, *, is_placed: bool, is_decided: bool) -> NodeEvaluation:
     """Return `evaluation`, but omit its text if the node could run the resource and something else keeps the resource stopped.
 
     `is_placed` is True if the resource runs or is about to start. `is_decided` is True if a cluster-wide cause explains the
@@ -444,13 +458,13 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
     found: dict[str, Cause] = {}
     seen = {part.id for part in (rsc, rsc.outermost_parent())}
     queue = [cause.blames for cause in causes if cause.blames]
-    while queue and len(found) < 3 * BLOCKING_RESOURCES_MAX:
+    while queue and len(found) < 3 * EXPLAINED_BLOCKING_RESOURCES_MAX:
         name = queue.pop(0)
         if name in seen:
             continue
         seen.add(name)
         other = next((r for r in walk_resources(context.cluster.resources) if r.id == name), None)
-        for leaf in [] if other is None else list(primitives(other))[:BLOCKING_RESOURCES_MAX]:
+        for leaf in [] if other is None else list(primitives(other))[:EXPLAINED_BLOCKING_RESOURCES_MAX]:
             own = [*_cluster_wide_causes(context, leaf)]
             if leaf.assigned is None:
                 own += [cause for node in context.cluster.nodes for cause in evaluate_node(context, leaf, node).causes]
@@ -511,10 +525,13 @@ class _RemedySimulator:
         for command, group in by_command.items():
             found = [cause.edit for cause in group if cause.edit is not None]
             every += found
-            result = self._result_of_edit(suggested_changes.combine_edits(*found), explanation) if found else _RemedyPrediction()
+            result = (
+                self._simulate_cib_edit(suggested_changes.combine_edits(*found), explanation) if found else _RemedyPrediction()
+            )
             is_enough |= result.effect not in (_RemedyEffect.UNKNOWN, _RemedyEffect.STILL_DOWN, _RemedyEffect.PROMOTED)
             if not is_placed or (
-                result.effect is not _RemedyEffect.UNKNOWN and result != self._predict(explanation, explanation.target)
+                result.effect is not _RemedyEffect.UNKNOWN
+                and result != self._prediction_for_target_node(explanation, explanation.target)
             ):
                 is_retry = any(cause.code in FAILURES for cause in group)
                 text = result.text
@@ -527,17 +544,19 @@ class _RemedySimulator:
 
         if len([cure for cure in cures if cure.result]) > 1 and not is_enough and not explanation.nodes:
             cures.append(
-                PredictedRemedy("all of these", self._result_of_edit(suggested_changes.combine_edits(*every), explanation).text)
+                PredictedRemedy(
+                    "all of these", self._simulate_cib_edit(suggested_changes.combine_edits(*every), explanation).text
+                )
             )
         if explanation.nodes and explanation.target:
             node = explanation.target
-            result = self._result_of_edit(suggested_changes.set_node_attribute(node, "standby", "on"), explanation)
-            if result != self._predict(explanation, node):
+            result = self._simulate_cib_edit(suggested_changes.set_node_attribute(node, "standby", "on"), explanation)
+            if result != self._prediction_for_target_node(explanation, node):
                 cures.append(PredictedRemedy(f"crm node standby {quoted(node)}", result.text))
 
         return tuple(cures)
 
-    def _result_of_edit(self, edit: Edit, before: Explanation) -> _RemedyPrediction:
+    def _simulate_cib_edit(self, edit: Edit, before: Explanation) -> _RemedyPrediction:
         if self._left == 0:
             return _RemedyPrediction()
         self._left -= 1
@@ -557,9 +576,9 @@ class _RemedySimulator:
             )
         change = next((c for c in plan.changes if c.subject == rsc.id), None)
         target = "" if rsc.assigned is None or _is_blocked_start(change) else rsc.assigned.name
-        return self._predict(before, target)
+        return self._prediction_for_target_node(before, target)
 
-    def _predict(self, before: Explanation, target: str) -> _RemedyPrediction:
+    def _prediction_for_target_node(self, before: Explanation, target: str) -> _RemedyPrediction:
         name = self._name
         if not before.nodes and target:
             return _RemedyPrediction(_RemedyEffect.STARTS, f"{name} would start on {target}")

@@ -89,14 +89,14 @@ class QuotedFailure(NamedTuple):
     reason: str
 
 
-class Headline(NamedTuple):
+class OutageHeadline(NamedTuple):
     """The one-line summary of why a resource is down: a few short phrases, and the failed operations that they mention."""
 
     clauses: tuple[str, ...] = ()
     failures: frozenset[QuotedFailure] = frozenset()
 
     @classmethod
-    def of(cls, clause: str, failure: QuotedFailure | None) -> Headline:
+    def of(cls, clause: str, failure: QuotedFailure | None) -> OutageHeadline:
         return cls((clause,), frozenset(() if failure is None else (failure,)))
 
     def text(self) -> str:
@@ -239,7 +239,7 @@ class Explanation:
         waiting = [cause.what for cause in reversed(self.causes) if cause.blames]
         return [*origins, *_node_clause_texts(self.places), *waiting]
 
-    def node_obstacles_headline(self) -> Headline:
+    def why_no_node_can_run_it(self) -> OutageHeadline:
         """Return a one-line summary of why each node cannot run the resource.
 
         If all online nodes have the same reason, the summary gives only that reason and leaves out the offline nodes.
@@ -253,12 +253,14 @@ class Explanation:
         for (brief, predicate, failure), nodes in sorted(shared.items(), key=lambda item: not item[0][0]):
             if nodes == online and len(nodes) > 1:
                 everywhere = "every node" if len(nodes) == len(self.places) else "every online node"
-                return Headline.of(brief.replace(NODE_NAMES_PLACEHOLDER, everywhere) or f"{everywhere} {predicate}", failure)
+                return OutageHeadline.of(
+                    brief.replace(NODE_NAMES_PLACEHOLDER, everywhere) or f"{everywhere} {predicate}", failure
+                )
             found.append(
                 (brief.replace(NODE_NAMES_PLACEHOLDER, english_list(nodes)) or Clause(predicate, tuple(nodes)).text(), failure)
             )
         shown = found[:SHORT_EXPLANATION_ITEMS_MAX]
-        return Headline(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
+        return OutageHeadline(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
 
     def main_outage_reasons(self) -> list[Clause]:
         """Return the main reasons why the resource is down.
@@ -268,9 +270,10 @@ class Explanation:
         if self.target:
             return [Clause(f"it is about to start on {self.target}")]
         origins = [cause for cause in self.causes if not cause.blames] or [*self.causes]
-        return [*(Clause(cause.what) for cause in origins), *_node_clauses(map(_clause_without_failure_details, self.places))][
-            :SHORT_EXPLANATION_ITEMS_MAX
-        ]
+        return [
+            *(Clause(cause.what) for cause in origins),
+            *_node_clauses(map(_evaluation_without_failure_details, self.places)),
+        ][:SHORT_EXPLANATION_ITEMS_MAX]
 
 
 def join_clauses(clauses: Iterable[Clause]) -> str:
@@ -290,7 +293,7 @@ def _node_clauses(evaluations: Iterable[NodeEvaluation]) -> list[Clause]:
     return [Clause(predicate, tuple(nodes)) for predicate, nodes in shared.items()]
 
 
-def _clause_without_failure_details(evaluation: NodeEvaluation) -> NodeEvaluation:
+def _evaluation_without_failure_details(evaluation: NodeEvaluation) -> NodeEvaluation:
     """Return a copy of `evaluation` whose summary omits the details of failed operations, which are reported separately."""
     causes = [cause for cause in evaluation.causes if cause.node]
     if not evaluation.clause or all(cause.code != "why.failed" for cause in causes):
@@ -298,15 +301,18 @@ def _clause_without_failure_details(evaluation: NodeEvaluation) -> NodeEvaluatio
     return replace(evaluation, clause=english_list([cause.without_details or cause.what for cause in causes]))
 
 
-RC_TEXT = {**OCF_CODE_DESCRIPTIONS, 9: "failed (promoted)", 190: "degraded", 191: "degraded (promoted)"}
-_STATUS_TEXT = {2: "timed out", 6: "ended by a fatal error", 7: "agent not installed", 8: "node not connected"}
+AGENT_EXIT_CODE_DESCRIPTIONS = {**OCF_CODE_DESCRIPTIONS, 9: "failed (promoted)", 190: "degraded", 191: "degraded (promoted)"}
+_EXEC_STATUS_DESCRIPTIONS = {2: "timed out", 6: "ended by a fatal error", 7: "agent not installed", 8: "node not connected"}
 _STATUSES_WORDED_AS_VERBS = (2, 6)
 
 
 def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
     """Describe a failed operation in full: `the start failed with 'not configured' (no such device) at 12:40:01`."""
     task = "probe" if entry.is_probe else entry.task
-    result = _STATUS_TEXT.get(entry.status or 0) or f"'{RC_TEXT.get(entry.rc or 0, f'code {entry.rc}')}'"
+    result = (
+        _EXEC_STATUS_DESCRIPTIONS.get(entry.status or 0)
+        or f"'{AGENT_EXIT_CODE_DESCRIPTIONS.get(entry.rc or 0, f'code {entry.rc}')}'"
+    )
     verb = "" if entry.status in _STATUSES_WORDED_AS_VERBS else "failed with "
     reason = f" ({entry.exit_reason})" if entry.exit_reason else ""
     when = f" at {clock(entry.last_change_s)}" if entry.last_change_s > 0 else ""
@@ -316,7 +322,11 @@ def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
 def quoted_failure(entry: HistoryEntry, resource: str) -> QuotedFailure:
     """Return the resource and exit reason of a failed operation, with the reason shortened to fit a one-line summary."""
     agent_text = first_sentence(entry.exit_reason or "")
-    reason = agent_text or _STATUS_TEXT.get(entry.status or 0) or RC_TEXT.get(entry.rc or 0, f"code {entry.rc}")
+    reason = (
+        agent_text
+        or _EXEC_STATUS_DESCRIPTIONS.get(entry.status or 0)
+        or AGENT_EXIT_CODE_DESCRIPTIONS.get(entry.rc or 0, f"code {entry.rc}")
+    )
     return QuotedFailure(resource, reason if len(reason) <= EXIT_REASON_CHARS_MAX else f"{reason[:EXIT_REASON_CHARS_MAX]}...")
 
 

@@ -37,7 +37,7 @@ from standfast.diagnosis.explain.explanation import (
     Clause,
     Edit,
     Explanation,
-    Headline,
+    OutageHeadline,
     join_clauses,
 )
 from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast
@@ -55,7 +55,7 @@ FORECAST_COST_BUDGET = 800
 
 Simulating a remedy costs more in a larger cluster, so a larger cluster gets fewer simulations.
 """
-LISTED_NAMES_MAX = 4
+RESOURCES_NAMED_IN_SUMMARY_MAX = 4
 SUGGESTED_TIMEOUT_S_MIN = 60
 """The shortest timeout to suggest after an operation has timed out, since its real duration is unknown."""
 
@@ -104,14 +104,14 @@ class Advisor:
         is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
         return (replace(part, target="", places=()) if is_unled else part).main_outage_reasons()
 
-    def advise_on_outage(self, resource_id: str) -> tuple[Headline, str, Advice]:
+    def advise_on_outage(self, resource_id: str) -> tuple[OutageHeadline, str, Advice]:
         """Return the main cause, further details and advice for a resource that is down or not promoted."""
         if resource_id not in self._names:
-            return Headline(), "", Advice()
+            return OutageHeadline(), "", Advice()
         part, why = self._explain_unavailable_primitive(resource_id), self.why_unavailable(resource_id)
         is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
         if part.target and not is_unled:
-            return Headline(), join_clauses(why), Advice()
+            return OutageHeadline(), join_clauses(why), Advice()
         offered = {step.advice: step for step in self._remedy_steps(part, {resource_id})}
         steps = sorted(offered.values(), key=lambda step: step.effort)
         cause = self._root_cause(part, {resource_id})
@@ -123,7 +123,7 @@ class Advisor:
         rsc = next((each for each in walk_resources(self._cluster.resources) if resource_id in (each.id, each.xml_id)), None)
         return Advice() if rsc is None else self._simulate_remedy_steps([self._remedy_after_failure(rsc)])[0]
 
-    def advise_on_node_state(self, node_name: str, state: str, command: str) -> Advice:
+    def advise_ending_standby_or_maintenance(self, node_name: str, state: str, command: str) -> Advice:
         """Return advice to end standby or maintenance by running `command`, with the predicted result.
 
         `state` names the node attribute to turn off on `node_name`. If `node_name` is empty, `state` names a cluster option.
@@ -151,7 +151,7 @@ class Advisor:
         steps = [self._start_node_remedy(name) for name in node_names if self._cluster.find_node(name) is not None]
         return self._simulate_remedy_steps(steps)[0].interrupts if steps else ()
 
-    def has_restarted_manager(self, node: str) -> bool:
+    def was_manager_restarted(self, node: str) -> bool:
         """Return True if the cluster manager process on `node` was restarted.
 
         After such a restart, it is normal for a probe to find a resource already running: the previous process started it.
@@ -175,7 +175,7 @@ class Advisor:
         unled = [part for part in parts if any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)]
         return (unled or [part for part in parts if not part.nodes] or [*parts])[0]
 
-    def _root_cause(self, explanation: Explanation, visited: set[str]) -> Headline:
+    def _root_cause(self, explanation: Explanation, visited: set[str]) -> OutageHeadline:
         """Return the root cause of a resource's outage.
 
         If the resource waits for another resource, look for the cause there. `visited` holds the ids of the resources already
@@ -183,20 +183,20 @@ class Advisor:
         """
         causes = [cause for cause in explanation.causes if cause.code == UNPROMOTED_CAUSE_CODE or not explanation.target]
         if not causes:
-            return Headline() if explanation.target else explanation.node_obstacles_headline()
+            return OutageHeadline() if explanation.target else explanation.why_no_node_can_run_it()
         first = causes[0]
         if first.blames and first.blames not in visited:
             deeper = self._root_cause(self._explain_unavailable_primitive(first.blames), {*visited, first.blames})
             if deeper.clauses:
                 return deeper
-        return Headline.of(first.brief or first.what, first.failure)
+        return OutageHeadline.of(first.brief or first.what, first.failure)
 
     # ---- remedies for each cause -------------------------------------------------------------------------------------
 
     def _remedy_steps(self, explanation: Explanation, visited: set[str]) -> Iterator[_RemedyStep]:
         """Yield a remedy for each cause of a resource's outage, including the causes in the resources that it depends on."""
         rsc = next(each for each in walk_resources(self._cluster.resources) if each.id == explanation.resource)
-        is_failed = bool(self._failures(rsc))
+        is_failed = bool(self._failed_operations(rsc))
         for cause in (*explanation.causes, *(cause for place in explanation.places for cause in place.causes)):
             if cause.blames and cause.blames not in visited:
                 visited.add(cause.blames)
@@ -267,7 +267,7 @@ class Advisor:
         if 2 * sum(node.online for node in members) > len(members):
             root.set("have-quorum", "1")
 
-    def _failures(self, rsc: Resource) -> list[FailedOperation]:
+    def _failed_operations(self, rsc: Resource) -> list[FailedOperation]:
         """Return the resource's failures, oldest first but with failed stops last.
 
         Probes that returned "not installed" are included, although the scheduler does not list them as failures.
@@ -275,13 +275,13 @@ class Advisor:
         found = [failure for failure in self._cluster.failures if failure.rsc.xml_id == rsc.xml_id]
         for (name, resource), entries in self._cluster.history.items():
             if resource.partition(":")[0] == rsc.xml_id and (node := self._cluster.find_node(name)) is not None:
-                found += [FailedOperation(entry, node, rsc) for entry in entries if entry.is_maskable_probe_failure]
+                found += [FailedOperation(entry, node, rsc) for entry in entries if entry.is_probe_failure_treated_as_stopped]
         return sorted(found, key=lambda failure: (failure.entry.task == "stop", failure.entry.last_change_s))
 
     def _remedy_after_failure(self, rsc: Resource) -> _RemedyStep:
-        failures = self._failures(rsc)
+        failures = self._failed_operations(rsc)
         well = [each for each in walk_resources(self._cluster.resources) if each.xml_id == rsc.xml_id and not each.failed]
-        edit = suggested_changes.clean_up(rsc.id, running=[node.name for each in well for node in each.active_nodes])
+        edit = suggested_changes.clean_up_resource(rsc.id, running=[node.name for each in well for node in each.active_nodes])
         cleanup = f"crm resource cleanup {rsc.xml_id}"
         if not failures:
             return _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(cleanup,)), edit)
@@ -298,7 +298,7 @@ class Advisor:
             advice = Advice(f"stop {rsc.xml_id} by hand on {failures[-1].node.name}, or remove what keeps it busy", (cleanup,))
         elif entry.status == TIMEOUT:
             first = f"check on {nodes} that the {entry.task} of {rsc.xml_id} is only slow, and does not hang"
-            advice = Advice(first, (_raise_timeout_command(rsc, failures[-1]), cleanup))
+            advice = Advice(first, (_command_to_increase_timeout(rsc, failures[-1]), cleanup))
         elif nic and nic in reason and not any(each.active_nodes for each in well):
             first = f"create {nic} on {nodes}, or let the address find its interface by the routing table"
             advice = Advice(first, (f"crm resource param {rsc.xml_id} delete nic", cleanup))
@@ -372,7 +372,7 @@ class Advisor:
         return self._tried[key]
 
 
-def _raise_timeout_command(rsc: Resource, failure: FailedOperation) -> str:
+def _command_to_increase_timeout(rsc: Resource, failure: FailedOperation) -> str:
     """Return the command that raises the timeout of the operation that timed out."""
     entry = failure.entry
     timeout = f"{max(SUGGESTED_TIMEOUT_S_MIN, 2 * round((entry.exec_ms or 0) / 1000))}s"
@@ -399,6 +399,6 @@ def _forecast_summary(changes: Sequence[ResourceForecast]) -> str:
         shared.setdefault((change.predicate, change.plural), []).append(change.resource)
     clauses = []
     for (predicate, plural), names in shared.items():
-        subject = english_list(names) if len(names) <= LISTED_NAMES_MAX else f"{len(names)} services"
+        subject = english_list(names) if len(names) <= RESOURCES_NAMED_IN_SUMMARY_MAX else f"{len(names)} services"
         clauses.append(f"{subject} {plural if len(names) > 1 else predicate}")
     return "; ".join(clauses) or "nothing starts, stops or moves"

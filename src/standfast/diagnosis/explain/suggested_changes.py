@@ -51,7 +51,7 @@ def clear_moves(resource: str) -> Edit:
     return apply
 
 
-def clean_up(resource: str, node: str = "", running: Collection[str] = ()) -> Edit:
+def clean_up_resource(resource: str, node: str = "", running: Collection[str] = ()) -> Edit:
     """Return an edit like `crm resource cleanup`, which deletes the resource's failures and history on one node or on all.
 
     On the nodes in `running`, only the failures are deleted, because the next probe would find the resource running again.
@@ -135,7 +135,7 @@ def set_node_attribute(node: str, key: str, value: str) -> Edit:
     return apply
 
 
-def without_node_attributes(node: str, names: Iterable[str]) -> Edit:
+def delete_node_attributes(node: str, names: Iterable[str]) -> Edit:
     """Return an edit that deletes these attributes of a node, whether they are permanent or transient."""
     wanted = frozenset(names)
 

@@ -249,7 +249,7 @@ def forecast(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> Forec
     before, after = _roles_by_resource_and_node(was), _roles_by_resource_and_node(becomes)
     changes = [change for plan in plans for change in plan.changes]
     steps = [step for name in {**before, **after} if (step := _resource_forecast(name, before, after, changes)) is not None]
-    steps += _newly_blocked_forecasts(was, becomes, after, [step.resource for step in steps])
+    steps += _forecast_newly_blocked_resources(was, becomes, after, [step.resource for step in steps])
     fenced = [f"{c.subject} is fenced ({c.fencing_action}): {c.reason}" for c in changes if c.fencing_action]
     return Forecast(
         event.words,
@@ -281,7 +281,7 @@ def simulate_until_settled(scheduler_input: SchedulerInput, root: etree._Element
     return plans, root, not compute_plan(scheduler_input.unpack(root)).graph.actions
 
 
-def _id_without_anonymous_instance(rsc: Resource) -> str:
+def _id_without_clone_instance_number(rsc: Resource) -> str:
     """Return the resource's id, without the instance number if it belongs to an anonymous clone."""
     return rsc.id if rsc.unique or rsc.outermost_parent().clone is None else rsc.xml_id
 
@@ -291,7 +291,7 @@ def _roles_by_resource_and_node(cluster: Cluster) -> dict[str, dict[str, Role]]:
     found: dict[str, dict[str, Role]] = {}
     for rsc in walk_resources(cluster.resources):
         if not rsc.children and not rsc.removed:
-            place = found.setdefault(_id_without_anonymous_instance(rsc), {})
+            place = found.setdefault(_id_without_clone_instance_number(rsc), {})
             place.update({node.name: rsc.role for node in rsc.active_nodes})
     return found
 
@@ -337,13 +337,15 @@ def _resource_forecast(
     return ResourceForecast(resource_id, tuple(was), tuple(becomes), sentence, predicate, plural, is_promoted, is_interrupted)
 
 
-def _newly_blocked_forecasts(
+def _forecast_newly_blocked_resources(
     cluster_before: Cluster, cluster_after: Cluster, after: dict[str, dict[str, Role]], already_reported: list[str]
 ) -> list[ResourceForecast]:
     """Return forecasts for the resources that would become blocked, except those already in `already_reported`."""
-    old = {_id_without_anonymous_instance(rsc) for rsc in walk_resources(cluster_before.resources) if rsc.blocked}
+    old = {_id_without_clone_instance_number(rsc) for rsc in walk_resources(cluster_before.resources) if rsc.blocked}
     new = dict.fromkeys(
-        _id_without_anonymous_instance(rsc) for rsc in walk_resources(cluster_after.resources) if rsc.blocked and not rsc.children
+        _id_without_clone_instance_number(rsc)
+        for rsc in walk_resources(cluster_after.resources)
+        if rsc.blocked and not rsc.children
     )
     forecasts = []
     for name in new:

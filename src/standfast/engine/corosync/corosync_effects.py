@@ -145,7 +145,7 @@ The lease is how long a node may keep its failover IPs without hearing from the 
 as the token timeout. A margin is needed, because the last renewal can be two heartbeats old when the pause begins. After the
 pause, the next renewal also takes a round trip.
 """
-PAUSE_SURVIVED_BY_DEFAULT_MS = 1000
+DEFAULT_IP_PAUSE_TOLERANCE_MS = 1000
 """How long a host can freeze before the kernel removes its failover IPs, given their default lifetime.
 
 If Corosync's token timeout tolerates a longer freeze, the difference is added to that lifetime (`address_grace_ms`).
@@ -198,18 +198,18 @@ def derive_corosync_times(token_ms: int, consensus_ms: int, given_lease_ms: int 
         lease_ms=lease_ms,
         silence_ms=max(CorosyncTimes().silence_ms, token_ms),
         gather_ms=token_ms + consensus_ms + RING_FORMATION_MS,
-        address_grace_ms=min(max(0, token_ms - PAUSE_SURVIVED_BY_DEFAULT_MS), lease_ms),
+        address_grace_ms=min(max(0, token_ms - DEFAULT_IP_PAUSE_TOLERANCE_MS), lease_ms),
     )
 
 
-SEGMENT_BYTES = 64 * 1024
+FRAME_PAYLOAD_BYTES_MAX = 64 * 1024
 """The largest payload of one frame. It is far below CPG's limit of 1 MiB, because CPG takes a second to send a message that it
 has to fragment.
 """
 
-FRAME_BYTES_MAX = SEGMENT_BYTES + 64 * 1024
-_DATA_HEADER = struct.Struct("!BQIIBB")
-_DATA_TYPE = 0
+FRAME_BYTES_MAX = FRAME_PAYLOAD_BYTES_MAX + 64 * 1024
+_DATA_FRAME_HEADER = struct.Struct("!BQIIBB")
+_DATA_FRAME_TYPE = 0
 
 ViewKey = tuple[int, int]
 """A view id (the id of an agreed list of members) as sent in frames: (seq, coordinator). (0, 0) means no view."""
@@ -297,7 +297,10 @@ _ENCODER = msgspec.msgpack.Encoder()
 def encode(frame: Frame) -> bytes:
     if isinstance(frame, Data):
         view = frame.view
-        return _DATA_HEADER.pack(_DATA_TYPE, view.seq, view.coordinator, frame.number, frame.kind, frame.is_last) + frame.data
+        return (
+            _DATA_FRAME_HEADER.pack(_DATA_FRAME_TYPE, view.seq, view.coordinator, frame.number, frame.kind, frame.is_last)
+            + frame.data
+        )
     return bytes([_CONTROL_FRAME_TYPE]) + _ENCODER.encode(frame)
 
 
@@ -305,7 +308,7 @@ def decode(data: bytes) -> Frame:
     """Decode a frame. Raise Malformed if it is invalid."""
     if not data or len(data) > FRAME_BYTES_MAX:
         raise Malformed("frame.length", f"{len(data)} is outside 1..{FRAME_BYTES_MAX}")
-    if data[0] == _DATA_TYPE:
+    if data[0] == _DATA_FRAME_TYPE:
         return _decode_data_frame(data)
     if data[0] != _CONTROL_FRAME_TYPE:
         raise Malformed("frame.type", f"unknown type {data[0]}")
@@ -321,12 +324,12 @@ def decode(data: bytes) -> Frame:
 
 
 def _decode_data_frame(data: bytes) -> Data:
-    if len(data) < _DATA_HEADER.size:
-        raise Malformed("frame.data", f"{len(data)} bytes, {_DATA_HEADER.size} are the least")
-    _, seq, coordinator, number, kind, is_last = _DATA_HEADER.unpack_from(data)
-    if kind != EntryKind.DATA or is_last > 1 or len(data) - _DATA_HEADER.size > SEGMENT_BYTES:
+    if len(data) < _DATA_FRAME_HEADER.size:
+        raise Malformed("frame.data", f"{len(data)} bytes, {_DATA_FRAME_HEADER.size} are the least")
+    _, seq, coordinator, number, kind, is_last = _DATA_FRAME_HEADER.unpack_from(data)
+    if kind != EntryKind.DATA or is_last > 1 or len(data) - _DATA_FRAME_HEADER.size > FRAME_PAYLOAD_BYTES_MAX:
         raise Malformed("frame.data", "no such kind, or too long")
-    return Data(ViewId(seq, NodeId(coordinator)), number, EntryKind.DATA, bool(is_last), data[_DATA_HEADER.size :])
+    return Data(ViewId(seq, NodeId(coordinator)), number, EntryKind.DATA, bool(is_last), data[_DATA_FRAME_HEADER.size :])
 
 
 NO_VIEW: ViewKey = (0, 0)

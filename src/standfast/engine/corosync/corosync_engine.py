@@ -37,8 +37,8 @@ from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport, warning
 from standfast.engine.corosync.corosync_effects import (
+    FRAME_PAYLOAD_BYTES_MAX,
     NO_VIEW,
-    SEGMENT_BYTES,
     Ack,
     CorosyncDisconnected,
     CorosyncEffect,
@@ -157,7 +157,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._beat_at_us = 0
         self.confirmed_until_us = 0
         self._is_delay_logged = False
-        self._outbox = Outbox(SEGMENT_BYTES)
+        self._outbox = Outbox(FRAME_PAYLOAD_BYTES_MAX)
 
     def step(self, now_us: int, event: CorosyncInput | Requested | TimerFired) -> tuple[CorosyncEffect | SharedEffect, ...]:
         if self._timer_us is not None and now_us - self._timer_us > STALL_THRESHOLD_US:
@@ -167,7 +167,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._members.on_local_stall(now_us, late_us)
             self._timer_us = None
         if isinstance(event, Requested) and isinstance(event.request, Alive):
-            self.lack.set_policy(now_us, ignores_quorum=event.request.ignores_quorum)
+            self.lack.set_no_quorum_policy(now_us, ignores_quorum=event.request.ignores_quorum)
         return super().step(now_us, event)
 
     def _on_event(self, now_us: int, event: CorosyncInput) -> None:
@@ -184,7 +184,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 if any(node not in nodes for node in self._members.members_without_manager):
                     self._stopping_until_us = now_us + SHUTDOWN_GRACE_US
                 self._members.mark_lost_if_host_left_ring(nodes)
-                self._begin_agreement_round(now_us)
+                self._begin_membership_round(now_us)
             case QuorumReported():
                 self._on_quorum_report(now_us, event)
             case RingStatsReported():
@@ -221,10 +221,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         if self._round is not None:
             if self._partition_delay_until_us and now_us >= self._partition_delay_until_us:
                 self._partition_delay_until_us = 0
-                self._send_state(now_us)
+                self._multicast_state_when_ready(now_us)
             if now_us >= self._round_until_us:
                 self._round_until_us = now_us + self._times.state_ms * US_PER_MS
-                self._on_round_timeout()
+                self._on_membership_round_timeout()
             return
         if self.view is None or self._is_leaving:
             return
@@ -234,7 +234,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 self._members.on_ring_stall(now_us, self._times.heartbeat_interval_us)
             if not self._is_heartbeat_in_flight:
                 self._is_heartbeat_in_flight = True
-                echoes = tuple((int(node), sent_us) for node, sent_us in self._members.heartbeat_echoes())
+                echoes = tuple((int(node), sent_us) for node, sent_us in self._members.peer_heartbeat_times_to_echo())
                 self._multicast(Heartbeat(self._wire_view_id, now_us, self._count, echoes))
             # Corosync has not yet delivered this node's last heartbeat back to it.
             # Ask Corosync whether the Totem ring is stalled.
@@ -243,10 +243,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 self._out.append(QueryRingStats())
         if (lack := self.lack.take_due_warning(now_us)) is not None:
             self._out.append(LogReport(lack))
-        for node in self._members.take_overdue_members(now_us, self._times.silence_ms * US_PER_MS):
+        for node in self._members.take_members_to_declare_absent(now_us, self._times.silence_ms * US_PER_MS):
             self._multicast(ManagerMissing(self._wire_view_id, node))
 
-    def _on_round_timeout(self) -> None:
+    def _on_membership_round_timeout(self) -> None:
         assert self._round is not None
         silent = [process for process in self._round.awaited_processes if process != self._me]
         if not self._reports.is_complete:
@@ -280,9 +280,9 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                     # Its manager may still be running, and needs time to stop its resources.
                     if reason == CpgChangeReason.NODE_DOWN and self.last_heard.was_heard_since(node, now_us - SHUTDOWN_GRACE_US):
                         self._stopping_until_us = now_us + SHUTDOWN_GRACE_US
-        self._begin_agreement_round(now_us)
+        self._begin_membership_round(now_us)
 
-    def _begin_agreement_round(self, now_us: int) -> None:
+    def _begin_membership_round(self, now_us: int) -> None:
         if self._me not in self._processes:
             return
         text = repr((self._ring, self._ring_nodes, self._processes)).encode()
@@ -293,9 +293,9 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._round_until_us = now_us + self._times.state_ms * US_PER_MS
         self._state_sent_for = b""
         self._is_delay_logged = False
-        self._send_state(now_us)
+        self._multicast_state_when_ready(now_us)
 
-    def _send_state(self, now_us: int) -> None:
+    def _multicast_state_when_ready(self, now_us: int) -> None:
         """Multicast the State message with which this manager takes part in agreeing on the next membership view.
 
         Nothing is sent until votequorum has reported on the current Totem ring. Every member of the next view therefore knows
@@ -324,7 +324,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             )
         )
 
-    def _end_agreement_round(self, now_us: int) -> None:
+    def _end_membership_round_if_done(self, now_us: int) -> None:
         assert self._round is not None
         if self._me in self._round.excluded_processes:
             barred = warning("corosync.barred", "the others continued without this manager", "it did not answer in time")
@@ -332,17 +332,17 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._reset_group_state()
             self._out.append(RejoinGroup())
             return
-        if not self._round.is_over:
+        if not self._round.has_all_state_messages:
             return
         excluded, result = self._round.excluded_processes, self._round.result(self._ring_nodes)
         self._round = None
         if result.continues is None:
             self._install_new_view(now_us, result)
         else:
-            self._continue_view(now_us, result)
+            self._resume_existing_view(now_us, result)
         self._members.excluded = excluded
         self._beat_at_us = now_us
-        self._send_queued()
+        self._send_queued_messages()
 
     # ---- views ------------------------------------------------------------------------------------------------------
 
@@ -358,7 +358,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._begin_view(now_us, View(ViewId(seq, result.coordinator), members, joined, left, along), result)
         self._count = 0
 
-    def _continue_view(self, now_us: int, result: MembershipRoundResult) -> None:
+    def _resume_existing_view(self, now_us: int, result: MembershipRoundResult) -> None:
         """Resume the existing view after the members have agreed to keep it, and readmit the managers that have restarted."""
         assert result.continues is not None
         seq, coordinator = result.continues
@@ -392,7 +392,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._members.mark_manager_exited(node, now_us + self._times.grace_ms * US_PER_MS, len(result.processes))
         for node in result.absent:
             if node in result.away:
-                self._members.mark_absent(node, 0)
+                self._members.mark_manager_absent(node, 0)
         self._members.start_silence_timers(now_us)
         self._stable = 0
         self._acked_count = 0
@@ -420,7 +420,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
     def _on_quorum_report(self, now_us: int, report: QuorumReported) -> None:
         counts = self._reports.on_report(report)
         if self._round is not None:
-            self._send_state(now_us)
+            self._multicast_state_when_ready(now_us)
         # A loss of quorum is reported immediately.
         # A gain of quorum during a view change is reported later, together with the new view.
         if counts and (not report.quorate or self._round is None):
@@ -444,7 +444,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         try:
             frame = decode(data)
         except Malformed as bad:
-            self._count_malformed("corosync.malformed", f"messages that do not parse, now from node {process[0]}", bad)
+            self._report_malformed_message("corosync.malformed", f"messages that do not parse, now from node {process[0]}", bad)
             return
         self.last_heard.record_heard(process[0], now_us)
         if process == self._me:
@@ -456,12 +456,12 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         match frame:
             case State() if self._round is not None and frame.group == self._round.group:
                 self._round.on_state(process, frame)
-                self._end_agreement_round(now_us)
+                self._end_membership_round_if_done(now_us)
             case Exclude() if self._round is not None and frame.group == self._round.group:
                 self._round.exclude_processes(
                     [process for process in self._round.awaited_processes if process in frame.processes]
                 )
-                self._end_agreement_round(now_us)
+                self._end_membership_round_if_done(now_us)
             case _ if self._round is not None or self.view is None:
                 # Messages and heartbeats are ignored while this node has no view, and during a view change.
                 return
@@ -481,7 +481,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             assert is_next, "CPG keeps the order of one sender"
         parts = self._parts.setdefault(sender, [])
         parts.append(data.data)
-        if len(parts) > 1 + PAYLOAD_BYTES_MAX // SEGMENT_BYTES:
+        if len(parts) > 1 + PAYLOAD_BYTES_MAX // FRAME_PAYLOAD_BYTES_MAX:
             parts.clear()
             return
         if data.is_last:
@@ -490,7 +490,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._notify_client(Delivered(self._view_id, self._count, sender, payload))
             self._acknowledge_delivered()
         if sender == self._local:
-            self._send_queued()
+            self._send_queued_messages()
 
     def _acknowledge_delivered(self) -> None:
         """Record a delivered message, and tell the other members how many messages this node has received.
@@ -501,7 +501,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._report_stable_messages()
 
     def _report_stable_messages(self) -> None:
-        stable = self._members.stable_message_count()
+        stable = self._members.message_count_acked_by_all()
         if stable is not None and stable > self._stable:
             self._stable = stable
             self._notify_client(Stable(self._view_id, stable))
@@ -516,7 +516,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             self._multicast(Ack(self._wire_view_id, self._count))
 
     def _on_manager_missing(self, node: NodeId) -> None:
-        if self._members.mark_absent(node, self._count + 1):
+        if self._members.mark_manager_absent(node, self._count + 1):
             self._count += 1
             self._notify_client(ClientAbsent(self._view_id, self._count, node))
             self._acknowledge_delivered()
@@ -549,9 +549,9 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
 
     def _broadcast(self, payload: bytes) -> None:
         super()._broadcast(payload)
-        self._send_queued()
+        self._send_queued_messages()
 
-    def _send_queued(self) -> None:
+    def _send_queued_messages(self) -> None:
         if self.view is not None and self._round is None:
             for segment in self._outbox.next_segments():
                 self._multicast(Data(self._view_id, segment.number, segment.kind, segment.is_last, segment.data))

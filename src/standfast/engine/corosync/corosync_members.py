@@ -107,7 +107,7 @@ class MembershipRound:
         return tuple(p for p in self._processes if p not in self._excluded and p not in self._states)
 
     @property
-    def is_over(self) -> bool:
+    def has_all_state_messages(self) -> bool:
         """Return True if the round has a State message from every manager process that it still waits for."""
         return not self.awaited_processes and any(p not in self._excluded for p in self._processes)
 
@@ -220,7 +220,7 @@ class ViewMembers:
             if node in self._acked:
                 self._heard_us[node] = now_us
 
-    def mark_absent(self, node: NodeId, count: int) -> bool:
+    def mark_manager_absent(self, node: NodeId, count: int) -> bool:
         """Record that a member has announced the manager process of `node` as absent, so that nobody waits for it any more.
 
         `count` is the sequence number of that announcement. Return False if `node` was absent already or is not a member.
@@ -244,7 +244,7 @@ class ViewMembers:
         """Return, for each member whose manager has exited, the time at which that manager must be announced absent."""
         return (until_us for node, until_us in self._away.items() if node not in self.absent)
 
-    def take_overdue_members(self, now_us: int, silence_us: int) -> list[NodeId]:
+    def take_members_to_declare_absent(self, now_us: int, silence_us: int) -> list[NodeId]:
         """Return the members whose manager process this node must now announce as absent.
 
         A manager is overdue if it exited and has not come back in time, or if it has been silent for `silence_us`. The same
@@ -276,7 +276,7 @@ class ViewMembers:
         if node in self.absent and node not in self._away and count >= self.absent[node]:
             del self.absent[node]
 
-    def stable_message_count(self) -> int | None:
+    def message_count_acked_by_all(self) -> int | None:
         """Return how many messages every member has acknowledged, ignoring absent members. Return None if all are absent."""
         return min((count for node, count in self._acked.items() if node not in self.absent), default=None)
 
@@ -293,7 +293,7 @@ class ViewMembers:
         self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), echo_us)
         self.on_ack(node, count)
 
-    def heartbeat_echoes(self) -> list[tuple[NodeId, int]]:
+    def peer_heartbeat_times_to_echo(self) -> list[tuple[NodeId, int]]:
         """Return (node, send time of its latest heartbeat) for each peer, to be echoed in our next heartbeat."""
         return [(node, sent_us) for node, sent_us in sorted(self._sent_us.items()) if node != self._local]
 
@@ -428,7 +428,7 @@ class NoQuorumWarning:
         self.log_at_us: int | None = None
         self._ignores_quorum = False
 
-    def set_policy(self, now_us: int, *, ignores_quorum: bool) -> None:
+    def set_no_quorum_policy(self, now_us: int, *, ignores_quorum: bool) -> None:
         if ignores_quorum != self._ignores_quorum and self.report is not None and self.log_at_us is None:
             self.log_at_us = now_us
         self._ignores_quorum = ignores_quorum

@@ -79,7 +79,7 @@ class ClusterProtocolLevel:
 
         It may not while it hears a peer whose release is too old to join it, because that peer may already run every resource.
         """
-        return not self._links.hears_unsupported_release(now_us)
+        return not self._links.has_heard_peer_with_too_old_release(now_us)
 
     def require_level(self, level: int, feature: str) -> None:
         """Raise Refused if the cluster's protocol level is below `level`. `feature` names the feature that needs the level."""

@@ -62,8 +62,8 @@ RELOAD_TIMEOUT_US = 5 * US_PER_S
 RELOAD_CANCEL_RETRY_US = US_PER_S
 SETTING_DIGESTS_MAX = 8192
 SETTING_NAME_BYTES_MAX = 255
-REASON_BYTES_MAX = 1000
-FILE_BYTES_MAX = 512 * 1024
+REFUSAL_REASON_BYTES_MAX = 1000
+COROSYNC_CONF_BYTES_MAX = 512 * 1024
 FIRST_RELOAD_MESSAGE_TYPE = 32
 """The first of the message type numbers that are used for reloading corosync.conf. Operator commands use lower numbers.
 
@@ -163,7 +163,9 @@ class ConfigReloadProtocol:
         try:
             self._broadcast(
                 now_us,
-                _encode_text_message(_DROP, mine.number, f"no answer from {missing} within {RELOAD_TIMEOUT_US // US_PER_S} s"),
+                _encode_answer_or_cancellation(
+                    _DROP, mine.number, f"no answer from {missing} within {RELOAD_TIMEOUT_US // US_PER_S} s"
+                ),
             )
         except QueueFull:
             return  # The send queue is full, so the timer sends the cancellation of the reload again in a second.
@@ -258,7 +260,7 @@ class ConfigReloadProtocol:
 
     def _broadcast_reload_answer(self, now_us: int, reload: _PendingReload, refusal: str) -> None:
         try:
-            self._broadcast(now_us, _encode_text_message(_ANSWER, reload.number, refusal))
+            self._broadcast(now_us, _encode_answer_or_cancellation(_ANSWER, reload.number, refusal))
         except QueueFull:
             # The answer could not be sent because the send queue is full, so the requester's reload will time out.
             reload.draft = None
@@ -336,8 +338,8 @@ def _encode_reload_request(reload_id: int, digests: tuple[tuple[str, int], ...],
     return writer.done()
 
 
-def _encode_text_message(kind: int, reload_id: int, text: str) -> bytes:
-    return Writer().u8(kind).u64(reload_id).blob(text.encode()[:REASON_BYTES_MAX].decode(errors="ignore").encode()).done()
+def _encode_answer_or_cancellation(kind: int, reload_id: int, text: str) -> bytes:
+    return Writer().u8(kind).u64(reload_id).blob(text.encode()[:REFUSAL_REASON_BYTES_MAX].decode(errors="ignore").encode()).done()
 
 
 def _decode_reload_message(payload: bytes) -> tuple[int, int, tuple[tuple[str, int], ...], str, int]:
@@ -354,10 +356,10 @@ def _decode_reload_message(payload: bytes) -> tuple[int, int, tuple[tuple[str, i
         count = reader.u16("reload.marks", SETTING_DIGESTS_MAX)
         digests = tuple((reader.text("reload.name", SETTING_NAME_BYTES_MAX), reader.u64("reload.mark")) for _ in range(count))
         if kind == _CHANGE:
-            text = reader.text("reload.file", FILE_BYTES_MAX)
+            text = reader.text("reload.file", COROSYNC_CONF_BYTES_MAX)
             confirm_s = reader.u16("reload.confirm")
     else:
-        text = "".join(each if each.isprintable() else "?" for each in reader.text("reload.text", REASON_BYTES_MAX))
+        text = "".join(each if each.isprintable() else "?" for each in reader.text("reload.text", REFUSAL_REASON_BYTES_MAX))
     reader.end()
     return kind, number, digests, text, confirm_s
 
@@ -396,7 +398,7 @@ def why_nodelist_cannot_apply(
     replaced = [node for node in changed if node not in members]
     if len(new) - len(staying) + len(removed) + len(replaced) > 1:
         return "more than one node is added, removed or replaced"
-    if any(_configured_link_flags(node) != _configured_link_flags(config.local_node) for node in new.values()):
+    if any(_which_links_have_an_address(node) != _which_links_have_an_address(config.local_node) for node in new.values()):
         return "the number of links changes"
 
     running = [old[node] for node in (*removed, *replaced) if node in members or node in next_members]
@@ -434,7 +436,7 @@ def _nodes_by_id(nodes: tuple[NodeConfig, ...]) -> dict[NodeId, NodeConfig]:
     return {node.id: node for node in sorted(nodes, key=lambda node: node.id)}
 
 
-def _configured_link_flags(node: NodeConfig) -> tuple[bool, ...]:
+def _which_links_have_an_address(node: NodeConfig) -> tuple[bool, ...]:
     return tuple(address is not None for address in node.addresses)
 
 
@@ -470,7 +472,7 @@ class CorosyncConfVersions:
     def __init__(self, config: EngineConfig, quorum: VoteQuorum, output: StepOutput, stored_file: bytes | None) -> None:
         """Restore the version of the local corosync.conf from `stored_file`, the content of VERSION_FILE."""
         self.config = config
-        self.local_version = _read_version(stored_file)
+        self.local_version = _parse_conf_version_file(stored_file)
         self._committed_text = config.text
         """The text of corosync.conf as of the last final change. `local_version` is the version of this text.
 
@@ -530,7 +532,7 @@ class CorosyncConfVersions:
         """Forget which version of corosync.conf `node` has, because a new session means that its engine may have restarted."""
         self._matching_peers.pop(node, None)
 
-    def request_version(self, node: NodeId) -> None:
+    def ask_peer_for_conf_version(self, node: NodeId) -> None:
         """Ask `node` which version of corosync.conf it has, unless that version is known to match the local one.
 
         The question is sent along with a heartbeat.
@@ -634,7 +636,7 @@ def encode_conf_version_file(version: FileVersion, text: str) -> bytes:
     return f"{numbers}\n{sha256(text.encode()).hexdigest()}\n".encode()
 
 
-def version_matches_content(stored_file: bytes, content: bytes) -> bool:
+def is_version_file_for_conf(stored_file: bytes, content: bytes) -> bool:
     """Return True if `content` is the corosync.conf that `stored_file`, the content of VERSION_FILE, was written for.
 
     The check compares digests. Earlier releases stored no digest, and the result is then False.
@@ -642,7 +644,7 @@ def version_matches_content(stored_file: bytes, content: bytes) -> bool:
     return stored_file.splitlines()[1:] == [sha256(content).hexdigest().encode()]
 
 
-def _read_version(stored_file: bytes | None) -> FileVersion:
+def _parse_conf_version_file(stored_file: bytes | None) -> FileVersion:
     """Return the version of corosync.conf that is recorded in `stored_file`, the content of VERSION_FILE.
 
     If that file is missing or damaged, return the lowest version, so that corosync.conf is fetched from a peer again.

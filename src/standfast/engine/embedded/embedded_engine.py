@@ -19,7 +19,7 @@ from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, Cluster
 from standfast.engine.embedded.cluster_reload import VERSION_FILE, CorosyncConfVersions
 from standfast.engine.embedded.engine_settings import STRICT_TOKEN_PROTOCOL_LEVEL, EngineConfig, EngineTimeouts, NodelistIndex
 from standfast.engine.embedded.engine_status import build_engine_status, peer_display_names
-from standfast.engine.embedded.failure_detector import Detector, PeerState
+from standfast.engine.embedded.failure_detector import FailureDetector, PeerState
 from standfast.engine.embedded.graceful_leave import GracefulLeave
 from standfast.engine.embedded.impossible_claims import InvalidPacketFilter
 from standfast.engine.embedded.links.links import Links, Message
@@ -27,7 +27,7 @@ from standfast.engine.embedded.lost_nodes import LostNodeWatch
 from standfast.engine.embedded.manager_liveness import IdleConfirmationFilter, ManagerEvent, ManagerLiveness
 from standfast.engine.embedded.membership import AgreedView, Membership
 from standfast.engine.embedded.membership_lease import HeartbeatAckTracker, StallRecovery
-from standfast.engine.embedded.network_faults import KernelEvent, NetworkFaults
+from standfast.engine.embedded.network_faults import KernelEvent, NetworkFaultMonitor
 from standfast.engine.embedded.operator_requests import OperatorRequests
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.embedded.step_down import StepDownTimer
@@ -83,8 +83,8 @@ from standfast.engine.quorum_settings import (
     LOST_NODE_STOP_WAIT_US_MAX,
     QUORUM_FILE,
     PeerVotes,
+    encode_stored_quorum,
     load_stored_quorum_file,
-    write_stored_quorum,
 )
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
 
@@ -117,7 +117,7 @@ class Engine:
         self._output = StepOutput()
         self.level = ClusterProtocolLevel(config.newest_level, self._links, self._output, state_files.get(PROTOCOL_LEVEL_FILE))
 
-        self._detector = Detector(config.local, self._listed.peers, self._times, self._listed.names, self._output.log)
+        self._detector = FailureDetector(config.local, self._listed.peers, self._times, self._listed.names, self._output.log)
         self._hears_version = 0
         self._table = ReachabilityTable(me, self._listed.votes)
         self._membership = Membership(
@@ -145,7 +145,7 @@ class Engine:
         self._step_down = StepDownTimer(me.node)
         self._ignores_quorum = False
         self._timer_us: int | None = None
-        self._faults = NetworkFaults(self._output, self._links)
+        self._faults = NetworkFaultMonitor(self._output, self._links)
         self._claims = InvalidPacketFilter(self._output.log, self._listed.names)
         self._operator = OperatorRequests(config, me, self._quorum, self._ordering, self._output, self._files, self)
         self._record_handlers = self._build_record_handlers()
@@ -157,8 +157,8 @@ class Engine:
         for report in self._quorum.reports:
             self._output.log(report)
         self._detector.start(now_us)
-        self._client.start_attach_deadline(now_us)
-        self._lost.update_missing(now_us, self._listed.peers, ())
+        self._client.start_first_connection_timeout(now_us)
+        self._lost.update_missing_nodes(now_us, self._listed.peers, ())
         self._membership.start(now_us, self._output, self._times.listen_us)
         self._run_timers(now_us)
         return self._collect_effects(now_us, self._next_deadline_us())
@@ -180,7 +180,7 @@ class Engine:
             self._faults.on_kernel_event(now_us, event, self._listed, self._detector)
         elif isinstance(event, ThirdVoteAnswer):
             self.on_quorum_changed(self._third_vote.on_answer(now_us, event))
-            self._confirm_membership(now_us)
+            self._renew_membership_lease(now_us)
         elif isinstance(event, ConfirmedMembership):
             self.on_quorum_changed(self._quorum.skip_wait_for_all_after_crash(now_us, event))
         elif isinstance(event, LinkCheckResult):
@@ -218,7 +218,7 @@ class Engine:
 
     def _collect_effects(self, now_us: int, next_us: int) -> tuple[EngineEffect, ...]:
         effects: list[EngineEffect] = []
-        self._report_suspects_to_keeper()
+        self._report_silent_peers_to_keeper()
         # Most heartbeats produce no effects or records, so skip draining the output buffer when it is empty.
         if not self._output.is_empty:
             effects, records, spread, halt = self._output.drain()
@@ -234,7 +234,7 @@ class Engine:
             effects.append(SetTimer(next_us))
         return tuple(effects)
 
-    def _report_suspects_to_keeper(self) -> None:
+    def _report_silent_peers_to_keeper(self) -> None:
         """Tell the address keeper (the process that holds the failover IPs) whether a peer has fallen silent.
 
         The keeper then sends ARP probes for that peer's failover IPs before the peer is declared down. This happens only if
@@ -246,9 +246,9 @@ class Engine:
         """
         may_probe_early = self.times.has_early_takeover and (self._ignores_quorum or self._quorum.is_two_node)
         if may_probe_early and self._detector.has_suspects:
-            self._output.set_suspects(self._detector.early_probe_window_us, has_suspects=True)
+            self._output.report_suspected_peers(self._detector.early_arp_probe_window_us, has_suspects=True)
         else:
-            self._output.set_suspects(0, has_suspects=False)
+            self._output.report_suspected_peers(0, has_suspects=False)
 
     def _next_deadline_us(self) -> int:
         next_us = self._detector.next_deadline_us
@@ -317,7 +317,7 @@ class Engine:
         self._operator.run_timers(now_us)
         self._lost.run_timers(now_us, self._detector.peers, self._output)
         self._faults.run_timers(now_us, self._listed, self._detector, self._view, self._quorum)
-        self._confirm_membership(now_us)
+        self._renew_membership_lease(now_us)
 
     def _step_down_if_due(self, now_us: int) -> None:
         """Leave the cluster membership if too few members have recently acknowledged this node's heartbeats.
@@ -327,7 +327,7 @@ class Engine:
         not_before_us = self._stall.woke_us + self._times.listen_us
         if not self._step_down.is_due(now_us, self._detector.peers, self._listed.votes, self._votes_needed, not_before_us):
             return
-        if self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.is_leaving:
+        if self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave:
             # A node leaves the membership so that losing quorum stops its services.
             # With no-quorum-policy=ignore, with two_node or during a graceful leave, that would stop nothing, so stay.
             self._step_down.next_us = now_us + self._times.step_down_us
@@ -339,14 +339,14 @@ class Engine:
         self._sync_reachable_peers(now_us)
 
     def _send_heartbeat(self, now_us: int, node: NodeId, *, wants_answer: bool) -> None:
-        if self._graceful_leave.is_leaving:
+        if self._graceful_leave.has_announced_leave:
             return
         p = self._detector.peers[node]
         held_us = 0
         if p.echo_us:
             held_us = now_us - p.echo_at_us
         m = self._membership
-        self._files.request_version(node)
+        self._files.ask_peer_for_conf_version(node)
         self._stall.on_heartbeat_sent(now_us)
         beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest)
         self._output.send_on_all_links(node, beat)
@@ -387,7 +387,7 @@ class Engine:
             self._record_handlers[type(record)](now_us, sender, record)
             if self._stall.quarantine:
                 return
-        self._operator.run_commands(now_us)
+        self._operator.run_delivered_commands(now_us)
 
     def _build_record_handlers(self) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Return a table that maps each record type to the function that handles it."""
@@ -395,19 +395,19 @@ class Engine:
         output = self._output
         return {
             Heartbeat: self._on_heartbeat,
-            Entry: self._on_entry,
+            Entry: self._on_ordered_entry,
             Submit: lambda now_us, life, record: o.on_submit(now_us, output, life.node, record),
             Ack: self._on_ack,
             Progress: lambda _, __, record: o.on_progress(output, record),
             Fetch: lambda _, life, record: o.on_fetch(output, life.node, record),
-            Propose: self._on_propose,
+            Propose: self._on_view_proposal,
             Leaving: self._on_leaving,
             **self._files.record_handlers(),
-            **self._membership.record_handlers(output),
+            **self._membership.handlers_by_record_type(output),
             Gossip: self._on_gossip,
         }
 
-    def _on_entry(self, now_us: int, _: Incarnation, entry: Entry) -> None:
+    def _on_ordered_entry(self, now_us: int, _: Incarnation, entry: Entry) -> None:
         self._ordering.on_entry(now_us, self._output, entry)
         if self._membership.is_view_changing and self._ordering.is_recovery_complete:
             self._membership.on_recovery_complete(now_us, self._output)
@@ -417,8 +417,8 @@ class Engine:
             self._membership.mark_view_installed_on(sender.node)
         self._ordering.on_ack(now_us, self._output, sender.node, ack)
 
-    def _on_propose(self, now_us: int, sender: Incarnation, propose: Propose) -> None:
-        if not self._graceful_leave.is_leaving:
+    def _on_view_proposal(self, now_us: int, sender: Incarnation, propose: Propose) -> None:
+        if not self._graceful_leave.has_announced_leave:
             self._membership.on_propose(now_us, self._output, sender, propose)
 
     def _on_heartbeat(self, now_us: int, sender: Incarnation, heartbeat: Heartbeat) -> None:
@@ -442,7 +442,7 @@ class Engine:
             self._step_down.on_acknowledgement(sender.node, heartbeat.echo_us)
         if heartbeat.view == heartbeat.promised == self._membership.view and heartbeat.echo_us <= now_us:
             self._acknowledgements.on_heartbeat(sender.node, heartbeat)
-            self._confirm_membership(now_us)
+            self._renew_membership_lease(now_us)
 
     def _on_gossip(self, now_us: int, sender: Incarnation, gossip: Gossip) -> None:
         self._membership.on_gossip(now_us, self._output, sender, gossip)
@@ -480,8 +480,8 @@ class Engine:
         change. A change can take long, for example if a peer falls silent just after rejoining. The lease is therefore renewed
         first, as far as the old view allows.
         """
-        self._confirm_membership(now_us, is_last=True)
-        self._step_down.on_view_promised(now_us)
+        self._renew_membership_lease(now_us, is_last=True)
+        self._step_down.on_agreed_to_join_view(now_us)
         return self._ordering.freeze_delivery()
 
     def held(self) -> int:
@@ -497,7 +497,7 @@ class Engine:
         levels = [self._links.peer_protocol_level(node) for node in nodes if node != self._me.node]
         if min([self.level.newest, *levels]) < STRICT_TOKEN_PROTOCOL_LEVEL:
             return self._quorum.votes_to_announce()
-        stopping_us = max(0, self._lost.all_services_stopped_by_us(self._detector.peers, nodes) - now_us)
+        stopping_us = max(0, self._lost.missing_nodes_stop_deadline_us(self._detector.peers, nodes) - now_us)
         return replace(
             self._quorum.votes_to_announce(), handover=replace(handover, stopping_us=min(stopping_us, LOST_NODE_STOP_WAIT_US_MAX))
         )
@@ -536,25 +536,25 @@ class Engine:
             self._lost.on_views_merged(now_us)
         stopping_us = max((votes.handover.stopping_us for votes in told.values() if votes.handover), default=0)
         self._lost.record_lost_node_stop_time(now_us, stopping_us)
-        self._report_view(self._view)
+        self._report_view_to_manager(self._view)
 
         self._step_down.on_view_installed(now_us, members)
-        self._lost.update_missing(now_us, self._listed.peers, members)
+        self._lost.update_missing_nodes(now_us, self._listed.peers, members)
         self._files.on_view_installed(installed.id, members)
         self._ordering.install(now_us, output, installed.id, members)
         if self._client.is_absent:
             # A new membership view forgets which nodes lack a resource manager, so tell the peers again that this node does.
             self._announce_manager_absent(now_us)
-        self._confirm_membership(now_us)
+        self._renew_membership_lease(now_us)
 
-    def _report_view(self, view: View) -> None:
+    def _report_view_to_manager(self, view: View) -> None:
         names = tuple(self._listed.names.items())
-        until_us = self._lost.all_services_stopped_by_us(self._detector.peers, view.members)
+        until_us = self._lost.missing_nodes_stop_deadline_us(self._detector.peers, view.members)
         self._output.notify_client(ViewInstalled(view, self._quorum.current_quorum, names, until_us))
 
     # ---- membership confirmation ----------------------------------------------------------------------------------
 
-    def _confirm_membership(self, now_us: int, *, is_last: bool = False) -> None:
+    def _renew_membership_lease(self, now_us: int, *, is_last: bool = False) -> None:
         """Renew the membership lease, which lets this node keep its failover IPs, by sending MembershipConfirmed.
 
         A renewal that would barely extend the lease is normally skipped. It is still sent if `is_last` is True or a peer has
@@ -562,7 +562,7 @@ class Engine:
         """
         view = self._view
         m = self._membership
-        if view is None or m.is_view_changing or self._stall.is_waiting_for_peers or self._graceful_leave.is_leaving:
+        if view is None or m.is_view_changing or self._stall.is_waiting_for_peers or self._graceful_leave.has_announced_leave:
             return
         if len(view.members) == 1 and self._stall.has_stalled_recently(now_us) and self._detector.hears:
             # This node was stalled, and can reach a peer that is not in its membership view.
@@ -572,7 +572,7 @@ class Engine:
         evidence = self._acknowledgements
         lease_us = self._times.lease_us
         is_last = is_last or self._detector.has_suspects
-        if not evidence.extends_lease_enough(now_us, now_us + lease_us, lease_us, is_last=is_last):
+        if not evidence.is_lease_extension_worth_sending(now_us, now_us + lease_us, lease_us, is_last=is_last):
             # Skip the renewal: the last one was so recent that this one would barely extend the membership lease.
             return
 
@@ -581,14 +581,14 @@ class Engine:
         third_us = self._third_vote.confirmation_limit_us(now_us)
         if third_us is not None:
             until_us = min(until_us, third_us)
-        if evidence.extends_lease_enough(now_us, until_us, lease_us, is_last=is_last):
+        if evidence.is_lease_extension_worth_sending(now_us, until_us, lease_us, is_last=is_last):
             evidence.confirmed_until_us = until_us
-            self._send_confirmation(now_us, MembershipConfirmed(until_us, self._times.grace_us))
+            self._send_lease_renewal(now_us, MembershipConfirmed(until_us, self._times.grace_us))
 
-    def _send_confirmation(self, now_us: int, confirmation: MembershipConfirmed) -> None:
+    def _send_lease_renewal(self, now_us: int, confirmation: MembershipConfirmed) -> None:
         owed_since_us = self._confirmation_filter.on_confirmation(now_us, self._output.client_event_count)
         if owed_since_us is None:
-            self._output.confirm_to_keeper_only(confirmation)
+            self._output.confirm_membership_to_keeper(confirmation)
             return
         self._output.notify_client(confirmation)
         if self._client.is_attached:
@@ -605,18 +605,18 @@ class Engine:
                 self._output.has_client = True
                 self._third_vote.on_manager_attached()
                 if (v := self._view) is not None:
-                    self._report_view(View(v.id, v.members, v.members, (), v.transitional, v.came_from, v.level))
+                    self._report_view_to_manager(View(v.id, v.members, v.members, (), v.transitional, v.came_from, v.level))
                     for node in [n for n in self._ordering.absent if n != self._me.node]:
                         self._output.notify_client(ClientAbsent(v.id, 0, node))
                 self._lost.on_manager_attached(self._output, is_wanted=wants_lost)
                 self._acknowledgements.confirmed_until_us = 0
-                self._confirm_membership(now_us)
+                self._renew_membership_lease(now_us)
             case Broadcast(payload):
                 if refusal := self._ordering.outbox.try_enqueue(payload):
                     self._output.log(refusal)
                 else:
                     self._ordering.send_queued_segments(now_us, self._output)
-                self._operator.run_commands(now_us)
+                self._operator.run_delivered_commands(now_us)
             case Alive(ignores_quorum):
                 self._ignores_quorum = ignores_quorum
                 self._faults.set_quorum_policy(ignores_quorum=ignores_quorum)
@@ -646,7 +646,7 @@ class Engine:
         self._listed = NodelistIndex(config)
         self._links.set_nodelist(now_us, config.links())
         self._detector.set_nodelist(self._listed.peers, self._listed.names)
-        self._lost.update_missing(now_us, self._listed.peers, self.members())
+        self._lost.update_missing_nodes(now_us, self._listed.peers, self.members())
         self._claims.names = self._listed.names
         self._table.set_nodelist(self._listed.votes)
         self._membership.configured = tuple(self._listed.votes)
@@ -685,7 +685,7 @@ class Engine:
         remember = self._quorum.persistent_state()
         if remember != self._stored_quorum:
             self._stored_quorum = remember
-            self._output.persist_file(QUORUM_FILE, write_stored_quorum(remember))
+            self._output.persist_file(QUORUM_FILE, encode_stored_quorum(remember))
 
     # ---- leaving --------------------------------------------------------------------------------------------------
 

@@ -69,7 +69,7 @@ TIMER_JITTER_US_MAX = 2 * US_PER_MS
 ACK_AGE_HEARTBEATS_MAX = 2
 """On a healthy network, the last heartbeat that a peer has acknowledged was sent at most this many heartbeat intervals ago."""
 
-CONFIRMATIONS_PER_LEASE = 5
+RENEWALS_PER_LEASE = 5
 """How many times a node renews its membership lease within one lease duration.
 
 The value leaves enough of the lease to survive a pause of one second and recover from it (ADR 0018). With the defaults, the
@@ -266,23 +266,23 @@ class EngineTimeouts:
             # This node then declares a silent peer down before its own failover IPs expire.
             grace_us = 0
         configured_us = self.lease_ms * US_PER_MS
-        lease_us = max(configured_us, self.bound_us_min + self.ack_age_us)
+        lease_us = max(configured_us, self.bound_us_min + self.healthy_ack_age_us_max)
         if grace_us:
             lease_us = max(lease_us, LEASE_MS * US_PER_MS + grace_us)
-        answered_us = lease_us - self.ack_age_us
-        last_confirmation_us = answered_us - min(lease_us // CONFIRMATIONS_PER_LEASE, US_PER_S)
-        frozen_us = max(self.bound_us_max, min(self.bound_us_max * 3 // 2, configured_us - self.ack_age_us))
+        answered_us = lease_us - self.healthy_ack_age_us_max
+        last_confirmation_us = answered_us - min(lease_us // RENEWALS_PER_LEASE, US_PER_S)
+        frozen_us = max(self.bound_us_max, min(self.bound_us_max * 3 // 2, configured_us - self.healthy_ack_age_us_max))
         self._store_derived_timeouts(
             grace_us=grace_us,
             lease_us=lease_us,
-            learned_us_max=max(self.bound_us_min, min(self.bound_us_max, configured_us - self.ack_age_us)),
+            learned_us_max=max(self.bound_us_min, min(self.bound_us_max, configured_us - self.healthy_ack_age_us_max)),
             frozen_us_max=min(frozen_us, answered_us),
             restart_us_max=max(self.bound_us_min, min(self.restart_ms * US_PER_MS, self.bound_us_max, last_confirmation_us)),
         )
 
     def _derive_takeover_times(self) -> None:
         step_down_us = max(self.bound_us_max, self.bound_us_min + STEP_DOWN_MARGIN_HEARTBEATS * self.heartbeat_us)
-        frozen_step_down_us = max(step_down_us, self.frozen_us_max + self.ack_age_us)
+        frozen_step_down_us = max(step_down_us, self.frozen_us_max + self.healthy_ack_age_us_max)
         frozen_takeover_us = with_drift_margin_us(frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US
         fencing_us = max(FENCING_SILENCE_US_MIN, frozen_takeover_us)
         self._store_derived_timeouts(
@@ -295,7 +295,7 @@ class EngineTimeouts:
         )
 
     @property
-    def ack_age_us(self) -> int:
+    def healthy_ack_age_us_max(self) -> int:
         """Return the longest time since this node sent its last acknowledged heartbeat that is normal on a healthy network."""
         return ACK_AGE_HEARTBEATS_MAX * self.heartbeat_us
 
@@ -310,8 +310,8 @@ class EngineTimeouts:
     def check(self) -> None:
         assert self.bound_us_min <= self.learned_us_max <= self.frozen_us_max
         assert self.bound_us_min <= self.restart_us_max <= self.frozen_us_max
-        assert self.frozen_us_max + self.ack_age_us <= self.lease_us
-        assert self.bound_us_min + self.ack_age_us < self.step_down_us <= self.frozen_step_down_us
+        assert self.frozen_us_max + self.healthy_ack_age_us_max <= self.lease_us
+        assert self.bound_us_min + self.healthy_ack_age_us_max < self.step_down_us <= self.frozen_step_down_us
         assert with_drift_margin_us(self.step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.takeover_us
         assert with_drift_margin_us(self.frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
         assert self.takeover_us <= self.frozen_takeover_us <= self.fencing_us <= self.fencing_us_max

@@ -7,7 +7,7 @@ from collections.abc import Container, Mapping
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Severity
 from standfast.engine.embedded.engine_settings import EngineConfig
-from standfast.engine.embedded.failure_detector import Detector
+from standfast.engine.embedded.failure_detector import FailureDetector
 from standfast.engine.embedded.links.links import Links
 from standfast.engine.engine_contract import EngineStatus, NetworkFault, PeerStatus, Quorum, View
 from standfast.engine.engine_effects import (
@@ -24,7 +24,7 @@ def build_engine_status(
     *,
     view: View | None,
     quorum: Quorum,
-    detector: Detector,
+    detector: FailureDetector,
     links: Links,
     votes: Mapping[NodeId, int],
     client_attached: bool,
@@ -78,7 +78,7 @@ def _local_status(node: NodeConfig, name: str, members: tuple[NodeId, ...], vote
 
 
 def _peer_status(
-    now_us: int, node: NodeConfig, members: tuple[NodeId, ...], detector: Detector, links: Links, votes: int
+    now_us: int, node: NodeConfig, members: tuple[NodeId, ...], detector: FailureDetector, links: Links, votes: int
 ) -> PeerStatus:
     p = detector.peers[node.id]
     shown = tuple(
@@ -103,12 +103,12 @@ def _peer_status(
         rtt_us=p.rtt_us,
         lost_ms=lost_ms,
         level=links.advertised_protocol_level(node.id),
-        mtus=tuple(h.carries_bytes and h.carries_bytes + _header_bytes(h.address[0]) for h in links.health(node.id)),
+        mtus=tuple(h.carries_bytes and h.carries_bytes + _ip_udp_header_bytes(h.address[0]) for h in links.health(node.id)),
         probation_ms=p.hold_down_left_us(now_us) // US_PER_MS,
     )
 
 
-def _header_bytes(address: str) -> int:
+def _ip_udp_header_bytes(address: str) -> int:
     """Return the combined size in bytes of the IP and UDP headers for `address`."""
     if ":" in address:
         return 48

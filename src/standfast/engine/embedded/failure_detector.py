@@ -89,7 +89,7 @@ FLAPPING_WINDOW_US = 60 * US_PER_S
 """A peer that is lost again within this time of rejoining is flapping. Staying up this long resets its count of losses."""
 
 
-EARLY_PROBE_ROUND_TRIPS_MIN = 4
+EARLY_ARP_PROBE_ROUND_TRIPS_MIN = 4
 """How many network round trips must fit between suspecting a silent peer and declaring it down, to allow early ARP probes.
 
 Early probes check in that time whether the peer's failover IPs are still in use, which shortens the takeover. With fewer round
@@ -124,7 +124,7 @@ The ratio is below one half, because a peer that considers this node down sends 
 """
 
 
-class Detector:
+class FailureDetector:
     """The failure detector, which decides for each peer of this node whether it is reachable.
 
     `hears` is the sorted list of reachable peers, and `version` is incremented whenever that list changes. Invariant: `hears`
@@ -174,7 +174,7 @@ class Detector:
         if p.state is old_state and old_boot == boot:
             return
 
-        self._update_reachable()
+        self._update_reachable_peers()
         if (
             p.state is not PeerState.HELD
             or p.hold_down.needed_us < LOGGED_HOLD_DOWN_US_MIN
@@ -215,14 +215,14 @@ class Detector:
         if silence.stalled_us < self._times.suspect_us or silence.may_be_arp_queue_delay:
             self._log(notice("engine.silence-ended", what, "none of its packets arrived"))
             return
-        self._adapt_to_stall(now_us, silence.lasted_us - self._times.heartbeat_us)
+        self._raise_timeouts_after_stall(now_us, silence.lasted_us - self._times.heartbeat_us)
         why = f"it was not running for at least {_format_duration(silence.stalled_us)}: is its host overcommitted?"
         remedy = "give its virtual machine more CPU time"
         if silence.lasted_us > self._times.learned_us_max:
             remedy += ", or raise token in corosync.conf"
         self._log(warning("engine.peer-stalled", what, why, remedy))
 
-    def _adapt_to_stall(self, now_us: int, stall_us: int) -> None:
+    def _raise_timeouts_after_stall(self, now_us: int, stall_us: int) -> None:
         """Raise the timeouts of all peers after a stall of any host, because guests of one hypervisor tend to stall together."""
         if stall_us <= self._times.learned_us_max:
             for p in self.peers.values():
@@ -251,7 +251,7 @@ class Detector:
         p.ended_boot = p.boot or p.ended_boot
         p.has_left = True
         p.on_event(now_us, PeerEvent.GONE)
-        self._update_reachable()
+        self._update_reachable_peers()
 
     def on_port_closed(self, now_us: int, node: NodeId) -> None:
         """Record an ICMP report that the UDP port of `node` is closed."""
@@ -276,7 +276,7 @@ class Detector:
         """Switch to a new nodelist, keeping the state of the peers that remain in it."""
         self._names = names
         self.peers = {node: self.peers.get(node) or Peer(node, self._times) for node in sorted(peers)}
-        self._update_reachable()
+        self._update_reachable_peers()
 
     def compensate_for_local_stall(self, now_us: int, stall_us: int) -> None:
         """Adjust the timeouts after this process was not running for `stall_us`.
@@ -284,7 +284,7 @@ class Detector:
         That time does not count as silence of the peers. Their timeouts are also raised, because they may stall in the same
         way.
         """
-        self._adapt_to_stall(now_us, stall_us)
+        self._raise_timeouts_after_stall(now_us, stall_us)
         for p in self.peers.values():
             if p.has_answered_ping:
                 # Move both times, so that the answer still counts as later than the last packet from the peer.
@@ -315,7 +315,7 @@ class Detector:
             if p.state is PeerState.SUSPECT:
                 p.expired_timeout_us = now_us - p.heard_us
                 p.on_event(now_us, PeerEvent.SILENT)
-        self._update_reachable()
+        self._update_reachable_peers()
 
     @property
     def has_suspects(self) -> bool:
@@ -326,7 +326,7 @@ class Detector:
         return False
 
     @property
-    def early_probe_window_us(self) -> int:
+    def early_arp_probe_window_us(self) -> int:
         """Return how long a silent peer's failover IPs can be probed by ARP before the peer is declared down.
 
         This is the minimum peer timeout, less the silence after which a peer is suspect. Return 0 if the network's round-trip
@@ -334,7 +334,7 @@ class Detector:
         """
         window_us = self._times.bound_us_min - self._times.suspect_us
         rtt_us = max((p.rtt_us for p in self.peers.values() if p.is_reachable), default=0)
-        return window_us if window_us >= EARLY_PROBE_ROUND_TRIPS_MIN * rtt_us else 0
+        return window_us if window_us >= EARLY_ARP_PROBE_ROUND_TRIPS_MIN * rtt_us else 0
 
     @property
     def next_deadline_us(self) -> int:
@@ -378,10 +378,10 @@ class Detector:
             elif is_beat and (p.state is not PeerState.ABSENT or self._ticks % DOWN_PEER_HEARTBEAT_DIVISOR == 1):
                 out.append((p.node, False))
         if is_any_peer_late:
-            self._update_reachable()
+            self._update_reachable_peers()
         return out
 
-    def _update_reachable(self) -> None:
+    def _update_reachable_peers(self) -> None:
         counted = [p for p in self.peers.values() if p.state is PeerState.ALIVE or p.state is PeerState.SUSPECT]
         hears = tuple([Incarnation(p.node, p.boot) for p in counted])
         if hears != self.hears:
@@ -471,7 +471,7 @@ class _SilenceMeasurement:
 
 
 @dataclass(slots=True, eq=False)
-class HoldDown:
+class HoldDownPeriod:
     """The waiting period during which a peer that was lost must stay reachable before it may rejoin.
 
     After its first loss, a peer normally rejoins immediately. If it was lost again soon after returning, it must be stable for
@@ -560,7 +560,7 @@ class Peer:
     probe_us: int | None = None
     echo_us: int = 0
     echo_at_us: int = 0
-    hold_down: HoldDown = field(default_factory=HoldDown)
+    hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
     pinged_us: int = 0
     ping_answered_us: int = 0
     refused_us: int | None = None
@@ -643,7 +643,7 @@ class Peer:
                 if self.hold_down.is_over(now_us, self.times.heartbeat_us):
                     self._mark_alive(now_us)
             case PeerState.ABSENT, PeerEvent.HEARD:
-                self._on_first_packet(now_us)
+                self._on_first_packet_after_absence(now_us)
             case PeerState.ALIVE, PeerEvent.LATE:
                 self.state = PeerState.SUSPECT
                 self.probe_us = now_us
@@ -670,7 +670,7 @@ class Peer:
                 self.probe_us = None
                 self.refused_us = None
 
-    def _on_first_packet(self, now_us: int) -> None:
+    def _on_first_packet_after_absence(self, now_us: int) -> None:
         """Handle the first packet from a peer that was down.
 
         The peer counts as reachable at once, unless it is flapping. In that case it must first prove stable for a while.

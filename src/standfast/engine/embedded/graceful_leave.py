@@ -32,7 +32,7 @@ class GracefulLeave:
         return self._flush_us is not None
 
     @property
-    def is_leaving(self) -> bool:
+    def has_announced_leave(self) -> bool:
         """Return True once the leave has been announced. From then on this node takes no part in the cluster."""
         return self._goodbye_us is not None
 

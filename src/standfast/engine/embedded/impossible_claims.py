@@ -150,9 +150,9 @@ def _why_record_is_invalid(sender: Incarnation, record: Record, membership: Memb
             stranger = f"a view with node {strangers[0]}, which the nodelist does not have" if strangers else ""
             return _wrong_coordinator_error("a view", view, sender) or _view_number_error(view.seq, membership) or stranger
         case Recover(id=view, old=old, cut=cut):
-            return _wrong_coordinator_error("a cut", view, sender) or _entry_number_error(old, cut, membership, last_seq)
+            return _wrong_coordinator_error("a cut", view, sender) or _sequence_number_error(old, cut, membership, last_seq)
         case Accept(id=view, old=old, held=theirs):
-            return _view_number_error(view.seq, membership) or _entry_number_error(old, theirs, membership, last_seq)
+            return _view_number_error(view.seq, membership) or _sequence_number_error(old, theirs, membership, last_seq)
         case Refuse(promised=promised):
             return _view_number_error(promised.seq, membership)
         case Gossip(rows=rows):
@@ -174,7 +174,7 @@ def _wrong_coordinator_error(record_kind: str, view: ViewId, sender: Incarnation
     return ""
 
 
-def _entry_number_error(old_view: ViewId, claimed_seq: int, membership: Membership, local_seq: int) -> str:
+def _sequence_number_error(old_view: ViewId, claimed_seq: int, membership: Membership, local_seq: int) -> str:
     """Return an error text if a peer claims a message sequence number that it cannot have reached, and "" otherwise.
 
     The peer claims `claimed_seq` in the view `old_view`, and this node has reached `local_seq`. Flow control keeps a

@@ -62,7 +62,7 @@ class LostNodeWatch:
         self._last_reported = None
         self._notify_manager(output)
 
-    def update_missing(self, now_us: int, peers: Sequence[NodeId], members: Sequence[NodeId]) -> None:
+    def update_missing_nodes(self, now_us: int, peers: Sequence[NodeId], members: Sequence[NodeId]) -> None:
         """Update the set of missing nodes after a change of the view or the nodelist."""
         missing_us = {node: self._missing_us.get(node, now_us) for node in peers if node not in members}
         if any(node not in self._missing_us for node in missing_us):
@@ -89,7 +89,7 @@ class LostNodeWatch:
         """
         self._handover_until_us = now_us + stopping_us if stopping_us else 0
 
-    def all_services_stopped_by_us(self, peers: Mapping[NodeId, Peer], members: Sequence[NodeId]) -> int:
+    def missing_nodes_stop_deadline_us(self, peers: Mapping[NodeId, Peer], members: Sequence[NodeId]) -> int:
         """Return the time, in microseconds, by which all missing nodes will have stopped their services on their own.
 
         That assumes that those nodes are merely isolated. Return 0 if no node is missing.
@@ -97,9 +97,9 @@ class LostNodeWatch:
         missing = [p for node, p in peers.items() if node not in members and node not in self._left]
         if not missing:
             return 0
-        return max(self._handover_until_us, *map(self._services_stopped_by_us, missing))
+        return max(self._handover_until_us, *map(self._peer_stop_deadline_us, missing))
 
-    def _services_stopped_by_us(self, peer: Peer) -> int:
+    def _peer_stop_deadline_us(self, peer: Peer) -> int:
         """Return the time by which the missing node `peer` will have stopped its services, or 0 if that is unknown.
 
         The time is a fixed delay after the peer's last packet. But if another partition has merged with this one since then,
@@ -127,7 +127,7 @@ class LostNodeWatch:
         for node in self._missing_us:
             if node in self._lost or node not in peers:
                 continue
-            times.append(self._counts_as_lost_at_us(peers[node]))
+            times.append(self._earliest_fencing_time_us(peers[node]))
         if self._needs_link_checks(peers):
             times.append(self._next_check_us)
         return min(times, default=None)
@@ -141,7 +141,7 @@ class LostNodeWatch:
             return
         if not self._missing_us and not self._settled_us and self._last_reported == _NOTHING_LOST:
             return  # Nothing is missing and nothing needs reporting. Return early, because this runs for every heartbeat.
-        lost = tuple(node for node in self._missing_us if node in peers and now_us >= self._counts_as_lost_at_us(peers[node]))
+        lost = tuple(node for node in self._missing_us if node in peers and now_us >= self._earliest_fencing_time_us(peers[node]))
         is_more = any(node not in self._lost for node in lost)
         self._lost = lost
         if any(p.is_reachable for p in peers.values()):
@@ -180,7 +180,7 @@ class LostNodeWatch:
         is_open = bool(self.cut_off) or any(node not in self._lost for node in self._missing_us if node in peers)
         return is_open and not any(p.is_reachable for p in peers.values())
 
-    def _counts_as_lost_at_us(self, peer: Peer) -> int:
+    def _earliest_fencing_time_us(self, peer: Peer) -> int:
         since_us = self._missing_us[peer.node]
         if peer.node in self._left:
             return since_us

@@ -58,7 +58,7 @@ class ManagerLiveness:
     """Detects that the local manager process has crashed, hangs or never starts.
 
     Invariant: a deadline is set exactly while the engine is waiting for the manager. It may be waiting for the first
-    connection (after `start_attach_deadline`), for a reconnection, or for the reply to a membership confirmation.
+    connection (after `start_first_connection_timeout`), for a reconnection, or for the reply to a membership confirmation.
     """
 
     def __init__(self, times: EngineTimeouts) -> None:
@@ -115,7 +115,7 @@ class ManagerLiveness:
             why = f"the others wait for it for up to {wait_s} s"
             log(notice("engine.manager-restarts", "the manager is being restarted", why))
 
-    def start_attach_deadline(self, now_us: int) -> None:
+    def start_first_connection_timeout(self, now_us: int) -> None:
         """Start the timeout for the manager's first connection, so that peers do not wait forever if it never starts."""
         self.deadline_us = now_us + self.times.manager_start_ms * US_PER_MS
 

@@ -79,7 +79,7 @@ proposal succeed.
 """
 
 GOSSIP_INTERVAL_US_MIN = 20 * US_PER_MS
-GOSSIP_REPEAT_US = 50 * US_PER_MS
+GOSSIP_PER_PEER_INTERVAL_US = 50 * US_PER_MS
 UNCHANGED_GOSSIP_INTERVAL_US = 1_000 * US_PER_MS
 GOSSIP_IN_PROPOSAL_NODES_MAX = 8
 """The largest cluster in which the reachability table (which node hears which) accompanies a view proposal at once.
@@ -205,7 +205,7 @@ class Membership:
         self._consider_us = self._alone_us
         self._reserve_view_number(output, self.seq + 1)
 
-    def record_handlers(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
+    def handlers_by_record_type(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Return the function that handles each type of view change message: Accept, Refuse, Recover, Ready and Install."""
         return {
             Accept: lambda now_us, life, record: self.on_accept(now_us, output, life, record),
@@ -236,7 +236,7 @@ class Membership:
             return
         known = {life.node: life.boot for life in reachable_peers}
         self._peers = {node: at for node, at in self._peers.items() if known.get(node) == at[0]}
-        self._gossip(now_us, output)
+        self._gossip_to_reachable_peers(now_us, output)
         self.propose_view_if_needed(now_us, output)
 
     def on_heartbeat(self, now_us: int, output: StepOutput, sender: Incarnation, heartbeat: Heartbeat) -> None:
@@ -289,7 +289,7 @@ class Membership:
         if self.table.merge(gossip, sender):
             self.propose_view_if_needed(now_us, output)
 
-    def _gossip(self, now_us: int, output: StepOutput) -> None:
+    def _gossip_to_reachable_peers(self, now_us: int, output: StepOutput) -> None:
         if now_us - self._gossiped_us < GOSSIP_INTERVAL_US_MIN:
             self._gossip_us = self._gossiped_us + GOSSIP_INTERVAL_US_MIN
             return
@@ -306,7 +306,7 @@ class Membership:
         """
         at_us, mine_then, theirs_then = self._gossiped_to.get(node, (-UNCHANGED_GOSSIP_INTERVAL_US, 0, 0))
         is_same = (mine_then, theirs_then) == (self.table.digest, peer_digest)
-        interval_us = UNCHANGED_GOSSIP_INTERVAL_US if is_same else GOSSIP_REPEAT_US
+        interval_us = UNCHANGED_GOSSIP_INTERVAL_US if is_same else GOSSIP_PER_PEER_INTERVAL_US
         if now_us - at_us < interval_us:
             return
         self._gossiped_to[node] = now_us, self.table.digest, peer_digest
@@ -462,9 +462,9 @@ class Membership:
                 output.send(laggard, Recover(proposal.id, old, cut, holder))
             elif self._engine.fetch_missing_entries(now_us, output, cut, holder):
                 proposal.ready[laggard] = True
-        self._finish_proposal(now_us, output)
+        self._install_proposed_view_if_ready(now_us, output)
 
-    def _finish_proposal(self, now_us: int, output: StepOutput) -> None:
+    def _install_proposed_view_if_ready(self, now_us: int, output: StepOutput) -> None:
         proposal = self._proposal
         if proposal is None or proposal.members_yet_to_accept or proposal.members_missing_entries():
             return
@@ -486,7 +486,7 @@ class Membership:
         proposal = self._proposal
         if proposal is not None and ready.id == proposal.id and sender in proposal.members:
             proposal.ready[sender.node] = True
-            self._finish_proposal(now_us, output)
+            self._install_proposed_view_if_ready(now_us, output)
 
     def on_refuse(self, now_us: int, refuse: Refuse) -> None:
         """Handle a member's refusal of this node's view proposal.
@@ -545,7 +545,7 @@ class Membership:
                 output.send(self.promised.coordinator, Ready(self.promised))
         elif self._proposal is not None:
             self._proposal.ready[self.me.node] = True
-            self._finish_proposal(now_us, output)
+            self._install_proposed_view_if_ready(now_us, output)
 
     def _on_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: Install) -> None:
         """Begin the new view, as the coordinator orders in `install`, the last message of a view change.
@@ -584,7 +584,7 @@ class Membership:
     def run_timers(self, now_us: int, output: StepOutput) -> None:
         """Run expired timers: send deferred gossip, retransmit unanswered records, and reconsider a postponed proposal."""
         if self._gossip_us is not None and now_us >= self._gossip_us:
-            self._gossip(now_us, output)
+            self._gossip_to_reachable_peers(now_us, output)
         if self._repeat_us is not None and now_us >= self._repeat_us:
             self._repeat_us = None
             if self._proposal is not None:

@@ -31,7 +31,7 @@ from collections.abc import Mapping, Sequence
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, error, warning
-from standfast.engine.embedded.engine_settings import CONFIRMATIONS_PER_LEASE, STALL_THRESHOLD_US, EngineTimeouts
+from standfast.engine.embedded.engine_settings import RENEWALS_PER_LEASE, STALL_THRESHOLD_US, EngineTimeouts
 from standfast.engine.packet_format import Heartbeat
 
 
@@ -59,7 +59,7 @@ class HeartbeatAckTracker:
         if node in self._acked_us:
             self._acked_us[node] = max(self._acked_us[node], heartbeat.echo_us)
 
-    def extends_lease_enough(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
+    def is_lease_extension_worth_sending(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
         """Return True if extending the membership lease to `until_us` gains enough time to be worth telling the manager.
 
         The gain must be at least a fifth of the lease duration `lease_us`. One second is always enough, because the process
@@ -67,7 +67,7 @@ class HeartbeatAckTracker:
         follow.
         """
         more_us = until_us - self.confirmed_until_us
-        return until_us > now_us and more_us > 0 and (is_last or more_us >= min(lease_us // CONFIRMATIONS_PER_LEASE, US_PER_S))
+        return until_us > now_us and more_us > 0 and (is_last or more_us >= min(lease_us // RENEWALS_PER_LEASE, US_PER_S))
 
     def lease_start_us(self, now_us: int, votes: Mapping[NodeId, int], votes_needed: int) -> int:
         """Return the time from which the membership lease runs.
@@ -119,7 +119,7 @@ During that time, a node that is alone in its view but hears a peer does not ren
 nodes are in one view.
 """
 
-RESTORE_QUARANTINE_US = 30 * US_PER_S
+SILENCE_AFTER_SNAPSHOT_RESTORE_US = 30 * US_PER_S
 """How long a host that was restored from a memory snapshot sends nothing to its peers.
 
 The restored host's data is outdated. Its silence lets a host with newer data take over the services.
@@ -224,10 +224,9 @@ class StallRecovery:
         for since_us, until_us in (*self._silences, (self._sent_us, heartbeat.echo_us + 1)):
             if since_us < heartbeat.echo_us < until_us:
                 what = f"this host was restored from a snapshot that is {(heartbeat.echo_us - since_us) // US_PER_S} s old"
-                why = (
-                    f"it leaves the cluster for {RESTORE_QUARANTINE_US // US_PER_S} s, so that a node with newer data takes over"
-                )
-                self.quarantine = now_us + RESTORE_QUARANTINE_US, error("engine.restored", what, why)
+                silence_s = SILENCE_AFTER_SNAPSHOT_RESTORE_US // US_PER_S
+                why = f"it leaves the cluster for {silence_s} s, so that a node with newer data takes over"
+                self.quarantine = now_us + SILENCE_AFTER_SNAPSHOT_RESTORE_US, error("engine.restored", what, why)
                 return self.quarantine[1]
         return None
 

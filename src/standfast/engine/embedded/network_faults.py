@@ -16,10 +16,10 @@ from standfast.base.quoting import quoted
 from standfast.base.releases import UNSUPPORTED_RELEASES
 from standfast.base.report import Report, error, node_name_or_id, notice, warning
 from standfast.engine.embedded.engine_settings import NodelistIndex
-from standfast.engine.embedded.failure_detector import Detector
+from standfast.engine.embedded.failure_detector import FailureDetector
 from standfast.engine.embedded.links.links import LinkHealth, Links
 from standfast.engine.embedded.links.rejected_datagrams import MISCONFIGURATION_REASONS, RejectReason
-from standfast.engine.embedded.membership_lease import RESTORE_QUARANTINE_US
+from standfast.engine.embedded.membership_lease import SILENCE_AFTER_SNAPSHOT_RESTORE_US
 from standfast.engine.engine_contract import NetworkFault, View
 from standfast.engine.engine_effects import (
     Address,
@@ -63,7 +63,7 @@ Key = tuple[str, NodeId, int]
 KernelEvent = PortUnreachable | PingAnswered | DatagramTooLarge | AddressClaimed
 
 
-class _AbsentPeerEvidence:
+class _AbsentPeerIcmpResults:
     """The ping results and ICMP errors collected for the host of an absent peer."""
 
     def __init__(self, now_us: int) -> None:
@@ -79,7 +79,7 @@ class _AbsentPeerEvidence:
         self.answered_us = now_us
 
 
-class NetworkFaults:
+class NetworkFaultMonitor:
     """Checks all peers and links for network faults once a second, and logs those that persist.
 
     Invariant: every fault in `current` has lasted for at least REPORTED_FAULT_DURATION_US_MIN, and was logged unless the
@@ -92,7 +92,7 @@ class NetworkFaults:
         self.current: dict[Key, Report] = {}
         self._since_us: dict[Key, int] = {}
         self._logged_us: dict[Key, int] = {}
-        self._absent: dict[NodeId, _AbsentPeerEvidence] = {}
+        self._absent: dict[NodeId, _AbsentPeerIcmpResults] = {}
         self._claims: dict[str, tuple[int, str]] = {}
         self._next_us: int | None = None
         self._ignores_quorum = False
@@ -118,7 +118,7 @@ class NetworkFaults:
             found.append(NetworkFault(key[1], key[2], key[0], *texts, lasts_ms))
         return tuple(found)
 
-    def on_kernel_event(self, now_us: int, event: KernelEvent, nodelist: NodelistIndex, detector: Detector) -> None:
+    def on_kernel_event(self, now_us: int, event: KernelEvent, nodelist: NodelistIndex, detector: FailureDetector) -> None:
         """Record an ICMP reply, MTU error or address conflict, and forward it to the failure detector or the links as needed."""
         if isinstance(event, AddressClaimed):
             self._claims[event.address] = now_us, event.mac
@@ -126,7 +126,7 @@ class NetworkFaults:
             self._links.on_probe_too_large(event.link, event.address, event.size)
         elif (node := nodelist.owners.get((event.link, event.address))) is not None:
             # Ping replies and ICMP errors are kept only for absent peers, so any other peer gets a temporary record.
-            absence = self._absent.get(node) or _AbsentPeerEvidence(now_us)
+            absence = self._absent.get(node) or _AbsentPeerIcmpResults(now_us)
             if isinstance(event, PingAnswered):
                 absence.on_ping_reply(now_us)
                 detector.peers[node].on_ping_reply(event.asked_us)
@@ -134,7 +134,9 @@ class NetworkFaults:
                 absence.refused_us = now_us
                 detector.on_port_closed(now_us, node)
 
-    def run_timers(self, now_us: int, listed: NodelistIndex, detector: Detector, view: View | None, quorum: VoteQuorum) -> None:
+    def run_timers(
+        self, now_us: int, listed: NodelistIndex, detector: FailureDetector, view: View | None, quorum: VoteQuorum
+    ) -> None:
         """Check every peer for network faults, unless the previous check was less than a second ago."""
         if self._next_us is not None and now_us < self._next_us:
             return
@@ -228,7 +230,7 @@ class NetworkFaults:
     def _faults_of_absent_peer(
         self, now_us: int, node: NodeId, name: str, nodelist: NodelistIndex
     ) -> Iterator[tuple[Key, Report]]:
-        absence = self._absent.setdefault(node, _AbsentPeerEvidence(now_us))
+        absence = self._absent.setdefault(node, _AbsentPeerIcmpResults(now_us))
         if now_us - absence.since_us < ABSENCE_DIAGNOSIS_DELAY_US:
             return
         if now_us - absence.pinged_us >= ABSENT_PEER_PING_INTERVAL_US or absence.pinged_us == absence.since_us:
@@ -262,7 +264,7 @@ class NetworkFaults:
         return error("links.deaf-peer", what, why, remedy)
 
     def _diagnose_absence(
-        self, now_us: int, node: NodeId, name: str, absence: _AbsentPeerEvidence, address: Address
+        self, now_us: int, node: NodeId, name: str, absence: _AbsentPeerIcmpResults, address: Address
     ) -> Report | None:
         if fault := self._handshake_fault(now_us, node, name):
             return fault
@@ -276,11 +278,14 @@ class NetworkFaults:
             return notice("links.port-closed", f"the host of {name} is up, but its UDP port {port} is closed", "", remedy)
         if absence.answered_us >= recent_us and not self._was_heard_recently(now_us, node):
             what = f"{name} answers ping, but no cluster traffic arrives from its UDP port {port}"
-            if self._links.session(node) is not None and absence.answered_us - absence.answering_since_us < RESTORE_QUARANTINE_US:
+            if (
+                self._links.session(node) is not None
+                and absence.answered_us - absence.answering_since_us < SILENCE_AFTER_SNAPSHOT_RESTORE_US
+            ):
                 # A host that was restored from a VM snapshot deliberately stays silent for a while (membership_lease.py).
                 # It cannot announce that, because any message would reuse an encryption nonce.
                 # So do not blame a firewall until that time has passed.
-                wait = f"{RESTORE_QUARANTINE_US // US_PER_S} s"
+                wait = f"{SILENCE_AFTER_SNAPSHOT_RESTORE_US // US_PER_S} s"
                 why = f"the cause is not known yet; a host that was restored from a snapshot stays out for {wait}"
                 return warning("links.fell-silent", what, why, f"wait {wait}, or run crm doctor there")
             why = f"a firewall drops the packets from {host}, {_OTHER_PORT_HINT} there, or Standfast is hung there"

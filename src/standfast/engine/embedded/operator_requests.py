@@ -116,7 +116,7 @@ class OperatorRequests:
             self._unconfirmed = None
             self._apply_config(now_us, before)
             self._output.add_effect(ChangeSettled(is_kept=False))
-        self.run_commands(now_us)
+        self.run_delivered_commands(now_us)
 
     def before_view_install(self, now_us: int, members: Sequence[NodeId]) -> None:
         """Finish the work of the old membership view: execute its remaining operator commands, and abort any unfinished
@@ -125,7 +125,7 @@ class OperatorRequests:
         `members` are the members of the new view.
         """
         self._next_members = members
-        self.run_commands(now_us)
+        self.run_delivered_commands(now_us)
         self._next_members = ()
         self._reload.on_view_installed(self._output)
 
@@ -152,7 +152,7 @@ class OperatorRequests:
                 self._engine.apply_config(now_us, self.config)
             case FileFound(number, asker, text, fault) if asker in self._nodes:
                 self._output.send(asker, FileReply(number, text, fault))
-        self.run_commands(now_us)
+        self.run_delivered_commands(now_us)
 
     def _submit_command(self, now_us: int, command: OperatorCommand) -> None:
         """Validate `command` and broadcast it to all members. Raise Refused if it cannot be carried out."""
@@ -197,7 +197,7 @@ class OperatorRequests:
         is_relisting = changes_nodelist_or_quorum(self.config, event.draft)
         self._reload.request(now_us, event.draft, event.text, is_relisting=is_relisting, confirm_s=event.confirm_s)
 
-    def run_commands(self, now_us: int) -> None:
+    def run_delivered_commands(self, now_us: int) -> None:
         """Execute the delivered operator commands in total order, as every other member does."""
         while orders := self._ordering.take_operator_commands():
             for sender, written in orders:

@@ -259,27 +259,27 @@ class _CliqueSearch:
             return
         if self._steps > CLIQUE_SEARCH_STEPS_MAX and self.best:
             return
-        pivot = max(_set_bit_indexes(candidates | excluded), key=lambda v: (candidates & self._adjacent[v]).bit_count())
-        for v in _set_bit_indexes(candidates & ~self._adjacent[pivot]):
+        pivot = max(_indexes_of_one_bits(candidates | excluded), key=lambda v: (candidates & self._adjacent[v]).bit_count())
+        for v in _indexes_of_one_bits(candidates & ~self._adjacent[pivot]):
             self.run(clique | 1 << v, candidates & self._adjacent[v], excluded & self._adjacent[v])
             candidates &= ~(1 << v)
             excluded |= 1 << v
 
     def _keep_if_best(self, clique: int) -> None:
-        members = _set_bit_indexes(clique)
+        members = _indexes_of_one_bits(clique)
         # Rank a set of fully connected nodes by its votes, then its size, then how many of its nodes already share a view.
         # The lowest node ids win a remaining tie, which is why the last item is negated.
         key = (
             sum(self._votes[v] for v in members),
             len(members),
-            self._largest_shared_view_count(members),
+            self._most_members_in_same_view(members),
             tuple(-v for v in members),
         )
         if key > self._best_key:
             self._best_key = key
             self.best = clique
 
-    def _largest_shared_view_count(self, members: Sequence[int]) -> int:
+    def _most_members_in_same_view(self, members: Sequence[int]) -> int:
         """Return the largest number of `members` that are currently in the same membership view.
 
         The count breaks ties between equally large candidates for the next view. Preferring a high count keeps a partly
@@ -289,7 +289,7 @@ class _CliqueSearch:
         return max(counts.values(), default=0)
 
 
-def _set_bit_indexes(mask: int) -> list[int]:
+def _indexes_of_one_bits(mask: int) -> list[int]:
     out = []
     while mask:
         low = mask & -mask
@@ -303,7 +303,7 @@ def best_clique(adjacent: Sequence[int], votes: Sequence[int], views: Sequence[V
 
     Sets of nodes are bit masks, with bit v for node v. `adjacent[v]` is the set of nodes to which node v is connected.
     """
-    if all(candidates & ~adjacent[v] == 1 << v for v in _set_bit_indexes(candidates)):
+    if all(candidates & ~adjacent[v] == 1 << v for v in _indexes_of_one_bits(candidates)):
         return candidates  # fast path for the usual case of full connectivity
     search = _CliqueSearch([mask & candidates for mask in adjacent], votes, views)
     search.run(0, candidates, 0)
@@ -332,5 +332,5 @@ def clique_containing_node(
     while True:
         clique = best_clique(adjacent, weights, places, left)
         if clique >> index[me] & 1:
-            return tuple(nodes[v] for v in _set_bit_indexes(clique))
+            return tuple(nodes[v] for v in _indexes_of_one_bits(clique))
         left &= ~clique

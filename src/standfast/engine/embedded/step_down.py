@@ -43,7 +43,7 @@ class StepDownTimer:
         """
         self._acknowledged_us[node] = max(self._acknowledged_us.get(node, 0), heartbeat_sent_us)
 
-    def on_view_promised(self, now_us: int) -> None:
+    def on_agreed_to_join_view(self, now_us: int) -> None:
         """Record the time at which this node agreed to join a proposed view.
 
         If that view is installed later, this node's reply must have arrived. The reply then counts as an acknowledged

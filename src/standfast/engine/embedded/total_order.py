@@ -50,7 +50,7 @@ RETRIES_BEFORE_BACKOFF = 3
 Random packet loss is far more common here than congestion, so backing off at once would only delay a takeover. TCP does the
 same for low-traffic connections ("thin streams").
 """
-RESEND_PAUSE_US = 5 * US_PER_MS
+SAME_ENTRY_RESEND_INTERVAL_US_MIN = 5 * US_PER_MS
 PROGRESS_REPEAT_DURATION_US = 2_000 * US_PER_MS
 
 OUT_OF_ORDER_DISTANCE_MAX = 1024
@@ -133,10 +133,10 @@ class TotalOrderBroadcast:
         self._holder = source_node
         if self.is_recovery_complete:
             return True
-        self._send_fetch(now_us, output)
+        self._request_missing_entries(now_us, output)
         return False
 
-    def _send_fetch(self, now_us: int, output: StepOutput) -> None:
+    def _request_missing_entries(self, now_us: int, output: StepOutput) -> None:
         assert self._cut is not None
         last = min(self._cut, self._log.held + RESEND_BATCH_ENTRIES_MAX)
         output.send(self._holder, Fetch(self._log.view, self._log.held + 1, last))
@@ -188,7 +188,7 @@ class TotalOrderBroadcast:
     def _sequence_waiting_segments(self, now_us: int, output: StepOutput) -> None:
         """As coordinator, assign sequence numbers to the waiting segments, send them to all members and deliver them locally."""
         assert self._sequencer is not None
-        while entries := self._sequencer.next_entries(self._log.stable):
+        while entries := self._sequencer.assign_sequence_numbers(self._log.stable):
             for entry in entries:
                 written = write_record(entry)
                 for member in self._sequencer.acked:
@@ -217,7 +217,7 @@ class TotalOrderBroadcast:
         if entry.view != log.view or entry.sender not in self._members:
             return
         if self._frozen:
-            self._on_recovered_entry(now_us, output, entry)
+            self._on_entry_during_view_change(now_us, output, entry)
             return
         if self._sequencer is not None:
             return
@@ -231,7 +231,7 @@ class TotalOrderBroadcast:
             self._send_ack(output)
         self.send_queued_segments(now_us, output)
 
-    def _on_recovered_entry(self, now_us: int, output: StepOutput, entry: Entry) -> None:
+    def _on_entry_during_view_change(self, now_us: int, output: StepOutput, entry: Entry) -> None:
         if self._cut is None or entry.seq > self._cut:
             return
         before = self._log.held
@@ -240,7 +240,7 @@ class TotalOrderBroadcast:
             self.next_us = None
         # Request further missing segments only after a whole batch has arrived, not after each one.
         elif self._log.held > before and self._log.held % RESEND_BATCH_ENTRIES_MAX == 0:
-            self._send_fetch(now_us, output)
+            self._request_missing_entries(now_us, output)
 
     def _add_and_deliver(self, output: StepOutput, entry: Entry) -> bool:
         """Add a numbered message segment to the log, and deliver the messages that it completes.
@@ -257,10 +257,10 @@ class TotalOrderBroadcast:
                     self._reset_retry_timer()
             if (payload := self._log.assemble_message(each)) is not None:
                 completed = True
-                self._deliver(output, each, payload)
+                self._deliver_message(output, each, payload)
         return completed
 
-    def _deliver(self, output: StepOutput, last_entry: Entry, payload: bytes) -> None:
+    def _deliver_message(self, output: StepOutput, last_entry: Entry, payload: bytes) -> None:
         view = self._log.view
         seq = self._log.seq
         if last_entry.kind is EntryKind.DATA:
@@ -286,7 +286,7 @@ class TotalOrderBroadcast:
             return
 
         for first, last in ack.holes:
-            self._resend(now_us, output, member, first, min(last, first + RESEND_BATCH_ENTRIES_MAX - 1))
+            self._resend_entries(now_us, output, member, first, min(last, first + RESEND_BATCH_ENTRIES_MAX - 1))
         if not sequencer.record_ack(member, ack.held):
             return
 
@@ -323,11 +323,11 @@ class TotalOrderBroadcast:
         if self._log.mark_stable(stable_seq):
             output.notify_client(Stable(self._log.view, self._log.seq_stable))
 
-    def _resend(self, now_us: int, output: StepOutput, member: NodeId, first_seq: int, last_seq: int) -> None:
+    def _resend_entries(self, now_us: int, output: StepOutput, member: NodeId, first_seq: int, last_seq: int) -> None:
         assert self._sequencer is not None
         for seq in range(first_seq, last_seq + 1):
             entry = self._log.entries.get(seq)
-            if entry is not None and self._sequencer.may_resend(now_us, seq, RESEND_PAUSE_US):
+            if entry is not None and self._sequencer.may_resend(now_us, seq, SAME_ENTRY_RESEND_INTERVAL_US_MIN):
                 output.send(member, entry)
 
     # ---- time -----------------------------------------------------------------------------------------------------
@@ -353,7 +353,7 @@ class TotalOrderBroadcast:
         self.next_us = None
         if self._frozen:
             if self._cut is not None and not self.is_recovery_complete:
-                self._send_fetch(now_us, output)
+                self._request_missing_entries(now_us, output)
             return
         self._retries += 1
         if self._retries >= RETRIES_BEFORE_BACKOFF:
@@ -519,7 +519,7 @@ class _Sequencer:
         if placed < submit.number <= placed + SEGMENTS_IN_FLIGHT_MAX:
             self._waiting[sender][submit.number] = submit
 
-    def next_entries(self, stable_seq: int) -> list[Entry]:
+    def assign_sequence_numbers(self, stable_seq: int) -> list[Entry]:
         """Assign sequence numbers to waiting segments, round-robin over the senders, until the window is full."""
         out: list[Entry] = []
         progress = True

@@ -92,7 +92,7 @@ EtcdInput = SessionOpened | KeysChanged | LeaseRenewed | MessageBatchWriteAnswer
 
 
 @dataclass(frozen=True, slots=True)
-class KeepAlive:
+class RenewLease:
     """Effect: renew this node's etcd lease, and read the revision of the key that holds the cluster membership.
 
     Success produces LeaseRenewed. Failure produces no event.
@@ -146,7 +146,7 @@ class ReopenSession:
     reason: str
 
 
-EtcdEffect = KeepAlive | ProposeView | PutMessageBatch | RestoreNodeKey | RevokeLease | ReopenSession
+EtcdEffect = RenewLease | ProposeView | PutMessageBatch | RestoreNodeKey | RevokeLease | ReopenSession
 
 
 VALUE_BYTES_MAX = (1 << 20) + 4096

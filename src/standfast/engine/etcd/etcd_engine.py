@@ -50,7 +50,6 @@ from standfast.engine.etcd.etcd_effects import (
     BATCH_MESSAGES_MAX,
     EtcdEffect,
     EtcdInput,
-    KeepAlive,
     KeyChange,
     KeysChanged,
     LeaseRenewed,
@@ -59,6 +58,7 @@ from standfast.engine.etcd.etcd_effects import (
     NodeRecord,
     ProposeView,
     PutMessageBatch,
+    RenewLease,
     ReopenSession,
     RestoreNodeKey,
     RevokeLease,
@@ -83,7 +83,7 @@ MEMBERSHIP_CONFIRMATION_US_MAX = 2_000 * US_PER_MS
 
 If the manager process hangs, the confirmations stop, and the node loses its failover IPs after this time.
 """
-PROPOSAL_STAGGER_US = 300 * US_PER_MS
+VIEW_PROPOSAL_STAGGER_US = 300 * US_PER_MS
 """How much longer each node waits than the one before it, in order of node id, before it proposes a new membership view.
 
 The live node with the lowest id proposes at once.
@@ -136,7 +136,7 @@ class _BatchOutbox(MessageQueue):
         self._is_undecided = True
         return MessageBatch(view_number, self._number, tuple(payloads))
 
-    def on_put_done(self, *, taken: bool) -> None:
+    def on_batch_write_answered(self, *, taken: bool) -> None:
         """Record etcd's answer to the write of a message batch.
 
         `taken` is False if etcd rejected the batch because the view had changed. Nothing more is then sent until the new view
@@ -223,7 +223,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
                     self._confirm_membership(now_us)
             case MessageBatchWriteAnswered(taken):
                 self._refusal = ("", "")
-                self._outbox.on_put_done(taken=taken)
+                self._outbox.on_batch_write_answered(taken=taken)
             case WriteRefused(why, remedy):
                 self._refusal = (why, remedy)
             case SessionClosed():
@@ -272,7 +272,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         if self._nodes.get(self._local, (0, 0))[0] != self._boot:
             self._reopen_session("this node's key is already gone")
             return
-        self._schedule_proposal(now_us)
+        self._schedule_view_proposal(now_us)
 
     def _reopen_session(self, reason: str) -> None:
         self._reset_session_state()
@@ -289,12 +289,12 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
             self._confirm_membership(now_us)
             if not self._is_leaving:
                 if self._local in self._nodes:
-                    self._out.append(KeepAlive())
+                    self._out.append(RenewLease())
                 else:
                     self._out.append(RestoreNodeKey(self._view_revision))
         if self._propose_at_us is not None and now_us >= self._propose_at_us:
             # Schedule a retry of the view proposal in advance, because a failed write to etcd produces no event.
-            self._propose_at_us = now_us + PROPOSAL_STAGGER_US * (len(self._nodes) + 1)
+            self._propose_at_us = now_us + VIEW_PROPOSAL_STAGGER_US * (len(self._nodes) + 1)
             if now_us < self._keep_members_until_us and not self._member_boots.keys() <= self._nodes.keys():
                 self._propose_at_us = min(self._propose_at_us, self._keep_members_until_us)
             elif self._local in self._nodes:
@@ -321,7 +321,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         kind, node = parse_key(self._prefix, entry.key)
         try:
             if kind == "nodes":
-                self._on_node_key(now_us, node, entry)
+                self._on_node_key_changed(now_us, node, entry)
             elif kind == "view":
                 if entry.value is None:
                     self._record = None
@@ -329,17 +329,17 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
                 else:
                     self._record = decode(ViewRecord, entry.value)
                     self._view_revision = entry.revision
-                self._on_view_record(now_us)
+                self._on_stored_view_changed(now_us)
             elif kind == "said" and entry.value is not None and is_news:
-                self._on_batch(node, decode(MessageBatch, entry.value))
+                self._deliver_message_batch(node, decode(MessageBatch, entry.value))
         except Malformed as bad:
-            self._count_malformed("etcd.malformed", f"values in etcd cannot be read, now {entry.key}", bad)
+            self._report_malformed_message("etcd.malformed", f"values in etcd cannot be read, now {entry.key}", bad)
             if kind == "view":
                 self._record = None
                 self._view_revision = entry.revision
-                self._on_view_record(now_us)
+                self._on_stored_view_changed(now_us)
 
-    def _on_node_key(self, now_us: int, node: NodeId, entry: KeyChange) -> None:
+    def _on_node_key_changed(self, now_us: int, node: NodeId, entry: KeyChange) -> None:
         if entry.value is None:
             self._nodes.pop(node, None)
             self.last_heard.record_heard(
@@ -360,7 +360,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
             elif self.view is not None:
                 self._reopen_session("another instance of this node has joined")
             return
-        self._schedule_proposal(now_us)
+        self._schedule_view_proposal(now_us)
 
     def _on_lease_revoked(self, now_us: int) -> None:
         """Handle etcd deleting this node's liveness key while the node is still a member.
@@ -376,14 +376,14 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         why = "a deposed leader of etcd before 3.4.31 and 3.5.13 does that, and so does etcdctl lease revoke"
         self._out.append(LogReport(warning("etcd.revoked", what, why, "upgrade etcd; find out why its leader stalled")))
 
-    def _on_view_record(self, now_us: int) -> None:
+    def _on_stored_view_changed(self, now_us: int) -> None:
         """Handle a change of the membership view that is stored in etcd: adopt the new view if it contains this node."""
         record = self._record
         if record is None or (int(self._local), self._boot) not in record.members:
             if self.view is not None:
                 self._reopen_session("the others continued without this node")
             else:
-                self._schedule_proposal(now_us)
+                self._schedule_view_proposal(now_us)
             return
 
         before = {} if self.view is None else dict(self._member_boots)
@@ -398,15 +398,15 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._outbox.restart()
         quorum = self._quorum(self.view)
         self._notify_client(ViewInstalled(self.view, quorum, tuple(self._names.items())))
-        self._schedule_proposal(now_us)
+        self._schedule_view_proposal(now_us)
 
-    def _schedule_proposal(self, now_us: int) -> None:
+    def _schedule_view_proposal(self, now_us: int) -> None:
         """Schedule the proposal of a new membership view, unless the view in etcd lists exactly the live nodes."""
         living = tuple((int(node), boot) for node, (boot, _) in sorted(self._nodes.items()))
         if self._record is not None and self._record.members == living:
             self._propose_at_us = None
         elif (int(self._local), self._boot) in living and self._propose_at_us is None and not self._is_leaving:
-            self._propose_at_us = now_us + sorted(self._nodes).index(self._local) * PROPOSAL_STAGGER_US
+            self._propose_at_us = now_us + sorted(self._nodes).index(self._local) * VIEW_PROPOSAL_STAGGER_US
 
     def _propose_view(self) -> None:
         seq = max(self._reserved.seq, self._highest, self._record.seq if self._record is not None else 0) + 1
@@ -425,7 +425,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
             quorate=True, votes=votes, votes_needed=1, expected_votes=expected, reason=reason, flags=("Quorate",), is_sole=True
         )
 
-    def _on_batch(self, sender: NodeId, batch: MessageBatch) -> None:
+    def _deliver_message_batch(self, sender: NodeId, batch: MessageBatch) -> None:
         if self.view is None or batch.seq != self.view.id.seq or batch.number != self._numbers.get(sender, 0) + 1:
             return  # The batch belongs to another view or is a duplicate.
         self._numbers[sender] = batch.number

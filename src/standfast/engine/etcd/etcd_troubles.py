@@ -92,14 +92,14 @@ NEARLY_FULL_FRACTION = 0.8
 REVISIONS_KEPT_BY_COMPACTION = 1000
 """Compaction keeps this many revisions, so that a briefly disconnected node can resume its watch."""
 
-DEFRAGMENT_BYTES_MAX = 64 << 20
+AUTO_DEFRAGMENT_USED_BYTES_MAX = 64 << 20
 """The amount of data above which etcd is not defragmented automatically, because it answers no requests meanwhile."""
 
 _MB = 1_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class SpaceStatus:
+class EtcdDiskUsage:
     """The disk usage of one etcd member. `is_full` means that it rejects writes until its alarm is disarmed."""
 
     revision: int
@@ -116,11 +116,11 @@ class SpaceStatus:
     @property
     def is_quick_to_defragment(self) -> bool:
         """Return True if the member is small enough to be defragmented while the cluster runs."""
-        return self.used_bytes < DEFRAGMENT_BYTES_MAX
+        return self.used_bytes < AUTO_DEFRAGMENT_USED_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class SpaceMaintenance:
+class EtcdCompactionPlan:
     """The steps that free space in etcd: compact its history up to revision `compact_at` (0 to skip), then defragment if
     asked.
     """
@@ -141,7 +141,7 @@ class EtcdSpaceMonitor:
         self._compacted = 0
         self.faults: tuple[NetworkFault, ...] = ()
 
-    def plan_maintenance(self, status: SpaceStatus) -> SpaceMaintenance:
+    def plan_maintenance(self, status: EtcdDiskUsage) -> EtcdCompactionPlan:
         """Return the compaction and defragmentation of etcd that are due.
 
         etcd's history is compacted in steps of REVISIONS_KEPT_BY_COMPACTION. Call this only on the live node with the lowest
@@ -149,18 +149,18 @@ class EtcdSpaceMonitor:
         """
         kept = 0 if status.is_low_on_space else REVISIONS_KEPT_BY_COMPACTION
         if status.revision - kept <= self._compacted + kept:
-            return SpaceMaintenance(0, status.is_low_on_space)
+            return EtcdCompactionPlan(0, status.is_low_on_space)
         self._compacted = status.revision - kept
-        return SpaceMaintenance(self._compacted, status.is_low_on_space)
+        return EtcdCompactionPlan(self._compacted, status.is_low_on_space)
 
-    def on_space_freed(self, before: SpaceStatus) -> Report:
+    def on_space_freed(self, before: EtcdDiskUsage) -> Report:
         """Clear the warning that etcd is short of space, and return a notice that compaction and defragmentation have helped."""
         self.faults = ()
         what = "etcd was full, and accepts writes again" if before.is_full else "etcd was nearly full, and has room again"
         why = "it holds only Standfast's keys, so it was compacted and defragmented"
         return notice("etcd.room-made", what, why)
 
-    def check_space(self, status: SpaceStatus) -> Report | None:
+    def check_space(self, status: EtcdDiskUsage) -> Report | None:
         """Record whether etcd is short of space, and return a warning the first time that it is nearly full.
 
         Call this if compaction and defragmentation have freed no space. Return no warning if etcd is completely full: each
@@ -177,5 +177,5 @@ class EtcdSpaceMonitor:
         else:
             what = f"etcd is {100 * size // quota} % full: at 100 % changes and failover stop working"
             report = warning("etcd.nearly-full", what, why, remedy)
-        self.faults = (NetworkFault.from_layer_report(report),)
+        self.faults = (NetworkFault.from_corosync_or_etcd_report(report),)
         return None if before or status.is_full else report

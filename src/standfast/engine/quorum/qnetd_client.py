@@ -21,9 +21,9 @@ A peer whose vote is still valid extends it if the server votes for it again. So
 the server's vote for the whole wait. Its vote counts only once the server has answered, on the same connection, a request that
 was sent after the wait. If the connection is lost before that, the wait starts again.
 
-Until the server decides, an `is_first` node keeps its resources for VOTE_GRACE_US after each answered request. So the winner
-starts no earlier than VOTE_GRACE_US after it is informed. (The server needs at least 1.5 s to notice a dead node, and the
-shared view's lease has expired by then.)
+Until the server decides, an `is_first` node keeps its resources for UNDECIDED_VOTE_GRACE_US after each answered request. So
+the winner starts no earlier than UNDECIDED_VOTE_GRACE_US after it is informed. (The server needs at least 1.5 s to notice a
+dead node, and the shared view's lease has expired by then.)
 
 Not covered: two servers that do not know of each other, and clock rates that differ by more than 1 %.
 """
@@ -35,7 +35,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, notice, warning
-from standfast.engine.engine_contract import DeviceStatus
+from standfast.engine.engine_contract import QuorumDeviceStatus
 from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER, Heuristics, ServerMessage, Vote
 from standfast.engine.quorum.qnetd_session import (
     ClientIdentity,
@@ -43,16 +43,16 @@ from standfast.engine.quorum.qnetd_session import (
     Membership,
     Session,
     SessionFailed,
-    is_ack_of_view_with_peer,
+    is_ack_of_multi_node_membership,
     vote_for_view,
 )
 
-VOTE_GRACE_US = 500 * US_PER_MS
+UNDECIDED_VOTE_GRACE_US = 500 * US_PER_MS
 PEER_LOSS_DETECTION_US_MIN = 150 * US_PER_MS
 """The shortest time that the other node needs to notice that it has lost contact with this node."""
 RECONNECT_DELAY_US_MIN = 100 * US_PER_MS
 RECONNECT_DELAY_US_MAX = 2 * US_PER_S
-VOTE_HOLD_MS_MIN = 2_000
+VOTE_VALIDITY_MS_MIN = 2_000
 LOGGED_FAILURE_REASONS_MAX = 8
 """Log at most this many different failure reasons during one outage of the server."""
 
@@ -157,7 +157,7 @@ class QnetdClient:
         """
         self._identity = identity
         self._server = server
-        self._hold_us = max(VOTE_HOLD_MS_MIN, hold_ms) * US_PER_MS
+        self._hold_us = max(VOTE_VALIDITY_MS_MIN, hold_ms) * US_PER_MS
 
         self._now_us = 0
         self._view: Membership | None = None
@@ -205,7 +205,7 @@ class QnetdClient:
                 if self._is_vote_provisional:
                     self._session.schedule_echo_at(self._from_us)
                 self._session.on_timer(now_us, is_urgent=self._is_vote_undecided)
-                if data := self._session.take_output():
+                if data := self._session.take_bytes_to_send():
                     self._out.append(SendToQnetd(data))
                     if self._session.stage is HandshakeStage.ENCRYPTING:
                         self._out.append(StartTls())
@@ -338,7 +338,7 @@ class QnetdClient:
         self._renew_vote()
 
     def _on_vote(self, answer: ServerMessage, view: Membership) -> None:
-        if self._view_acked_us is None and is_ack_of_view_with_peer(answer, view):
+        if self._view_acked_us is None and is_ack_of_multi_node_membership(answer, view):
             self._view_acked_us = self._now_us
         vote = vote_for_view(answer, view)
         if vote in (Vote.ACK, Vote.NACK):
@@ -348,7 +348,7 @@ class QnetdClient:
 
     def _acquire_vote(self) -> None:
         if self._is_first and self._free_us is not None:
-            self._from_us = max(self._free_us, self._now_us + with_drift_margin_us(VOTE_GRACE_US))
+            self._from_us = max(self._free_us, self._now_us + with_drift_margin_us(UNDECIDED_VOTE_GRACE_US))
         else:
             self._from_us = self._now_us + with_drift_margin_us(self._hold_us)
             self._is_vote_provisional = True
@@ -389,7 +389,7 @@ class QnetdClient:
                 ThirdVoteAnswer(until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
             )
         elif self._is_vote_undecided and self._is_first and not self._until_us and self._session.answered_us is not None:
-            until_us = self._session.answered_us + VOTE_GRACE_US
+            until_us = self._session.answered_us + UNDECIDED_VOTE_GRACE_US
             self._out.append(ThirdVoteAnswer(until_us, until_us, f"{self._server} has not decided yet", is_first=True))
 
     def _lose_vote(self, reason: str) -> None:
@@ -456,7 +456,7 @@ class QnetdClient:
         if times:
             self._out.append(SetTimer(max(self._now_us, min(times))))
 
-    def status(self, host: str, port: int) -> DeviceStatus:
+    def status(self, host: str, port: int) -> QuorumDeviceStatus:
         session = self._session
         is_up = session is not None and session.stage is HandshakeStage.UP
         if is_up:
@@ -465,7 +465,7 @@ class QnetdClient:
             state = "Connect failed"
         else:
             state = "Connecting"
-        return DeviceStatus(
+        return QuorumDeviceStatus(
             host=host,
             port=port,
             state=state,

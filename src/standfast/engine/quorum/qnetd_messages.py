@@ -247,7 +247,7 @@ def encode_configured_nodes(
     """Encode the nodelist of corosync.conf. `is_first` is True for the first such list on a connection."""
     version = ((Option.CONFIG_VERSION, config_version.to_bytes(8, "big")),) if config_version else ()
     kind = Option.LIST_KIND, bytes([NodeListKind.CONFIGURED if is_first else NodeListKind.RECONFIGURED])
-    return encode_message(MessageKind.NODE_LIST, sequence_number, kind, *version, *_node_options(nodes))
+    return encode_message(MessageKind.NODE_LIST, sequence_number, kind, *version, *_encode_node_options(nodes))
 
 
 def encode_membership(sequence_number: int, ring: Ring, nodes: Iterable[NodeId], heuristics: Heuristics) -> bytes:
@@ -255,10 +255,12 @@ def encode_membership(sequence_number: int, ring: Ring, nodes: Iterable[NodeId],
     kind = Option.LIST_KIND, bytes([NodeListKind.MEMBERSHIP])
     # The server rejects the value UNDEFINED, so omit the option if there are no heuristics.
     checks = ((Option.HEURISTICS, bytes([heuristics])),) if heuristics else ()
-    return encode_message(MessageKind.NODE_LIST, sequence_number, kind, encode_ring_option(ring), *checks, *_node_options(nodes))
+    return encode_message(
+        MessageKind.NODE_LIST, sequence_number, kind, encode_ring_option(ring), *checks, *_encode_node_options(nodes)
+    )
 
 
-def _node_options(nodes: Iterable[NodeId]) -> Iterator[tuple[Option, bytes]]:
+def _encode_node_options(nodes: Iterable[NodeId]) -> Iterator[tuple[Option, bytes]]:
     for node in nodes:
         yield Option.NODE_INFO, Writer().u16(Option.NODE).u16(4).u32(node).done()
 
@@ -318,19 +320,19 @@ def decode_server_message(kind: int, body: bytes) -> ServerMessage:
     ring = found.get(Option.RING)
     return ServerMessage(
         _enum_member(MessageKind, kind, "type"),
-        _int_option(found, Option.NUMBER, 4),
-        _enum_option(TlsSupport, found, Option.TLS, 1),
-        bool(_int_option(found, Option.CERTIFICATE_REQUIRED, 1)),
-        _enum_option(ServerError, found, Option.ERROR, 2),
-        _option_as_set(found, Option.OPTIONS),
-        _option_as_set(found, Option.ALGORITHMS),
-        _enum_option(NodeListKind, found, Option.LIST_KIND, 1),
-        None if ring is None else read_ring(ring),
-        _enum_option(Vote, found, Option.VOTE, 1),
+        _decode_int_option(found, Option.NUMBER, 4),
+        _decode_enum_option(TlsSupport, found, Option.TLS, 1),
+        bool(_decode_int_option(found, Option.CERTIFICATE_REQUIRED, 1)),
+        _decode_enum_option(ServerError, found, Option.ERROR, 2),
+        _decode_u16_set_option(found, Option.OPTIONS),
+        _decode_u16_set_option(found, Option.ALGORITHMS),
+        _decode_enum_option(NodeListKind, found, Option.LIST_KIND, 1),
+        None if ring is None else decode_ring_id(ring),
+        _decode_enum_option(Vote, found, Option.VOTE, 1),
     )
 
 
-def read_ring(value: bytes) -> Ring:
+def decode_ring_id(value: bytes) -> Ring:
     """Decode the value of Option.RING. Raise Malformed if it is invalid."""
     reader = Reader(value)
     ring = Ring(reader.u32("ring's node"), reader.u64("ring's sequence"))
@@ -338,7 +340,7 @@ def read_ring(value: bytes) -> Ring:
     return ring
 
 
-def _int_option(options: dict[int, bytes], option: Option, size: int) -> int | None:
+def _decode_int_option(options: dict[int, bytes], option: Option, size: int) -> int | None:
     value = options.get(option)
     if value is None:
         return None
@@ -347,15 +349,15 @@ def _int_option(options: dict[int, bytes], option: Option, size: int) -> int | N
     return int.from_bytes(value, "big")
 
 
-def _option_as_set(options: dict[int, bytes], option: Option) -> frozenset[int]:
+def _decode_u16_set_option(options: dict[int, bytes], option: Option) -> frozenset[int]:
     value = options.get(option, b"")
     if len(value) % 2:
         raise Malformed(option.name, f"{len(value)} bytes are not a list of u16")
     return frozenset(int.from_bytes(value[at : at + 2], "big") for at in range(0, len(value), 2))
 
 
-def _enum_option(enum_class: type[_E], options: dict[int, bytes], option: Option, size: int) -> _E | None:
-    value = _int_option(options, option, size)
+def _decode_enum_option(enum_class: type[_E], options: dict[int, bytes], option: Option, size: int) -> _E | None:
+    value = _decode_int_option(options, option, size)
     return None if value is None else _enum_member(enum_class, value, option.name)
 
 

@@ -122,7 +122,7 @@ class Session:
 
     # ---- output ------------------------------------------------------------------------------------------------------
 
-    def take_output(self) -> bytes:
+    def take_bytes_to_send(self) -> bytes:
         data = b"".join(self._out)
         self._out.clear()
         return data
@@ -266,7 +266,7 @@ class Session:
         assert self.stage is HandshakeStage.UP or self._number <= 3
 
 
-def is_ack_of_view_with_peer(answer: ServerMessage, view: Membership) -> bool:
+def is_ack_of_multi_node_membership(answer: ServerMessage, view: Membership) -> bool:
     """Return True if `answer` is qnetd's reply to the membership `view`, and that membership has more than one node."""
     return answer.list_kind is NodeListKind.MEMBERSHIP and answer.ring == view.ring and len(view.nodes) > 1
 

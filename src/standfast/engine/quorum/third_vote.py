@@ -70,7 +70,7 @@ class QuorumDeviceVote:
 
         If both nodes are members again, release the quorum device's vote, because only a node that is alone needs it.
         """
-        if not self._quorum.has_device:
+        if not self._quorum.has_quorum_device:
             return
         self._view = view
         if len(members) == 1:
@@ -188,7 +188,7 @@ class QuorumDeviceVote:
         Return None if the vote does not limit the lease. That includes the case that the manager knows it has no quorum,
         because no-quorum-policy then decides what runs.
         """
-        if not self._quorum.has_device or self._is_peer_present or not (self._has_vote or self.is_withholding_view):
+        if not self._quorum.has_quorum_device or self._is_peer_present or not (self._has_vote or self.is_withholding_view):
             return None
         answer = self._answer
         if answer.is_first or answer.from_us <= now_us:

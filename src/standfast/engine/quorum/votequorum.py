@@ -50,7 +50,7 @@ class _DecidingQuorumRule(Enum):
     OBJECTION = auto()
 
 
-class _Node:
+class _NodeVotes:
     """The votes and state of a current or former member. `announcement` holds the votes that it last announced."""
 
     def __init__(self, votes: int, expected_votes: int) -> None:
@@ -94,8 +94,8 @@ class VoteQuorum:
         self._highest_expected = expected_votes
         self._barrier = expected_votes
 
-        self._local_node = _Node(self._configured[local], expected_votes)
-        self._nodes: dict[NodeId, _Node] = {local: self._local_node}
+        self._local_node = _NodeVotes(self._configured[local], expected_votes)
+        self._nodes: dict[NodeId, _NodeVotes] = {local: self._local_node}
         self._members: tuple[NodeId, ...] = ()
         self._previous: tuple[NodeId, ...] = ()
 
@@ -127,9 +127,9 @@ class VoteQuorum:
     @property
     def current_quorum(self) -> Quorum:
         """Return the current quorum. Before the first view, only the local node's votes count."""
-        votes, _ = self._total_votes_and_members()
+        votes, _ = self._total_votes_and_member_count()
         reason = self._device_reason + self._explain_quorum(votes)
-        return Quorum(self._quorate, votes, self._needed, self._local_node.expected_votes, reason, self._flags())
+        return Quorum(self._quorate, votes, self._needed, self._local_node.expected_votes, reason, self._quorumtool_flags())
 
     def _explain_quorum(self, votes: int) -> str:
         """Return a sentence for the operator that explains why this partition is or is not quorate."""
@@ -165,7 +165,7 @@ class VoteQuorum:
         return no_quorum_warning(
             self.current_quorum.reason,
             absent,
-            self._total_votes_and_members()[0],
+            self._total_votes_and_member_count()[0],
             waits_for_all=self._rule is _DecidingQuorumRule.WAIT_FOR_ALL,
         )
 
@@ -184,10 +184,10 @@ class VoteQuorum:
             # With plain majority rules, two partitions can never both have quorum, so earlier views need not be compared.
             return Handover()
         if self._quorate and self._view_seq:
-            self._history.on_quorate(self._remembered_view(self._view_seq, self._members))
+            self._history.on_quorate(self._view_record_for_history(self._view_seq, self._members))
         votes = {**self._configured, **{node: entry.votes for node, entry in self._nodes.items()}}
         if sum(votes.get(node, 0) for node in members) >= self._fewest_votes_for_quorum():
-            self._history.on_view_promised(self._remembered_view(seq, members))
+            self._history.on_view_promised(self._view_record_for_history(seq, members))
         if rules.wait_for_all and len(members) < len(self._configured):
             # A restarted member has forgotten in which views it had quorum, so treat it as absent when comparing views.
             # Otherwise a restarted member could bypass wait_for_all by joining a node that has quorum.
@@ -200,7 +200,7 @@ class VoteQuorum:
             return self._needed
         return min(self._needed, self._local_node.expected_votes // 2)
 
-    def _remembered_view(self, seq: int, members: tuple[NodeId, ...]) -> RememberedView:
+    def _view_record_for_history(self, seq: int, members: tuple[NodeId, ...]) -> RememberedView:
         expected_votes: tuple[int, ...] = (self._local_node.expected_votes,)
         if self._last_man_standing:
             expected_votes += (len(members),)
@@ -217,7 +217,7 @@ class VoteQuorum:
         """Return the state that the engine persists across restarts."""
         return StoredQuorum(self._highest_expected)
 
-    def _flags(self) -> tuple[str, ...]:
+    def _quorumtool_flags(self) -> tuple[str, ...]:
         """Return the active flags, in the spelling and order of `corosync-quorumtool -s`."""
         named = (
             ("2Node", self._rules.two_node),
@@ -238,7 +238,7 @@ class VoteQuorum:
     @property
     def has_lowered_expected_votes(self) -> bool:
         """Return True if an operator has lowered the expected votes so far that quorum no longer depends on the absent nodes."""
-        total, _ = self._total_votes_and_members()
+        total, _ = self._total_votes_and_member_count()
         return self._barrier <= total < self._rules.expected_votes
 
     @property
@@ -257,7 +257,7 @@ class VoteQuorum:
         return self._rules.two_node
 
     @property
-    def has_device(self) -> bool:
+    def has_quorum_device(self) -> bool:
         return self._rules.device_votes > 0
 
     def set_device_vote(self, *, votes: bool, reason: str) -> Quorum:
@@ -315,14 +315,14 @@ class VoteQuorum:
         self._previous = self._members
         self._members = tuple(sorted(members))
         for node in self._members:
-            self._apply_announcement(
+            self._apply_announced_votes(
                 node, told.get(node) or PeerVotes(self._configured.get(node, 1), self._local_node.expected_votes)
             )
         for node in sorted(told):
             # With allow_downscale, a node that leaves cleanly lowers the expected votes.
             # Count the leaving nodes last, because the votes that the other members announced earlier would undo the lowering.
             if self._rules.allow_downscale and node not in members and told[node].is_leaving:
-                self._apply_announcement(node, told[node])
+                self._apply_announced_votes(node, told[node])
         self._recalculate()
         return self.current_quorum
 
@@ -341,7 +341,7 @@ class VoteQuorum:
         if holds or ties:
             self.next_us = now_us + self._rules.last_man_standing_window_ms * US_PER_MS
 
-    def _apply_announcement(self, node: NodeId, announcement: PeerVotes) -> None:
+    def _apply_announced_votes(self, node: NodeId, announcement: PeerVotes) -> None:
         """Update the vote counts from the votes and flags that `node` has announced.
 
         This corresponds to message_handler_req_exec_votequorum_nodeinfo in Corosync.
@@ -349,7 +349,7 @@ class VoteQuorum:
         entry = self._nodes.get(node)
         before = None if entry is None else entry.snapshot()
         if entry is None:
-            entry = self._nodes[node] = _Node(0, 0)
+            entry = self._nodes[node] = _NodeVotes(0, 0)
         entry.announcement = announcement
         entry.votes = announcement.votes
         leaves = announcement.is_leaving and self._rules.allow_downscale
@@ -416,7 +416,7 @@ class VoteQuorum:
         return self.current_quorum
 
     def _validate_expected_votes(self, value: int) -> Report | None:
-        total, _ = self._total_votes_and_members()
+        total, _ = self._total_votes_and_member_count()
         if not total <= value <= VOTES_MAX:
             return error("quorum.expected-votes", f"expected votes {value} are less than the {total} votes that are here")
         if self._quorate and self._votes_needed(value, may_decrease=True, is_downscale=False) > total:
@@ -432,7 +432,7 @@ class VoteQuorum:
             return error("quorum.votes", f"{value} votes are not 0 .. {VOTES_MAX}")
         saved = entry.votes
         entry.votes = value
-        total, _ = self._total_votes_and_members()
+        total, _ = self._total_votes_and_member_count()
         needed = self._votes_needed(0, may_decrease=True, is_downscale=False)
         entry.votes = saved
         if total // 2 <= needed <= total:
@@ -491,10 +491,10 @@ class VoteQuorum:
     def _is_member(self, node: NodeId | None) -> bool:
         return node is not None and node in self._nodes and self._nodes[node].state is _NodeState.MEMBER
 
-    def _member_nodes(self) -> list[_Node]:
+    def _member_nodes(self) -> list[_NodeVotes]:
         return [entry for entry in self._nodes.values() if entry.state is _NodeState.MEMBER]
 
-    def _total_votes_and_members(self) -> tuple[int, int]:
+    def _total_votes_and_member_count(self) -> tuple[int, int]:
         """Return the total votes, including the device's, and the number of members."""
         members = self._member_nodes()
         device_votes = self._rules.device_votes if self._has_device_vote else 0
@@ -505,7 +505,7 @@ class VoteQuorum:
 
         With `by_members`, the expected votes are set to the number of members.
         """
-        total, count = self._total_votes_and_members()
+        total, count = self._total_votes_and_member_count()
         self._local_node.expected_votes = max(self._local_node.expected_votes, total)
         self._needed = self._votes_needed(count if by_members else 0, may_decrease=may_decrease)
         if by_members:
@@ -592,7 +592,7 @@ class VoteQuorum:
         self._history.check()
         assert self._is_member(self.local)
         assert not (self._quorate and self._waiting)
-        total, count = self._total_votes_and_members()
+        total, count = self._total_votes_and_member_count()
         assert self._needed * 2 > total or (self._rules.two_node and count <= 2)
         assert self._local_node.expected_votes <= self._highest_expected
 

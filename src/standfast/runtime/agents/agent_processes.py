@@ -32,7 +32,7 @@ from standfast.host.sbd_host import read_settings
 from standfast.host.secret_files import FOLDER, MARK, SecretMissing, read_secret
 from standfast.runtime.agents.former_primary import with_pgsql_lock_check
 
-PROCESSES_MAX = 256
+CONCURRENT_AGENTS_MAX = 256
 """The maximum number of agents that run at once. Starting one more fails immediately.
 
 This is only a safeguard: the executor, which queues the operations, runs far fewer at a time.
@@ -123,8 +123,8 @@ class AgentProcesses:
 
     def run(self, effect: RunAgent) -> None:
         """Start the agent. Its result goes to the `on_exit` callback, even if the agent cannot be started."""
-        if len(self._children) >= PROCESSES_MAX:
-            self._report_start_failure(effect.run, f"{PROCESSES_MAX} agents are already running", ProcessFault.OTHER)
+        if len(self._children) >= CONCURRENT_AGENTS_MAX:
+            self._report_start_failure(effect.run, f"{CONCURRENT_AGENTS_MAX} agents are already running", ProcessFault.OTHER)
             return
         try:
             resolved = with_secrets_resolved(effect)
@@ -151,7 +151,7 @@ class AgentProcesses:
         """Kill all running agents without reporting their exits. Call this when the event loop is about to stop."""
         for child in tuple(self._children.values()):
             signal_session(child.process.pid, signal.SIGKILL)
-            self._release_child(child)
+            self._close_descriptors_and_reap(child)
         self._children.clear()
 
     # ---- start ------------------------------------------------------------------------------------------------------
@@ -250,7 +250,7 @@ class AgentProcesses:
             return
         del self._children[child.effect.run]
         code = child.process.wait()
-        self._release_child(child)
+        self._close_descriptors_and_reap(child)
         out, err = child.captured
         said = err.value()
         if code not in _NON_FAILURE_EXIT_CODES and not child.is_ending and not said.strip():
@@ -264,7 +264,7 @@ class AgentProcesses:
             printed = _without_secrets(printed, secrets) if code else printed
         self._exited(AgentExited(child.effect.run, code, printed, said, load=os.getloadavg()[0]))
 
-    def _release_child(self, child: _AgentProcess) -> None:
+    def _close_descriptors_and_reap(self, child: _AgentProcess) -> None:
         for which in (0, 1):
             self._close_pipe(child, which)
         self._loop.remove_reader(child.pidfd)
@@ -396,7 +396,7 @@ def _explain_exec_error(path: str, exception: OSError) -> tuple[str, ProcessFaul
     return text, fault
 
 
-_PARAMETER_PREFIX = "OCF_RESKEY_"
+_OCF_PARAMETER_PREFIX = "OCF_RESKEY_"
 
 
 def with_secrets_resolved(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
@@ -409,7 +409,7 @@ def with_secrets_resolved(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
     environment = effect.environment
     if any(value == MARK for _, value in environment):
         environment = tuple(
-            (name, _read_secret(effect, folder, name.removeprefix(_PARAMETER_PREFIX)) if value == MARK else value)
+            (name, _read_secret(effect, folder, name.removeprefix(_OCF_PARAMETER_PREFIX)) if value == MARK else value)
             for name, value in environment
         )
     stdin = effect.stdin
@@ -424,7 +424,9 @@ def with_secrets_resolved(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
 def _agent_parameters(effect: RunAgent) -> list[tuple[str, str]]:
     """Return the agent's parameters from its environment and its standard input, as (name, value) pairs."""
     pairs = [
-        (name.removeprefix(_PARAMETER_PREFIX), value) for name, value in effect.environment if name.startswith(_PARAMETER_PREFIX)
+        (name.removeprefix(_OCF_PARAMETER_PREFIX), value)
+        for name, value in effect.environment
+        if name.startswith(_OCF_PARAMETER_PREFIX)
     ]
     lines = (line.partition("=") for line in effect.stdin.decode(errors="replace").splitlines())
     return pairs + [(name, value) for name, _, value in lines]

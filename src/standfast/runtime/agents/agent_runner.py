@@ -35,7 +35,7 @@ ORPHAN_RECORD_BYTES_MAX = 4096
 
 FRAME_BYTES_MAX = 4 * 1024 * 1024
 _RUN, _END = b"R", b"E"
-_ENCODE = msgspec.msgpack.Encoder().encode
+_ENCODE_MSGPACK = msgspec.msgpack.Encoder().encode
 _DECODE_RUN_AGENT = msgspec.msgpack.Decoder(RunAgent).decode
 _DECODE_KILL_AGENT = msgspec.msgpack.Decoder(KillAgent).decode
 _DECODE_AGENT_EXITED = msgspec.msgpack.Decoder(AgentExited).decode
@@ -84,7 +84,7 @@ class AgentRunner:
             self._writer.close()
 
     def _send(self, kind: bytes, effect: RunAgent | KillAgent) -> None:
-        frame = _encode_frame(kind + _ENCODE(effect))
+        frame = _encode_frame(kind + _ENCODE_MSGPACK(effect))
         if self._writer is None:
             self._unsent_frames.append(frame)
         else:
@@ -128,7 +128,7 @@ async def _run_helper_process(connection: socket.socket, orphans_folder: Path) -
 
     def exited(event: AgentExited) -> None:
         if not writer.is_closing():
-            writer.write(_encode_frame(_ENCODE(event)))
+            writer.write(_encode_frame(_ENCODE_MSGPACK(event)))
         left.on_exit(event.run)
         ended.set()
 

@@ -42,7 +42,7 @@ PGSQL_PARAMETER_DEFAULTS = {
 """The parameter defaults of the pgsql agent."""
 
 COMMAND_TIMEOUT_S = 5.0
-RETRY_PERIOD_S = 20.0
+QUERY_RETRY_TIMEOUT_S = 20.0
 """How long to keep querying the other PostgreSQL servers, if the cluster reports that one is running or starting.
 
 Those servers, or the primary's IP address, may not be reachable at once.
@@ -145,7 +145,7 @@ def _is_wal_on_another_server(parameters: Mapping[str, str], old_primary: CleanS
     others = [name for name in parameters.get("node_list", "").split() if name.lower() != own.lower()]
     notified = (parameters.get(f"CRM_meta_notify_{which}_uname", "") for which in ("master", "slave", "start"))
     run = any(name != own for names in notified for name in names.split())
-    until_s = time.monotonic() + (RETRY_PERIOD_S if run else 0)
+    until_s = time.monotonic() + (QUERY_RETRY_TIMEOUT_S if run else 0)
     while True:
         servers = (_query_replication_state(parameters, host) for host in (parameters.get("master_ip", ""), *others))
         if any(server is not None and has_all_wal(server, old_primary) for server in servers):

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.executor.executor_effects import RunUnit, WatchProcess
-from standfast.host.unit_overrides import OVERRIDE_DIR
+from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, OrphanedProcessWatcher
 from standfast.runtime.agents.systemd_units import BUS_PATH, SystemdUnits
@@ -31,7 +31,7 @@ class OperationProcesses:
         self,
         on_exit: Callable[[AgentExited], None],
         bus_path: str = BUS_PATH,
-        override_dir: str = OVERRIDE_DIR,
+        override_dir: str = RUNTIME_DROP_IN_DIR,
         runner: AgentRunner | None = None,
     ) -> None:
         """Prepare to run agents on the current event loop.

@@ -25,7 +25,7 @@ from jeepney.low_level import HeaderFields
 
 from standfast.base.operations import AgentExited, KillAgent, ProcessFault, Rc
 from standfast.executor.executor_effects import RunUnit
-from standfast.host.unit_overrides import OVERRIDE_DIR, cluster_controlled_units, remove_overrides, write_drop_in
+from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR, cluster_controlled_units, remove_drop_ins, write_drop_in
 
 BUS_PATH = "/run/dbus/system_bus_socket"
 
@@ -40,7 +40,7 @@ _DBUS_METHOD_BY_ACTION = {"start": "StartUnit", "stop": "StopUnit", "restart": "
 _ACTIVE_STATES = ("active", "reloading", "refreshing")
 _TRANSITIONAL_STATES = ("activating", "deactivating")
 _NO_SUCH_UNIT_ERRORS = tuple(f"org.freedesktop.systemd1.{name}" for name in ("NoSuchUnit", "LoadFailed", "InvalidName"))
-_NO_SUCH_JOB = "org.freedesktop.systemd1.NoSuchJob"
+_NO_SUCH_JOB_ERROR = "org.freedesktop.systemd1.NoSuchJob"
 _SYSTEMD_UNREACHABLE_ERRORS = (
     "",
     *(f"org.freedesktop.DBus.Error.{name}" for name in ("NoReply", "Disconnected", "ServiceUnknown", "NameHasNoOwner")),
@@ -69,7 +69,7 @@ class Bus:
         self._writer = writer
         self._serials = count(1)
         self._replies: dict[int, asyncio.Future[Message]] = {}
-        self._task = asyncio.create_task(self._receive())
+        self._task = asyncio.create_task(self._receive_messages())
         self.on_signal: Callable[[Message], None] = lambda _message: None
         self.on_end: Callable[[], None] = lambda: None
 
@@ -130,7 +130,7 @@ class Bus:
             await self._task
         self._writer.close()
 
-    async def _receive(self) -> None:
+    async def _receive_messages(self) -> None:
         parser = Parser()
         try:
             while data := await self._reader.read(64 * 1024):
@@ -166,7 +166,7 @@ class SystemdUnits:
         loop: asyncio.AbstractEventLoop,
         on_exit: Callable[[AgentExited], None],
         bus_path: str = BUS_PATH,
-        override_dir: str = OVERRIDE_DIR,
+        override_dir: str = RUNTIME_DROP_IN_DIR,
     ) -> None:
         self._loop = loop
         self._exited = on_exit
@@ -183,7 +183,7 @@ class SystemdUnits:
 
     def run(self, effect: RunUnit) -> None:
         """Start, stop or query a systemd unit in the background. The result is reported later as an AgentExited event."""
-        task = self._loop.create_task(self._perform(effect))
+        task = self._loop.create_task(self._run_unit_action(effect))
         self._runs[effect.run] = task
         task.add_done_callback(lambda done: self._on_task_done(effect, done))
 
@@ -226,7 +226,7 @@ class SystemdUnits:
 
     # ---- verbs ------------------------------------------------------------------------------------------------------
 
-    async def _perform(self, effect: RunUnit) -> AgentExited:
+    async def _run_unit_action(self, effect: RunUnit) -> AgentExited:
         if effect.verb not in (*_DBUS_METHOD_BY_ACTION, "status") or "/" in effect.unit:
             return _failure_result(
                 effect, f"Action {effect.verb} not implemented for systemd resources", ProcessFault.UNSUPPORTED
@@ -238,7 +238,7 @@ class SystemdUnits:
             if effect.verb == "start":
                 self._has_to_reload |= write_drop_in(self._override_dir, effect.unit)
             elif effect.verb == "stop":
-                self._has_to_reload |= remove_overrides(self._override_dir, effect.unit)
+                self._has_to_reload |= remove_drop_ins(self._override_dir, effect.unit)
         except OSError as failed:
             return _failure_result(effect, f"cannot write below {self._override_dir}: {failed}")
         pause_s = POLL_S_MIN
@@ -252,7 +252,7 @@ class SystemdUnits:
                 why = f"no connection to systemd over {self._bus_path}: {failed} (is dbus running on this node?)"
             except BusError as failed:
                 if failed.name not in _SYSTEMD_UNREACHABLE_ERRORS:
-                    return _error_reply_result(effect, failed)
+                    return _result_for_dbus_error(effect, failed)
                 why = f"systemd does not answer: {failed.text}"
             self._no_answer_reasons[effect.run] = why
             await asyncio.sleep(pause_s)
@@ -326,7 +326,7 @@ class SystemdUnits:
         try:
             await bus.call(new_method_call(_SYSTEMD_MANAGER, "GetJob", "u", (int(job.rpartition("/")[2]),)))
         except BusError as failed:
-            if failed.name != _NO_SUCH_JOB:
+            if failed.name != _NO_SUCH_JOB_ERROR:
                 raise
             return False
         return True
@@ -357,7 +357,7 @@ class SystemdUnits:
         if self._bus is bus:
             self._bus = None
             self._jobs.clear()
-        self._wake_waiters()
+        self._wake_job_waiters()
 
     def _on_signal(self, message: Message) -> None:
         if message.header.fields.get(HeaderFields.member) != "JobRemoved" or len(message.body) != 4:
@@ -367,9 +367,9 @@ class SystemdUnits:
         self._jobs[str(message.body[1])] = str(message.body[3])
         while len(self._jobs) > 1024:
             del self._jobs[next(iter(self._jobs))]
-        self._wake_waiters()
+        self._wake_job_waiters()
 
-    def _wake_waiters(self) -> None:
+    def _wake_job_waiters(self) -> None:
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
             if not waiter.done():
@@ -402,7 +402,7 @@ def _failure_result(effect: RunUnit, text: str, fault: ProcessFault = ProcessFau
     return AgentExited(effect.run, None, b"", b"", text, fault)
 
 
-def _error_reply_result(effect: RunUnit, exception: BusError) -> AgentExited:
+def _result_for_dbus_error(effect: RunUnit, exception: BusError) -> AgentExited:
     if exception.name in _NO_SUCH_UNIT_ERRORS:
         return _missing_unit_result(effect, f"systemd unit {effect.unit} not found")
     fault = ProcessFault.DENIED if exception.name in _ACCESS_DENIED_ERRORS else ProcessFault.OTHER

@@ -26,8 +26,8 @@ from standfast.config.corosync_conf_edit import (
     config_after_reload,
     setting_digests,
 )
-from standfast.config.known_keys import changed_keys, cmap_keys
-from standfast.engine.embedded.cluster_reload import VERSION_FILE, encode_conf_version_file, version_matches_content
+from standfast.config.known_keys import cmap_keys, describe_changed_keys
+from standfast.engine.embedded.cluster_reload import VERSION_FILE, encode_conf_version_file, is_version_file_for_conf
 from standfast.engine.engine_effects import (
     Address,
     ChangeSettled,
@@ -101,7 +101,7 @@ class ConfigSource(NamedTuple):
         return self._sibling_path(".former")
 
     @property
-    def outdated_copy_path(self) -> Path:
+    def outdated_file_backup_path(self) -> Path:
         """Return the backup path for this host's old corosync.conf, used when it fetches a newer one after being offline."""
         return self._sibling_path(".replaced")
 
@@ -154,11 +154,11 @@ def _complete_committed_change(source: ConfigSource, version_path: Path) -> bool
     if not version_path.exists():
         return False
     version = version_path.read_bytes()
-    if source.staged_path.exists() and version_matches_content(version, source.staged_path.read_bytes()):
+    if source.staged_path.exists() and is_version_file_for_conf(version, source.staged_path.read_bytes()):
         source.rollback_copy_path.unlink(missing_ok=True)
         source.staged_path.replace(source.path.resolve())
         return True
-    if not source.rollback_copy_path.exists() or not version_matches_content(version, source.path.read_bytes()):
+    if not source.rollback_copy_path.exists() or not is_version_file_for_conf(version, source.path.read_bytes()):
         return False
     # If a staged corosync.conf still exists, the daemon crashed before that change was committed.
     # The caller then undoes the change.
@@ -179,7 +179,7 @@ def store_newer_config(source: ConfigSource, newer_file: FileTransfer, state_dir
     source.load(newer_file.text)
     path, mode = source.path.resolve(), source.mode
     try:
-        write_file(source.outdated_copy_path, path.read_bytes(), mode)
+        write_file(source.outdated_file_backup_path, path.read_bytes(), mode)
         write_file(source.staged_path, newer_file.text.encode(), mode)
         write_file(state_dir / VERSION_FILE, encode_conf_version_file(newer_file.version, newer_file.text))
         source.rollback_copy_path.unlink(missing_ok=True)
@@ -272,7 +272,7 @@ class ConfigReloader:
         try:
             config, draft = await asyncio.to_thread(self._parse_proposed_config, text)
             if text:
-                self._changed = changed_keys(await asyncio.to_thread(self._source.load, ""), config)
+                self._changed = describe_changed_keys(await asyncio.to_thread(self._source.load, ""), config)
             step(ReloadAsked(draft, text, confirm_s))
         except Refused as refused:
             self._send_outcome(_failed_outcome(*refused.reports))
@@ -287,18 +287,18 @@ class ConfigReloader:
             self._tasks.start_task(self._read_and_stage_file(effect, step))
             return
         if isinstance(effect, ChangeSettled):
-            on_report(self._keep_or_roll_back(is_kept=effect.is_kept))
+            on_report(self._keep_or_roll_back_new_file(is_kept=effect.is_kept))
             return
         reports, self._ended = effect.reports, effect.number
         try:
-            reports = self._apply_outcome(effect, on_report)
+            reports = self._apply_or_discard_new_file(effect, on_report)
             for report in reports:
                 on_report(report)
         finally:
             if effect.is_asker:
                 self._send_outcome(ReloadOutcome(effect.is_applied, reports))
 
-    def _apply_outcome(self, effect: ReloadEnded, on_report: Callable[[Report], None]) -> tuple[Report, ...]:
+    def _apply_or_discard_new_file(self, effect: ReloadEnded, on_report: Callable[[Report], None]) -> tuple[Report, ...]:
         """Apply the new corosync.conf if all members agreed to it, or else discard it. Return the reports for the user."""
         if self._read is None or self._read[0].number != effect.number:
             return effect.reports
@@ -399,7 +399,7 @@ class ConfigReloader:
             return (error("config.not-written", f"{path} could not be replaced", fault.strerror or str(fault), remedy),)
         return ()
 
-    def _keep_or_roll_back(self, *, is_kept: bool) -> Report:
+    def _keep_or_roll_back_new_file(self, *, is_kept: bool) -> Report:
         """Finish a change of corosync.conf that the administrator had to confirm in time. Return a report of the outcome.
 
         `is_kept` means that the change was confirmed, so the new file stays. If it is False, the previous file is restored.

@@ -31,7 +31,7 @@ from standfast.config.cluster_config import ClusterConfig
 from standfast.engine import engine_protocols
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.operator_requests import OPERATOR_COMMAND_NAMES
-from standfast.engine.engine_contract import Attach, DeviceStatus, Reported
+from standfast.engine.engine_contract import Attach, QuorumDeviceStatus, Reported
 from standfast.engine.engine_effects import (
     Address,
     AddressClaimed,
@@ -67,7 +67,7 @@ from standfast.joining.join_messages import is_join_datagram
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigReloader, MemberConfigFetcher
 from standfast.runtime.engine.heartbeat_loop import running_heartbeat_loop
-from standfast.runtime.engine.join_host import JoinHost, KeyFiles
+from standfast.runtime.engine.join_host import JoinServerIo, KeyFiles
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.reachable_hosts import COOKIE_BYTES, PingSocket, enable_freebind, isolation_reason
 from standfast.runtime.journal_file import write_file
@@ -84,7 +84,7 @@ class QuorumDevice(Protocol):
     async def close(self) -> None:
         """Close the connection when the engine stops."""
 
-    def status(self) -> DeviceStatus | None:
+    def status(self) -> QuorumDeviceStatus | None:
         """Return the device's status for the tools, or None if this kind of device has none."""
 
 
@@ -94,7 +94,7 @@ QuorumDeviceFactory = Callable[
 """A factory for the quorum device connection. It takes the event loop, a callback for votes and a callback for log reports."""
 
 DATAGRAM_BYTES_MAX = 65_535
-DATAGRAMS_PER_WAKE = 64
+DATAGRAMS_PER_WAKEUP_MAX = 64
 MANAGER_STOP_TIMEOUT_S = 3.5
 """How long a stopping engine waits for the manager to stop first. The limit stays below the 4 s after which the engine's
 supervisor kills it.
@@ -121,7 +121,7 @@ class EngineHost:
         run_dir: Path,
         tell: Callable[[Report], None],
         reloading: ConfigReloader,
-        joining: JoinHost,
+        joining: JoinServerIo,
         compared: MemberConfigFetcher,
         reopen_logs: Callable[[], None],
         admin_gid: int | None,
@@ -171,10 +171,10 @@ class EngineHost:
             run_dir / "engine.sock", 0o660, self._on_tool_request, group=admin_gid, may_watch=is_allowed_for_monitoring
         )
         self._verbs: dict[str, Callable[[Caller, Json], Json]] = {
-            "engine.status": self._status,
+            "engine.status": self._on_status_request,
             "engine.adjust": self._on_operator_command,
             "engine.reopen_logs": self._on_reopen_logs,
-            "engine.rekey": self._rekey,
+            "engine.rekey": self._on_key_rotation_request,
             "engine.invite": joining.issue_join_token,
         }
 
@@ -185,13 +185,15 @@ class EngineHost:
         self._open_quorum_device(self._device_factory_for(self._reloading.config))
         for link, address in enumerate(self._binds):
             self._sockets.append(self._open_socket(link, address, may_lack=True))
-            self._echoes.append(self._open_echo_socket(link, address))
+            self._echoes.append(self._open_ping_socket(link, address))
 
         self._perform(self._engine.start(now_us()))  # Start the engine before the manager or a tool can connect.
-        watch = AddressWatch(loop, lambda address, mac: self._step_engine(AddressClaimed(address, mac)), self._report)
+        watch = AddressWatch(
+            loop, lambda address, mac: self._step_engine(AddressClaimed(address, mac)), self._log_and_forward_report
+        )
         watch.watch([address for address, _ in self._binds])
-        ring = await _listen(self._ring_path, self._serve_manager)
-        membership = await _listen(self._membership_path, self._serve_keeper)
+        ring = await _listen_on_unix_socket(self._ring_path, self._serve_manager)
+        membership = await _listen_on_unix_socket(self._membership_path, self._serve_address_keeper)
         await self._tools.start()
         try:
             return await self._halted
@@ -203,10 +205,10 @@ class EngineHost:
             if self._third_vote is not None:
                 await self._third_vote.close()
             for each in (*self._sockets, *self._echoes, *self._former, *self._prepared.values()):
-                self._close(each)
+                self._close_socket(each)
 
     def _open_socket(self, link: int, address: Address, *, may_lack: bool = False) -> socket.socket:
-        sock = _bind(address, may_lack=may_lack)
+        sock = _bind_udp_socket(address, may_lack=may_lack)
         running_heartbeat_loop().direct.add_reader(sock.fileno(), partial(self._on_readable, link, sock))
         return sock
 
@@ -221,7 +223,7 @@ class EngineHost:
         # If the new corosync.conf adds a link, the engine uses that link only after a restart.
         # Bind the link's address briefly now, so that an unusable address is refused at once.
         for further in addresses[len(self._binds) :]:
-            _bind(further).close()
+            _bind_udp_socket(further).close()
 
     def _reuse_retired_socket(self, address: Address) -> socket.socket | None:
         """Return the socket on `address` that is no longer in use but still open, and cancel its delayed close.
@@ -234,7 +236,7 @@ class EngineHost:
                 return each
         return None
 
-    def _rebind(self, addresses: tuple[Address, ...]) -> None:
+    def _move_links_to_addresses(self, addresses: tuple[Address, ...]) -> None:
         """Move each link to its new local address in `addresses`, after corosync.conf has changed.
 
         The old sockets are read for OLD_SOCKET_LINGER_S more, because peers may still send to the old addresses.
@@ -243,7 +245,7 @@ class EngineHost:
         for link, (old, new) in enumerate(zip(self._binds, addresses, strict=False)):
             if old != new:
                 former: list[socket.socket | PingSocket] = [self._sockets[link], self._echoes[link]]
-                self._sockets[link], self._echoes[link] = self._prepared.pop(new), self._open_echo_socket(link, new)
+                self._sockets[link], self._echoes[link] = self._prepared.pop(new), self._open_ping_socket(link, new)
                 self._binds = (*self._binds[:link], new, *self._binds[link + 1 :])
                 self._close_sockets_later(former)
         # Close the unused sockets that `_bind_new_addresses` opened for a change of corosync.conf that was rejected.
@@ -258,10 +260,10 @@ class EngineHost:
         for each in retired_sockets:
             if each in self._former:
                 self._former.remove(each)
-                self._close(each)
+                self._close_socket(each)
 
     @staticmethod
-    def _close(sock: socket.socket | PingSocket) -> None:
+    def _close_socket(sock: socket.socket | PingSocket) -> None:
         if sock.fileno() >= 0:
             running_heartbeat_loop().direct.remove_reader(sock.fileno())
         sock.close()
@@ -275,9 +277,9 @@ class EngineHost:
         if self._client is None:
             self._step_engine(OperatorCommand("leave", NodeId(0), 0))
         elif self._stopping_manager is None:
-            self._stopping_manager = asyncio.get_running_loop().create_task(self._stop_manager_first())
+            self._stopping_manager = asyncio.get_running_loop().create_task(self._stop_manager_before_leaving())
 
-    async def _stop_manager_first(self) -> None:
+    async def _stop_manager_before_leaving(self) -> None:
         """Ask the manager to hand over its resources and stop, before the engine leaves the cluster.
 
         If that takes too long, halt the engine without notifying the peers, so that they treat this node as lost.
@@ -315,9 +317,9 @@ class EngineHost:
                 case CheckLinks():
                     asyncio.get_running_loop().call_soon(self._step_engine, LinkCheckResult(isolation_reason()))
                 case LogReport(report):
-                    self._report(report)
+                    self._log_and_forward_report(report)
                 case Persist(name, data):
-                    if not self._persist(name, data):
+                    if not self._write_state_file(name, data):
                         return
                 case AskThirdVote() | ReleaseThirdVote():
                     self._send_to_quorum_device(effect)
@@ -329,13 +331,13 @@ class EngineHost:
                     self._halt(effect)
 
     def _perform_reload_effect(self, effect: ReadFile | ReloadEnded | ChangeSettled) -> None:
-        self._reloading.perform(effect, self._step_engine, self._report)
+        self._reloading.perform(effect, self._step_engine, self._log_and_forward_report)
         if not isinstance(effect, ReadFile):
             self._tasks.start_task(self._open_or_close_quorum_device(self._reloading.config))
             try:
-                self._rebind(self._reloading.own_addresses())
+                self._move_links_to_addresses(self._reloading.own_addresses())
             except Refused as refused:
-                self._report(refused.reports[0])
+                self._log_and_forward_report(refused.reports[0])
 
     async def _open_or_close_quorum_device(self, config: ClusterConfig) -> None:
         """Connect to a quorum device that a reload has added, or disconnect from one that it has removed."""
@@ -359,7 +361,7 @@ class EngineHost:
     def _open_quorum_device(self, factory: QuorumDeviceFactory | None) -> None:
         if factory is None:
             return
-        self._third_vote = factory(asyncio.get_running_loop(), self._step_engine, self._report)
+        self._third_vote = factory(asyncio.get_running_loop(), self._step_engine, self._log_and_forward_report)
         if self._last_device_request is not None:
             self._third_vote.perform(self._last_device_request)
 
@@ -396,13 +398,13 @@ class EngineHost:
             sock.setsockopt(level, option, _PMTUDISC_WANT)
 
     def _on_readable(self, link: int, sock: socket.socket) -> None:
-        for _ in range(DATAGRAMS_PER_WAKE):
+        for _ in range(DATAGRAMS_PER_WAKEUP_MAX):
             try:
                 data, source = sock.recvfrom(DATAGRAM_BYTES_MAX)
             except OSError:
                 # Either there is nothing to read, or an earlier datagram caused an ICMP error.
                 # Always drain the socket's error queue, because a queued error keeps the socket readable forever.
-                self._read_errors(link, sock)
+                self._read_icmp_errors(link, sock)
                 return
             if is_join_datagram(data):
                 self._joining.on_datagram(sock, (source[0], source[1]), data)
@@ -411,7 +413,7 @@ class EngineHost:
             if not _has_datagram_or_error(sock):
                 return
 
-    def _read_errors(self, link: int, sock: socket.socket) -> None:
+    def _read_icmp_errors(self, link: int, sock: socket.socket) -> None:
         """Read the ICMP errors that are queued on the socket (IP_RECVERR in ip(7)).
 
         "Port unreachable" is reported to the engine. Other errors are ignored.
@@ -424,16 +426,16 @@ class EngineHost:
             if target and any(_is_port_unreachable(level, kind, extra) for level, kind, extra in extras):
                 self._step_engine(PortUnreachable(link, (target[0], target[1])))
 
-    def _open_echo_socket(self, link: int, address: Address) -> PingSocket:
+    def _open_ping_socket(self, link: int, address: Address) -> PingSocket:
         echo = PingSocket(address[0], os.urandom(COOKIE_BYTES))
         if echo.fileno() >= 0:
-            running_heartbeat_loop().direct.add_reader(echo.fileno(), partial(self._on_echo_reply, link, echo))
+            running_heartbeat_loop().direct.add_reader(echo.fileno(), partial(self._on_ping_reply, link, echo))
         else:
             why = "a peer that stalls briefly is declared dead after the usual timeout"
-            self._report(notice("engine.no-echo", f"peers cannot be pinged on {address[0]}: {echo.fault}", why))
+            self._log_and_forward_report(notice("engine.no-echo", f"peers cannot be pinged on {address[0]}: {echo.fault}", why))
         return echo
 
-    def _on_echo_reply(self, link: int, echo: PingSocket) -> None:
+    def _on_ping_reply(self, link: int, echo: PingSocket) -> None:
         for address, asked_us in echo.read_replies():
             self._step_engine(PingAnswered(link, address, asked_us))
 
@@ -442,7 +444,7 @@ class EngineHost:
     def _on_timer(self) -> None:
         self._step_engine(TimerFired())
 
-    def _persist(self, name: str, data: bytes) -> bool:
+    def _write_state_file(self, name: str, data: bytes) -> bool:
         try:
             write_file(self._state_dir / name, data)
         except OSError as fault:
@@ -472,7 +474,7 @@ class EngineHost:
                             self._client_wants_reports = request.wants_reports
                         self._step_engine(Requested(request))
         except (ConnectionError, Malformed) as fault:
-            self._report(error("engine.manager-line", "the connection to the manager broke", str(fault)))
+            self._log_and_forward_report(error("engine.manager-line", "the connection to the manager broke", str(fault)))
         except asyncio.CancelledError:
             return  # The event loop is stopping, so return normally to keep asyncio from logging the cancellation as an error.
         finally:
@@ -493,11 +495,11 @@ class EngineHost:
         self._client.write(frame)
         if self._client.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             self._client.transport.abort()
-            self._report(
+            self._log_and_forward_report(
                 error("engine.manager-slow", "the manager is not reading: its connection is closed", "", "see the manager's log")
             )
 
-    def _report(self, report: Report) -> None:
+    def _log_and_forward_report(self, report: Report) -> None:
         """Log the report, and forward it to the manager for the cluster's history."""
         self._log(report)
         if self._client_wants_reports:
@@ -505,8 +507,8 @@ class EngineHost:
 
     # ---- the address keeper --------------------------------------------------------------------------------------
 
-    async def _serve_keeper(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._keepers.add(line := HangDetectingWriter(writer, self._report))
+    async def _serve_address_keeper(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._keepers.add(line := HangDetectingWriter(writer, self._log_and_forward_report))
         writer.write(MEMBERSHIP_FRAMES.encode(self._membership))
         buffer = FrameBuffer(MEMBERSHIP_FRAMES.frame_bytes_max)
         try:
@@ -547,7 +549,7 @@ class EngineHost:
                 answer = failure(request, *refusal.reports, exit_code=refusal.exit_code)
         self._tools.send(caller.connection, answer)
 
-    def _status(self, _: Caller, request: Json) -> Json:
+    def _on_status_request(self, _: Caller, request: Json) -> Json:
         status = self._engine.status(now_us())
         if self._third_vote is not None and "Qdevice" in status.quorum.flags:
             status = replace(status, device=self._third_vote.status())
@@ -574,7 +576,7 @@ class EngineHost:
         self._step_engine(OperatorCommand(verb, NodeId(node), value))
         return success(request)
 
-    def _rekey(self, caller: Caller, request: Json) -> Json:
+    def _on_key_rotation_request(self, caller: Caller, request: Json) -> Json:
         """Handle a tool's request for one step of replacing the cluster key, and return the reply.
 
         "begin" creates or loads the next key, "finish" activates it, and "status" only reports the progress.
@@ -603,7 +605,9 @@ class EngineHost:
 
         if step in ("begin", "finish"):
             self._step_engine(KeysReloaded(self._keys.load_key_ring()))
-            self._report(notice("engine.rekeyed", "the new key is in use" if step == "finish" else "the next key is loaded"))
+            self._log_and_forward_report(
+                notice("engine.rekeyed", "the new key is in use" if step == "finish" else "the next key is loaded")
+            )
 
         return success(
             request,
@@ -618,7 +622,7 @@ class EngineHost:
         return success(request)
 
 
-async def _listen(
+async def _listen_on_unix_socket(
     path: Path, serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[Any, Any, None]]
 ) -> asyncio.Server:
     """Listen on a Unix socket that only root can use. Replace any socket file that an earlier process left behind."""
@@ -647,7 +651,7 @@ def _is_port_unreachable(level: int, kind: int, control_data: bytes) -> bool:
     return number == errno.ECONNREFUSED and origin in (2, 3)
 
 
-def _bind(address: Address, *, may_lack: bool = False) -> socket.socket:
+def _bind_udp_socket(address: Address, *, may_lack: bool = False) -> socket.socket:
     """Return a UDP socket bound to `address`. Raises Refused.
 
     With `may_lack`, bind even if the host does not have the address yet (IP_FREEBIND in ip(7)). The link starts to work when

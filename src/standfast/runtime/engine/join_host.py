@@ -30,7 +30,7 @@ FILE = "invitations"
 INVITATIONS_FILE_BYTES_MAX = 1 << 20
 
 
-class JoinHost:
+class JoinServerIo:
     """Does the network and file I/O for a `JoinServer`, the state machine that admits new hosts to the cluster.
 
     Invariant: a secret leaves this host only in a datagram that the `JoinServer` has asked to send.

@@ -33,7 +33,7 @@ from standfast.runtime.keeper.arp_ndp import (
     parse_address_claim,
 )
 
-PROBE_WAIT_S = 0.1
+ARP_PROBE_REPLY_TIMEOUT_S = 0.1
 """How long to wait for replies to the ARP probes. An engine replies within milliseconds, even on a busy host."""
 
 ARP_PROBE_COUNT = 2
@@ -74,7 +74,7 @@ def _probe_for_announcing_macs(sock: socket.socket, mac: bytes, ip: str) -> set[
     heard = set()
     for _ in range(ARP_PROBE_COUNT):
         sock.send(arp_probe(mac, ip))
-        end_s = time.monotonic() + PROBE_WAIT_S / ARP_PROBE_COUNT
+        end_s = time.monotonic() + ARP_PROBE_REPLY_TIMEOUT_S / ARP_PROBE_COUNT
         while (left_s := end_s - time.monotonic()) > 0 and select.select([sock], [], [], left_s)[0]:
             said = parse_address_claim(sock.recv(ARP_FRAME_READ_BYTES))
             if said is not None and said[2] == "announcement":
@@ -111,7 +111,7 @@ def read_own_addresses_and_macs() -> HostAddressesAndMacs:
 
 
 def _netlink_dump(sock: socket.socket, message_type: int) -> list[bytes]:
-    sock.send(netlink_messages.dump_request(message_type, 0, message_type))
+    sock.send(netlink_messages.build_dump_request(message_type, 0, message_type))
     messages: list[bytes] = []
     while True:
         for answer, _, message in netlink_messages.split_messages(sock.recv(DATAGRAM_BYTES_MAX)):
@@ -138,7 +138,9 @@ class AddressWatch:
         self._announced_s: dict[str, float] = {}
         self._places: dict[str, Interface | None] = {}  # The interface on which each address is watched.
         self._changes: socket.socket | None = None
-        self._neighbours = Neighbours(loop, self._interface, lambda: self._cached_network().macs, self._on_arp_frame, on_report)
+        self._neighbours = Neighbours(
+            loop, self._interface_by_name, lambda: self._cached_addresses_and_macs().macs, self._on_arp_frame, on_report
+        )
 
     def watch(self, addresses: Sequence[str]) -> None:
         """Watch each IPv4 address on its interface, and follow the address if it moves to a bridge or bond.
@@ -153,17 +155,17 @@ class AddressWatch:
             attach_filter(self._changes, address_change_filter(tuple(self._places)))
             self._changes.bind((0, _RTMGRP_IPV4_IFADDR))
             self._loop.add_reader(self._changes.fileno(), self._on_address_change, self._changes)
-        self._update_watches()
+        self._update_watched_interfaces()
 
     def _on_address_change(self, changes: socket.socket) -> None:
         with contextlib.suppress(OSError):  # A buffer overrun is harmless, because all addresses are read again below.
             changes.recv(1)
         self._read_s = -INTERFACE_CACHE_S
-        self._update_watches()
+        self._update_watched_interfaces()
 
-    def _update_watches(self) -> None:
+    def _update_watched_interfaces(self) -> None:
         for ip, old in self._places.items():
-            new = self._cached_network().places.get(ip)
+            new = self._cached_addresses_and_macs().places.get(ip)
             if new is None or (old is not None and (old.name, old.index) == (new.name, new.index)):
                 continue
             with contextlib.suppress(OSError):
@@ -174,7 +176,7 @@ class AddressWatch:
                 self._places[ip] = new
 
     def _on_arp_frame(self, event: NeighbourHeard) -> None:
-        place = self._cached_network().places.get(event.ip)
+        place = self._cached_addresses_and_macs().places.get(event.ip)
         if place is None:
             return
         now_s = self._loop.time()
@@ -191,7 +193,7 @@ class AddressWatch:
         if event.kind not in ("probe", "reply"):
             self._claimed(event.ip, event.mac.hex(":"))
 
-    def _cached_network(self) -> HostAddressesAndMacs:
+    def _cached_addresses_and_macs(self) -> HostAddressesAndMacs:
         """Return this host's addresses and MACs, cached for up to one second."""
         now_s = self._loop.time()
         if now_s - self._read_s >= INTERFACE_CACHE_S:
@@ -200,8 +202,8 @@ class AddressWatch:
                 self._network = read_own_addresses_and_macs()
         return self._network
 
-    def _interface(self, name: str) -> Interface | None:
-        return next((each for each in self._cached_network().places.values() if each.name == name), None)
+    def _interface_by_name(self, name: str) -> Interface | None:
+        return next((each for each in self._cached_addresses_and_macs().places.values() if each.name == name), None)
 
     def close(self) -> None:
         if self._changes is not None:

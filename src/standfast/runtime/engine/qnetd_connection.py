@@ -25,7 +25,7 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
 from standfast.base.report import LogReport, Refused, Report, error
-from standfast.engine.engine_contract import DeviceStatus
+from standfast.engine.engine_contract import QuorumDeviceStatus
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
@@ -93,7 +93,7 @@ class QnetdConnection:
             self._timer.cancel()
         self._close_connection()
 
-    def status(self) -> DeviceStatus:
+    def status(self) -> QuorumDeviceStatus:
         return self._client.status(self._server.host, self._server.port)
 
     # ---- events and effects ------------------------------------------------------------------------------------------
@@ -165,17 +165,17 @@ class QnetdConnection:
         wire = self._wire
         assert wire is not None
         if self._context is None:
-            self._fail(self._no_context, CERTIFICATE_REMEDY)
+            self._close_with_error(self._no_context, CERTIFICATE_REMEDY)
             return
         try:
             await wire.encrypt(self._loop, self._context)
         except (OSError, ssl.SSLError) as fault:
-            self._fail(f"TLS: {fault}", CERTIFICATE_REMEDY)
+            self._close_with_error(f"TLS: {fault}", CERTIFICATE_REMEDY)
             return
         if wire is self._wire:
             self._step_protocol_client(qnetd.TlsEstablished())
 
-    def _fail(self, reason: str, remedy: str) -> None:
+    def _close_with_error(self, reason: str, remedy: str) -> None:
         self._close_connection()
         self._step_protocol_client(qnetd.ConnectionLost(reason, remedy))
 
@@ -327,7 +327,7 @@ def _export_certificate(folder: Path) -> bytes:
                 check=False,
             )
         except FileNotFoundError:
-            return _read_existing_export(folder)
+            return _read_existing_pkcs12_file(folder)
         except subprocess.TimeoutExpired:
             raise _certificate_error(folder, f"pk12util takes longer than {CERTIFICATE_EXPORT_TIMEOUT_S:g} s") from None
         finally:
@@ -337,7 +337,7 @@ def _export_certificate(folder: Path) -> bytes:
         return pipe.read(CERTIFICATE_EXPORT_BYTES_MAX)
 
 
-def _read_existing_export(folder: Path) -> bytes:
+def _read_existing_pkcs12_file(folder: Path) -> bytes:
     path = folder / "qdevice-net-node.p12"
     try:
         return path.read_bytes()[:CERTIFICATE_EXPORT_BYTES_MAX]

@@ -32,7 +32,7 @@ _ICMP_FILTER = 1
 _IP_FREEBIND, _IPV6_FREEBIND = 15, 78
 _V4_REQUEST, _V4_REPLY = 8, 0
 _V6_REQUEST, _V6_REPLY = 128, 129
-_TARGETS_MAX = 0xFFFF
+_PING_TARGETS_MAX = 0xFFFF
 
 
 class PingSocket:
@@ -84,7 +84,7 @@ class PingSocket:
             return
         number = self._numbers.setdefault(target, len(self._targets))
         if number == len(self._targets):
-            assert number < _TARGETS_MAX
+            assert number < _PING_TARGETS_MAX
             self._targets.append(target)
         with contextlib.suppress(OSError):
             self._socket.sendto(self.build_request(number, sent_us), (target[0], 0))
@@ -126,7 +126,7 @@ class PingSocket:
         if (kind, code, cookie) != (_V6_REPLY if self._is_v6 else _V4_REPLY, 0, self._cookie) or number >= len(self._targets):
             return None
         target = self._targets[number]
-        return (target, asked_us) if _is_same_host(target[0], source) else None
+        return (target, asked_us) if _is_same_ip(target[0], source) else None
 
 
 def enable_freebind(sock: socket.socket) -> None:
@@ -140,7 +140,7 @@ def enable_freebind(sock: socket.socket) -> None:
         sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
 
 
-def _is_same_host(first_ip: str, second_ip: str) -> bool:
+def _is_same_ip(first_ip: str, second_ip: str) -> bool:
     try:
         return ipaddress.ip_address(first_ip.partition("%")[0]) == ipaddress.ip_address(second_ip.partition("%")[0])
     except ValueError:
@@ -169,7 +169,7 @@ def isolation_reason() -> str:
         with_ipv6 = _interfaces_with_global_ipv6()
         for _, name in socket.if_nameindex():
             flags = _interface_flags(endpoint, name)
-            if flags & (_LOOPBACK | _NO_ARP) or _is_guest_only_bridge(name):
+            if flags & (_LOOPBACK | _NO_ARP) or _is_bridge_without_nic(name):
                 continue
             if not flags & _UP:
                 faults.append(f"{name} is off")
@@ -206,7 +206,7 @@ def _interfaces_with_global_ipv6() -> frozenset[str]:
     return frozenset()
 
 
-def _is_guest_only_bridge(name: str) -> bool:
+def _is_bridge_without_nic(name: str) -> bool:
     """Return True for a bridge without a network card, such as docker0 or virbr0.
 
     A carrier on such a bridge only shows that a container or virtual machine runs, and not that this host has a network.

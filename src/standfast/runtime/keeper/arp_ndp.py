@@ -62,13 +62,13 @@ def arp_probe(mac: bytes, ip: str) -> bytes:
 def arp_request(mac: bytes, own_ip: str | None, ip: str) -> bytes:
     """Build an ARP request for `ip` from `own_ip`, or an ARP probe if `own_ip` is None.
 
-    The frame is padded with a fixed text, by which `is_own_request_reflected` recognizes it.
+    The frame is padded with a fixed text, by which `is_arp_reply_made_by_switch` recognizes it.
     """
     sender = bytes(4) if own_ip is None else IPv4Address(own_ip).packed
     return _build_arp_frame(mac, _ARP_REQUEST, sender, _ZERO_MAC, IPv4Address(ip).packed)[:42] + _ARP_REQUEST_PADDING
 
 
-def is_own_request_reflected(frame: bytes) -> bool:
+def is_arp_reply_made_by_switch(frame: bytes) -> bool:
     """Return True if this ARP reply was made by a switch on a host's behalf, and not by the host itself.
 
     Such a switch turns our request into the reply, so the reply still contains the text with which we pad our requests. A real
@@ -334,7 +334,7 @@ class _WatchedInterface:
     heard: int = 0
 
     @property
-    def arp_ips(self) -> tuple[str, ...]:
+    def watched_ipv4_addresses(self) -> tuple[str, ...]:
         return tuple(ip for ip in {**self.ips, self.own: None} if ip and ":" not in ip)
 
 
@@ -375,7 +375,7 @@ class Neighbours:
         if not watching.ips:
             self._close(self._watched.pop(interface))
         elif ETH_ARP in watching.sockets:
-            attach_filter(watching.sockets[ETH_ARP], arp_filter(watching.arp_ips))
+            attach_filter(watching.sockets[ETH_ARP], arp_filter(watching.watched_ipv4_addresses))
 
     def send_probe(self, interface: str, ip: str, target_mac: bytes = b"", own_ip: str | None = None) -> None:
         """Send an ARP or neighbour discovery probe that asks who uses `ip`: to all hosts, or only to the MAC `target_mac`.
@@ -416,7 +416,7 @@ class Neighbours:
             self._loop.remove_reader(echoes.fileno())
             echoes.close()
         if ETH_ARP in watched_interface.sockets:
-            attach_filter(watched_interface.sockets[ETH_ARP], arp_filter(watched_interface.arp_ips))
+            attach_filter(watched_interface.sockets[ETH_ARP], arp_filter(watched_interface.watched_ipv4_addresses))
 
     def announce(self, interface: str, ip: str, mac: bytes) -> None:
         """Announce `ip` with gratuitous ARP (request and reply) or, for IPv6, with an unsolicited neighbour advertisement."""
@@ -451,7 +451,7 @@ class Neighbours:
     def _listen_for_address(self, interface: str, watched_interface: _WatchedInterface, ip: str) -> None:
         if ip_address(ip).version == 4:
             sock = self._get_or_open_socket(interface, watched_interface, ETH_ARP)
-            attach_filter(sock, arp_filter(watched_interface.arp_ips))
+            attach_filter(sock, arp_filter(watched_interface.watched_ipv4_addresses))
             return
         sock = self._get_or_open_socket(interface, watched_interface, ETH_IPV6)
         # Join the address's solicited-node multicast group, in order to receive neighbour solicitations for it.
@@ -463,7 +463,11 @@ class Neighbours:
     def _get_or_open_socket(self, interface: str, watched_interface: _WatchedInterface, ether_type: int) -> socket.socket:
         if ether_type in watched_interface.sockets:
             return watched_interface.sockets[ether_type]
-        programs = {ETH_ARP: arp_filter(watched_interface.arp_ips), ETH_IPV6: nd_filter(), ETH_IPV4: echo_reply_filter()}
+        programs = {
+            ETH_ARP: arp_filter(watched_interface.watched_ipv4_addresses),
+            ETH_IPV6: nd_filter(),
+            ETH_IPV4: echo_reply_filter(),
+        }
         sock = watched_interface.sockets[ether_type] = open_packet_socket(interface, ether_type, programs[ether_type])
         self._loop.add_reader(sock.fileno(), self._on_readable, interface, sock)
         return sock

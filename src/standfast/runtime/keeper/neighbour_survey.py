@@ -206,7 +206,7 @@ class NeighbourSurvey:
         mac, is_strict = frame[6:12], self._survey.is_strict
         if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * NEIGHBOURS_MAX:
             self._answerers[Neighbour(ip, mac, 0)] = None
-        if arp_ndp.is_own_request_reflected(frame):
+        if arp_ndp.is_arp_reply_made_by_switch(frame):
             self._mirrored[ip] = None
             if is_strict:
                 if own_ip is not None and ip not in self._echoed and ip not in self._gateways:
@@ -228,12 +228,13 @@ class NeighbourSurvey:
             self._is_ending = True
             self._timers.append(
                 self._loop.call_later(
-                    SURVEY_REPLY_TIME_MS / 1000 if self._survey.is_strict else WAIT_AFTER_FIRST_REPLY_S, self._end_early
+                    SURVEY_REPLY_TIME_MS / 1000 if self._survey.is_strict else WAIT_AFTER_FIRST_REPLY_S,
+                    self._finish_early_if_answered,
                 )
             )
             self._probe_all_neighbours(1)  # Give hosts that have not replied yet another chance.
 
-    def _end_early(self) -> None:
+    def _finish_early_if_answered(self) -> None:
         self._is_ending = False
         if self._sockets and (self._ips_with_genuine_replies() or not self._survey.is_strict):
             self._finish_survey()

@@ -36,17 +36,17 @@ from standfast.agents.ip.ip_effects import (
     NetworkChanged,
     NetworkState,
     PutAddress,
-    PutRoute,
     ReachabilitySurveyDone,
     ReadNeighbours,
     ReadNetworkState,
     ResetTcpConnections,
+    RestoreRoute,
     Route,
+    RouteWithSourceAddress,
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
     ShareWitnesses,
-    SourcedRoute,
     SurveyReachability,
     WatchAddressFrames,
     WitnessesShared,
@@ -60,7 +60,7 @@ from standfast.runtime.keeper.arp_ndp import Neighbours, sysctl_name, sysctl_pat
 from standfast.runtime.keeper.handover_frames import HandoverSocket
 from standfast.runtime.keeper.neighbour_survey import NeighbourSurvey, own_addresses, read_gateway_ips, source_address_for
 from standfast.runtime.keeper.new_neighbours import NewNeighbourWatch
-from standfast.runtime.keeper.witness_frames import NeighbourListSocket
+from standfast.runtime.keeper.witness_frames import WitnessListSocket
 
 # The netlink groups to subscribe to: RTMGRP_LINK, IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR and IPV6_ROUTE.
 _MULTICAST_GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400
@@ -73,7 +73,7 @@ DUMP_ATTEMPTS_MAX = 2  # How often to try a netlink dump. Two suffice, because m
 ROUTE_REFRESH_DELAY_S = 0.1
 # How long to wait before reading the kernel's neighbour table, so that an IP takeover finishes first.
 NEIGHBOUR_DUMP_DELAY_S = 0.02
-SOURCED_ROUTES_MAX = 1024  # The most routes to track that have a preferred source address (`src` in `ip route`).
+ROUTES_WITH_SOURCE_IP_MAX = 1024  # The most routes to track that have a preferred source address (`src` in `ip route`).
 NETWORK_EVENT_INTERVAL_S_MIN = (
     0.005  # The minimum gap between unrequested NetworkChanged events, so that a flood of changes leaves time for other work.
 )
@@ -88,7 +88,7 @@ NetworkEvent = (
     | HandoverSignalHeard
 )
 
-SourcedRoutes = tuple[tuple[rtnl.RouteKey, SourcedRoute], ...]
+SourcedRoutes = tuple[tuple[rtnl.RouteKey, RouteWithSourceAddress], ...]
 
 _ALREADY_GONE_ERRNOS = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENOENT)
 
@@ -100,10 +100,10 @@ class KernelNetworkCache:
         self.links: dict[int, Interface] = {}
         self.addresses: dict[tuple[int, str, int], rtnl.Address] = {}
         self.routes: dict[rtnl.ConnectedRoute, None] = {}
-        self.sourced: dict[rtnl.RouteKey, SourcedRoute] = {}
+        self.sourced: dict[rtnl.RouteKey, RouteWithSourceAddress] = {}
         # Routes that the kernel deleted because their source address was removed.
         # Each route stays in this list until the loss has been reported.
-        self.lost: list[SourcedRoute] = []
+        self.lost: list[RouteWithSourceAddress] = []
         self.has_stale_routes = False  # True after a link went up or down, since the kernel may then drop routes silently.
 
     def apply(self, message_type: int, message: bytes) -> bool:
@@ -117,7 +117,9 @@ class KernelNetworkCache:
         if message_type in (rtnl.NEWADDR, rtnl.DELADDR):
             return self._apply_address_message(message_type, message)
         if message_type in (rtnl.NEWROUTE, rtnl.DELROUTE):
-            return self._apply_route_message(message_type, message) | self._apply_sourced_route_message(message_type, message)
+            return self._apply_connected_route_message(message_type, message) | self._apply_route_with_source_message(
+                message_type, message
+            )
         return False
 
     def state(self, leased_ips: Container[str] = ()) -> NetworkState:
@@ -152,19 +154,21 @@ class KernelNetworkCache:
         before, self.routes = self.sourced, dumped.routes
         self.sourced = {key: route for key, route in before.items() if key[0] != rtnl.TABLE_MAIN}
         for key, route in dumped.sourced.items():
-            self._store_sourced_route(key, route, before.get(key))
+            self._store_route_with_source(key, route, before.get(key))
 
-    def _apply_sourced_route_message(self, message_type: int, message: bytes) -> bool:
+    def _apply_route_with_source_message(self, message_type: int, message: bytes) -> bool:
         found = rtnl.parse_route_with_source(message)
         if found is None:
             return False
         key, route = found
         before = self.sourced.pop(key, None)
         if message_type == rtnl.NEWROUTE and route.source:
-            self._store_sourced_route(key, route, before)
+            self._store_route_with_source(key, route, before)
         return any(each is not None and each.is_hosts_own for each in (before, self.sourced.get(key)))
 
-    def _store_sourced_route(self, key: rtnl.RouteKey, route: SourcedRoute, previous_route: SourcedRoute | None) -> None:
+    def _store_route_with_source(
+        self, key: rtnl.RouteKey, route: RouteWithSourceAddress, previous_route: RouteWithSourceAddress | None
+    ) -> None:
         """Cache a route that has a preferred source address, unless the cache is full.
 
         `previous_route` is the cache entry that `route` replaces. If the source address is unchanged, the new entry keeps the
@@ -172,7 +176,7 @@ class KernelNetworkCache:
         """
         if previous_route is not None and previous_route.source == route.source:
             route = replace(route, is_hosts_own=previous_route.is_hosts_own)
-        if len(self.sourced) < SOURCED_ROUTES_MAX:
+        if len(self.sourced) < ROUTES_WITH_SOURCE_IP_MAX:
             self.sourced[key] = route
 
     def _apply_link_message(self, message_type: int, message: bytes) -> bool:
@@ -204,7 +208,7 @@ class KernelNetworkCache:
         self.addresses[key] = told
         return before is None or (before.label, before.flags) != (told.label, told.flags)
 
-    def _apply_route_message(self, message_type: int, message: bytes) -> bool:
+    def _apply_connected_route_message(self, message_type: int, message: bytes) -> bool:
         route = rtnl.parse_connected_route(message)
         if route is None:
             return False
@@ -237,8 +241,8 @@ class Network:
         self._routes_planned = False
         self._last_event_s = 0.0
         self._surveys: dict[str, NeighbourSurvey] = {}
-        self._neighbours = Neighbours(loop, self._interface, self._own_macs, on_event, on_report)
-        self._witnesses = NeighbourListSocket(loop, on_event)
+        self._neighbours = Neighbours(loop, self._interface_by_name, self._own_macs, on_event, on_report)
+        self._witnesses = WitnessListSocket(loop, on_event)
         self._handover_signals = HandoverSocket(loop, on_event)
         self._new_neighbours = NewNeighbourWatch(loop)
         self._recent_neighbour_ips: frozenset[str] = frozenset()
@@ -278,7 +282,7 @@ class Network:
             self._witnesses.open()
             self._handover_signals.open()
         self._reload_state()
-        self._schedule_state_event()
+        self._schedule_network_changed()
 
     def close(self) -> None:
         """Close all sockets. The failover IPs stay configured in the kernel."""
@@ -303,7 +307,7 @@ class Network:
                 self._add_or_renew_address(effect)
             case DropAddress():
                 self._delete_address(effect)
-            case PutRoute(route):
+            case RestoreRoute(route):
                 self._restore_route(route)
             case ResetTcpConnections():
                 # Ignore a failure to reset the TCP connections: their clients then wait for their own timeouts.
@@ -314,7 +318,7 @@ class Network:
                 # Only a notification shows that one route has replaced another.
                 self._drain_notifications()
                 self._reload_state()
-                self._schedule_state_event()
+                self._schedule_network_changed()
             case EnablePromoteSecondaries():
                 self._enable_promote_secondaries(effect.interface)
             case SetAddressLabel():
@@ -329,28 +333,30 @@ class Network:
             case SendHandoverSignal():
                 self._send_handover_signal(effect)
             case ShareWitnesses():
-                self._perform_or_report_denied(effect, lambda: self._broadcast_known_neighbours(effect))
+                self._perform_or_report_refusal(effect, lambda: self._broadcast_known_neighbours(effect))
             case WatchAddressFrames():
-                self._perform_or_report_denied(effect, lambda: self._neighbours.watch(effect.interface, effect.ip, on=effect.on))
+                self._perform_or_report_refusal(effect, lambda: self._neighbours.watch(effect.interface, effect.ip, on=effect.on))
             case SendAddressProbe():
-                self._perform_or_report_denied(effect, lambda: self._send_address_probe(effect))
+                self._perform_or_report_refusal(effect, lambda: self._send_address_probe(effect))
             case SurveyReachability():
-                self._perform_or_report_denied(effect, lambda: self._start_neighbour_survey(effect))
+                self._perform_or_report_refusal(effect, lambda: self._start_neighbour_survey(effect))
             case Announce():
-                self._perform_or_report_denied(effect, lambda: self._neighbours.announce(effect.interface, effect.ip, effect.mac))
+                self._perform_or_report_refusal(
+                    effect, lambda: self._neighbours.announce(effect.interface, effect.ip, effect.mac)
+                )
 
     # ---- changing ---------------------------------------------------------------------------------------------------
 
     def _add_or_renew_address(self, effect: PutAddress) -> None:
-        link = self._interface(effect.interface)
+        link = self._interface_by_name(effect.interface)
         if link is None:
-            self._emit_denied(effect, f"interface {effect.interface} is gone")
+            self._emit_kernel_refused(effect, f"interface {effect.interface} is gone")
             return
-        request = rtnl.add_address_request(effect, link.index, self._next_sequence())
+        request = rtnl.build_add_address_request(effect, link.index, self._next_sequence_number())
         # This process may have been paused for so long that adding the address is no longer safe.
         # So the deadline is checked as late as possible, right before the system call.
         if time.monotonic_ns() // 1000 >= effect.before_us:
-            self._emit_denied(effect, f"too late to put {effect.ip}: this node was paused just before the system call")
+            self._emit_kernel_refused(effect, f"too late to put {effect.ip}: this node was paused just before the system call")
             return
         self._send_address_request(effect, request)
         if effect.valid_s is None:
@@ -359,19 +365,21 @@ class Network:
             self._leased_ips.add(effect.ip)
 
     def _delete_address(self, effect: DropAddress) -> None:
-        link = self._interface(effect.interface)
+        link = self._interface_by_name(effect.interface)
         if link is not None:  # If the interface was deleted, so were its addresses.
-            self._send_address_request(effect, rtnl.delete_address_request(effect, link.index, self._next_sequence()))
+            self._send_address_request(
+                effect, rtnl.build_delete_address_request(effect, link.index, self._next_sequence_number())
+            )
         self._leased_ips.discard(effect.ip)
 
     def _set_ipv6_address_label(self, label: SetAddressLabel) -> None:
-        code = self._send_and_read_errno(rtnl.address_label_request(label, self._next_sequence()))
+        code = self._send_and_read_errno(rtnl.build_address_label_request(label, self._next_sequence_number()))
         if code and label.on:
             why = f"{os.strerror(code)}; the host may use the failover IP as the source of its own connections"
             self._on_report(warning("net.label", f"cannot set the address label of {label.ip}", why, "set preferred_lft=0"))
 
     def _emit_neighbours(self, interface: str) -> None:
-        link = self._interface(interface)
+        link = self._interface_by_name(interface)
         if link is not None and self._requests is not None:
             known = self._dump_neighbours(link.index)
             self._recent_neighbour_ips = frozenset(seen.ip for seen in known if seen.age_s <= WITNESS_AGE_S_MAX)
@@ -381,8 +389,8 @@ class Network:
         # The handover signal tells other nodes that this host has released the failover IP, so the IP must be gone.
         # Update the cached addresses first: the kernel's notification of a completed deletion is already queued.
         if self._drain_notifications():
-            self._schedule_state_event()
-        link = self._interface(effect.interface)
+            self._schedule_network_changed()
+        link = self._interface_by_name(effect.interface)
         if link is not None and all(address.ip != effect.ip for address in self._picture.addresses.values()):
             # Ignore a failure to broadcast the release of the failover IP, because that signal only speeds up the handover.
             # Without the signal, the managers still move the failover IP in the usual way.
@@ -395,7 +403,7 @@ class Network:
         The list holds up to SHARED_NEIGHBOURS_MAX hosts. While it has room, each new neighbour triggers another reading of the
         kernel's neighbour table.
         """
-        link = self._interface(effect.interface)
+        link = self._interface_by_name(effect.interface)
         if link is None:
             return
         if len(effect.witnesses) < SHARED_NEIGHBOURS_MAX:
@@ -403,8 +411,8 @@ class Network:
             self._new_neighbours.wait(link.index, self._recent_neighbour_ips, read_again)
         self._witnesses.send(link.mac, effect)
 
-    def _restore_route(self, route: SourcedRoute) -> None:
-        request = rtnl.add_route_request(route, self._next_sequence())
+    def _restore_route(self, route: RouteWithSourceAddress) -> None:
+        request = rtnl.build_add_route_request(route, self._next_sequence_number())
         code = self._send_and_read_errno(request)
         what = f"the route to {route.network} was deleted with a failover IP"
         if not code:
@@ -421,7 +429,7 @@ class Network:
         if code and not (isinstance(effect, DropAddress) and code in _ALREADY_GONE_ERRNOS):
             verb = "put" if isinstance(effect, PutAddress) else "delete"
             what = f"cannot {verb} {effect.ip}/{effect.prefix} on {effect.interface}: {os.strerror(code)}"
-            self._emit_denied(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
+            self._emit_kernel_refused(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
 
     def _send_and_read_errno(self, request: bytes) -> int:
         """Send a request and return its errno, 0 on success. The kernel queues the acknowledgement before `send` returns."""
@@ -449,7 +457,7 @@ class Network:
             self._on_report(warning("net.promote", f"cannot set {setting}", why, f"sysctl -w {quoted(setting)}=1"))
 
     def _start_neighbour_survey(self, survey: SurveyReachability) -> None:
-        link = self._interface(survey.interface)
+        link = self._interface_by_name(survey.interface)
         if link is None:
             raise OSError(errno.ENODEV, f"interface {survey.interface} is gone")
         if (before := self._surveys.pop(survey.interface, None)) is not None:
@@ -464,7 +472,7 @@ class Network:
         self._surveys[survey.interface] = NeighbourSurvey(self._loop, survey, link, own, known, self._on_survey_done)
 
     def _send_address_probe(self, effect: SendAddressProbe) -> None:
-        link = self._interface(effect.interface)
+        link = self._interface_by_name(effect.interface)
         own = own_addresses(self._picture.state(self._leased_ips).addresses, link) if effect.to and link is not None else ()
         self._neighbours.send_probe(effect.interface, effect.ip, effect.to, source_address_for(own, effect.ip))
 
@@ -476,23 +484,25 @@ class Network:
         """Return the kernel's neighbour table for the interface. On error, log a warning and return the entries read so far."""
         assert self._requests is not None
         found: list[Neighbour] = []
-        sequence = self._next_sequence()
+        sequence = self._next_sequence_number()
         try:
-            self._requests.send(rtnl.dump_neighbours_request(interface_index, sequence))
-            for kind, _flags, message in self._dump_messages(sequence):
+            self._requests.send(rtnl.build_neighbour_dump_request(interface_index, sequence))
+            for kind, _flags, message in self._read_dump_replies(sequence):
                 if kind == rtnl.NEWNEIGH and (neighbour := rtnl.parse_neighbour_message(message)) is not None:
                     found.append(neighbour)
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
         return tuple(found)
 
-    def _perform_or_report_denied(self, effect: KernelEffect, operation: Callable[[], None]) -> None:
+    def _perform_or_report_refusal(self, effect: KernelEffect, operation: Callable[[], None]) -> None:
         try:
             operation()
         except OSError as fault:
-            self._emit_denied(effect, str(fault.strerror or fault), is_permission=fault.errno in (errno.EPERM, errno.EACCES))
+            self._emit_kernel_refused(
+                effect, str(fault.strerror or fault), is_permission=fault.errno in (errno.EPERM, errno.EACCES)
+            )
 
-    def _emit_denied(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
+    def _emit_kernel_refused(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
         if is_permission:
             reason += " (it requires root, or the capabilities CAP_NET_ADMIN and CAP_NET_RAW)"
         self._loop.call_soon(self._emit, KernelRefused(effect, reason, is_permission))
@@ -503,28 +513,28 @@ class Network:
         if self._groups is not None:  # Emit no events after close().
             self._on_event(event)
 
-    def _schedule_state_event(self) -> None:
+    def _schedule_network_changed(self) -> None:
         self._answer_planned = True
-        self._loop.call_soon(self._emit_scheduled_state)
+        self._loop.call_soon(self._emit_scheduled_network_changed)
 
-    def _emit_scheduled_state(self) -> None:
+    def _emit_scheduled_network_changed(self) -> None:
         # Skip this scheduled event if an earlier callback has already reported the network state, or after close().
         if self._answer_planned and self._groups is not None:
             self._answer_planned = False
             self._drain_notifications()
-            self._emit_state()
+            self._emit_network_changed()
 
     def _on_readable(self) -> None:
         if not self._drain_notifications():
             return
         wait_s = self._last_event_s + NETWORK_EVENT_INTERVAL_S_MIN - self._loop.time()
         if wait_s <= 0:
-            self._emit_state()
+            self._emit_network_changed()
         elif not self._answer_planned:
             self._answer_planned = True
-            self._loop.call_later(wait_s, self._emit_scheduled_state)
+            self._loop.call_later(wait_s, self._emit_scheduled_network_changed)
 
-    def _emit_state(self) -> None:
+    def _emit_network_changed(self) -> None:
         self._last_event_s = self._loop.time()
         lost, self._picture.lost = tuple(self._picture.lost), []
         self._on_event(NetworkChanged(self._picture.state(self._leased_ips), lost))
@@ -564,7 +574,7 @@ class Network:
             self._picture.replace_main_routes(self._dump_routes())
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
-        self._emit_state()
+        self._emit_network_changed()
 
     def _reload_state(self) -> None:
         """Discard the queued notifications and dump the whole state. Changes during the dump arrive as new notifications."""
@@ -605,17 +615,17 @@ class Network:
         assert self._requests is not None
         part = KernelNetworkCache()
         for _ in range(DUMP_ATTEMPTS_MAX):
-            sequence, part = self._next_sequence(), KernelNetworkCache()
-            self._requests.send(rtnl.dump_request(message_type, family, sequence))
+            sequence, part = self._next_sequence_number(), KernelNetworkCache()
+            self._requests.send(rtnl.build_dump_request(message_type, family, sequence))
             is_interrupted = False
-            for answer_kind, flags, message in self._dump_messages(sequence):
+            for answer_kind, flags, message in self._read_dump_replies(sequence):
                 is_interrupted |= bool(flags & rtnl.DUMP_INTERRUPTED)
                 part.apply(answer_kind, message)
             if not is_interrupted:
                 break
         return part
 
-    def _dump_messages(self, sequence: int) -> Iterator[tuple[int, int, bytes]]:
+    def _read_dump_replies(self, sequence: int) -> Iterator[tuple[int, int, bytes]]:
         """Yield the messages of one dump as (kind, flags, message). Raises OSError or Malformed."""
         assert self._requests is not None
         while True:  # The loop ends when the kernel sends NLMSG_DONE, or when the socket times out.
@@ -628,11 +638,11 @@ class Network:
                 if kind == rtnl.DONE:
                     return
 
-    def _next_sequence(self) -> int:
+    def _next_sequence_number(self) -> int:
         self._sequence = (self._sequence + 1) & 0xFFFF_FFFF
         return self._sequence
 
-    def _interface(self, name: str) -> Interface | None:
+    def _interface_by_name(self, name: str) -> Interface | None:
         return next((link for link in self._picture.links.values() if link.name == name), None)
 
     def _own_macs(self) -> frozenset[bytes]:

@@ -13,7 +13,7 @@ from functools import cache
 from ipaddress import IPv6Address, ip_network
 from socket import AF_INET, AF_INET6, inet_pton
 
-from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress, SetAddressLabel, SourcedRoute
+from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, PutAddress, RouteWithSourceAddress, SetAddressLabel
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 
@@ -160,7 +160,7 @@ def parse_address_message(message: bytes) -> Address | None:
     valid = _parse_int_attribute(told[_IFA_CACHEINFO][4:], "IFA_CACHEINFO") if _IFA_CACHEINFO in told else _INFINITE_LIFETIME
     label = _parse_string_attribute(told.get(_IFA_LABEL, b""))
     return Address(
-        index, ip, prefix, label, None if valid == _INFINITE_LIFETIME else valid, _flag_names(flags & _ADDRESS_FLAGS_MASK)
+        index, ip, prefix, label, None if valid == _INFINITE_LIFETIME else valid, _address_flag_names(flags & _ADDRESS_FLAGS_MASK)
     )
 
 
@@ -185,7 +185,7 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
     return ConnectedRoute(str(network), _parse_int_attribute(told[_RTA_OIF], "RTA_OIF"), metric)
 
 
-def parse_route_with_source(message: bytes) -> tuple[RouteKey, SourcedRoute] | None:
+def parse_route_with_source(message: bytes) -> tuple[RouteKey, RouteWithSourceAddress] | None:
     """Parse a netlink message about an IPv4 route, including the route's preferred source address ("" if it has none).
 
     Return None for a route that is not IPv4 unicast, or that belongs to a routing daemon.
@@ -208,7 +208,7 @@ def parse_route_with_source(message: bytes) -> tuple[RouteKey, SourcedRoute] | N
     details += pack_attributes([(key, told[key]) for key in kept if key in told])
     table = _parse_int_attribute(told[_RTA_TABLE], "RTA_TABLE") if _RTA_TABLE in told else table
     key = (table, network, _parse_int_attribute(told.get(_RTA_PRIORITY, bytes(4)), "RTA_PRIORITY"))
-    return key, SourcedRoute(network, source, scope == _SCOPE_LINK, bool(is_hosts_own), details)
+    return key, RouteWithSourceAddress(network, source, scope == _SCOPE_LINK, bool(is_hosts_own), details)
 
 
 def parse_neighbour_message(message: bytes) -> Neighbour | None:
@@ -271,7 +271,7 @@ def _parse_ip_attribute(value: bytes, family: int) -> str:
 
 
 @cache
-def _flag_names(bits: int) -> frozenset[str]:
+def _address_flag_names(bits: int) -> frozenset[str]:
     """Return the names of the address flags in `bits`. The cache stays small, because callers mask out unknown bits."""
     return frozenset(word for bit, word in _ADDRESS_FLAG_NAMES.items() if bits & bit)
 
@@ -279,7 +279,7 @@ def _flag_names(bits: int) -> frozenset[str]:
 # ---- writing --------------------------------------------------------------------------------------------------------
 
 
-def dump_request(message_type: int, family: int, sequence: int) -> bytes:
+def build_dump_request(message_type: int, family: int, sequence: int) -> bytes:
     """Build a request to dump all links, all addresses, or the main table's unicast routes, as `message_type` selects.
 
     A `family` of 0 means all address families. The kernel then returns the routes of all tables, not only of the main one.
@@ -293,12 +293,12 @@ def dump_request(message_type: int, family: int, sequence: int) -> bytes:
     return _build_request(message_type, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, 0, 0, _UNICAST, 0))
 
 
-def dump_neighbours_request(interface_index: int, sequence: int) -> bytes:
+def build_neighbour_dump_request(interface_index: int, sequence: int) -> bytes:
     """Build a request to dump the IPv4 and IPv6 neighbours on one interface."""
     return _build_request(GETNEIGH, _DUMP, sequence, _NDMSG.pack(0, 0, 0, 0, 0), [(_NDA_IFINDEX, _INT.pack(interface_index))])
 
 
-def add_address_request(effect: PutAddress, interface_index: int, sequence: int) -> bytes:
+def build_add_address_request(effect: PutAddress, interface_index: int, sequence: int) -> bytes:
     """Build an RTM_NEWADDR request that adds the address or renews its lifetime."""
     fixed, attributes = _address_header_and_attributes(effect.ip, effect.prefix, interface_index)
     flags = (_NODAD if effect.nodad else 0) | (_NOPREFIXROUTE if effect.noprefixroute else 0)
@@ -311,11 +311,11 @@ def add_address_request(effect: PutAddress, interface_index: int, sequence: int)
     return _build_request(NEWADDR, _ACK | _CREATE | _REPLACE, sequence, fixed, attributes)
 
 
-def delete_address_request(effect: DropAddress, interface_index: int, sequence: int) -> bytes:
+def build_delete_address_request(effect: DropAddress, interface_index: int, sequence: int) -> bytes:
     return _build_request(DELADDR, _ACK, sequence, *_address_header_and_attributes(effect.ip, effect.prefix, interface_index))
 
 
-def address_label_request(label: SetAddressLabel, sequence: int) -> bytes:
+def build_address_label_request(label: SetAddressLabel, sequence: int) -> bytes:
     """Build a request that adds or deletes the label of one IPv6 address, on all interfaces."""
     fixed = _IFADDRLBLMSG.pack(INET6, 128, 0, 0, 0)
     attributes = [(_IFAL_ADDRESS, inet_pton(AF_INET6, label.ip)), (_IFAL_LABEL, _INT.pack(label.label))]
@@ -324,7 +324,7 @@ def address_label_request(label: SetAddressLabel, sequence: int) -> bytes:
     return _build_request(DELADDRLABEL, _ACK, sequence, fixed, attributes)
 
 
-def add_route_request(route: SourcedRoute, sequence: int) -> bytes:
+def build_add_route_request(route: RouteWithSourceAddress, sequence: int) -> bytes:
     """Build an RTM_NEWROUTE request. The kernel rejects it with EEXIST if an equivalent route exists."""
     source = [(_RTA_PREFSRC, inet_pton(AF_INET, route.source))] if route.source else []
     return _build_request(NEWROUTE, _ACK | _CREATE | _EXCL, sequence, route.details, source)

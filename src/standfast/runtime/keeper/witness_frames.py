@@ -50,7 +50,7 @@ def decode(interface: str, frame: bytes) -> WitnessesShared | None:
     return WitnessesShared(interface, ips[:recipients], ips[recipients:])
 
 
-class NeighbourListSocket:
+class WitnessListSocket:
     """One packet socket, for all interfaces, on which nodes exchange lists of witnesses.
 
     A witness is a neighbouring host that a node can query to test whether it still reaches the network.

@@ -13,7 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from typing import TYPE_CHECKING, Any
 
 from standfast.base.report import Report, warning
-from standfast.base.secret_values import ALERT_RECIPIENT_NAME, masked_text, masked_value, secret_values_in
+from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, masked_text, masked_value, secret_values_in
 from standfast.compat.alert_calls import (
     AlertAgent,
     Environment,
@@ -34,7 +34,7 @@ ALERT_USERS = ("hacluster", "nobody")
 """The users that alert agents run as, in order of preference. Agents expect Pacemaker's user hacluster, and never run as root."""
 CONCURRENT_ALERTS_MAX = 10
 QUEUED_ALERTS_MAX = 200
-OUTPUT_CHARS_MAX = 300
+LOGGED_AGENT_OUTPUT_CHARS_MAX = 300
 ALERT_DRAIN_TIMEOUT_S = 5.0
 """How long a stopping manager waits for its queued alerts to be sent.
 
@@ -108,7 +108,7 @@ class AlertAgents:
         fault = run_alert_agent(agent.path, environment, agent.timeout_ms / 1000)
         if fault:
             what = f"alert {agent.id} failed" + (
-                f" for {masked_value(ALERT_RECIPIENT_NAME, agent.recipient)}" if agent.recipient else ""
+                f" for {masked_value(ALERT_RECIPIENT_SETTING_NAME, agent.recipient)}" if agent.recipient else ""
             )
             self._tell(warning("alert.failed", what, fault, f"try it by hand: {agent.path}"))
 
@@ -117,7 +117,7 @@ def run_alert_agent(path: str, environment: Environment, timeout_s: float) -> st
     """Run one alert agent and wait for it. Return "" on success, or the reason for the failure."""
     try:
         process = subprocess.Popen(
-            [*_alert_user_arguments(), path],
+            [*_drop_privileges_command_prefix(), path],
             env=environment,
             cwd="/",
             stdin=subprocess.DEVNULL,
@@ -139,11 +139,11 @@ def run_alert_agent(path: str, environment: Environment, timeout_s: float) -> st
         return f"killed after {timeout_s:g} s"
 
     said = masked_text(output[-OUTPUT_BYTES_MAX:].decode(errors="replace"), secret_values_in(environment.items()))
-    text = " ".join(said.split())[-OUTPUT_CHARS_MAX:]
+    text = " ".join(said.split())[-LOGGED_AGENT_OUTPUT_CHARS_MAX:]
     return f"exit code {process.returncode}: {text}".removesuffix(": ") if process.returncode else ""
 
 
-def _alert_user_arguments() -> list[str]:
+def _drop_privileges_command_prefix() -> list[str]:
     if os.geteuid():
         return []
     for name in ALERT_USERS:

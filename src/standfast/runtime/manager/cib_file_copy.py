@@ -88,7 +88,7 @@ class CibFileCopy:
         try:
             if self._stamp.is_cluster_destroyed():
                 self._reset_journal_to_empty()
-            elif (restored := self._restored_cib()) is not None:
+            elif (restored := self._cib_from_restored_backup()) is not None:
                 self._reset_journal_to_backup(restored)
         except OSError as fault:
             what = f"the configuration in {self._stamp.state_dir} cannot be replaced"
@@ -113,11 +113,11 @@ class CibFileCopy:
         why = ""
         if self._journal.exists():
             why = f"the previous configuration is in {self._back_up_journal()}"
-        write_file(self._journal, encode_record(1, JournalPayload(0, restored.without_status())))
-        self._write(restored.without_status())
+        write_file(self._journal, encode_record(1, JournalPayload(0, restored.xml_without_status())))
+        self._write(restored.xml_without_status())
         self._tell(notice("cib.restored", f"starting with the configuration that was put into {self._path}", why))
 
-    def _restored_cib(self) -> Cib | None:
+    def _cib_from_restored_backup(self) -> Cib | None:
         """Return the CIB in the file if it is a restored backup. Report a file that looks like one but cannot be used."""
         if self._signature.exists():
             return None
@@ -223,7 +223,7 @@ class CibFileCopy:
 
     def _journal_xml(self) -> bytes | None:
         recovered = recover_newest_record(read_file(self._journal, JOURNAL_BYTES_MAX) or b"")
-        return None if recovered is None else recovered.cib.without_status()
+        return None if recovered is None else recovered.cib.xml_without_status()
 
 
 def _cib_xml_of_journal_record(record: bytes) -> bytes:

@@ -37,7 +37,7 @@ class ClusterLayerConnection(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class NodeNames:
+class ConfiguredNodes:
     """The configured name, votes and addresses of each node."""
 
     cluster_name: str

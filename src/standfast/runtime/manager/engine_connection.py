@@ -26,7 +26,7 @@ from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES, ConfirmedMember
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 
 ENGINE_SOCKET_NAME = "ring.sock"
-ENGINE_RETRY_S = 0.05
+ENGINE_RECONNECT_DELAY_S = 0.05
 
 
 def attach_while_manager_loads(run_dir: Path) -> socket.socket | None:
@@ -65,7 +65,7 @@ class EngineConnection:
                 if not told:
                     told = True
                     self._tell(Report("manager.no-engine", Severity.NOTICE, "waiting for the engine", str(fault)))
-                await asyncio.sleep(ENGINE_RETRY_S)
+                await asyncio.sleep(ENGINE_RECONNECT_DELAY_S)
                 continue
             told = False
             self._writer = writer
@@ -113,7 +113,7 @@ async def follow_membership_confirmations(
                         on_confirmation(MEMBERSHIP_FRAMES.decode(body))
             finally:
                 writer.close()
-        await asyncio.sleep(ENGINE_RETRY_S)
+        await asyncio.sleep(ENGINE_RECONNECT_DELAY_S)
 
 
 def peer_pid(writer: asyncio.StreamWriter) -> int:
@@ -131,7 +131,7 @@ A replacement keeper must renew the failover IPs before their 2 s lifetime in th
 and it needs 0.2 s to start on a busy host.
 """
 
-HANG_TIME_PER_FRAME_S_MAX = 0.4
+COUNTED_GAP_BETWEEN_FRAMES_S_MAX = 0.4
 """The most that one interval between two messages to the address keeper counts towards KEEPER_HANG_TIMEOUT_S.
 
 A longer interval may mean that the whole host was paused. The keeper must not be killed as hung because of such a pause.
@@ -159,7 +159,7 @@ class HangDetectingWriter:
         if self._writer.is_closing():
             return
         has_read = not self._left or self._unread_bytes() != self._left
-        self._hung_s = 0.0 if has_read else self._hung_s + min(now_s - self._written_s, HANG_TIME_PER_FRAME_S_MAX)
+        self._hung_s = 0.0 if has_read else self._hung_s + min(now_s - self._written_s, COUNTED_GAP_BETWEEN_FRAMES_S_MAX)
         if self._hung_s > KEEPER_HANG_TIMEOUT_S:
             self._drop_hung_reader()
             return

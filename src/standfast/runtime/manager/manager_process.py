@@ -52,7 +52,7 @@ from standfast.host.sbd_host import read_watcher_state
 from standfast.openstack.openstack_effects import CallCloudApi
 from standfast.openstack.openstack_node import ReadCloudIdentity
 from standfast.processes.manager import ManagerEventRouter
-from standfast.remote.remote_effects import CloseConnection, ForLine, OpenConnection, ToolAnswered, WriteToConnection
+from standfast.remote.remote_effects import CloseConnection, ForLine, ManagerRepliedToTool, OpenConnection, WriteToConnection
 from standfast.remote.tool_sessions import AskManager
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
@@ -96,7 +96,7 @@ def read_journal(state_dir: Path, local_node: NodeId, session: int) -> Replicate
     return ReplicatedCib(local_node, session, recover_newest_record(data) if data else None)
 
 
-class ManagerHost:
+class ManagerProcessRunner:
     """Runs the manager's decision logic (a `ManagerEventRouter`) on an asyncio loop, and performs all I/O for it."""
 
     def __init__(
@@ -167,19 +167,19 @@ class ManagerHost:
         self._services = ServiceChecks(self._handle_manager_event)
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
-        self._perform(self._node.start(fx.Now(time.monotonic_ns() // 1000, int(time.time()))))
+        self._perform_manager_effects(self._node.start(fx.Now(time.monotonic_ns() // 1000, int(time.time()))))
 
         tasks = [
             asyncio.create_task(
-                self._serve_required_helper(self._planner.serve, "manager.no-planner", "the scheduler's process"), name="planner"
+                self._serve_helper_or_exit(self._planner.serve, "manager.no-planner", "the scheduler's process"), name="planner"
             ),
             asyncio.create_task(
-                self._serve_required_helper(self._runner.serve, "manager.no-runner", "the process that starts agents"),
+                self._serve_helper_or_exit(self._runner.serve, "manager.no-runner", "the process that starts agents"),
                 name="agents",
             ),
             asyncio.create_task(self._keeper.serve(self._on_keeper_connected, self._on_keeper_answer), name="keeper"),
             asyncio.create_task(self._cluster_layer.serve(self._on_engine_event, self._on_engine_lost), name="engine"),
-            asyncio.create_task(self._monitor_sbd_watcher(), name="watcher"),
+            asyncio.create_task(self._monitor_sbd_daemon(), name="watcher"),
             asyncio.create_task(self._monitor_disk_space(), name="disk"),
             asyncio.create_task(self._run_drills_when_due(), name="drills"),
             asyncio.create_task(self._secrets.serve(), name="secrets"),
@@ -215,7 +215,7 @@ class ManagerHost:
     def _handle_manager_event(self, event: fx.NodeInput) -> None:
         try:
             effects = self._node.step(fx.Now(time.monotonic_ns() // 1000, int(time.time())), event)
-            self._perform(effects)
+            self._perform_manager_effects(effects)
         except Exception as bug:
             what = "the manager hit an internal error and is restarting"
             self._log(error("manager.bug", what, repr(bug), "report it, with the log"))
@@ -226,9 +226,9 @@ class ManagerHost:
 
     def _synced_cib(self) -> etree._Element | None:
         controller = self._node.controller
-        return controller.cib.root if controller.is_synced else None
+        return controller.cib.root if controller.is_cib_synced else None
 
-    def _perform(self, effects: tuple[fx.NodeEffect, ...]) -> None:
+    def _perform_manager_effects(self, effects: tuple[fx.NodeEffect, ...]) -> None:
         for effect in effects:
             match effect:
                 case fx.ToEngine(request):
@@ -285,7 +285,9 @@ class ManagerHost:
     def _send_api_reply(self, answer: fx.Answer) -> None:
         send: Callable[[], object] = partial(self._api.send, answer.connection, answer.message)
         if answer.connection < 0:  # A negative connection number marks a reply to a tool on a Pacemaker Remote host.
-            send = partial(self._loop.call_soon, self._handle_manager_event, ToolAnswered(-answer.connection, answer.message))
+            send = partial(
+                self._loop.call_soon, self._handle_manager_event, ManagerRepliedToTool(-answer.connection, answer.message)
+            )
         if answer.at_once:
             send()
         else:
@@ -327,14 +329,14 @@ class ManagerHost:
                 self._handle_manager_event(SetAttribute(DISK_FULL_ATTRIBUTE, folder if is_now else ""))
             was_full = is_now
 
-    async def _monitor_sbd_watcher(self) -> None:
+    async def _monitor_sbd_daemon(self) -> None:
         while True:
             seen = read_watcher_state()
             # Tell the manager whether the SBD daemon runs, and how soon its watchdog resets this host if the node is lost.
             # Only the embedded engine guarantees that time, because only it confirms the membership to the SBD daemon.
             # With Corosync or etcd, report 0 for "no guarantee".
             self._handle_manager_event(fx.WatchdogStatus(seen.is_there, seen.resets_in_s if self._membership is None else 0))
-            await asyncio.sleep(SBD_POLL_S if self._node.controller.is_synced else SBD_STARTUP_POLL_S)
+            await asyncio.sleep(SBD_POLL_S if self._node.controller.is_cib_synced else SBD_STARTUP_POLL_S)
 
     async def _run_drills_when_due(self) -> None:
         """Run `crm drill`, a scheduled test of failover, whenever it is due and this node is the coordinator.
@@ -349,7 +351,7 @@ class ManagerHost:
         while True:
             await asyncio.sleep(DRILL_POLL_S)
             if not (
-                controller.is_synced
+                controller.is_cib_synced
                 and controller.managers.is_coordinator
                 and is_drill_or_cleanup_due(controller.cib.root, int(time.time()))
             ):
@@ -401,7 +403,7 @@ class ManagerHost:
             self._tickler.on_keeper_answer(answer)
             self._handle_manager_event(answer)
 
-    async def _serve_required_helper(
+    async def _serve_helper_or_exit(
         self, serve: Callable[[Callable[[fx.NodeInput], None]], Awaitable[None]], code: str, helper: str
     ) -> None:
         """Handle the messages of a helper process that the manager depends on, and exit the manager if the helper dies."""

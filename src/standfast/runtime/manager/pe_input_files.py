@@ -37,7 +37,7 @@ class SchedulerInputArchive:
         """
         loud = {notice.severity for notice in notices}
         series = "error" if Severity.ERROR in loud else "warn" if Severity.WARNING in loud else "input"
-        limit = _series_limit(xml, series)
+        limit = _file_limit_of_series(xml, series)
         if limit == 0:
             return None
         try:
@@ -75,7 +75,7 @@ def with_execution_date(xml: bytes, now_s: int) -> bytes:
     return bare.replace(b"<cib", b'<cib execution-date="%d"' % now_s, 1)
 
 
-def _series_limit(xml: bytes, series: str) -> int:
+def _file_limit_of_series(xml: bytes, series: str) -> int:
     name = f"pe-{series}-series-max".encode()
     if name not in xml:
         return _DEFAULT_SERIES_LIMITS[series]

@@ -76,7 +76,7 @@ class ReadinessTestJob:
         self._publish = publish
         self._log = log
         self._schedule = BackgroundJobSchedule(time.monotonic(), FIRST_TESTS_DELAY_S, TEST_INTERVAL_S_MAX)
-        self._job = BackgroundJob(command, self._on_exit, signal.SIGTERM)
+        self._job = BackgroundJob(command, self._on_tests_finished, signal.SIGTERM)
         self._timer: asyncio.TimerHandle | None = None
         self._epoch: str | None = None
         self._answered: frozenset[str] = frozenset()
@@ -130,7 +130,7 @@ class ReadinessTestJob:
         else:
             self._set_test_timer(due_s)
 
-    def _on_exit(self, result: JobResult) -> None:
+    def _on_tests_finished(self, result: JobResult) -> None:
         self._schedule.on_job_ended(time.monotonic(), result.used_s)
         if not result.is_cancelled:
             self._answered = self._answering

@@ -43,7 +43,7 @@ from standfast.history.history_entries import (
     summarize_cib_change,
     truncate_for_entry,
 )
-from standfast.history.history_observer import HistoryObserver, NewEntry, ResourceFacts, resource_facts_of
+from standfast.history.history_observer import HistoryObserver, PendingHistoryEntry, ResourceFacts, resource_facts_of
 from standfast.processes.manager import ManagerEventRouter
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.local_host import inherit_main_thread_priority
@@ -69,7 +69,7 @@ DRILL_RESULT_FIELDS = (
     *("drill", "service", "with", "from", "to", "arrived", "took_ms", "probes"),
     *("result", "reason", "began_s", "ended_s", "seen_from", "moved", "longest_ms", "away", "left_out"),
 )
-RECORDED_COMMANDS = {
+RECORDED_COMMAND_TEXT_BY_VERB = {
     "fence": "fence the node",
     "fence.confirm": "confirm that the node is down",
     "node.forget": "remove the node",
@@ -103,7 +103,7 @@ class HistoryRecorder:
         self._exchange: entry_exchange.EntryExchange | None = None
         self._store: Any = None
         self._thread = ThreadPoolExecutor(1, "history", initializer=inherit_main_thread_priority)
-        self._waiting: list[tuple[int, NewEntry]] = []
+        self._waiting: list[tuple[int, PendingHistoryEntry]] = []
         self._runs: dict[int, tuple[str, str]] = {}
         self._asked_for: dict[tuple[int, Any], tuple[str, Json, str]] = {}
         self._last_number = 0
@@ -163,7 +163,7 @@ class HistoryRecorder:
     def _on_effect(self, now_us: int, effect: NodeEffect) -> None:
         match effect:
             case Answer(connection, message):
-                self._on_answer(now_us, connection, message)
+                self._record_api_reply_or_event(now_us, connection, message)
             case RunAgent(run=run, argv=argv, resource=resource) if resource:
                 self._runs[run] = (resource, argv[-1])
                 if len(self._runs) > TRACKED_AGENT_RUNS_MAX:
@@ -185,7 +185,7 @@ class HistoryRecorder:
         self._is_stopping = True
         for timer in self._timers.values():
             timer.cancel()
-        self._flush()
+        self._flush_queued_entries()
         if self._store is not None:
             await self._run_in_store_thread(self._store.close)
         self._thread.shutdown()
@@ -193,7 +193,7 @@ class HistoryRecorder:
 
     # ---- entries -------------------------------------------------------------------------------------------------
 
-    def _on_answer(self, now_us: int, connection: int, message: Json) -> None:
+    def _record_api_reply_or_event(self, now_us: int, connection: int, message: Json) -> None:
         if connection != INTERNAL_CONNECTION_ID:
             if self._asked_for and (asked := self._asked_for.pop((connection, message.get("id")), None)) and message.get("ok"):
                 kind, facts, epoch = asked
@@ -223,9 +223,9 @@ class HistoryRecorder:
             ]
             epoch = str(self._controller.cib.version).rpartition(".")[0]
             asked = ("configuration", {**facts, "changes": changes}, epoch)
-        elif verb in RECORDED_COMMANDS:
+        elif verb in RECORDED_COMMAND_TEXT_BY_VERB:
             target = truncate_for_entry(str(request.get("node") or request.get("resource") or ""))
-            asked = ("order", {**facts, "verb": RECORDED_COMMANDS[verb], "target": target}, "")
+            asked = ("order", {**facts, "verb": RECORDED_COMMAND_TEXT_BY_VERB[verb], "target": target}, "")
         else:
             return
         if len(self._asked_for) < QUEUED_ENTRIES_MAX:
@@ -238,15 +238,15 @@ class HistoryRecorder:
         return {**{str(node): managers.name(node) for node in (managers.view.members if managers.view else ())}, **known}
 
     def _write(self, kind: str, facts: Mapping[str, Any]) -> None:
-        self._queue_entry(NewEntry(kind, facts))
+        self._queue_entry(PendingHistoryEntry(kind, facts))
 
-    def _queue_entry(self, new_entry: NewEntry) -> None:
+    def _queue_entry(self, new_entry: PendingHistoryEntry) -> None:
         if len(self._waiting) < QUEUED_ENTRIES_MAX:
             self._waiting.append((time.time_ns() // 1000, new_entry))
         if "flush" not in self._timers:
-            self._set_timer("flush", FLUSH_DELAY_S, self._flush)
+            self._set_timer("flush", FLUSH_DELAY_S, self._flush_queued_entries)
 
-    def _flush(self) -> None:
+    def _flush_queued_entries(self) -> None:
         self._timers.pop("flush", None)
         # Entries stay queued until the history database is open.
         if self._waiting and self._store is not None:
@@ -301,7 +301,7 @@ class HistoryRecorder:
         store = HistoryStore(self._state_dir)
         return store, store.last_entry_number_by_node(), store.mark_own_entries_missing(self._observer.local)
 
-    def _store_entries(self, store: Any, queued_entries: list[tuple[int, NewEntry]], names: Mapping[str, str]) -> None:
+    def _store_entries(self, store: Any, queued_entries: list[tuple[int, PendingHistoryEntry]], names: Mapping[str, str]) -> None:
         signs = self._last_seen_times(names) if any(draft.about for _, draft in queued_entries) else {}
         rows = []
         for at_us, draft in queued_entries:
@@ -338,7 +338,7 @@ class HistoryRecorder:
         self._last_number = max(self._last_number, highest.get(self._observer.local, 0))
         self._exchange = entry_exchange.EntryExchange(self._controller.identity.id, highest)
         self._exchange.fetch_own_missing_entries(self._observer.local, gap_number)
-        self._set_timer("flush", FLUSH_DELAY_S, self._flush)
+        self._set_timer("flush", FLUSH_DELAY_S, self._flush_queued_entries)
         managers = self._controller.managers
         if managers.view is not None:
             self._exchange.on_view(_now_us(), managers.view.members)
@@ -366,7 +366,7 @@ class HistoryRecorder:
 
     def _read_entry_batch(self, node: str, after_number: int) -> entry_exchange.Part:
         rows = self._store.rows_after(node, after_number, entry_exchange.BATCH_ROWS_MAX)
-        return entry_exchange.batch_of_rows(self._controller.identity.id, node, after_number, rows)
+        return entry_exchange.build_entry_batch(self._controller.identity.id, node, after_number, rows)
 
     def _broadcast_message(self, message: entry_exchange.Message) -> None:
         if self._controller.managers.view is not None:
@@ -416,7 +416,7 @@ class HistoryRecorder:
             send(caller.connection, failure(request, report))
             return
 
-        self._flush()
+        self._flush_queued_entries()
         since_us, until_us, limit = numbers
         reading = self._run_in_store_thread(self._store.rows_between, since_us, until_us, min(limit, ENTRIES_MAX))
         reading.add_done_callback(self._on_store_read_done)

@@ -30,7 +30,7 @@ JOURNAL_LINES_MAX = 5000
 """Only this many of the last lines in systemd's journal are searched, so that a log request costs the manager little time."""
 LOG_READ_TIMEOUT_S = 3.0
 """How long a client waits for a node's log lines. Without a limit, a hung disk or node would block the client forever."""
-OPEN_LOG_REQUESTS_MAX = 16
+PENDING_LOG_REQUESTS_MAX = 16
 """At most this many clients may wait for log lines, and at most this many log reads may wait for the disk."""
 
 
@@ -90,8 +90,8 @@ class ResourceLogRequests:
             raise Refused(error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_PRIVILEGES)
         if not resource_log.log_search_terms_for_resource(root, resource):
             raise no_such_resource("cib.no-such-resource", resource, sorted(cib_queries.resource_ids(root)))
-        if len(self._waiting_clients) >= OPEN_LOG_REQUESTS_MAX:
-            what = f"{OPEN_LOG_REQUESTS_MAX} requests for the log are already waiting"
+        if len(self._waiting_clients) >= PENDING_LOG_REQUESTS_MAX:
+            what = f"{PENDING_LOG_REQUESTS_MAX} requests for the log are already waiting"
             raise Refused(error("manager.log-busy", what, "", "try again in a moment"))
 
     def _member_id_by_name(self, name: str) -> NodeId:
@@ -118,7 +118,7 @@ class ResourceLogRequests:
             return
         if isinstance(message, LogReply):
             self._answer_client(message.token, message)
-        elif self._open_reads < OPEN_LOG_REQUESTS_MAX:
+        elif self._open_reads < PENDING_LOG_REQUESTS_MAX:
             self._start_read(sender, message)
 
     def _answer_client(self, token: int, reply: LogReply | None) -> None:
@@ -170,7 +170,7 @@ def _last_lines_of_journal() -> list[str]:
 
 def _stored_secret_values(folder: Path) -> list[str]:
     values = []
-    for key in secret_files.stored_versions(folder):
+    for key in secret_files.stored_secret_versions(folder):
         with contextlib.suppress(secret_files.SecretMissing):
             values.append(secret_files.read_secret(folder, *key))
     return values

@@ -100,7 +100,7 @@ class PlanPrecomputer:
         The actions come from the precomputed plan for that change. Return an empty tuple if the plan is not ready.
         """
         prepared = self._finished.get(cib_change)
-        return () if prepared is None else prepared.immediate_ip_starts_at(now_s, self._utc_offset_s(now_s))
+        return () if prepared is None else prepared.immediate_ip_starts_if_valid(now_s, self._utc_offset_s(now_s))
 
     def _expiry_times_s(self) -> dict[bytes, int]:
         """Return the wall-clock time at which each precomputed plan becomes outdated and must be computed again.
@@ -233,11 +233,11 @@ GC_AFTER_IDLE_S = 0.05
 GC_AFTER_NEW_OBJECTS = 2_000_000
 """The scheduler process runs the garbage collector after this many new objects (about 200 MB), even if it is busy."""
 
-_ENCODE = msgspec.msgpack.Encoder().encode
-_KINDS: dict[bytes, type[ForScheduler]] = {b"A": AskPlan, b"D": Document, b"F": Follow, b"S": PreparePlans}
-_TAG_BY_MESSAGE_TYPE = {kind: mark for mark, kind in _KINDS.items()}
-_DECODERS = {mark[0]: msgspec.msgpack.Decoder(kind).decode for mark, kind in _KINDS.items()}
-_PLAN_MADE_DECODER = msgspec.msgpack.Decoder(PlanMade)
+_ENCODE_MSGPACK = msgspec.msgpack.Encoder().encode
+_MESSAGE_TYPE_BY_TAG: dict[bytes, type[ForScheduler]] = {b"A": AskPlan, b"D": Document, b"F": Follow, b"S": PreparePlans}
+_TAG_BY_MESSAGE_TYPE = {kind: mark for mark, kind in _MESSAGE_TYPE_BY_TAG.items()}
+_DECODER_BY_TAG = {mark[0]: msgspec.msgpack.Decoder(kind).decode for mark, kind in _MESSAGE_TYPE_BY_TAG.items()}
+_PLAN_REPLY_DECODER = msgspec.msgpack.Decoder(PlanMade)
 
 
 class SchedulerConnection:
@@ -256,7 +256,7 @@ class SchedulerConnection:
         try:
             while True:
                 length = int.from_bytes(await reader.readexactly(4), "big")
-                on_answer(_PLAN_MADE_DECODER.decode(await reader.readexactly(length)))
+                on_answer(_PLAN_REPLY_DECODER.decode(await reader.readexactly(length)))
         except (asyncio.IncompleteReadError, ConnectionError):
             return
         finally:
@@ -270,7 +270,7 @@ class SchedulerConnection:
 
 
 def encode_frame(message: ForScheduler) -> bytes:
-    body = _TAG_BY_MESSAGE_TYPE[type(message)] + _ENCODE(message)
+    body = _TAG_BY_MESSAGE_TYPE[type(message)] + _ENCODE_MSGPACK(message)
     return len(body).to_bytes(4, "big") + body
 
 
@@ -279,7 +279,7 @@ def read_plan_reply(sock: socket.socket) -> PlanMade:
 
     Raise ConnectionError if the process has closed the connection.
     """
-    return _PLAN_MADE_DECODER.decode(_read_frame(sock))
+    return _PLAN_REPLY_DECODER.decode(_read_frame(sock))
 
 
 def _read_frame(sock: socket.socket) -> bytes:
@@ -338,7 +338,7 @@ class _SchedulerWorker:
             while True:
                 self._precompute_until_message()
                 body = _read_frame(self._line)
-                self._on_message(_DECODERS[body[0]](body[1:]))
+                self._on_message(_DECODER_BY_TAG[body[0]](body[1:]))
         self._prepared_plans.stop()
         return 0
 
@@ -376,8 +376,8 @@ class _SchedulerWorker:
                 self._answer_plan_request(message)
 
     def _answer_plan_request(self, request: AskPlan) -> None:
-        answer = self._plan(request)
-        body = _ENCODE(answer)
+        answer = self._build_plan_reply(request)
+        body = _ENCODE_MSGPACK(answer)
         self._line.sendall(len(body).to_bytes(4, "big") + body)
         if request.keep and self._archive is not None and answer.plan is not None and answer.plan.graph.actions:
             # Archive only after answering, so that the manager never waits for the disk.
@@ -386,7 +386,7 @@ class _SchedulerWorker:
         if gc.get_count()[0] > GC_AFTER_NEW_OBJECTS:
             self._collect_garbage()
 
-    def _plan(self, request: AskPlan) -> PlanMade:
+    def _build_plan_reply(self, request: AskPlan) -> PlanMade:
         number, now_s = request.number, request.wall_s
         offset_s = _utc_offset_s(now_s)
         try:
@@ -395,12 +395,12 @@ class _SchedulerWorker:
                     number, None, address_starts=self._prepared_plans.ip_start_actions_for_change(request.after_change, now_s)
                 )
             if request.only_situation:
-                return self._cluster_status(request, offset_s)
+                return self._build_status_reply(request, offset_s)
             if request.xml is not None:
                 cib = etree.fromstring(request.xml, self._parser)
                 return PlanMade(number, schedule(cib, now_s, offset_s))
             if request.came_with is not None:
-                first = self._follower.plan_duplicate_stops(now_s, offset_s, request.came_with)
+                first = self._follower.plan_stop_of_duplicate_resources(now_s, offset_s, request.came_with)
                 if first is not None:
                     return PlanMade(number, first)
             # A plan that will be executed (`keep`) needs no scores and reasons, which only serve to explain a plan.
@@ -413,7 +413,7 @@ class _SchedulerWorker:
             report = error("scheduler.bug", "the scheduler failed on this configuration", repr(fault), remedy)
             return PlanMade(number, None, report)
 
-    def _cluster_status(self, request: AskPlan, offset_s: int) -> PlanMade:
+    def _build_status_reply(self, request: AskPlan, offset_s: int) -> PlanMade:
         if request.xml is None:
             found = self._follower.observed_status(request.wall_s, offset_s)
         else:

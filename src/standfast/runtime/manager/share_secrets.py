@@ -149,8 +149,8 @@ class SecretSharing:
             self._send(Batch(await asyncio.to_thread(self._read_secret_values, keys)))
 
     async def _scan_secret_files(self) -> None:
-        versions = await asyncio.to_thread(secret_files.stored_versions, self._folder)
-        self._exchange.on_files_read(_now_us(), versions)
+        versions = await asyncio.to_thread(secret_files.stored_secret_versions, self._folder)
+        self._exchange.on_secret_files_read(_now_us(), versions)
 
     def _send(self, message: secret_exchange.Message) -> None:
         self._broadcast(Broadcast(secret_exchange.encode(message, self._local, self._view)))

@@ -35,7 +35,7 @@ from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
 from standfast.engine.engine_effects import Requested
 from standfast.runtime.call_with_deadline import BlockingCallRunner, CallTimedOut, Unreachable
-from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback, NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 from standfast.runtime.other_engines.corosync_lib import Connection, CorosyncLibraries
 from standfast.runtime.other_engines.provider_connection import EngineSocketServer, ExternalEngineConnection, now_us
 
@@ -60,7 +60,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     def __init__(
         self,
-        nodes: NodeNames,
+        nodes: ConfiguredNodes,
         lease_ms: int | None,
         state_dir: Path,
         tools: EngineSocketServer,
@@ -102,21 +102,21 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
                 if report != self._outage:
                     self._outage = report
                     self._tell(report)
-                self._report_orderly_stop(lost)
+                self._report_if_stopped_on_purpose(lost)
                 await asyncio.sleep(RECONNECT_INTERVAL_S)
                 continue
             self._outage = None
             self._ended = loop.create_future()
-            reason = self._adopt_connection(connection) or await self._ended
+            reason = self._start_using_connection(connection) or await self._ended
             self._close_connection()
             lost(reason)
             if self._leaving is not None:
                 return
             for _ in range(REJOIN_DELAY_MS // PID_FILE_POLL_MS):
                 await asyncio.sleep(PID_FILE_POLL_MS / 1000)
-                self._report_orderly_stop(lost)
+                self._report_if_stopped_on_purpose(lost)
 
-    def _report_orderly_stop(self, on_disconnect: DisconnectCallback) -> None:
+    def _report_if_stopped_on_purpose(self, on_disconnect: DisconnectCallback) -> None:
         """Call `on_disconnect` if what looked like a crash of Corosync turns out to be a deliberate stop.
 
         When a signal stops Corosync, its clients get no notice. But Corosync then deletes its PID file, which a crash leaves
@@ -146,7 +146,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     # ---- the connection ---------------------------------------------------------------------------------------------
 
-    def _adopt_connection(self, connection: Connection) -> str:
+    def _start_using_connection(self, connection: Connection) -> str:
         """Start using a new connection. Return "" on success, or the reason why it is unusable."""
         if connection.node != self._nodes.local:
             what = f"Corosync says that this is node {connection.node}, corosync.conf says {self._nodes.local}"
@@ -175,7 +175,9 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
         loop = asyncio.get_running_loop()
         for fd, ready in zip(
-            connection.fds(), (self._read_cpg_events, self._read_quorum, self._read_shutdown_request), strict=True
+            connection.event_file_descriptors(),
+            (self._read_cpg_events, self._read_quorum, self._read_shutdown_request),
+            strict=True,
         ):
             loop.add_reader(fd, self._on_readable, ready)
         return ""
@@ -194,7 +196,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
     def _release_connection(self, connection: Connection) -> None:
         loop = asyncio.get_running_loop()
         with contextlib.suppress(Unreachable, KeyError):
-            for fd in connection.fds():
+            for fd in connection.event_file_descriptors():
                 loop.remove_reader(fd)
         # Close the connection only if no blocked library call is still using it in another thread.
         if not self._blocking_calls.is_busy:
@@ -325,7 +327,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         connection, self._connection = self._connection, None
         if connection is None:
             return
-        for fd in connection.fds():
+        for fd in connection.event_file_descriptors():
             asyncio.get_running_loop().remove_reader(fd)
         self._leaving = asyncio.create_task(self._blocking_calls.call(connection.leave, LEAVE_TIMEOUT_S))
         self._leaving.add_done_callback(lambda _: self._mark_session_lost("this node has left"))
@@ -335,7 +337,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
     async def status(self) -> EngineStatus:
         engine, connection = self._engine, self._connection
         fault = self._outage if engine is None else engine.lack.report
-        faults = () if fault is None else (NetworkFault.from_layer_report(fault),)
+        faults = () if fault is None else (NetworkFault.from_corosync_or_etcd_report(fault),)
         if connection is None:
             return self._nodes.status(None, None, {}, (), {}, faults=faults)
 

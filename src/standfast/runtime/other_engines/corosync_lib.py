@@ -111,7 +111,7 @@ _ERROR_MESSAGES = {
 DISPATCH_ALL = 2
 _TRACK_CURRENT_AND_CHANGES = 1 | 2  # CS_TRACK_CURRENT | CS_TRACK_CHANGES: Corosync reports the quorum now and after each change.
 _CPG_TYPE_AGREED = 2
-_QUORUM_SET = 1
+_QUORUM_TYPE_HAS_PROVIDER = 1
 _CMAP_MAP_STATS = 1
 _CPG_GROUP_NAME = b"standfast"
 _VOTEQUORUM_FLAG_NAMES = (
@@ -187,26 +187,34 @@ class Connection:
         ffi, lib = self._ffi, self._lib
         number, type_ = ffi.new("uint64_t *"), ffi.new("uint32_t *")
         table = self._cpg_callbacks()
-        _retry_until(until_s, "cpg_model_initialize", lambda: lib.cpg.cpg_model_initialize(number, 1, table, ffi.NULL))
+        _retry_while_corosync_is_busy(
+            until_s, "cpg_model_initialize", lambda: lib.cpg.cpg_model_initialize(number, 1, table, ffi.NULL)
+        )
         self._handles["cpg"] = number[0]
         local = ffi.new("unsigned int *")
         _raise_on_corosync_error("cpg_local_get", lib.cpg.cpg_local_get(self._handles["cpg"], local))
         self.node = NodeId(local[0])
         table = self._quorum_callbacks()
-        _retry_until(until_s, "quorum_initialize", lambda: lib.quorum.quorum_model_initialize(number, 1, table, type_, ffi.NULL))
+        _retry_while_corosync_is_busy(
+            until_s, "quorum_initialize", lambda: lib.quorum.quorum_model_initialize(number, 1, table, type_, ffi.NULL)
+        )
         self._handles["quorum"] = number[0]
-        self.has_provider = type_[0] == _QUORUM_SET
+        self.has_provider = type_[0] == _QUORUM_TYPE_HAS_PROVIDER
         if self.has_provider:
-            _retry_until(until_s, "votequorum_initialize", lambda: lib.votequorum.votequorum_initialize(number, ffi.NULL))
+            _retry_while_corosync_is_busy(
+                until_s, "votequorum_initialize", lambda: lib.votequorum.votequorum_initialize(number, ffi.NULL)
+            )
             self._handles["votequorum"] = number[0]
 
-        _retry_until(until_s, "cmap_initialize", lambda: lib.cmap.cmap_initialize_map(number, 0))
+        _retry_while_corosync_is_busy(until_s, "cmap_initialize", lambda: lib.cmap.cmap_initialize_map(number, 0))
         self._handles["cmap"] = number[0]
         if (
             lib.cmap.cmap_initialize_map(number, _CMAP_MAP_STATS) == OK
         ):  # The statistics map exists only in Corosync 3.0 and later.
             self._handles["stats"] = number[0]
-        _retry_until(until_s, "cfg_initialize", lambda: lib.cfg.corosync_cfg_initialize(number, self._cfg_callbacks()))
+        _retry_while_corosync_is_busy(
+            until_s, "cfg_initialize", lambda: lib.cfg.corosync_cfg_initialize(number, self._cfg_callbacks())
+        )
         self._handles["cfg"] = number[0]
         _raise_on_corosync_error("cfg_trackstart", lib.cfg.corosync_cfg_trackstart(self._handles["cfg"], 0))
         self.token_ms = int(self.read_cmap_value("runtime.config.totem.token") or 0)
@@ -214,7 +222,7 @@ class Connection:
         _raise_on_corosync_error(
             "quorum_trackstart", lib.quorum.quorum_trackstart(self._handles["quorum"], _TRACK_CURRENT_AND_CHANGES)
         )
-        _retry_until(until_s, "cpg_join", lambda: lib.cpg.cpg_join(self._handles["cpg"], self._name))
+        _retry_while_corosync_is_busy(until_s, "cpg_join", lambda: lib.cpg.cpg_join(self._handles["cpg"], self._name))
 
     def leave(self) -> None:
         if "cpg" in self._handles:
@@ -308,7 +316,7 @@ class Connection:
 
     # ---- never block ------------------------------------------------------------------------------------------------
 
-    def fds(self) -> tuple[int, int, int]:
+    def event_file_descriptors(self) -> tuple[int, int, int]:
         """Return the file descriptors to poll for group events, quorum events and shutdown requests."""
         cpg, quorum, cfg = self._lib.cpg.cpg_fd_get, self._lib.quorum.quorum_fd_get, self._lib.cfg.corosync_cfg_fd_get
         return self._service_fd("cpg", cpg), self._service_fd("quorum", quorum), self._service_fd("cfg", cfg)
@@ -379,7 +387,7 @@ class Connection:
 
         def confchg(_handle: int, _name: Any, here: Any, n: int, gone: Any, n_gone: int, _joined: Any, _n: int) -> None:
             members = tuple((NodeId(here[i].nodeid), here[i].pid) for i in range(n))
-            left = tuple(((NodeId(gone[i].nodeid), gone[i].pid), _cpg_reason(gone[i].reason)) for i in range(n_gone))
+            left = tuple(((NodeId(gone[i].nodeid), gone[i].pid), _parse_cpg_change_reason(gone[i].reason)) for i in range(n_gone))
             self._events.append(MembersChanged(members, left))
 
         def totem(_handle: int, ring: Any, n: int, nodes: Any) -> None:
@@ -438,7 +446,7 @@ class Connection:
         return made
 
 
-def _cpg_reason(reason_code: int) -> CpgChangeReason:
+def _parse_cpg_change_reason(reason_code: int) -> CpgChangeReason:
     return CpgChangeReason(reason_code) if reason_code in tuple(CpgChangeReason) else CpgChangeReason.UNKNOWN
 
 
@@ -447,7 +455,7 @@ def _raise_on_corosync_error(call: str, code: int, *tolerated_codes: int) -> Non
         raise Unreachable(f"{call}: {_ERROR_MESSAGES.get(code, f'error {code}')}")
 
 
-def _retry_until(until_s: float, name: str, call: Callable[[], int]) -> None:
+def _retry_while_corosync_is_busy(until_s: float, name: str, call: Callable[[], int]) -> None:
     """Repeat `call` while it returns "try again", up to the monotonic time `until_s`. Raise Unreachable if it fails.
 
     Corosync returns "try again" until it has formed its first membership.

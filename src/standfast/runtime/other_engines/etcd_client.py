@@ -21,7 +21,7 @@ import h11
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, error, notice
-from standfast.engine.etcd.etcd_troubles import EtcdSpaceMonitor, SpaceStatus, outdated_version_warning
+from standfast.engine.etcd.etcd_troubles import EtcdDiskUsage, EtcdSpaceMonitor, outdated_version_warning
 from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
 
 REPLY_BYTES_MAX = 32 << 20
@@ -58,7 +58,7 @@ class EtcdCredentials:
             raise Refused(error("etcd.certificates", what, str(fault), remedy), exit_code=78) from None
         return context
 
-    def file_fingerprint(self) -> tuple[int, ...]:
+    def tls_files_fingerprint(self) -> tuple[int, ...]:
         """Return the mtimes and inodes of the TLS files, so that the caller can detect renewed certificates."""
         found = []
         for path in (self.ca_file, self.cert_file, self.key_file):
@@ -103,7 +103,7 @@ class EtcdClient:
         self._host, self._port = host.strip("[]"), int(port)
         self._access = access
         self._tell = on_report
-        self._stamp = access.file_fingerprint()
+        self._stamp = access.tls_files_fingerprint()
         self._own_tls = access.tls_context() if scheme == "https" else None
         self._token = ""
         self._open: dict[str, _HttpConnection] = {}
@@ -203,7 +203,7 @@ class EtcdClient:
     @property
     def _tls_context(self) -> ssl.SSLContext | None:
         """Return the TLS context for a new connection. Reload it if the certificate files have been renewed in place."""
-        if self._own_tls is not None and (stamp := self._access.file_fingerprint()) != self._stamp:
+        if self._own_tls is not None and (stamp := self._access.tls_files_fingerprint()) != self._stamp:
             self._stamp = stamp
             try:
                 self._own_tls = self._access.tls_context()
@@ -406,12 +406,12 @@ class EtcdMaintenance:
             self._tell(report)
 
     async def _check_space(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> Report | None:
-        status = await self._space_status(endpoint)
+        status = await self._query_database_size(endpoint)
         if is_ours_to_do and await self._has_only_our_keys(endpoint) and await self._reclaim_space(endpoint, status):
             return self.room.on_space_freed(status)
         return self.room.check_space(status)
 
-    async def _reclaim_space(self, endpoint: EtcdServer, status: SpaceStatus) -> bool:
+    async def _reclaim_space(self, endpoint: EtcdServer, status: EtcdDiskUsage) -> bool:
         work = self.room.plan_maintenance(status)
         try:
             if work.compact_at:
@@ -424,14 +424,14 @@ class EtcdMaintenance:
             return False  # etcd rejected the maintenance call. With authentication enabled, such calls require etcd's root role.
         return True
 
-    async def _space_status(self, endpoint: EtcdServer) -> SpaceStatus:
+    async def _query_database_size(self, endpoint: EtcdServer) -> EtcdDiskUsage:
         """Return the server's database size and quota. Raise KeyError or ValueError if the reply is malformed."""
         said = await endpoint.call("/v3/maintenance/status", {}, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL)
         version = str(said.get("version", ""))
         if version not in self._versions.values() and (report := outdated_version_warning(version)):
             self._tell(report)
         self._versions[endpoint.url] = version
-        return SpaceStatus(
+        return EtcdDiskUsage(
             revision=int(said["header"]["revision"]),
             size_bytes=int(said["dbSize"]),
             used_bytes=int(said.get("dbSizeInUse") or said["dbSize"]),
@@ -467,7 +467,7 @@ class EtcdMaintenance:
         """
         for server in self._endpoints:
             try:
-                if not (await self._space_status(server)).is_quick_to_defragment:
+                if not (await self._query_database_size(server)).is_quick_to_defragment:
                     return False
                 await server.call("/v3/maintenance/defragment", {}, MAINTENANCE_TIMEOUT_S, MAINTENANCE_CHANNEL)
             except EtcdError:

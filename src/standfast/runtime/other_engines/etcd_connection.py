@@ -19,7 +19,6 @@ from standfast.engine.engine_contract import EngineStatus, NetworkFault
 from standfast.engine.etcd.etcd_effects import (
     EtcdEffect,
     EtcdInput,
-    KeepAlive,
     KeyChange,
     KeysChanged,
     LeaseRenewed,
@@ -27,6 +26,7 @@ from standfast.engine.etcd.etcd_effects import (
     NodeRecord,
     ProposeView,
     PutMessageBatch,
+    RenewLease,
     ReopenSession,
     RestoreNodeKey,
     RevokeLease,
@@ -46,7 +46,7 @@ from standfast.engine.etcd.etcd_engine import EtcdEngine
 from standfast.engine.etcd.etcd_troubles import DATABASE_FULL_ERROR_TEXT, diagnose_etcd_error
 from standfast.engine.view_numbers import decode_view_number_file
 from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
-from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback, NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 from standfast.runtime.other_engines.etcd_client import (
     EtcdError,
     EtcdMaintenance,
@@ -58,10 +58,10 @@ from standfast.runtime.other_engines.etcd_client import (
 )
 from standfast.runtime.other_engines.provider_connection import EngineSocketServer, ExternalEngineConnection, now_us
 
-OPEN_TIMEOUT_S = 3.0
+SESSION_OPEN_TIMEOUT_S = 3.0
 KEEPALIVE_TIMEOUT_S = 1.5
 PUT_TIMEOUT_S = 3.0
-LEAVE_TIMEOUT_S = 2.0
+LEASE_REVOKE_TIMEOUT_S = 2.0
 RETRY_INTERVAL_S = 0.25
 REPORTED_PROBLEMS_MAX = 16
 SPACE_CHECK_INTERVAL_S = 2.0
@@ -86,7 +86,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
 
     def __init__(
         self,
-        nodes: NodeNames,
+        nodes: ConfiguredNodes,
         endpoints: Sequence[EtcdServer],
         prefix: str,
         ttl_s: int,
@@ -122,7 +122,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
                 opened = await self._open_session(boot)
             except (Unreachable, CallTimedOut) as fault:
                 self._outages[self._endpoint.url] = self._report_problem(fault, "waiting for etcd")
-                self._next_endpoint()
+                self._switch_to_next_endpoint()
                 if DATABASE_FULL_ERROR_TEXT in str(fault):
                     await self._maintenance.check_space(self._endpoint, is_ours_to_do=True)
                 await asyncio.sleep(RETRY_INTERVAL_S)
@@ -137,7 +137,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             self._tell(notice("etcd.connected", what, f"a silent node is dropped after {opened.ttl_s} s"))
             self._reading = WatchProgress(opened.revision, opened.entries)
             self._probe_at_s = asyncio.get_running_loop().time()
-            self._watching = self._start_task(self._watch())
+            self._watching = self._start_task(self._watch_cluster_keys())
             self._step(opened)
             reason = await self._ended
             self._end_session()
@@ -158,7 +158,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
     def _endpoint(self) -> EtcdServer:
         return self._endpoints[self._endpoint_index]
 
-    def _next_endpoint(self) -> None:
+    def _switch_to_next_endpoint(self) -> None:
         self._endpoint_index = (self._endpoint_index + 1) % len(self._endpoints)
 
     async def _open_session(self, boot_id: int) -> SessionOpened:
@@ -169,24 +169,26 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         """
         endpoint, granted_us, mine = self._endpoint, now_us(), self._build_own_node_record(boot_id)
         key = node_key(self._prefix, self._nodes.local)
-        before = await endpoint.call("/v3/kv/range", {"key": encode_base64(key)}, OPEN_TIMEOUT_S)
+        before = await endpoint.call("/v3/kv/range", {"key": encode_base64(key)}, SESSION_OPEN_TIMEOUT_S)
         seen = max((int(kv["mod_revision"]) for kv in before.get("kvs", ())), default=0)
         self._reject_foreign_cluster(mine, before)
-        lease = await endpoint.call("/v3/lease/grant", {"TTL": str(self._ttl_s)}, OPEN_TIMEOUT_S)
+        lease = await endpoint.call("/v3/lease/grant", {"TTL": str(self._ttl_s)}, SESSION_OPEN_TIMEOUT_S)
         self._lease, ttl_s = str(lease["ID"]), int(lease["TTL"])
         self._own_key = {"key": encode_base64(key), "value": encode_base64(encode(mine)), "lease": self._lease}
-        asked = {"compare": [_revision_equals(key, seen)], "success": [{"request_put": self._own_key}]}
-        done = await endpoint.call("/v3/kv/txn", asked, OPEN_TIMEOUT_S)
+        asked = {"compare": [_revision_equals_condition(key, seen)], "success": [{"request_put": self._own_key}]}
+        done = await endpoint.call("/v3/kv/txn", asked, SESSION_OPEN_TIMEOUT_S)
         if not done.get("succeeded", False):
             raise Unreachable(f"{key} in etcd was just written by someone else")
 
         revision = int(done["header"]["revision"])
         self._first_term = self._first_term or done["header"].get("raft_term", "")
-        found = await endpoint.call("/v3/kv/range", {**self._cluster_key_range(), "revision": str(revision)}, OPEN_TIMEOUT_S)
+        found = await endpoint.call(
+            "/v3/kv/range", {**self._cluster_key_range(), "revision": str(revision)}, SESSION_OPEN_TIMEOUT_S
+        )
         try:
             self._reject_foreign_cluster(mine, found)
         except KeyPrefixInUse:
-            await endpoint.call("/v3/lease/revoke", {"ID": self._lease}, OPEN_TIMEOUT_S)
+            await endpoint.call("/v3/lease/revoke", {"ID": self._lease}, SESSION_OPEN_TIMEOUT_S)
             raise
 
         entries = tuple(_parse_key_change(kv, is_put=True) for kv in found.get("kvs", ()))
@@ -245,7 +247,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _watch(self) -> None:
+    async def _watch_cluster_keys(self) -> None:
         """Watch the cluster's keys from the last revision read. If the endpoint fails, continue on the next one."""
         while True:
             try:
@@ -271,7 +273,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
                 # That is harmless if those revisions held only other applications' writes.
                 # To find out, compare the cluster's keys at the compacted revision with what this node has seen.
                 # etcd's progress notifications do not help: they come every ten minutes, but etcd may compact at any time.
-                _, keys = await self._list_keys(OPEN_TIMEOUT_S, revision=compacted)
+                _, keys = await self._list_keys(SESSION_OPEN_TIMEOUT_S, revision=compacted)
                 if not self._reading.advance_if_nothing_missed(compacted, keys):
                     self._mark_session_lost("etcd compacted its history before this node had read it", keeps_place=True)
                 return ""
@@ -300,7 +302,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         etcd cluster.
         """
         left = self._endpoint.url
-        self._next_endpoint()
+        self._switch_to_next_endpoint()
         if len(self._endpoints) > 1 and left not in self._reported_problems:
             self._reported_problems[left] = None
             self._tell(Report("etcd.turned", Severity.NOTICE, f"{left} is left for {self._endpoint.url}", reason))
@@ -348,7 +350,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         The lease gets its previous id, so a late or repeated request is harmless.
         """
         compare = [
-            _revision_equals(node_key(self._prefix, self._nodes.local), 0),
+            _revision_equals_condition(node_key(self._prefix, self._nodes.local), 0),
             self._view_unchanged_condition(effect.view_revision),
         ]
         try:
@@ -367,7 +369,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         self._fail_over_endpoint(reason)
         if self._watching is not None:
             self._watching.cancel()
-        self._watching = self._start_task(self._watch())
+        self._watching = self._start_task(self._watch_cluster_keys())
 
     async def _probe_writability(self) -> None:
         """Test whether etcd accepts writes, with a transaction whose condition is never true. It changes nothing, but an etcd
@@ -416,7 +418,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return report
 
     async def _propose_view(self, effect: ProposeView) -> None:
-        compare = [_revision_equals(node_key(self._prefix, node), revision) for node, revision in effect.nodes]
+        compare = [_revision_equals_condition(node_key(self._prefix, node), revision) for node, revision in effect.nodes]
         try:
             await self._write(
                 view_key(self._prefix), effect.value, [*compare, self._view_unchanged_condition(effect.view_revision)], "view"
@@ -448,16 +450,16 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return bool(done.get("succeeded", False))
 
     def _view_unchanged_condition(self, revision: int) -> Json:
-        return _revision_equals(view_key(self._prefix), revision)
+        return _revision_equals_condition(view_key(self._prefix), revision)
 
     async def _revoke_lease_and_leave(self) -> None:
         with contextlib.suppress(Unreachable, CallTimedOut):
-            await self._endpoint.call("/v3/lease/revoke", {"ID": self._lease}, LEAVE_TIMEOUT_S, "leave")
+            await self._endpoint.call("/v3/lease/revoke", {"ID": self._lease}, LEASE_REVOKE_TIMEOUT_S, "leave")
         self._mark_session_lost("this node has left")
 
     def _perform(self, effect: EtcdEffect) -> None:
         match effect:
-            case KeepAlive() if self._keeping is None or self._keeping.done():
+            case RenewLease() if self._keeping is None or self._keeping.done():
                 self._keeping = self._start_task(self._renew_lease())
             # Restore the node's key in its own task, so that it does not wait for a lease renewal that hangs.
             case RestoreNodeKey() if self._restoring is None or self._restoring.done():
@@ -485,7 +487,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         reachable = {node: node in living for node in self._nodes.votes}
         view, quorum = (None, None) if engine is None else (engine.view, engine.quorum)
         signs = {} if engine is None else engine.last_heard.lost_node_ages_ms(now_us())
-        waiting = tuple(NetworkFault.from_layer_report(report) for _, report in sorted(self._outages.items()))
+        waiting = tuple(NetworkFault.from_corosync_or_etcd_report(report) for _, report in sorted(self._outages.items()))
         faults = waiting or self._maintenance.room.faults
         return self._nodes.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
 
@@ -503,5 +505,5 @@ def _parse_key_change(kv: Json, *, is_put: bool) -> KeyChange:
     return KeyChange(decode_base64(kv["key"]).decode("utf-8", "replace"), value, int(kv["mod_revision"]))
 
 
-def _revision_equals(key: str, revision: int) -> Json:
+def _revision_equals_condition(key: str, revision: int) -> Json:
     return {"key": encode_base64(key), "target": "MOD", "result": "EQUAL", "mod_revision": str(revision)}

@@ -37,7 +37,7 @@ from standfast.engine.view_numbers import VIEW_NUMBER_FILE, VIEW_NUMBER_FILE_BYT
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
 from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
 from standfast.runtime.journal_file import read_file, write_file_or_report_error
-from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback, NodeNames
+from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 
 
 def now_us() -> int:
@@ -71,7 +71,9 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 
     _engine: ExternalEngine[Input, Effect] | None
 
-    def __init__(self, nodes: NodeNames, state_dir: Path, tools: EngineSocketServer, on_report: Callable[[Report], None]) -> None:
+    def __init__(
+        self, nodes: ConfiguredNodes, state_dir: Path, tools: EngineSocketServer, on_report: Callable[[Report], None]
+    ) -> None:
         """Set up the connection. Raise Refused if the state folder is damaged."""
         self._nodes, self._state_dir, self._tools, self._tell = nodes, state_dir, tools, on_report
         self._engine = None
@@ -170,40 +172,42 @@ class OutageTolerantConnection:
         self,
         connection: ExternalEngineConnection[Any, Any],
         name: str,
-        nodes: NodeNames,
+        nodes: ConfiguredNodes,
         state_dir: Path,
         on_report: Callable[[Report], None],
     ) -> None:
         """Wrap `connection`. `name` is the cluster layer's name as shown in messages."""
         self._connection, self._nodes, self._state_dir, self._tell = connection, nodes, state_dir, on_report
-        self._outage = ClusterLayerOutage(name, self._single_node_partition)
-        self._timer = _Timer(self._step_outage_logic)
+        self._outage = ClusterLayerOutage(name, self._create_single_node_view)
+        self._timer = _Timer(self._feed_outage_state_machine)
         self._said: EventCallback = lambda _: None
         self._lost: DisconnectCallback = lambda _: None
 
     async def serve(self, said: EventCallback, lost: DisconnectCallback) -> None:
         self._said, self._lost = said, lost
         try:
-            await self._connection.serve(lambda event: self._step_outage_logic(LayerEventReceived(event)), self._on_layer_lost)
+            await self._connection.serve(
+                lambda event: self._feed_outage_state_machine(LayerEventReceived(event)), self._on_cluster_layer_lost
+            )
         finally:
             self._timer.disarm()
 
     def say(self, request: ClientRequest) -> None:
-        self._step_outage_logic(Requested(request), at_once=False)
+        self._feed_outage_state_machine(Requested(request), at_once=False)
 
     async def close(self) -> None:
         self._timer.disarm()
         await self._connection.close()
 
-    def _on_layer_lost(self, reason: str) -> None:
+    def _on_cluster_layer_lost(self, reason: str) -> None:
         kept_until_us, back_until_us = (int(until_s * 1e6) for until_s in self._connection.keeps_place_until_s)
-        self._step_outage_logic(ClusterLayerLost(reason, kept_until_us, back_until_us, self._connection.was_stopped))
+        self._feed_outage_state_machine(ClusterLayerLost(reason, kept_until_us, back_until_us, self._connection.was_stopped))
 
-    def _single_node_partition(self) -> SingleNodeView:
+    def _create_single_node_view(self) -> SingleNodeView:
         nodes, remembered = self._nodes, self._connection.read_view_number_file()
         return SingleNodeView(nodes.local, nodes.votes, nodes.names, remembered, tells_along=self._connection.tells_along)
 
-    def _step_outage_logic(self, event: OutageInput, *, at_once: bool = True) -> None:
+    def _feed_outage_state_machine(self, event: OutageInput, *, at_once: bool = True) -> None:
         """Feed an event to the state machine that handles outages of Corosync or etcd, and perform its effects.
 
         With `at_once=False`, events for the manager are queued on the event loop instead of delivered directly. Use that when
@@ -265,9 +269,9 @@ class EngineSocketServer:
         task.add_done_callback(self._tasks.discard)
 
     def _on_request(self, caller: Caller, request: Json) -> None:
-        self.run_in_background(self._answer(caller, request))
+        self.run_in_background(self._answer_request(caller, request))
 
-    async def _answer(self, caller: Caller, request: Json) -> None:
+    async def _answer_request(self, caller: Caller, request: Json) -> None:
         try:
             answer = await self._execute_request(caller, request)
         except (Unreachable, CallTimedOut) as fault:

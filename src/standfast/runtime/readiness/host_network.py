@@ -16,7 +16,7 @@ from standfast.diagnosis.readiness_plan import ResourceUnderTest
 from standfast.diagnosis.readiness_report import PortResult, Problem, ProblemCode
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
 
-FORWARDING_FILES = {4: "/proc/sys/net/ipv4/ip_forward", 6: "/proc/sys/net/ipv6/conf/all/forwarding"}
+FORWARDING_SYSCTL_BY_IP_VERSION = {4: "/proc/sys/net/ipv4/ip_forward", 6: "/proc/sys/net/ipv6/conf/all/forwarding"}
 _GUEST_BRIDGE_PREFIXES = ("docker", "podman", "cni", "virbr", "lxcbr", "lxdbr")
 """Name prefixes of the bridges for containers and virtual machines. The software that creates them enables IP forwarding for
 its own guests, so forwarding does not show that the host is a gateway.
@@ -30,7 +30,7 @@ class HostNetwork:
     def __init__(self, node: str) -> None:
         self._node = node
 
-    def address_problem(self, address: str, nic: str) -> Problem | None:
+    def failover_ip_interface_problem(self, address: str, nic: str) -> Problem | None:
         """Return why the host could not serve a failover IP, or None if it could."""
         node = self._node
         name = nic or self._interface_for(address)
@@ -80,7 +80,7 @@ class HostNetwork:
         if any(name.startswith(_GUEST_BRIDGE_PREFIXES) for name in self._links):
             return None
         try:
-            with open(FORWARDING_FILES[ip_version], encoding="ascii") as setting:
+            with open(FORWARDING_SYSCTL_BY_IP_VERSION[ip_version], encoding="ascii") as setting:
                 return setting.read().strip() != "0"
         except OSError:
             return None

@@ -29,7 +29,7 @@ FILES_PER_RESOURCE_MAX = 48
 The limit keeps the results small, because every node stores the results of all nodes.
 """
 PORTS_PER_RESOURCE_MAX = 16
-FILE_BYTES_MAX = 1024 * 1024
+CONFIG_FILE_BYTES_MAX = 1024 * 1024
 """The largest file whose contents are tested. A larger one is data, not configuration, and only has to exist."""
 FILE_REFERENCE_DEPTH_MAX = 3
 """The maximum depth to which paths found in files are followed.
@@ -64,8 +64,8 @@ _OUTPUT_FILE_DIRECTIVE_PATTERN = re.compile(
 
 The server creates such a file itself, but the file's directory must already exist.
 """
-_CONTENT_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
-_DATA_DIRECTIVES = ("dir", "datadir", "data_directory")
+_CONTENT_DIRECTORY_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
+_DATA_DIRECTORY_DIRECTIVES = ("dir", "datadir", "data_directory")
 _CREATES_DIRECTORY_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
 _CONFIG_PARAMETER_PATTERN = re.compile(r"conf|cfg|cnf|cert|crt|pem|key", re.IGNORECASE)
 _PATH_PATTERN = re.compile(r"(?<![^\s\"'=,(])/[\w.*@+:/-]+")
@@ -149,7 +149,7 @@ class ResourceFilesAndPorts:
             ):
                 continue
             for path in _PATH_PATTERN.findall(masked_value(name, value)):
-                if not self._is_volatile_path(path):
+                if not self._is_in_temporary_data_folder(path):
                     yield path, bool(_CONFIG_PARAMETER_PATTERN.search(name))
         if subject.agent[2] == "Filesystem":
             option, _, label = subject.parameters.get("device", "").replace("=", " ").partition(" ")
@@ -157,7 +157,7 @@ class ResourceFilesAndPorts:
             if folder:
                 yield f"/dev/disk/{folder}/{label.strip()}", False
 
-    def _is_volatile_path(self, path: str) -> bool:
+    def _is_in_temporary_data_folder(self, path: str) -> bool:
         return any(_is_inside(path, folder) for folder in _VOLATILE_FOLDERS)
 
     def _is_skipped(self, path: str) -> bool:
@@ -189,7 +189,7 @@ class ResourceFilesAndPorts:
         if is_regular and status.st_mode & stat.S_IXUSR and not status.st_uid and not status.st_mode & 0o022:
             self.programs.append(path)
         access = _owner_and_mode(status) if is_regular or stat.S_ISDIR(status.st_mode) else None
-        data = _read_file_or_none(path) if is_regular and is_configuration and status.st_size <= FILE_BYTES_MAX else None
+        data = _read_file_or_none(path) if is_regular and is_configuration and status.st_size <= CONFIG_FILE_BYTES_MAX else None
         if data is None or data.startswith(b"\x7fELF") or any(fnmatch.fnmatch(path, each) for each in _HOST_SPECIFIC_FILES):
             self._add_file(FileResult(path, FILE_PRESENT, referring_file, access=access))
             return
@@ -213,7 +213,7 @@ class ResourceFilesAndPorts:
         if path in self.files or path == "/" or _is_inside(path, "/dev") or self._is_skipped(path) or not os.path.isdir(path):
             return
         is_output = directory_use is _DirectoryUse.OUTPUT
-        if self._is_created_at_start(path) if is_output else self._is_volatile_path(path):
+        if self._is_created_at_start(path) if is_output else self._is_in_temporary_data_folder(path):
             return
         try:
             access = _owner_and_mode(os.stat(path))
@@ -265,7 +265,7 @@ class ResourceFilesAndPorts:
             if directive is None or _OUTPUT_FILE_PARAMETER_PATTERN.search(directive[1]):
                 continue
             for pattern in _PATH_PATTERN.findall(statement):
-                if not self._is_volatile_path(pattern) and pattern.count("/") > 1:
+                if not self._is_in_temporary_data_folder(pattern) and pattern.count("/") > 1:
                     self._waiting += [(each, path, False, depth + 1) for each in _expand_glob(pattern)]
             if len(self._waiting) > 10 * FILES_PER_RESOURCE_MAX:
                 self.is_truncated = True
@@ -296,9 +296,9 @@ class ResourceFilesAndPorts:
 
 
 def _classify_directory_use(statement: str, directive: str) -> _DirectoryUse | None:
-    if directive in _CONTENT_DIRECTIVES:
+    if directive in _CONTENT_DIRECTORY_DIRECTIVES:
         return _DirectoryUse.CONTENT
-    if directive in _DATA_DIRECTIVES:
+    if directive in _DATA_DIRECTORY_DIRECTIVES:
         return _DirectoryUse.DATA
     return _DirectoryUse.OUTPUT if _OUTPUT_FILE_DIRECTIVE_PATTERN.match(statement) else None
 
@@ -333,6 +333,6 @@ def _expand_glob(pattern: str) -> list[str]:
 def _read_file_or_none(path: str) -> bytes | None:
     try:
         with open(path, "rb") as file:
-            return file.read(FILE_BYTES_MAX)
+            return file.read(CONFIG_FILE_BYTES_MAX)
     except OSError:
         return None

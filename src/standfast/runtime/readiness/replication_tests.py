@@ -96,11 +96,11 @@ def _patroni_problems(check_url: str, node: str) -> Iterable[Problem]:
     if cluster is None or settings is None:
         return (replication_state.unknown_replication_problem(node, "patronictl list"),)
     lagging = [each.name for each in cluster.members if settings.is_too_far_behind(each.lag)][:PATRONI_REPLICAS_QUERIED_MAX]
-    members = tuple(_with_current_lag(each, leader) if each.name in lagging else each for each in cluster.members)
+    members = tuple(_member_with_current_lag(each, leader) if each.name in lagging else each for each in cluster.members)
     return replication_state.patroni_problems(leader, PatroniCluster(members, cluster.pause), settings, node)
 
 
-def _with_current_lag(member: PatroniMember, leader: PatroniStatus) -> PatroniMember:
+def _member_with_current_lag(member: PatroniMember, leader: PatroniStatus) -> PatroniMember:
     """Return `member` with its lag recomputed from the WAL position that the replica itself reports now.
 
     The lag in Patroni's `/cluster` reply is too high, because it includes everything that the leader wrote since the replica

@@ -29,7 +29,7 @@ from standfast.executor.exit_status import REASON_PREFIX
 from standfast.host import secret_files
 from standfast.host.installed_agents import LOCAL_DIRECTORIES
 from standfast.runtime.agents.agent_processes import with_default_sbd_disks
-from standfast.runtime.readiness.host_network import FORWARDING_FILES, HostNetwork
+from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetwork
 from standfast.runtime.readiness.named_files import ResourceFilesAndPorts
 from standfast.runtime.readiness.replication_tests import replication_problems
 
@@ -47,7 +47,7 @@ UNIT_FOLDERS = (
     "/run/systemd/generator.late",
 )
 _LOG_TO_STDERR_ENVIRONMENT = {"HA_LOGFACILITY": "none", "HA_LOGFILE": "", "HA_DEBUGLOG": ""}
-_VALIDATION_PARAMETERS = {"nginx": {"status10url": "http://localhost/"}}
+_EXTRA_VALIDATE_PARAMETERS_BY_AGENT = {"nginx": {"status10url": "http://localhost/"}}
 """Extra parameters for an agent's `validate-all` action.
 
 Without `status10url`, the nginx agent rejects its own default URL before it tests the configuration.
@@ -64,9 +64,9 @@ _CONFIG_TEST_COMMAND_BY_UNIT = {
 Units need such a command because they have no `validate-all` action.
 """
 _USER_PARAMETERS = ("user", "pgdba", "tomcat_user", "named_user", "daemon_user")
-_DEFAULT_USERS = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
+_DEFAULT_USER_BY_AGENT = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
 _ADDRESS_NOT_LOCAL_ERROR = "Cannot assign requested address"
-_LOG_PREFIX = re.compile(r"^.*?\b(ERROR|WARNING|INFO): +|\d{4}/\d\d/\d\d \d\d:\d\d:\d\d |\d+#\d+: ")
+_LOG_LINE_PREFIX_PATTERN = re.compile(r"^.*?\b(ERROR|WARNING|INFO): +|\d{4}/\d\d/\d\d \d\d:\d\d:\d\d |\d+#\d+: ")
 """Matches the log level, time stamp and process id in a test's output.
 
 These parts are removed, so that the same failure always yields the same report.
@@ -139,15 +139,15 @@ class ResourceReadinessTests:
         has_default_route = forwards = None
         if resource.agent[2] in ADDRESS_AGENTS:
             address = parameters.get("ip") or parameters.get("ipv6addr", "")
-            if problem := self._network.address_problem(address, parameters.get("nic", "")):
+            if problem := self._network.failover_ip_interface_problem(address, parameters.get("nic", "")):
                 problems.append(problem)
             version = 6 if ":" in address else 4
             if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
                 has_default_route = self._network.has_default_route(version)
-            if not named.is_ignored(FORWARDING_FILES[version]):
+            if not named.is_ignored(FORWARDING_SYSCTL_BY_IP_VERSION[version]):
                 forwards = self._network.forwards(version)
         problems += replication_problems(resource, parameters, self._node, lambda argv, more: self._run_command(argv, more).text)
-        problems += self._library_problems(named.programs)
+        problems += self._missing_library_problems(named.programs)
         validation = self._run_config_validation(resource, parameters)
         modified_s, newest = named.newest
         # A configuration file counts as edited if it was modified after the resource's start.
@@ -155,7 +155,7 @@ class ResourceReadinessTests:
         # Servers with a reliable configuration test get no margin, because an edit is reported only if the test fails.
         margin_s = 0 if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT else 1
         is_edited = bool(resource.started_s) and modified_s > (resource.started_s or 0) + margin_s
-        is_newly_invalid = _fails_validation_since_start(resource, validation, saved_state, is_edited=is_edited)
+        is_newly_invalid = _has_become_invalid_since_start(resource, validation, saved_state, is_edited=is_edited)
         return ResourceResult(
             resource.tested,
             has_run,
@@ -194,7 +194,7 @@ class ResourceReadinessTests:
             return f"{self._settings.init_dir}/{agent.type.removesuffix('.service')}"
         return agent_environment.agent_path(agent, self._settings)
 
-    def _library_problems(self, programs: Sequence[str]) -> Iterator[Problem]:
+    def _missing_library_problems(self, programs: Sequence[str]) -> Iterator[Problem]:
         """Yield a problem for each program that lacks a shared library according to ldd. The programs are not started."""
         for path in programs[:LIBRARY_CHECK_PROGRAMS_MAX]:
             if path not in self._missing_libraries:
@@ -211,7 +211,7 @@ class ResourceReadinessTests:
         if resource.waits_for_storage or _uses_built_in_agent(resource):
             return None
         if resource.agent[0] == "ocf":
-            given = {**_VALIDATION_PARAMETERS.get(resource.agent[2], {}), **parameters, "OCF_CHECK_LEVEL": "10"}
+            given = {**_EXTRA_VALIDATE_PARAMETERS_BY_AGENT.get(resource.agent[2], {}), **parameters, "OCF_CHECK_LEVEL": "10"}
             output = self._run_agent(resource, "validate-all", given)
         elif command := _CONFIG_TEST_COMMAND_BY_UNIT.get(resource.agent[2].removesuffix(".service")):
             output = self._run_command(command)
@@ -277,7 +277,7 @@ class ResourceReadinessTests:
         return _run_program(argv, {**dict(agent_environment.base_environment(self._settings)), **(extra_environment or {})}, b"")
 
 
-def _fails_validation_since_start(
+def _has_become_invalid_since_start(
     resource: ResourceUnderTest, validation: _CommandResult | None, saved_state: SavedResourceState, *, is_edited: bool
 ) -> bool:
     """Return True if a running resource's configuration has become invalid since the resource started.
@@ -327,7 +327,7 @@ def _service_users(resource: ResourceUnderTest, unit_files: Sequence[str]) -> li
     """
     names = [resource.parameters.get(name, "") for name in _USER_PARAMETERS]
     if not any(names) and resource.agent[0] == "ocf":
-        names.append(_DEFAULT_USERS.get(resource.agent[2], ""))
+        names.append(_DEFAULT_USER_BY_AGENT.get(resource.agent[2], ""))
     text = ""
     for path in unit_files:
         with contextlib.suppress(OSError), open(path, errors="replace") as file:
@@ -374,7 +374,7 @@ def _failure_reason(output: _CommandResult, resource: ResourceUnderTest, paramet
     text = masked_text(output.text, [*secret_values_in(parameters.items()), *stored])
     lines = [line.strip() for line in text.splitlines() if line.strip() and "-h' for usage" not in line]
     stated = [line.removeprefix(REASON_PREFIX) for line in lines if line.startswith(REASON_PREFIX)]
-    line = _LOG_PREFIX.sub("", (stated or lines or [f"exit code {output.rc}"])[-1])
+    line = _LOG_LINE_PREFIX_PATTERN.sub("", (stated or lines or [f"exit code {output.rc}"])[-1])
     return "".join(char for char in line if char.isprintable())[:FAILURE_REASON_CHARS_MAX].rstrip(".")
 
 

@@ -40,7 +40,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     cluster = run_scheduler(scheduler_input).cluster
     node = cluster.find_node(settings.agents.node)
     requests = tuple(sorted(filter(None, (each.attrs.get(READINESS_REQUEST_ATTRIBUTE) for each in cluster.nodes))))
-    key = _checksum_key(settings.key_file)
+    key = _derive_checksum_key(settings.key_file)
     path = os.path.join(settings.state_dir, SAVED_STATE_FILE)
     stored = _read_saved_state(path)
     known = {rsc.get("id") for rsc in scheduler_input.root.iter("primitive")}
@@ -57,7 +57,7 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     return ReadinessReport(results, requests, key_id, settings.action_limit, settings.has_own_limit)
 
 
-def _checksum_key(path: str) -> bytes:
+def _derive_checksum_key(path: str) -> bytes:
     """Return the HMAC key with which the resources' files are checksummed. It is derived from the cluster key at `path`.
 
     Return an empty key if that file is missing or unreadable.

@@ -25,7 +25,7 @@ from standfast.base.operations import NativeOperationDone, NativeResourceChanged
 from standfast.base.report import Report, notice, warning
 from standfast.controller import connection_exchange
 from standfast.controller.connection_exchange import SHARED_CONNECTIONS_MAX, UPDATE_INTERVAL_US_MIN, ConnectionExchange
-from standfast.controller.served_addresses import ServedAddress, ServedAddresses
+from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered, ViewInstalled
 from standfast.runtime.local_host import inherit_main_thread_priority
 from standfast.runtime.tickle.open_connections import connection_counters, open_connections
@@ -73,7 +73,7 @@ class ClientTickler:
         self._broadcast = broadcast
         self._log = log
         self._exchange = ConnectionExchange(local)
-        self._served = ServedAddresses()
+        self._served = ServedAddressTracker()
         self._view_seq = 0
         self._send_timer: asyncio.TimerHandle | None = None
         self._tickling: dict[str, asyncio.Task[None]] = {}
@@ -115,8 +115,8 @@ class ClientTickler:
         try:
             while True:
                 await asyncio.sleep(max(SCAN_INTERVAL_S, used_s / SCAN_CPU_SHARE_MAX))
-                used_s = await self._scan() if self._exchange.ips_to_scan else 0.0
-                self._send_due_message()
+                used_s = await self._scan_tcp_connections() if self._exchange.ips_to_scan else 0.0
+                self._broadcast_connections_if_due()
         finally:
             self._scan_thread.shutdown(wait=False)
             for task in self._tickling.values():
@@ -124,7 +124,7 @@ class ClientTickler:
 
     # ---- Sharing ----
 
-    async def _scan(self) -> float:
+    async def _scan_tcp_connections(self) -> float:
         """List the open TCP connections to this node's failover IPs, and return the CPU seconds that this took."""
         loop = asyncio.get_running_loop()
         ips, counters = frozenset(self._exchange.ips_to_scan), connection_counters()
@@ -133,7 +133,7 @@ class ClientTickler:
             self._exchange.on_connections_scanned(found)
             return 0.0
         try:
-            found, used_s = await loop.run_in_executor(self._scan_thread, _timed_scan, tuple(ips))
+            found, used_s = await loop.run_in_executor(self._scan_thread, _list_connections_with_cpu_time, tuple(ips))
         except Exception as fault:
             what = "the TCP connections of the failover IPs cannot be listed"
             why = f"{fault}; after a crash of this node, idle clients will wait for their own timeouts"
@@ -148,9 +148,9 @@ class ClientTickler:
 
     def _on_send_timer(self) -> None:
         self._send_timer = None
-        self._send_due_message()
+        self._broadcast_connections_if_due()
 
-    def _send_due_message(self) -> None:
+    def _broadcast_connections_if_due(self) -> None:
         if (message := self._exchange.take_due_message(time.monotonic_ns() // 1000)) is not None:
             self._broadcast(Broadcast(connection_exchange.encode(message, self._local, self._view_seq)))
 
@@ -163,9 +163,9 @@ class ClientTickler:
             if not is_up:
                 self._exchange.on_address_down(address.ip)
             elif dead := self._exchange.on_address_up(address.ip):
-                self._tickling[address.ip] = asyncio.create_task(self._tickle(address, dead), name="tickle")
+                self._tickling[address.ip] = asyncio.create_task(self._send_tickle_acks(address, dead), name="tickle")
 
-    async def _tickle(self, address: ServedAddress, connections: Set[bytes]) -> None:
+    async def _send_tickle_acks(self, address: ServedAddress, connections: Set[bytes]) -> None:
         """Send tickle ACKs to the clients of `connections`, once after each pause in TICKLE_PAUSES_S.
 
         The task is cancelled if this node gives up the failover IP `address`.
@@ -182,7 +182,9 @@ class ClientTickler:
                 await asyncio.sleep(pause_s)
                 for is_fallback in (False, True):
                     send = partial(send_tickles, address.ip, address.interface, cancelled=cancelled, is_fallback=is_fallback)
-                    await asyncio.gather(*(loop.run_in_executor(threads, _send_on_cpus, send, *share) for share in shares))
+                    await asyncio.gather(
+                        *(loop.run_in_executor(threads, _pin_thread_and_send_tickles, send, *share) for share in shares)
+                    )
         except Exception as fault:
             what = f"the old TCP connections of {address.ip} cannot be ended"
             why = f"{fault}; idle clients will wait for their own timeouts"
@@ -206,12 +208,12 @@ def split_cpus_among_threads(cpus: Set[int], connection_count: int) -> list[list
     return [sorted(cpus)[first::thread_count] for first in range(thread_count)]
 
 
-def _send_on_cpus(send: Callable[[list[bytes]], None], cpus: list[int], connections: list[bytes]) -> None:
+def _pin_thread_and_send_tickles(send: Callable[[list[bytes]], None], cpus: list[int], connections: list[bytes]) -> None:
     with contextlib.suppress(OSError):  # Pinning fails if the CPUs are offline or no longer in the manager's cgroup.
         os.sched_setaffinity(0, cpus)
     send(connections)
 
 
-def _timed_scan(ips: Sequence[str]) -> tuple[dict[str, set[bytes]], float]:
+def _list_connections_with_cpu_time(ips: Sequence[str]) -> tuple[dict[str, set[bytes]], float]:
     begun_s = time.thread_time()
     return open_connections(ips, SHARED_CONNECTIONS_MAX + 1), time.thread_time() - begun_s

@@ -18,7 +18,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.runtime.keeper import netlink_messages as rtnl
 from standfast.runtime.tickle.netlink_dumps import dump, netlink_socket, packed_ip
 
-TRACKED_COUNT_FILE = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+CONNTRACK_COUNT_FILE = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 SNMP_FILE, SNMP6_FILE = Path("/proc/net/snmp"), Path("/proc/net/snmp6")
 COUNTER_FILE_BYTES_MAX = 1 << 16
 _CONNECTION_COUNTER_NAMES = (b"ActiveOpens", b"PassiveOpens", b"CurrEstab", b"ForwDatagrams")
@@ -27,7 +27,7 @@ _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY = 4, 20
 # Constants for sock_diag filters: INET_DIAG_REQ_BYTECODE, INET_DIAG_BC_JMP and INET_DIAG_BC_S_COND.
 _BYTECODE, _JUMP, _SOURCE_IS = 1, 1, 7
 # The TCP states in which the client may still wait for data: ESTABLISHED, FIN_WAIT1, FIN_WAIT2 and CLOSE_WAIT.
-_WAITING_STATES_MASK = sum(1 << state for state in (1, 4, 5, 8))
+_OPEN_SOCKET_STATES_MASK = sum(1 << state for state in (1, 4, 5, 8))
 _DIAG_REQUEST, _INSTRUCTION, _CONDITION = struct.Struct("=BBxxI48x"), struct.Struct("=BBH"), struct.Struct("=BBxxi")
 _V4_MAPPED_PREFIX = bytes(10) + b"\xff\xff"
 
@@ -38,7 +38,7 @@ _CTA_V4_SOURCE, _CTA_V4_DESTINATION, _CTA_V6_SOURCE, _CTA_V6_DESTINATION = 1, 2,
 _CTA_PROTOINFO_TCP, _CTA_TCP_STATE = 1, 1
 _IPS_DST_NAT = 1 << 5
 # The conntrack states in which the client may still wait for data: ESTABLISHED, FIN_WAIT and CLOSE_WAIT.
-_WAITING_TRACKED_STATES = (b"\x03", b"\x04", b"\x05")
+_OPEN_CONNTRACK_STATES = (b"\x03", b"\x04", b"\x05")
 
 
 def connection_counters() -> tuple[bytes, ...] | None:
@@ -71,22 +71,22 @@ def open_connections(ips: Sequence[str], count_max: int) -> dict[str, set[bytes]
     """Return the connections of each address, at most `count_max` in all. Raise OSError or Malformed if sock_diag fails."""
     found: dict[bytes, set[bytes]] = {packed_ip(ip): set() for ip in ips}
     addresses = tuple(found)
-    for address, connection in islice(chain(_own_sockets(addresses), _forwarded_connections(addresses)), count_max):
+    for address, connection in islice(chain(_local_socket_connections(addresses), _forwarded_connections(addresses)), count_max):
         if address in found:
             found[address].add(connection)
     return {ip: found[packed_ip(ip)] for ip in ips}
 
 
-def _own_sockets(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
+def _local_socket_connections(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
     """Yield (failover IP, client address and ports) for each local TCP socket on one of `addresses` (sock_diag(7))."""
-    only_these = rtnl.pack_attributes([(_BYTECODE, _source_filter(addresses))])
+    only_these = rtnl.pack_attributes([(_BYTECODE, _local_address_filter_bytecode(addresses))])
     with netlink_socket(_NETLINK_SOCK_DIAG) as line:
         if any(len(address) == 4 for address in addresses):
-            request = _DIAG_REQUEST.pack(socket.AF_INET, socket.IPPROTO_TCP, _WAITING_STATES_MASK)
+            request = _DIAG_REQUEST.pack(socket.AF_INET, socket.IPPROTO_TCP, _OPEN_SOCKET_STATES_MASK)
             for message in dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
                 yield message[24:28], message[40:44] + message[20:24]
         # If a server listens on ::, its connections from IPv4 clients are listed under IPv6.
-        request = _DIAG_REQUEST.pack(socket.AF_INET6, socket.IPPROTO_TCP, _WAITING_STATES_MASK)
+        request = _DIAG_REQUEST.pack(socket.AF_INET6, socket.IPPROTO_TCP, _OPEN_SOCKET_STATES_MASK)
         with contextlib.suppress(FileNotFoundError):  # The IPv6 query fails with ENOENT if the kernel has no IPv6.
             for message in dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
                 if message.startswith(_V4_MAPPED_PREFIX, 24):
@@ -95,7 +95,7 @@ def _own_sockets(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
                     yield message[24:40], message[40:56] + message[20:24]
 
 
-def _source_filter(addresses: Sequence[bytes]) -> bytes:
+def _local_address_filter_bytecode(addresses: Sequence[bytes]) -> bytes:
     """Return sock_diag bytecode that accepts the sockets with one of these local addresses.
 
     A jump to the exact end of the program accepts a socket, and a jump beyond the end rejects it.
@@ -113,7 +113,7 @@ def _source_filter(addresses: Sequence[bytes]) -> bytes:
 def _forwarded_connections(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
     """Yield (failover IP, connection) for each connection that this host forwards by DNAT, for example to a container."""
     with contextlib.suppress(OSError, Malformed):  # This fails if the kernel lacks conntrack or its netlink interface.
-        if TRACKED_COUNT_FILE.read_bytes().strip() == b"0":
+        if CONNTRACK_COUNT_FILE.read_bytes().strip() == b"0":
             return
         status = _IPS_DST_NAT.to_bytes(4, "big")
         request = bytes(4) + rtnl.pack_attributes([(_CTA_STATUS, status), (_CTA_STATUS_MASK, status)])
@@ -130,7 +130,7 @@ def _parse_dnat_conntrack_entry(message: bytes) -> tuple[bytes, bytes] | None:
     """
     entry = rtnl.parse_attributes(message, 20)
     tcp = _nested_netlink_attributes(_nested_netlink_attributes(entry, _CTA_PROTOINFO), _CTA_PROTOINFO_TCP)
-    if tcp.get(_CTA_TCP_STATE) not in _WAITING_TRACKED_STATES:
+    if tcp.get(_CTA_TCP_STATE) not in _OPEN_CONNTRACK_STATES:
         return None
     if not int.from_bytes(entry.get(_CTA_STATUS, b""), "big") & _IPS_DST_NAT:
         return None

@@ -21,7 +21,7 @@ import threading
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from standfast.controller.connection_exchange import PORTS_BYTES
+from standfast.controller.connection_exchange import PORT_PAIR_BYTES
 from standfast.runtime.tickle.netlink_dumps import netlink_socket, packed_ip
 from standfast.runtime.tickle.next_hops import LOCAL_NEXT_HOP, NextHop, neighbour_macs, next_hop, resolve_neighbours
 from standfast.runtime.tickle.tickle_packets import tickle_packets_for_clients
@@ -57,7 +57,7 @@ def send_tickles(ip: str, interface: str, connections: Iterable[bytes], *, cance
     source = packed_ip(ip)
     with netlink_socket(socket.NETLINK_ROUTE) as routing, socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0) as link:
         link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", SEND_TIMEOUT_S, 0))
-        sender = _BatchSender(link, len(source), cancelled)
+        sender = _PacketBatchSender(link, len(source), cancelled)
         waiting = _group_by_next_hop(routing, source, interface, connections)
         if local_clients := waiting.pop(LOCAL_NEXT_HOP, None):
             _tickle_local_clients(ip, local_clients, is_fallback=is_fallback)
@@ -74,7 +74,7 @@ def _group_by_next_hop(
 ) -> dict[NextHop, PortsByClient]:
     ports_by_client: PortsByClient = {}
     for connection in connections:
-        ports_by_client.setdefault(connection[:-PORTS_BYTES], []).append(connection[-PORTS_BYTES:])
+        ports_by_client.setdefault(connection[:-PORT_PAIR_BYTES], []).append(connection[-PORT_PAIR_BYTES:])
     index = socket.if_nametoindex(interface) if interface else 0
     # Every interface has a route to the link-local addresses, so the route lookup for such an address must name the interface.
     first_index = index if source.startswith(b"\xfe\x80") else 0
@@ -100,7 +100,7 @@ def _tickle_local_clients(ip: str, ports_by_client: PortsByClient, *, is_fallbac
                     raw.sendto(packet, destination)
 
 
-class _BatchSender:
+class _PacketBatchSender:
     """Sends IP packets of one size with sendmmsg(2), which Python's socket module lacks."""
 
     def __init__(self, link: socket.socket, address_bytes: int, cancelled: threading.Event) -> None:

@@ -24,7 +24,7 @@ from standfast.scheduler.flags_and_policies import (
     Order,
     QuorumPolicy,
 )
-from standfast.scheduler.no_quorum_policy import _apply_quorum
+from standfast.scheduler.no_quorum_policy import _apply_quorum_policy_to_action
 
 
 def new_action(
@@ -101,7 +101,7 @@ def find_newest_action(rsc: Resource, task: str, node: Node | None) -> Op | None
     return None
 
 
-def newest_member_actions(group: Resource, task: str, node: Node | None) -> list[tuple[Resource, Op | None]]:
+def newest_action_per_group_member(group: Resource, task: str, node: Node | None) -> list[tuple[Resource, Op | None]]:
     """Return each group member with its most recently created action for `task`.
 
     The list is cached, because the scheduler needs it once for every member of the group.
@@ -134,7 +134,7 @@ def new_ordering(cluster: Cluster, first: Op | tuple[Resource, str], then: Op | 
     then_op, then_owner, then_key = _resolve_ordering_side(then)
     made = Ordering(flags, first_owner, first_key, first_op, then_owner, then_key, then_op)
     cluster.orderings.append(made)
-    _order_migrations(cluster, made)
+    _extend_ordering_to_migrations(cluster, made)
 
 
 def _resolve_ordering_side(side: Op | tuple[Resource, str]) -> tuple[Op | None, Resource | None, str]:
@@ -158,10 +158,10 @@ def _task_name(op: Op | None, key: str) -> str:
     return key.rpartition("_")[0].rpartition("_")[2]
 
 
-def _order_migrations(cluster: Cluster, order: Ordering) -> None:
+def _extend_ordering_to_migrations(cluster: Cluster, order: Ordering) -> None:
     """Add the orderings that keep `order` in force if one of its resources is live-migrated instead of stopped and started."""
     first, then = order.first_rsc, order.then_rsc
-    if first is None or then is None or first is then or first.is_inside(then) or then.is_inside(first):
+    if first is None or then is None or first is then or first.is_descendant_of(then) or then.is_descendant_of(first):
         return
     if not (first.migratable or then.migratable):
         return
@@ -216,11 +216,11 @@ def get_action_by_key(
     if op.node is not None and op.config is not None and not op.flags & PARAMS_SET:
         op.extra = op_params(cluster, op.config, op.node)
         op.flags |= PARAMS_SET
-    _update_runnable(cluster, op, rsc)
+    _update_runnable_flag(cluster, op, rsc)
     return op
 
 
-def _update_runnable(cluster: Cluster, op: Op, rsc: Resource) -> None:
+def _update_runnable_flag(cluster: Cluster, op: Op, rsc: Resource) -> None:
     if op.flags & PSEUDO:
         return
     node = op.node
@@ -242,7 +242,7 @@ def _update_runnable(cluster: Cluster, op: Op, rsc: Resource) -> None:
         else:
             op.flags |= RUNNABLE
     else:
-        _apply_quorum(cluster, op, rsc)
+        _apply_quorum_policy_to_action(cluster, op, rsc)
 
 
 def pseudo_op(cluster: Cluster, name: str) -> Op:
@@ -295,7 +295,7 @@ def fence_op(cluster: Cluster, node: Node, operation: str = "", *, optional: boo
     if op is None:
         op = new_action(cluster, None, key, "stonith", node, optional=True)
         op.meta.update(on_node=node.name, on_node_uuid=node.id, stonith_action=operation)
-        if cluster.unfencing and _add_device_digests(cluster, op, node):
+        if cluster.unfencing and _add_unfencing_device_digests(cluster, op, node):
             optional = False
 
     if interval_ms(cluster.option("priority-fencing-delay")) > 0 and (delay or "priority-fencing-delay" in op.meta):
@@ -307,7 +307,7 @@ def fence_op(cluster: Cluster, node: Node, operation: str = "", *, optional: boo
     return op
 
 
-def _add_device_digests(cluster: Cluster, op: Op, node: Node) -> bool:
+def _add_unfencing_device_digests(cluster: Cluster, op: Op, node: Node) -> bool:
     """Store a parameter digest of each unfencing device in the meta-attributes of the fencing action `op`.
 
     Return True if a device's definition has changed since the node was last unfenced, so that it must be unfenced again.

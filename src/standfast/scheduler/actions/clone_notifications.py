@@ -30,7 +30,7 @@ from standfast.scheduler.flags_and_policies import OPTIONAL, PSEUDO, RUNNABLE, O
 
 def add_notification_actions(cluster: Cluster, clone: Resource, task: str, op: Op, completion_op: Op) -> None:
     if clone.notify and task not in clone.notifications:
-        clone.notifications[task] = _action_notifications(cluster, clone, task, op, completion_op)
+        clone.notifications[task] = _create_notification_pseudo_actions(cluster, clone, task, op, completion_op)
 
 
 def order_notifications(clone: Resource, first_task: str, then_task: str) -> None:
@@ -60,7 +60,7 @@ def _notification_pseudo_action(cluster: Cluster, rsc: Resource, op: Op, task: s
     return made
 
 
-def _action_notifications(
+def _create_notification_pseudo_actions(
     cluster: Cluster, rsc: Resource, task: str, op: Op | None, completion_op: Op | None
 ) -> CloneNotification:
     """Create the pseudo-actions that mark the beginning and end of a clone's notifications for `task`, such as "start".
@@ -224,7 +224,7 @@ def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op)
     """
     if not rsc.notify or stop.node is None:
         return
-    notification = _action_notifications(cluster, rsc, "stop", None, fencing)
+    notification = _create_notification_pseudo_actions(cluster, rsc, "stop", None, fencing)
     _add_to_notification_lists(rsc, notification, activity=False)
     notification.keys["notify_stop_resource"] = rsc.id
     notification.keys["notify_stop_uname"] = stop.node.name

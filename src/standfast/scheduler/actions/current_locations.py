@@ -62,7 +62,7 @@ def current_node_and_active_counts(rsc: Resource) -> tuple[Node | None, int, int
     return chosen, len(nodes), clean
 
 
-def active_count(rsc: Resource) -> int:
+def active_node_count(rsc: Resource) -> int:
     """Return the number of nodes on which a resource is active. Unclean nodes count only if the resource requires fencing."""
     _, everywhere, clean = current_node_and_active_counts(rsc)
     return everywhere if rsc.needs_fencing else clean

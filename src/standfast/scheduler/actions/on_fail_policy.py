@@ -31,7 +31,9 @@ ON_FAIL_BY_NAME = {
 }
 
 
-def _correct_on_fail(cluster: Cluster, rsc: Resource, task: str, config: etree._Element | None, meta: dict[str, str]) -> None:
+def _replace_disallowed_on_fail(
+    cluster: Cluster, rsc: Resource, task: str, config: etree._Element | None, meta: dict[str, str]
+) -> None:
     """Remove or replace the on-fail value in `meta` if it is not allowed for this operation."""
     value = meta.get("on-fail")
     lowered = (value or "").lower()

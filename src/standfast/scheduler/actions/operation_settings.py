@@ -6,7 +6,7 @@ from lxml import etree
 
 from standfast.base.durations import parse_ms
 from standfast.base.report import error
-from standfast.scheduler.actions.on_fail_policy import _correct_on_fail
+from standfast.scheduler.actions.on_fail_policy import _replace_disallowed_on_fail
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, self_and_ancestors
 from standfast.scheduler.cluster_options import (
     DEFAULT_OPERATION_TIMEOUT_MS,
@@ -79,7 +79,7 @@ def action_meta_attributes(
 
     timeout_ms = parse_ms(meta["timeout"]) if "timeout" in meta else None
     meta["timeout"] = str(DEFAULT_OPERATION_TIMEOUT_MS if timeout_ms is None or timeout_ms <= 0 else min(timeout_ms, INT_MAX))
-    _correct_on_fail(cluster, rsc, task, config, meta)
+    _replace_disallowed_on_fail(cluster, rsc, task, config, meta)
     _set_start_delay(cluster, config, interval, meta)
     return meta
 
@@ -101,7 +101,7 @@ def _set_start_delay(cluster: Cluster, config: etree._Element | None, interval: 
         cluster.add_report(error("scheduler.operation", what, where=op_id))
     seconds = interval // 1000
     if origin is not None and seconds > 0:
-        cluster.mark_time_dependent()
+        cluster.expire_plan_after_one_second()
         past = cluster.now_s - origin
         # Python's `%` is never negative here, but Pacemaker's C `%` is negative if `past` is, so imitate C.
         rest = past % seconds if past >= 0 else -(-past % seconds)

@@ -30,7 +30,7 @@ def crm_meta_variable_name(name: str) -> str:
     return "CRM_meta_" + name.replace("-", "_")
 
 
-def digest_attributes(params: Mapping[str, str]) -> dict[str, str]:
+def attributes_covered_by_digest(params: Mapping[str, str]) -> dict[str, str]:
     """Return the subset of an operation's attributes that its digest covers."""
     kept = parameters_covered_by_digest(params)
     if params.get("CRM_meta_interval", "0") not in ("", "0") and "CRM_meta_timeout" in params:
@@ -108,7 +108,7 @@ def digest_inputs(
         if "#" not in name and ":" not in name:
             params.setdefault(crm_meta_variable_name(name), value)
 
-    everything, params = params, digest_attributes(params)
+    everything, params = params, attributes_covered_by_digest(params)
     restart: dict[str, str] | None = None
     if entry is not None and restart_digest(cluster, entry) is not None:
         restart = params
@@ -143,7 +143,7 @@ def _nonprivate_params(
         params.pop(name, None)
     if old and rsc.meta.get("class") == "stonith":
         params = {k: v for k, v in params.items() if not _is_fencer_param(k)}
-    params = digest_attributes(params)
+    params = attributes_covered_by_digest(params)
     if old:
         params.pop("CRM_meta_timeout", None)
     return params

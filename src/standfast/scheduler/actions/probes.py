@@ -15,7 +15,7 @@ def schedule_probes(cluster: Cluster) -> None:
     """Create probes for every resource whose state is unknown on a clean online node."""
     if not cluster.probe_resources:
         return
-    planned = cluster.planned_resources()
+    planned = cluster.unskipped_resources()
     for node in cluster.nodes:
         if not node.online and not node.remote_fenced and is_remote_connection_unrecoverable(node):
             fence_node(cluster, node, "the connection is unrecoverable")

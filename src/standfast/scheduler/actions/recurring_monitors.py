@@ -45,8 +45,8 @@ def create_recurring_actions(cluster: Cluster, rsc: Resource) -> None:
         if op is None:
             continue
         if start is not None:
-            _schedule_active_monitor(cluster, rsc, start, node, op)
-        _schedule_stopped_monitor(cluster, rsc, node, op)
+            _schedule_active_role_monitor(cluster, rsc, start, node, op)
+        _schedule_stopped_role_monitor(cluster, rsc, node, op)
 
 
 def _parse_recurring_op(cluster: Cluster, rsc: Resource, element: etree._Element) -> RecurringOperation | None:
@@ -86,7 +86,7 @@ def _is_already_running(rsc: Resource, node: Node | None, key: str, start: Op) -
     return bool(known) and not any(op.flags & RESCHEDULE for op in known)
 
 
-def _schedule_active_monitor(cluster: Cluster, rsc: Resource, start: Op, node: Node | None, op: RecurringOperation) -> None:
+def _schedule_active_role_monitor(cluster: Cluster, rsc: Resource, start: Op, node: Node | None, op: RecurringOperation) -> None:
     if op.role == Role.STOPPED:
         return
     optional = _is_already_running(rsc, node, op.key, start)
@@ -121,7 +121,7 @@ def _cancel_monitor_of_other_role(cluster: Cluster, rsc: Resource, node: Node | 
         new_ordering(cluster, cancel, (rsc, after), Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
-def _schedule_stopped_monitor(cluster: Cluster, rsc: Resource, node: Node | None, op: RecurringOperation) -> None:
+def _schedule_stopped_role_monitor(cluster: Cluster, rsc: Resource, node: Node | None, op: RecurringOperation) -> None:
     """Schedule a recurring operation with role=Stopped on every node where the resource will not run."""
     if op.role != Role.STOPPED or not rsc.unique:
         return
@@ -138,12 +138,12 @@ def _schedule_stopped_monitor(cluster: Cluster, rsc: Resource, node: Node | None
         if rsc.managed:
             for probe in find_actions(rsc, "monitor", other):
                 order_actions(probe, monitor, Order.UNRUNNABLE_FIRST_BLOCKS)
-        _order_after_stops(cluster, rsc, other, monitor)
+        _order_monitor_after_stops(cluster, rsc, other, monitor)
         if not other.online or other.unclean:
             monitor.flags &= ~RUNNABLE
 
 
-def _order_after_stops(cluster: Cluster, rsc: Resource, node: Node, monitor: Op) -> None:
+def _order_monitor_after_stops(cluster: Cluster, rsc: Resource, node: Node, monitor: Op) -> None:
     for stop in find_actions_on_node(rsc, op_key(rsc.id, "stop"), node):
         if not stop.flags & OPTIONAL and not monitor.flags & OPTIONAL and not rsc.managed:
             monitor.flags |= OPTIONAL

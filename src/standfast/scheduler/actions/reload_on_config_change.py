@@ -26,7 +26,7 @@ def handle_config_changes(cluster: Cluster) -> None:
     """Compare the operation history with the configuration, and schedule the reloads, restarts and cleanups that follow."""
     # Maps a resource id to the primitives with that id, each with its agent's (class, provider, type).
     by_name: dict[str | None, list[tuple[Resource, tuple[str | None, str | None, str | None]]]] = {}
-    for rsc in walk_resources(cluster.planned_resources()):
+    for rsc in walk_resources(cluster.unskipped_resources()):
         if rsc.variant == Variant.PRIMITIVE:
             agent = rsc.xml.get("class"), rsc.xml.get("provider"), rsc.xml.get("type")
             for name in {rsc.id, rsc.history_id} - {""}:
@@ -74,7 +74,7 @@ def _check_resource_history(cluster: Cluster, rsc: Resource, node: Node, history
         elif entry.interval_ms > 0 or entry.task in ("monitor", "start", "promote", "migrate_from"):
             if needs_container_host_address(cluster, rsc):
                 cluster.deferred_checks.append((rsc, node, entry, True))
-            elif _check_operation_definition(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
+            elif _handle_operation_config_change(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
                 clear_failcount(cluster, rsc, node, "action definition changed")
 
 
@@ -85,7 +85,7 @@ def run_deferred_digest_checks(cluster: Cluster) -> None:
     """
     for rsc, node, entry, active in cluster.deferred_checks:
         if active:
-            if _check_operation_definition(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
+            if _handle_operation_config_change(cluster, rsc, node, entry) and fail_count(cluster, node, rsc).count != 0:
                 clear_failcount(cluster, rsc, node, "action definition changed")
         elif compare_digest(cluster, rsc, node, entry).result not in ("unknown", "match"):
             clear_failcount(cluster, rsc, node, "resource parameters have changed")
@@ -99,7 +99,7 @@ def _schedule_cleanup(cluster: Cluster, rsc: Resource, node: Node) -> None:
         order_tasks(cluster, rsc, "delete", rsc, "start", Order.ORDERED)
 
 
-def _check_operation_definition(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
+def _handle_operation_config_change(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
     """Schedule a cancel, reload or restart if an operation's configuration has changed since it ran, as recorded in `entry`.
 
     Return True if the configuration has changed.
@@ -150,7 +150,7 @@ def _schedule_reload(cluster: Cluster, rsc: Resource, node: Node) -> None:
     new_ordering(cluster, reload, (rsc, "demote"), Order.ORDERED | Order.THEN_CANCELS_FIRST)
 
 
-def clear_removed_failcounts(cluster: Cluster) -> None:
+def clear_failcounts_of_removed_resources(cluster: Cluster) -> None:
     """Clear the fail counts of resources that are no longer configured."""
     for rsc in cluster.resources if cluster.stop_removed else ():
         for node in cluster.nodes if rsc.removed else ():

@@ -23,7 +23,7 @@ from standfast.scheduler.flags_and_policies import (
 )
 
 
-def _is_kept_by_stop_unexpected(rsc: Resource, node: Node | None) -> bool:
+def _is_expected_active_node(rsc: Resource, node: Node | None) -> bool:
     """Return True if `node` is the one node where a resource that is active on several may keep running.
 
     This applies only with multiple-active=stop_unexpected, which spares the instance on the assigned node.
@@ -33,7 +33,7 @@ def _is_kept_by_stop_unexpected(rsc: Resource, node: Node | None) -> bool:
 
 def _schedule_stop(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -> None:
     for current in rsc.active_nodes:
-        if _is_kept_by_stop_unexpected(rsc, current):
+        if _is_expected_active_node(rsc, current):
             continue
         if rsc.migration_target is not None:
             if current is rsc.migration_target and current is rsc.assigned:
@@ -55,7 +55,7 @@ def _schedule_start(cluster: Cluster, rsc: Resource, node: Node | None, optional
         order_after_unfencing(cluster, rsc, node, start, Order.FIRST_IMPLIES_THEN)
     if start.flags & RUNNABLE and not optional:
         start.flags &= ~OPTIONAL
-    if _is_kept_by_stop_unexpected(rsc, node):
+    if _is_expected_active_node(rsc, node):
         start.flags |= PSEUDO
 
 
@@ -63,7 +63,7 @@ def _schedule_promote(cluster: Cluster, rsc: Resource, node: Node | None, option
     starts = find_actions_on_node(rsc, op_key(rsc.id, "start"), node)
     if all(start.flags & RUNNABLE for start in starts):
         promote = get_action(cluster, rsc, "promote", node, optional)
-        if _is_kept_by_stop_unexpected(rsc, node):
+        if _is_expected_active_node(rsc, node):
             promote.flags |= PSEUDO
     else:
         for promote in find_actions_on_node(rsc, op_key(rsc.id, "promote"), node):
@@ -72,7 +72,7 @@ def _schedule_promote(cluster: Cluster, rsc: Resource, node: Node | None, option
 
 def _schedule_demote(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -> None:
     for current in rsc.active_nodes:
-        if not _is_kept_by_stop_unexpected(rsc, current):
+        if not _is_expected_active_node(rsc, current):
             get_action(cluster, rsc, "demote", current, optional)
 
 

@@ -20,7 +20,7 @@ from standfast.scheduler.constraints.resource_references import (
     tag_or_template_members,
 )
 from standfast.scheduler.flags_and_policies import Order
-from standfast.scheduler.placement.colocation_scores import add_colocation
+from standfast.scheduler.placement.colocation_scores import insert_colocation_by_priority
 from standfast.scheduler.rules import resolve_id_ref
 
 
@@ -43,8 +43,8 @@ def new_colocation(
     if attribute:
         cluster.notes.attributes_read.add(attribute)
     made = Colocation(source, score, dependent, primary, parsed[0], parsed[1], attribute or "#uname", influence, explicit)
-    add_colocation(dependent.this_with, made, as_primary=False)
-    add_colocation(primary.with_this, made, as_primary=True)
+    insert_colocation_by_priority(dependent.this_with, made, as_primary=False)
+    insert_colocation_by_priority(primary.with_this, made, as_primary=True)
     if score <= -INFINITY:
         _order_anti_colocation(cluster, dependent, made.dependent_role, primary, made.primary_role)
         _order_anti_colocation(cluster, primary, made.primary_role, dependent, made.dependent_role)

@@ -83,7 +83,7 @@ def _add_location_for_resource(
     node_name = constraint.get("node")
     text = score if score is not None else constraint.get("score")
     if node_name is None or text is None:
-        _apply_rule(cluster, constraint, rsc, submatches)
+        _add_location_from_rule(cluster, constraint, rsc, submatches)
         return
     node = cluster.find_node(node_name)
     if node is None:
@@ -94,10 +94,10 @@ def _add_location_for_resource(
         wrong = f"'{text}' is not a valid score" if points is None else f"'{role or constraint.get('role')}' is not a valid role"
         report_constraint_error(cluster, constraint, f"Ignoring location constraint {constraint.get('id')} because {wrong}")
         return
-    _add_constraint(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
+    _register_location(cluster, constraint, constraint.get("id") or "", rsc, wanted, [(node, points)])
 
 
-def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, submatches: tuple[str, ...]) -> None:
+def _add_location_from_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, submatches: tuple[str, ...]) -> None:
     element = constraint.find("rule")
     rule = None if element is None else resolve_id_ref(cluster, element)
     name = constraint.get("id")
@@ -141,10 +141,10 @@ def _apply_rule(cluster: Cluster, constraint: etree._Element, rsc: Resource, sub
         scores.append((node, points))
 
     scores.reverse()
-    _add_constraint(cluster, constraint, rule.get("id") or "", rsc, wanted, scores)
+    _register_location(cluster, constraint, rule.get("id") or "", rsc, wanted, scores)
 
 
-def _add_constraint(
+def _register_location(
     cluster: Cluster, constraint: etree._Element, source: str, rsc: Resource, role: Role, scores: list[tuple[Node, int]]
 ) -> None:
     mode = _DISCOVERY_MODES.get((constraint.get("resource-discovery") or "always").lower())

@@ -107,19 +107,19 @@ def _unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
         if resolved is None or not _order_within_set(cluster, constraint, resolved, kind):
             return
         if last is not None:
-            if not _order_sets(cluster, last, resolved, kind, symmetry):
+            if not _order_resource_sets(cluster, last, resolved, kind, symmetry):
                 return
-            if symmetry == Symmetry.SYMMETRIC and not _order_sets(cluster, resolved, last, kind, Symmetry.INVERSE):
+            if symmetry == Symmetry.SYMMETRIC and not _order_resource_sets(cluster, resolved, last, kind, Symmetry.INVERSE):
                 return
         last = resolved
 
     if last is None:
-        _order_pair(cluster, constraint, kind, symmetry)
+        _order_resource_pair(cluster, constraint, kind, symmetry)
 
 
-def _order_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: Symmetry) -> None:
-    first = _ordering_resource(cluster, constraint, "first")
-    then = None if first is None else _ordering_resource(cluster, constraint, "then")
+def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: Symmetry) -> None:
+    first = _find_first_or_then_resource(cluster, constraint, "first")
+    then = None if first is None else _find_first_or_then_resource(cluster, constraint, "then")
     if first is None or then is None:
         return
 
@@ -155,7 +155,7 @@ def _order_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, s
     order_tasks(cluster, then, INVERSE_TASKS[then_task], first, INVERSE_TASKS[first_task], flags)
 
 
-def _ordering_resource(cluster: Cluster, constraint: etree._Element, attribute: str) -> Resource | None:
+def _find_first_or_then_resource(cluster: Cluster, constraint: etree._Element, attribute: str) -> Resource | None:
     """Return the resource named by the constraint's `attribute` ("first" or "then"). Report an error if there is none."""
     name = constraint.get(attribute)
     found = find_resource(cluster, name)
@@ -235,7 +235,9 @@ def _order_within_set(cluster: Cluster, constraint: etree._Element, resource_set
     return True
 
 
-def _order_sets(cluster: Cluster, first: etree._Element, then: etree._Element, kind: OrderKind, symmetry: Symmetry) -> bool:
+def _order_resource_sets(
+    cluster: Cluster, first: etree._Element, then: etree._Element, kind: OrderKind, symmetry: Symmetry
+) -> bool:
     before, after = _resource_set_members(cluster, first), _resource_set_members(cluster, then)
     if before is None or after is None:
         return False

@@ -91,7 +91,7 @@ def _apply_loss_policy(cluster: Cluster, rsc: Resource, dependency: RscTicket) -
             fence_node(cluster, node, "deadman ticket was lost")
 
 
-def require_promotion_tickets(cluster: Cluster, clone: Resource) -> None:
+def ban_clone_without_promotion_ticket(cluster: Cluster, clone: Resource) -> None:
     """Prevent promotion of a clone if a ticket required for its Promoted role is revoked or on standby."""
     for need in clone.tickets:
         if need.role == Role.PROMOTED and (not need.ticket.granted or need.ticket.standby):

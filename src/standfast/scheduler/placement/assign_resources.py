@@ -42,13 +42,13 @@ def assign_resources(cluster: Cluster) -> None:
     for rsc in [rsc for rsc in cluster.resources if rsc.connection]:
         rsc.variant_methods().assign(cluster, rsc, rsc.migration_target, stop_if_fail=True)
     for rsc in [rsc for rsc in cluster.resources if not rsc.connection]:
-        _assign_and_record_node_counts(cluster, rsc)
+        _assign_and_record_resource_counts(cluster, rsc)
     cluster.notes.current_subject = None
     for node in cluster.nodes:
         record_utilization(cluster, "Remaining", None, node)
 
 
-def _assign_and_record_node_counts(cluster: Cluster, rsc: Resource) -> None:
+def _assign_and_record_resource_counts(cluster: Cluster, rsc: Resource) -> None:
     """Assign one resource to a node, and record how that changed the number of resources on each node.
 
     Also record whether the nodes' resource counts were needed to break a tie between equal scores. Later scheduler runs use
@@ -108,11 +108,11 @@ def assign_primitive(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
     rsc.assigning = False
     invalidate_colocation_cache(cluster, rsc)
     if rsc.connection:
-        _on_connection_assigned(cluster, rsc)
+        _update_remote_node_after_assignment(cluster, rsc)
     return rsc.assigned
 
 
-def _on_connection_assigned(cluster: Cluster, connection: Resource) -> None:
+def _update_remote_node_after_assignment(cluster: Cluster, connection: Resource) -> None:
     """Mark a Pacemaker Remote node as online if its connection was assigned to a node, and otherwise as shutting down."""
     node = cluster.find_node(connection.id)
     if node is None:

@@ -16,7 +16,7 @@ from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE
 from standfast.scheduler.placement.glib_hash_order import keys_in_glib_hash_order
 from standfast.scheduler.placement.utilization import (
     adjust_capacity,
-    ban_insufficient_capacity,
+    ban_nodes_without_capacity,
     compare_capacities,
     record_utilization,
     uses_utilization,
@@ -83,7 +83,7 @@ def assign_best_node(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
 
     Among nodes with that score, `prefer` wins. The resource's current node comes next, but only if the score is positive.
     """
-    roomiest = ban_insufficient_capacity(cluster, rsc) if uses_utilization(cluster) else None
+    roomiest = ban_nodes_without_capacity(cluster, rsc) if uses_utilization(cluster) else None
     prefer = prefer or roomiest
     if not rsc.unassigned:
         return
@@ -92,10 +92,12 @@ def assign_best_node(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
     nodes = _sort_allowed_nodes(cluster, rsc.allowed, running)
     if any(entry.node.calm_from_s for entry in nodes):
         nodes.sort(
-            key=lambda entry: 2 if entry.score < 0 or not entry.node.is_available() else is_last_resort_node(rsc, entry.node)
+            key=lambda entry: (
+                2 if entry.score < 0 or not entry.node.is_available() else is_failback_to_node_delayed(rsc, entry.node)
+            )
         )
     chosen: AllowedNode | None = None
-    if prefer is not None and nodes and not is_last_resort_node(rsc, prefer):
+    if prefer is not None and nodes and not is_failback_to_node_delayed(rsc, prefer):
         chosen = rsc.allowed.get(prefer.id)
         if chosen is not None and (chosen.score < nodes[0].score or chosen.score < 0 or not chosen.node.is_available()):
             chosen = None
@@ -124,7 +126,7 @@ def assign_best_node(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
     assign_resource(cluster, rsc, chosen, force=False, stop_if_fail=stop_if_fail)
 
 
-def is_last_resort_node(rsc: Resource, node: Node) -> bool:
+def is_failback_to_node_delayed(rsc: Resource, node: Node) -> bool:
     """Return True if `node` is the last choice for the resource because the node has only recently rejoined the cluster.
 
     This does not apply if the resource is already active on that node.

@@ -59,7 +59,7 @@ def _compare_colocation_priority(a: Resource, b: Resource) -> int:
     return (a.id > b.id) - (a.id < b.id)
 
 
-def add_colocation(colocations: list[Colocation], new_colocation: Colocation, as_primary: bool) -> None:
+def insert_colocation_by_priority(colocations: list[Colocation], new_colocation: Colocation, as_primary: bool) -> None:
     """Insert `new_colocation` into the sorted list `colocations`, which is ordered by resource priority.
 
     The priority is that of each colocation's dependent if `as_primary` is set, and otherwise that of its primary. Like GLib's
@@ -78,7 +78,7 @@ def add_colocations(colocations: list[Colocation], new_colocations: list[Colocat
         colocations.extend(new_colocations)
         return
     for colocation in new_colocations:
-        add_colocation(colocations, colocation, as_primary)
+        insert_colocation_by_priority(colocations, colocation, as_primary)
 
 
 def colocations_as_primary(rsc: Resource) -> list[Colocation]:
@@ -104,7 +104,7 @@ def _collect_colocations(
     if rsc is not affected_rsc and not rsc.children:
         for colocation in own:
             if colocation.explicit:
-                add_colocation(colocations, colocation, as_primary)
+                insert_colocation_by_priority(colocations, colocation, as_primary)
     elif is_group and rsc is not affected_rsc and affected_rsc is not rsc.children[-1 if as_primary else 0]:
         # A colocation applies to a group's last member if the group is the primary, and otherwise to its first member.
         # Later members inherit a dependent group's mandatory colocations only if an earlier member is unmanaged.
@@ -115,7 +115,7 @@ def _collect_colocations(
         ):
             for colocation in own:
                 if colocation.score == INFINITY:
-                    add_colocation(colocations, colocation, as_primary)
+                    insert_colocation_by_priority(colocations, colocation, as_primary)
     elif rsc.settled is None and (rsc.replicas is None or _inherits_bundle_colocations(rsc, affected_rsc)):
         add_colocations(colocations, own, as_primary)
         if rsc.parent is not None:
@@ -140,7 +140,7 @@ def _inherits_bundle_colocations(bundle: Resource, affected_rsc: Resource) -> bo
     return clone.clone_data().constrained if affected_rsc is clone else not affected_rsc.unassigned
 
 
-def has_influence(colocation: Colocation, instance: Resource | None = None) -> bool:
+def can_dependent_influence_primary(colocation: Colocation, instance: Resource | None = None) -> bool:
     """Return True if the colocation's dependent may influence the placement of the primary, or of the given `instance` of it."""
     primary = instance or colocation.primary
     if colocation.dependent.nesting_allowed and not primary.failed and len(primary.active_nodes) == 1:
@@ -297,7 +297,7 @@ def _adjust_promotion_priority(dependent: Resource, primary: Resource, colocatio
     return change
 
 
-NEGATIVE_SCORE_SENTINEL = -100 * INFINITY
+SCORE_WOULD_BE_NEGATIVE_MARKER = -100 * INFINITY
 """A marker for a node whose positive score would have become negative by adding colocation scores.
 
 The marker is used only where colocations must not ban a node. It is replaced by a score of 1 afterwards.
@@ -334,14 +334,14 @@ def _best_score_by_attribute_value(cluster: Cluster, source: Resource, colocatio
     return best
 
 
-def _attracts_anti_colocated_primary(colocation: Colocation, dependent_score: int) -> bool:
+def _should_primary_yield_to_dependent(colocation: Colocation, dependent_score: int) -> bool:
     """Return True if the primary of an anti-colocation should prefer a node that its dependent avoids.
 
     Moving the primary there leaves room for the dependent. `dependent_score` is the dependent's negative score on that node. The
     preference applies only if the dependent has exactly one node left, and `dependent_score` outweighs the primary's stickiness.
     """
     table, is_loose = colocation.dependent.allowed, colocation.primary.stickiness < -dependent_score
-    return is_loose and has_influence(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
+    return is_loose and can_dependent_influence_primary(colocation) and sum(entry.score >= 0 for entry in table.values()) == 1
 
 
 def _chained_colocation_factor(factor: float, chained: Colocation) -> float:
@@ -385,7 +385,7 @@ def _can_add_scores_as_one_sum(additions: ScoreAdditionsSummary, score: int, non
 
     The results can differ, because scores saturate at INFINITY.
     """
-    if score == NEGATIVE_SCORE_SENTINEL:
+    if score == SCORE_WOULD_BE_NEGATIVE_MARKER:
         return False
     if score <= -INFINITY:
         return True
@@ -436,13 +436,13 @@ def _compute_colocation_chain_scores(
         return _cached_colocation_chain_scores(cluster, first, colocation, factor)
     found = _score_deltas_of_one_resource(cluster, source, colocation, factor)
     for chained in colocations_as_primary(source):
-        if has_influence(chained):
+        if can_dependent_influence_primary(chained):
             other = chained.dependent
             cluster.colocation_delta_users.setdefault(other, {})[source] = None
             more = _cached_colocation_chain_scores(cluster, other, chained, _chained_colocation_factor(factor, chained))
             if more is None:
                 return None
-            found = {node: _combine_deltas(pull, more[node]) for node, pull in found.items()}
+            found = {node: _combine_score_additions(pull, more[node]) for node, pull in found.items()}
     return found
 
 
@@ -454,7 +454,7 @@ def _score_deltas_of_one_resource(cluster: Cluster, source: Resource, colocation
         points = best.get(value, -INFINITY)
         added = (
             0
-            if factor < 0 and points < 0 and not _attracts_anti_colocated_primary(colocation, points)
+            if factor < 0 and points < 0 and not _should_primary_yield_to_dependent(colocation, points)
             else scale_score(factor, points)
         )
         finite = added if abs(added) < INFINITY else 0
@@ -462,7 +462,7 @@ def _score_deltas_of_one_resource(cluster: Cluster, source: Resource, colocation
     return found
 
 
-def _combine_deltas(first: ScoreAdditionsSummary, then: ScoreAdditionsSummary) -> ScoreAdditionsSummary:
+def _combine_score_additions(first: ScoreAdditionsSummary, then: ScoreAdditionsSummary) -> ScoreAdditionsSummary:
     """Return the summary of two consecutive series of score additions, `first` followed by `then`."""
     if not any(then):
         return first
@@ -485,10 +485,10 @@ def _add_scores_of_matching_nodes(
     values = colocation_values_by_node(cluster, colocation.node_attribute, walk.target)
     scaled_points: dict[int, int] = {}
     for entry in table.values():
-        if entry.score == NEGATIVE_SCORE_SENTINEL:
+        if entry.score == SCORE_WOULD_BE_NEGATIVE_MARKER:
             continue
         points = best.get(values[entry.node], -INFINITY)
-        if factor < 0 and points < 0 and not _attracts_anti_colocated_primary(colocation, points):
+        if factor < 0 and points < 0 and not _should_primary_yield_to_dependent(colocation, points):
             continue
         if points not in scaled_points:
             scaled_points[points] = scale_score(factor, points)
@@ -496,7 +496,7 @@ def _add_scores_of_matching_nodes(
         if not walk.nonnegative or new >= 0 or entry.score < 0:
             entry.score = new
         elif entry.score > 0:
-            entry.score = NEGATIVE_SCORE_SENTINEL
+            entry.score = SCORE_WOULD_BE_NEGATIVE_MARKER
 
 
 def add_colocated_scores(
@@ -523,7 +523,7 @@ def add_colocated_scores(
     if has_available_node(work):
         inner = ColocationScoreTraversal(walk.target, work, walk.nonnegative, active=True, this_with=walk.this_with)
         for chained in colocations_as_dependent(source) if walk.this_with else colocations_as_primary(source):
-            if not walk.this_with and not has_influence(chained):
+            if not walk.this_with and not can_dependent_influence_primary(chained):
                 continue
             other = chained.primary if walk.this_with else chained.dependent
             other.variant_methods().add_colocated_scores(
@@ -537,7 +537,7 @@ def add_colocated_scores(
 
     if walk.nonnegative:
         for entry in work.values():
-            if entry.score == NEGATIVE_SCORE_SENTINEL:
+            if entry.score == SCORE_WOULD_BE_NEGATIVE_MARKER:
                 entry.score = 1
 
     walk.table = work
@@ -558,7 +558,7 @@ def accumulate_colocated_scores(
 
 def add_dependent_scores(cluster: Cluster, colocation: Colocation, primary: Resource) -> None:
     """Add the node preferences of the dependent of `colocation` to its primary's scores."""
-    if not has_influence(colocation):
+    if not can_dependent_influence_primary(colocation):
         return
     walk = ColocationScoreTraversal(primary, copy_allowed_nodes(primary.allowed), primary.variant == Variant.CLONE, active=True)
     table = accumulate_colocated_scores(cluster, walk, colocation.dependent, colocation)

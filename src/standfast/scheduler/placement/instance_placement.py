@@ -35,11 +35,11 @@ from standfast.scheduler.placement.assign_resources import apply_colocation_to_d
 from standfast.scheduler.placement.choose_node import assign_resource, sorted_nodes, unassign_resource
 from standfast.scheduler.placement.colocation_scores import (
     accumulate_colocated_scores,
+    can_dependent_influence_primary,
     colocate_with_each_member,
     colocation_attribute_value,
     colocations_as_dependent,
     colocations_as_primary,
-    has_influence,
 )
 from standfast.scheduler.placement.migration_threshold import is_migration_threshold_reached
 from standfast.scheduler.placement.score_changes import add_location_score, assign_score, ban, copy_allowed_nodes, discard_reasons
@@ -59,7 +59,7 @@ def instances_in_assignment_order(cluster: Cluster, instances: list[Resource]) -
     return glib_merge_sort(instances, lambda a, b: compare_instances(cluster, a, b))
 
 
-def _parent_allowed_entry(instance: Resource, node: Node) -> AllowedNode | None:
+def _allowed_node_of_parent(instance: Resource, node: Node) -> AllowedNode | None:
     """Return the score and instance count that the instance's clone or bundle has for `node`, or None if it has none."""
     owner = instance.parent or instance
     return owner.allowed.get(node.id)
@@ -100,7 +100,7 @@ def compare_instances(cluster: Cluster, a: Resource, b: Resource) -> int:
     if node_a.is_available() != node_b.is_available():
         return _compare_true_first(node_a.is_available(), node_b.is_available())
 
-    entry_a, entry_b = _parent_allowed_entry(a, node_a), _parent_allowed_entry(b, node_b)
+    entry_a, entry_b = _allowed_node_of_parent(a, node_a), _allowed_node_of_parent(b, node_b)
     if entry_a is None or entry_b is None:
         return _compare_true_first(entry_a is not None, entry_b is not None)
     if entry_a.count != entry_b.count:
@@ -121,7 +121,7 @@ def _score_including_colocations(cluster: Cluster, rsc: Resource, node: Node) ->
     for colocation in colocations_as_dependent(rsc):
         table = accumulate_colocated_scores(cluster, ColocationScoreTraversal(rsc, table), colocation.primary, colocation)
     for colocation in colocations_as_primary(rsc):
-        if has_influence(colocation, rsc):
+        if can_dependent_influence_primary(colocation, rsc):
             table = accumulate_colocated_scores(
                 cluster, ColocationScoreTraversal(rsc, table, nonnegative=True), colocation.dependent, colocation
             )
@@ -143,7 +143,7 @@ def assign_instances(cluster: Cluster, clone: Resource, instances: list[Resource
     for instance in instances:
         if assigned >= total:
             break
-        current = _preferred_node(instance, optimal)
+        current = _current_node_if_keepable(instance, optimal)
         if current is not None and _try_assign_to_current_node(cluster, instance, current, per_node, total - assigned):
             assigned += 1
 
@@ -156,20 +156,20 @@ def assign_instances(cluster: Cluster, clone: Resource, instances: list[Resource
             assigned += 1
 
 
-def _preferred_node(instance: Resource, optimal_per_node: int) -> Node | None:
+def _current_node_if_keepable(instance: Resource, optimal_per_node: int) -> Node | None:
     if not instance.active_nodes or not instance.unassigned or instance.failed:
         return None
     node = current_node(instance)
     if node is None or not node.is_available() or node.score < 0:
         return None
-    entry = _parent_allowed_entry(instance, node)
+    entry = _allowed_node_of_parent(instance, node)
     return None if entry is not None and entry.count >= optimal_per_node else node
 
 
 def _may_instance_run_on_node(instance: Resource, node: Node, per_node: int) -> bool:
     if instance.removed or not node.is_available():
         return False
-    entry = _parent_allowed_entry(instance, node)
+    entry = _allowed_node_of_parent(instance, node)
     return entry is not None and entry.score >= 0 and entry.count < per_node
 
 
@@ -188,7 +188,7 @@ def _assign_instance(cluster: Cluster, instance: Resource, prefer: Node | None, 
 
 
 def _increment_instance_count(instance: Resource, node: Node | None) -> None:
-    entry = None if node is None else _parent_allowed_entry(instance, node)
+    entry = None if node is None else _allowed_node_of_parent(instance, node)
     if entry is not None:
         entry.count += 1
 
@@ -340,24 +340,24 @@ def _assign_replica(cluster: Cluster, replica: Replica, prefer: Node | None, sto
     child.parent.assigning = False
 
 
-def _bundle_node_host(node: Node | None) -> Node | None:
+def _host_if_bundle_node(node: Node | None) -> Node | None:
     """Return the node to which a bundle node's container is assigned. If `node` is not a bundle node, return it unchanged."""
     if node is not None and node.is_bundle_node and node.launcher is not None:
         return node.launcher.assigned
     return node
 
 
-def _compatible_container(cluster: Cluster, dependent: Resource, bundle: Resource) -> Resource | None:
+def _container_to_colocate_with(cluster: Cluster, dependent: Resource, bundle: Resource) -> Resource | None:
     """Return the container of `bundle` with which the resource `dependent` should be colocated, or None.
 
     That is the container on the node to which `dependent` is assigned. If it is not assigned yet, its allowed nodes are tried,
     best first.
     """
-    chosen = _bundle_node_host(assigned_node(dependent))
+    chosen = _host_if_bundle_node(assigned_node(dependent))
     nodes = (
         [chosen]
         if chosen is not None
-        else [_bundle_node_host(entry.node) for entry in sorted_nodes(cluster, dependent.allowed, None)]
+        else [_host_if_bundle_node(entry.node) for entry in sorted_nodes(cluster, dependent.allowed, None)]
     )
     return _first_instance_on_nodes(nodes, bundle.bundle_data().containers, Role.UNKNOWN, current=False)
 
@@ -371,7 +371,7 @@ def colocate_with_bundle(cluster: Cluster, dependent: Resource, bundle: Resource
     if bundle.unassigned:
         return 0
     if colocation.dependent.variant > Variant.GROUP:
-        container = _compatible_container(cluster, dependent, bundle)
+        container = _container_to_colocate_with(cluster, dependent, bundle)
         if container is not None:
             return apply_colocation_to_dependent(cluster, dependent, container, colocation)
         if colocation.score >= INFINITY:

@@ -20,15 +20,15 @@ from standfast.scheduler.cluster_model import (
     walk_resources,
 )
 from standfast.scheduler.cluster_options import Role
-from standfast.scheduler.constraints.ticket_constraints import require_promotion_tickets
+from standfast.scheduler.constraints.ticket_constraints import ban_clone_without_promotion_ticket
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent
 from standfast.scheduler.placement.colocation_scores import (
     accumulate_colocated_scores,
+    can_dependent_influence_primary,
     colocation_attribute_value,
     colocations_as_dependent,
     colocations_as_primary,
-    has_influence,
     node_attribute,
 )
 from standfast.scheduler.placement.instance_placement import compare_instances, compatible_instance, highest_role
@@ -163,10 +163,10 @@ def _sort_for_promotion(cluster: Cluster, clone: Resource) -> None:
             if entry is not None:
                 entry.score = add_scores(instance.promotion_priority, entry.score)
     for colocation in colocations_as_primary(clone):
-        if colocation.primary_role == Role.PROMOTED and has_influence(colocation):
+        if colocation.primary_role == Role.PROMOTED and can_dependent_influence_primary(colocation):
             promoted = ColocationScoreTraversal(clone, copy_allowed_nodes(clone.allowed), nonnegative=True, active=True)
             clone.allowed = accumulate_colocated_scores(cluster, promoted, colocation.dependent, colocation)
-    require_promotion_tickets(cluster, clone)
+    ban_clone_without_promotion_ticket(cluster, clone)
     healthy = (one for one in clone.children if one.managed and one.promotion_priority >= 0)
     has_primary = any(highest_role(one, current=True) == Role.PROMOTED for one in healthy)
     for instance in clone.children:
@@ -224,12 +224,12 @@ def _is_last_choice_for_promotion(instance: Resource) -> bool:
     return node is not None and bool(node.calm_from_s) and highest_role(instance, current=True) != Role.PROMOTED
 
 
-def _promotable_node_entry(clone: Resource, rsc: Resource) -> AllowedNode | None:
+def _assigned_node_if_promotable(clone: Resource, rsc: Resource) -> AllowedNode | None:
     """Return the node to which the instance `rsc` is assigned, as an entry of `clone.allowed`, if it may be promoted there.
 
     Return None if it may not.
     """
-    if any(_promotable_node_entry(clone, child) is None for child in rsc.children):
+    if any(_assigned_node_if_promotable(clone, child) is None for child in rsc.children):
         return None
     node = assigned_node(rsc)
     if node is None:
@@ -253,7 +253,7 @@ def _set_instance_next_role(cluster: Cluster, clone: Resource, instance: Resourc
         cluster.scores.append(Score("promotion", instance.id, where, instance.promotion_priority))
     place: AllowedNode | None = None
     if instance.promotion_priority >= 0 and (promoted_count < clone.clone_data().promoted_max or not clone.managed):
-        place = _promotable_node_entry(clone, instance)
+        place = _assigned_node_if_promotable(clone, instance)
     frozen = instance.role < Role.PROMOTED and not cluster.quorate and cluster.policy == QuorumPolicy.FREEZE
     if place is not None and frozen:
         cluster.add_report(notice("scheduler.freeze", f"{instance.id} is not promoted", "there is no quorum", where=instance.id))

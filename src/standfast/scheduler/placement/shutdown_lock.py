@@ -23,7 +23,7 @@ def apply_shutdown_lock(cluster: Cluster, rsc: Resource) -> None:
         if node.shutdown and not node.unclean:
             rsc.lock_node = node
             rsc.lock_time_s = parse_int(node.attrs.get("shutdown")) or cluster.now_s
-            cluster.mark_time_dependent()
+            cluster.expire_plan_after_one_second()
     if rsc.lock_node is None:
         return
     if cluster.shutdown_lock_ms > 0:

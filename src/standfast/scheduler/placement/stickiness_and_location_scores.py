@@ -35,7 +35,7 @@ def set_initial_node_scores(cluster: Cluster) -> None:
         cluster.notes.current_subject = location.rsc.outermost_parent()
         location.rsc.variant_methods().apply_location(cluster, location.rsc, location)
 
-    planned = cluster.planned_resources()
+    planned = cluster.unskipped_resources()
     for rsc in cluster.iter_resources(planned):
         for leaf in primitives(rsc):
             _apply_stickiness(cluster, leaf)

@@ -119,7 +119,7 @@ def _add_utilization(rsc: Resource, all_resources: list[Resource], needs: dict[s
             _add_utilization(rsc.children[0], all_resources, needs)
 
 
-def ban_insufficient_capacity(cluster: Cluster, rsc: Resource) -> Node | None:
+def ban_nodes_without_capacity(cluster: Cluster, rsc: Resource) -> Node | None:
     """Ban the nodes that lack capacity for a resource together with its mandatory colocations.
 
     If no node has enough, ban only the nodes that cannot hold the resource alone, and return the node with the most free

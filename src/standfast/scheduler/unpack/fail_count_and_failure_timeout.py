@@ -99,12 +99,12 @@ def _failed_with_on_fail_block(cluster: Cluster, node: Node, rsc: Resource, entr
     for op in rsc.ops_xml:
         if op.get("on-fail") == "block":
             entries = [other for other in history if other.task == op.get("name")] if entry is None else [entry]
-            if any(_is_failure_of(name, op, one) for one in entries):
+            if any(_is_failure_of_operation(name, op, one) for one in entries):
                 return True
     return False
 
 
-def _is_failure_of(resource_id: str, op: etree._Element, entry: HistoryEntry) -> bool:
+def _is_failure_of_operation(resource_id: str, op: etree._Element, entry: HistoryEntry) -> bool:
     interval = interval_ms(op.get("interval"))
     if interval != entry.interval_ms or (op.get("name") or "").lower() != entry.task.lower():
         return False

@@ -66,12 +66,12 @@ class HistoryEntry:
         return self.task == "monitor" and self.interval_ms == 0
 
     @property
-    def is_maskable_probe_failure(self) -> bool:
+    def is_probe_failure_treated_as_stopped(self) -> bool:
         """True if this probe failed because the agent is missing or misconfigured, which is treated as "not running"."""
         return self.is_probe and (self.rc in (RC_NOT_INSTALLED, RC_INVALID_PARAM) or self.status == NOT_INSTALLED)
 
 
-def _target_rc(key: str | None) -> int:
+def _expected_rc_from_transition_key(key: str | None) -> int:
     """Return the expected exit code from a transition key ("ACTION:TRANSITION:RC:UUID"), or -1 if it is missing or invalid."""
     parts = (key or "").split(":", 3)
     return -1 if len(parts) < 4 else parse_int_or(parts[2], -1)
@@ -103,7 +103,7 @@ def _read_entry(element: etree._Element) -> HistoryEntry:
         status=parse_int(get("op-status")),
         key=get("operation_key") or get("id") or "",
         has_key=get("operation_key") is not None,
-        target_rc=_target_rc(get("transition-key")),
+        target_rc=_expected_rc_from_transition_key(get("transition-key")),
         transition=_parse_transition_magic(get("transition-magic")),
         last_change_s=parse_int_or(get("last-rc-change"), -1),
         on_node=get("on_node") or "",

@@ -19,7 +19,7 @@ from standfast.scheduler.unpack.unpack_nodes import (
 )
 
 
-def _node_of_state(cluster: Cluster, state: etree._Element) -> Node | None:
+def _node_for_node_state_element(cluster: Cluster, state: etree._Element) -> Node | None:
     node_id = state.get("id")
     if node_id is None:
         return None
@@ -44,7 +44,7 @@ def _unpack_node_state(cluster: Cluster, state: etree._Element) -> None:
         cluster.add_report(error("scheduler.node-state", "Ignoring invalid node_state entry without id"))
         return
 
-    node = _node_of_state(cluster, state)
+    node = _node_for_node_state_element(cluster, state)
     if node is None:
         name = state.get("uname") or state.get("id")
         cluster.add_report(
@@ -80,7 +80,7 @@ def _determine_online(cluster: Cluster, state: etree._Element, node: Node) -> No
     node.shutdown = node.attrs.get("shutdown") not in (None, "0")
     if not node.shutdown and (state.get("expected") or "").lower() == "member":
         node.expected_up = True
-    member, online = _member_since(cluster, state), _online_since(state)
+    member, online = _member_since(cluster, state), _controller_online_since(state)
     if cluster.fencing_enabled:
         node.online = _determine_online_with_fencing(cluster, state, node, member, online)
     else:
@@ -101,7 +101,7 @@ def _member_since(cluster: Cluster, state: etree._Element) -> int:
     return -1 if when is None or when < 0 else when
 
 
-def _online_since(state: etree._Element) -> int:
+def _controller_online_since(state: etree._Element) -> int:
     """Return the time at which the node's controller came online (1 if no time is recorded), or 0 if it is offline."""
     value = (state.get("crmd") or "offline").lower()
     if value in ("offline", "online"):
@@ -171,7 +171,8 @@ def _is_termination_requested(cluster: Cluster, node: Node) -> bool:
 def _is_node_pending_too_long(cluster: Cluster, member_since: int, online_since: int) -> bool:
     if cluster.node_pending_ms <= 0 or member_since <= 0 or online_since > 0:
         return False
-    cluster.mark_time_dependent()  # If in_ccm is just "true", the join time is taken to be now, so the plan depends on the clock.
+    # If in_ccm is just "true", the join time is taken to be now, so the plan depends on the clock.
+    cluster.expire_plan_after_one_second()
     deadline = member_since + ms_to_s(cluster.node_pending_ms)
     cluster.request_recheck(deadline)
     return cluster.now_s >= deadline

@@ -11,7 +11,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_CODE_DESCRIPTIONS
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import can_fence, get_action
-from standfast.scheduler.actions.current_locations import active_count
+from standfast.scheduler.actions.current_locations import active_node_count
 from standfast.scheduler.actions.on_fail_policy import parse_on_fail, role_after_failure
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config
 from standfast.scheduler.cluster_model import Cluster, FailedOperation, Node, Resource, Variant, self_and_ancestors
@@ -52,7 +52,7 @@ class _InterpretedOperationResult:
 
         An example is a probe that returns "not installed". The rule does not apply to a resource inside a bundle.
         """
-        return self.entry.is_maskable_probe_failure and self.rsc.bundle() is None
+        return self.entry.is_probe_failure_treated_as_stopped and self.rsc.bundle() is None
 
 
 def unpack_history_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry, replay: HistoryReplayState) -> None:
@@ -68,7 +68,7 @@ def unpack_history_entry(cluster: Cluster, rsc: Resource, node: Node, entry: His
         return
 
     if result.is_masked_probe_failure:
-        _mask_probe_failure(cluster, result, original_rc, replay)
+        _treat_failed_probe_as_not_running(cluster, result, original_rc, replay)
     elif result.status == e.PENDING:
         _apply_pending_operation(cluster, result, replay)
     elif result.status == e.DONE:
@@ -198,7 +198,7 @@ def _can_ignore_expired_entry(cluster: Cluster, result: _InterpretedOperationRes
     return True
 
 
-def _mask_probe_failure(
+def _treat_failed_probe_as_not_running(
     cluster: Cluster, result: _InterpretedOperationResult, original_rc: int, replay: HistoryReplayState
 ) -> None:
     rsc, node = result.rsc, result.node
@@ -527,7 +527,7 @@ def mark_active_on_node(cluster: Cluster, rsc: Resource, node: Node, failed: boo
             parent.active_nodes.append(node)
         return
 
-    if rsc.variant == Variant.PRIMITIVE and active_count(rsc) > 1:
+    if rsc.variant == Variant.PRIMITIVE and active_node_count(rsc) > 1:
         _apply_multiple_active(cluster, rsc)
     if rsc.parent is not None:
         mark_active_on_node(cluster, rsc.parent, node, failed=False)

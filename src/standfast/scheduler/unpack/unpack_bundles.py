@@ -21,14 +21,14 @@ from standfast.scheduler.cluster_model import AllowedNode, BundleData, Cluster, 
 from standfast.scheduler.cluster_options import parse_bool, parse_int_or
 from standfast.scheduler.flags_and_policies import ProbeMode
 from standfast.scheduler.placement.score_changes import assign_score, ban
-from standfast.scheduler.unpack.unpack_nodes import add_node, add_nvpair_set, add_op_element, connection_xml
+from standfast.scheduler.unpack.unpack_nodes import add_node, add_nvpair_set, add_op_element, remote_connection_primitive_xml
 
 MAX_REPLICAS = 1000
 REMOTE_PORT = "3121"
 REMOTE_AUTHKEY_PATH = "/etc/pacemaker/authkey"
-LOG_ROOT = "/var/log/pacemaker/bundles"
+BUNDLE_LOG_DIRECTORY = "/var/log/pacemaker/bundles"
 PACEMAKER_REMOTED_PATH = "/usr/sbin/pacemaker-remoted"
-BUNDLE_NODE_SCORE = 500
+INNER_RESOURCE_GUEST_NODE_SCORE = 500
 
 UnpackResource = Callable[[Cluster, Any, Resource], Resource | None]
 """The type of the callback that unpacks an XML element as a child of the given parent resource."""
@@ -164,7 +164,7 @@ def _unpack_clone(cluster: Cluster, config: _BundleConfig, data: BundleData, pri
 
     config.mounts.append(_Mount(REMOTE_AUTHKEY_PATH, REMOTE_AUTHKEY_PATH, None, is_per_replica=False))
     if all(mount.target != "/var/log" for mount in config.mounts):
-        config.mounts.append(_Mount(LOG_ROOT, "/var/log", None, is_per_replica=True))
+        config.mounts.append(_Mount(BUNDLE_LOG_DIRECTORY, "/var/log", None, is_per_replica=True))
     config.ports.append((config.control_port, config.control_port))
     return True
 
@@ -219,7 +219,7 @@ def _make_replicas(cluster: Cluster, config: _BundleConfig, data: BundleData) ->
         replica = Replica(offset, container, child, address=address)
         data.all.append(replica)
         if address is not None:
-            replica.ip = _add_implicit_resource(cluster, config, _address_xml(config, offset, address))
+            replica.ip = _add_implicit_resource(cluster, config, _ip_primitive_xml(config, offset, address))
             if replica.ip is None:
                 return False
         if child is not None:
@@ -249,7 +249,7 @@ def _primitive_xml(
     return made
 
 
-def _address_xml(config: _BundleConfig, replica_index: int, address: str) -> etree._Element:
+def _ip_primitive_xml(config: _BundleConfig, replica_index: int, address: str) -> etree._Element:
     values = {
         "ip": address,
         "nic": config.network_attribute("host-interface"),
@@ -265,7 +265,7 @@ def _container_xml(config: _BundleConfig, replica_index: int, address: str | Non
         "allow_pull": "true",
         "force_kill": "false",
         "reuse": "false",
-        "run_opts": _run_options(config, replica_index, address),
+        "run_opts": _container_run_options(config, replica_index, address),
         "mount_points": ",".join(own),
         "run_cmd": config.container.get("run-command") or (PACEMAKER_REMOTED_PATH if has_primitive else None),
         # Only check that the container runs, because the resource inside it has its own monitor.
@@ -274,7 +274,7 @@ def _container_xml(config: _BundleConfig, replica_index: int, address: str | Non
     return _primitive_xml(config, replica_index, f"{config.agent}-{replica_index}", config.agent, values)
 
 
-def _run_options(config: _BundleConfig, replica_index: int, address: str | None) -> str:
+def _container_run_options(config: _BundleConfig, replica_index: int, address: str | None) -> str:
     """Return the container engine's run options. They must match Pacemaker's exactly, or every container would restart."""
     name, network = f"{config.bundle.id}-{replica_index}", config.container.get("network")
     words = " --restart=no" if config.agent == "docker" else ""
@@ -306,7 +306,7 @@ def _create_replica_connection(cluster: Cluster, config: _BundleConfig, replica:
     if name in cluster.by_id:
         name = f"pcmk-internal-{child.id}-remote-{replica.offset}"
     # If the replica has no IP address, connect to the container's host: the special address "#uname" means that.
-    element = connection_xml(name, replica.container.id, replica.address or "#uname", config.control_port)
+    element = remote_connection_primitive_xml(name, replica.container.id, replica.address or "#uname", config.control_port)
     node = cluster.find_node(name) or add_node(cluster, name, name, "remote")
     node.score = -INFINITY
     node.probe_mode = ProbeMode.NEVER
@@ -320,7 +320,7 @@ def _create_replica_connection(cluster: Cluster, config: _BundleConfig, replica:
     entry = AllowedNode(node, 0, ProbeMode.EXCLUSIVE)
     cluster.reasons[:] = [reason for reason in cluster.reasons if reason.resource != child.id]
     child.allowed = {node.id: entry}
-    assign_score(cluster, child, entry, BUNDLE_NODE_SCORE, "bundle-child")
+    assign_score(cluster, child, entry, INNER_RESOURCE_GUEST_NODE_SCORE, "bundle-child")
     if child.parent is not None:
         own = child.parent.allowed[node.id] = AllowedNode(node, 0, ProbeMode.EXCLUSIVE)
         assign_score(cluster, child.parent, own, -INFINITY, "bundle-node")

@@ -7,15 +7,15 @@ from lxml import etree
 from standfast.base.report import error, warning
 from standfast.scheduler.cluster_model import Cluster
 from standfast.scheduler.cluster_options import (
+    NON_SCHEDULING_OPTIONS_BY_TYPE,
     OPTIONS,
-    OTHER_OPTIONS,
     canonical_option_value,
     interval_ms,
     is_true,
 )
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.no_quorum_policy import _derive_quorum_policy
-from standfast.scheduler.node_health import _derive_node_health_settings
+from standfast.scheduler.node_health import _set_health_colour_scores
 from standfast.scheduler.rules import RuleContext, collect_nvpairs
 
 DEPRECATED_OPTION_HINTS = {
@@ -27,7 +27,7 @@ DEPRECATED_OPTION_HINTS = {
 """The deprecated boolean cluster options that a later release will fix to true. Each maps to extra advice for the warning."""
 
 
-def unpack_config(cluster: Cluster) -> None:
+def unpack_options_and_defaults(cluster: Cluster) -> None:
     """Fill `cluster.options` with every known option under its Pacemaker 3 name, and set the flags derived from them."""
     root = cluster.root
     cluster.quorate = is_true(root.get("have-quorum"))
@@ -44,7 +44,7 @@ def unpack_config(cluster: Cluster) -> None:
         value = next((cluster.raw_options[n] for n in (name, *old_names) if n in cluster.raw_options), None)
         cluster.options[name] = _validated_option(cluster, name, value, default, kind)
 
-    for kind, names in OTHER_OPTIONS.items():
+    for kind, names in NON_SCHEDULING_OPTIONS_BY_TYPE.items():
         for name in names:
             if name in cluster.raw_options:
                 _validated_option(cluster, name, cluster.raw_options[name], "", kind)
@@ -57,7 +57,7 @@ def unpack_config(cluster: Cluster) -> None:
             cluster.add_report(warning("scheduler.deprecated", f"{what} in a future release.{hint}"))
 
     _derive_quorum_policy(cluster)
-    _derive_node_health_settings(cluster)
+    _set_health_colour_scores(cluster)
     if not cluster.quorate and cluster.policy != QuorumPolicy.IGNORE:
         cluster.add_report(warning("scheduler.no-quorum", "Fencing and resource management disabled due to lack of quorum"))
 

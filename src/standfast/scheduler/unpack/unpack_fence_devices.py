@@ -7,7 +7,7 @@ register_if_fencing_device).
 
 from __future__ import annotations
 
-from standfast.base.fencing_configuration import LEVEL_INDEX_MAX, FenceDevice, FenceLevel, FencingConfiguration
+from standfast.base.fencing_configuration import FENCING_LEVEL_INDEX_MAX, FenceDevice, FenceLevel, FencingConfiguration
 from standfast.scheduler.actions.action_table import (
     is_unfencing_device,
 )
@@ -63,7 +63,7 @@ def _fencing_levels(cluster: Cluster) -> tuple[FenceLevel, ...]:
     for element in list(cluster.root.iterfind("configuration/fencing-topology/fencing-level"))[:FENCING_LEVELS_MAX]:
         index = parse_int_or(element.get("index", ""), 0)
         kind = next((k for k in ("target", "target-pattern", "target-attribute") if element.get(k) is not None), "")
-        if not kind or not 1 <= index <= LEVEL_INDEX_MAX:
+        if not kind or not 1 <= index <= FENCING_LEVEL_INDEX_MAX:
             continue
         devices = tuple(name.strip() for name in element.get("devices", "").split(",") if name.strip())
         found.append(FenceLevel(index, kind, element.get(kind, ""), element.get("target-value", ""), devices))

@@ -132,7 +132,7 @@ def add_op_element(operations: etree._Element, owner_id: str, name: str, interva
         op.set("timeout", timeout)
 
 
-def connection_xml(
+def remote_connection_primitive_xml(
     name: str,
     container: str,
     address: str | None,
@@ -162,7 +162,7 @@ def unpack_remote_nodes(cluster: Cluster, section: etree._Element | None) -> lis
     implied: list[etree._Element] = []
     for element in () if section is None else section.iterchildren():
         if is_remote_connection(element):
-            _ensure_node(cluster, element.get("id"))
+            _add_remote_node_if_missing(cluster, element.get("id"))
         elif element.tag == "primitive":
             _unpack_guest_node(cluster, element, implied)
         elif element.tag == "group":
@@ -171,7 +171,7 @@ def unpack_remote_nodes(cluster: Cluster, section: etree._Element | None) -> lis
     return implied
 
 
-def _ensure_node(cluster: Cluster, name: str | None) -> None:
+def _add_remote_node_if_missing(cluster: Cluster, name: str | None) -> None:
     if name and cluster.find_node(name) is None:
         add_node(cluster, name, name, "remote")
 
@@ -185,8 +185,10 @@ def _unpack_guest_node(cluster: Cluster, element: etree._Element, implied_connec
     if name := values.get("remote-node"):
         address, port, migrate = (values.get(f"remote-{option}") for option in ("addr", "port", "allow-migrate"))
         managed, timeout = values.get("is-managed"), values.get("remote-connect-timeout", "60s")
-        implied_connections.append(connection_xml(name, element.get("id") or "", address, port, migrate, managed, timeout))
-        _ensure_node(cluster, name)
+        implied_connections.append(
+            remote_connection_primitive_xml(name, element.get("id") or "", address, port, migrate, managed, timeout)
+        )
+        _add_remote_node_if_missing(cluster, name)
 
 
 def link_to_container_resource(cluster: Cluster, rsc: Resource) -> None:
@@ -198,13 +200,13 @@ def link_to_container_resource(cluster: Cluster, rsc: Resource) -> None:
         launcher = resource_by_id(cluster, name)
         if launcher is None:
             cluster.add_report(error("scheduler.resource", f"Resource {leaf.id}: Unknown container {name}", where=leaf.id))
-        elif not _is_or_contains_resource(leaf, launcher):
+        elif not _is_or_hosts_resource(leaf, launcher):
             leaf.launcher = launcher
             if leaf not in launcher.launched:
                 launcher.launched.append(leaf)
 
 
-def _is_or_contains_resource(rsc: Resource, other: Resource) -> bool:
+def _is_or_hosts_resource(rsc: Resource, other: Resource) -> bool:
     """Return True if `other` is `rsc`, or runs inside the VM or container `rsc` at any depth.
 
     The caller uses this to keep `container` meta-attributes from forming a cycle.
@@ -303,7 +305,7 @@ def can_unpack_remote_history(cluster: Cluster, node: Node) -> bool:
     return cluster.shutdown_lock or connection.role == Role.STARTED
 
 
-def unmanage_if_remote_unsupported(cluster: Cluster, rsc: Resource) -> None:
+def unmanage_unsupported_remote_resource(cluster: Cluster, rsc: Resource) -> None:
     """Make a remote connection or bundle unmanaged, and report that a cluster member's release is too old to support it.
 
     If the resource stayed managed, a failed attempt to connect would get a healthy remote node fenced.

@@ -28,7 +28,7 @@ from standfast.scheduler.unpack.unpack_nodes import (
     is_remote_connection,
     link_connection_to_remote_node,
     link_to_container_resource,
-    unmanage_if_remote_unsupported,
+    unmanage_unsupported_remote_resource,
     unpack_remote_nodes,
 )
 
@@ -75,7 +75,7 @@ def unpack_resources(cluster: Cluster) -> None:
                 what = f"Ignoring <{element.tag}> resource '{rsc_id}' because configuration is invalid"
                 cluster.add_report(error("scheduler.resource", what, where=rsc_id))
 
-    for rsc in cluster.iter_resources(cluster.planned_resources()):
+    for rsc in cluster.iter_resources(cluster.unskipped_resources()):
         link_to_container_resource(cluster, rsc)
         link_connection_to_remote_node(cluster, rsc)
 
@@ -137,13 +137,13 @@ def _read_resource_settings(cluster: Cluster, rsc: Resource) -> None:
     _read_meta_attributes(cluster, rsc)
     _set_resource_flags(cluster, rsc)
     if not cluster.connects and (rsc.variant == Variant.BUNDLE or (rsc.connection and rsc.managed)):
-        unmanage_if_remote_unsupported(cluster, rsc)
+        unmanage_unsupported_remote_resource(cluster, rsc)
     _set_resource_policies(cluster, rsc)
     if rsc.meta.get("class", "").lower() == "stonith":
         cluster.have_fencing = True
         rsc.fence_device = True
 
-    _set_requires(cluster, rsc, rsc.meta.get("requires"))
+    _apply_requires_attribute(cluster, rsc, rsc.meta.get("requires"))
     rsc.failure_timeout_ms = interval_ms(rsc.meta.get("failure-timeout"))
     if rsc.connection:
         _read_reconnect_interval(cluster, rsc)
@@ -166,7 +166,7 @@ def _report_invalid_resource(cluster: Cluster, element: etree._Element, rsc_id: 
 def _read_type_specific_settings(cluster: Cluster, rsc: Resource, instance_number: str | None) -> bool:
     """Unpack the settings and children that are specific to the resource's type. Return False if they are invalid."""
     if rsc.variant == Variant.GROUP:
-        return _read_members(cluster, rsc, instance_number)
+        return _read_group_members(cluster, rsc, instance_number)
     if rsc.variant == Variant.CLONE:
         return (rsc.parent is None or rsc.parent.variant == Variant.BUNDLE) and _unpack_clone(cluster, rsc)
     if rsc.variant == Variant.BUNDLE:
@@ -174,7 +174,7 @@ def _read_type_specific_settings(cluster: Cluster, rsc: Resource, instance_numbe
     standard = rsc.meta.get("class", "").lower()
     top = rsc.outermost_parent()
     if top.clone is not None and rsc.unique and standard not in ("ocf", "stonith"):
-        _force_anonymous(cluster, top, rsc)
+        _force_anonymous_clone(cluster, top, rsc)
     if top.promotable and standard != "ocf":
         what = f"Resource {rsc.id} is of type {standard} and therefore cannot be used as a promotable clone resource"
         cluster.add_report(error("scheduler.resource", what, where=rsc.id))
@@ -209,12 +209,12 @@ def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
     meta["globally-unique"] = "true" if clone.unique else "false"
     # The limit `data.max` can drop during this loop, if the first instance's agent class forces an anonymous clone.
     while data.total < max(1, data.max):
-        if create_instance(cluster, clone) is None:
+        if create_clone_instance(cluster, clone) is None:
             return False
     return True
 
 
-def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
+def create_clone_instance(cluster: Cluster, clone: Resource) -> Resource | None:
     """Add an instance to a clone and return it, or return None if its configuration is invalid.
 
     An instance beyond clone-max is marked as removed (orphaned). It exists only so that operation history can be attached to
@@ -234,7 +234,7 @@ def create_instance(cluster: Cluster, clone: Resource) -> Resource | None:
     return instance
 
 
-def _force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> None:
+def _force_anonymous_clone(cluster: Cluster, clone: Resource, instance: Resource) -> None:
     """Override globally-unique=true on a clone with a warning, because only ocf and stonith agents can tell instances apart."""
     data = clone.clone_data()
     what = (
@@ -249,7 +249,7 @@ def _force_anonymous(cluster: Cluster, clone: Resource, instance: Resource) -> N
         rsc.meta["globally-unique"] = "false"
 
 
-def _read_members(cluster: Cluster, group: Resource, instance_number: str | None) -> bool:
+def _read_group_members(cluster: Cluster, group: Resource, instance_number: str | None) -> bool:
     group.ordered = parse_bool(group.meta.get("ordered")) is not False
     group.colocated = parse_bool(group.meta.get("collocated")) is not False
     for name, is_set in (("ordered", group.ordered), ("collocated", group.colocated)):
@@ -347,7 +347,7 @@ def _set_resource_flags(cluster: Cluster, rsc: Resource) -> None:
         rsc.migratable = True
     managed = meta.get("is-managed")
     if managed is not None and managed.lower() == "default":
-        _warn_explicit_default(cluster, rsc, "is-managed")
+        _warn_value_default_is_deprecated(cluster, rsc, "is-managed")
     elif managed is not None:
         rsc.managed = is_true(managed)
 
@@ -390,7 +390,7 @@ def _set_resource_policies(cluster: Cluster, rsc: Resource) -> None:
 def _meta_attribute_score(cluster: Cluster, rsc: Resource, name: str, default: int) -> int:
     text = rsc.meta.get(name)
     if text is not None and text.lower() == "default" and name != "priority":
-        _warn_explicit_default(cluster, rsc, name)
+        _warn_value_default_is_deprecated(cluster, rsc, name)
         return default
     value = parse_score(text, default, cluster.health_scores)
     if value is None:
@@ -405,15 +405,15 @@ def _warn_invalid_meta_value(cluster: Cluster, rsc: Resource, name: str, value: 
     cluster.add_report(warning("scheduler.meta", what, where=rsc.id))
 
 
-def _warn_explicit_default(cluster: Cluster, rsc: Resource, name: str) -> None:
+def _warn_value_default_is_deprecated(cluster: Cluster, rsc: Resource, name: str) -> None:
     what = f"Support for setting {name} to the explicit value 'default' is deprecated and will be removed in a future release"
     cluster.add_report(warning("scheduler.deprecated", f"{what} (just leave it unset)", where=rsc.id))
 
 
-def _set_requires(cluster: Cluster, rsc: Resource, value: str | None) -> None:
+def _apply_requires_attribute(cluster: Cluster, rsc: Resource, value: str | None) -> None:
     needs = (value or "").lower()
     if needs not in ("nothing", "quorum", "fencing", "unfencing"):
-        needs = _default_requires(cluster, rsc)
+        needs = _default_for_requires_attribute(cluster, rsc)
         if value is not None:
             what = f"Resetting 'requires' for {rsc.id} to '{needs}' because '{value}' is not valid"
             cluster.add_report(error("scheduler.meta", what, where=rsc.id))
@@ -430,7 +430,7 @@ def _set_requires(cluster: Cluster, rsc: Resource, value: str | None) -> None:
     rsc.needs_unfencing = needs == "unfencing"
 
 
-def _default_requires(cluster: Cluster, rsc: Resource) -> str:
+def _default_for_requires_attribute(cluster: Cluster, rsc: Resource) -> str:
     if rsc.fence_device or rsc.connection:
         return "quorum"
     if cluster.unfencing:
@@ -446,7 +446,7 @@ def target_role(cluster: Cluster, rsc: Resource) -> Role | None:
     if value is None or value.lower() == "started":
         return None
     if value.lower() == "default":
-        _warn_explicit_default(cluster, rsc, "target-role")
+        _warn_value_default_is_deprecated(cluster, rsc, "target-role")
         return None
 
     role = parse_role(value)

@@ -15,7 +15,7 @@ from standfast.scheduler.flags_and_policies import OPTIONAL, OnFail, Ticket
 from standfast.scheduler.placement.score_changes import add_location_score
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
 from standfast.scheduler.unpack.history_entries import ResourceHistory
-from standfast.scheduler.unpack.node_online_standby_maintenance import _node_of_state, _unpack_node_state
+from standfast.scheduler.unpack.node_online_standby_maintenance import _node_for_node_state_element, _unpack_node_state
 from standfast.scheduler.unpack.operation_results_and_failures import (
     HistoryReplayState,
     mark_active_on_node,
@@ -28,7 +28,7 @@ from standfast.scheduler.unpack.unpack_nodes import (
     link_connection_to_remote_node,
     read_remote_state,
 )
-from standfast.scheduler.unpack.unpack_resources import create_instance, target_role, unpack_resource
+from standfast.scheduler.unpack.unpack_resources import create_clone_instance, target_role, unpack_resource
 
 
 def unpack_ticket_states(cluster: Cluster) -> None:
@@ -56,10 +56,10 @@ def unpack_status(cluster: Cluster) -> None:
     # A cluster-wide error or warning forbids later scheduler runs to save time by skipping unchanged resources.
     # The reports made up to here are harmless, because every run repeats them, so reset the count of such reports.
     cluster.notes.general = 0
-    plain = _fast_path_resources(cluster)
-    while _unpack_histories(cluster, states, plain, everything=False):
+    plain = _simple_primitives_by_id(cluster)
+    while _unpack_histories_of_ready_nodes(cluster, states, plain, everything=False):
         pass
-    _unpack_histories(cluster, states, plain, everything=cluster.fencing_enabled)
+    _unpack_histories_of_ready_nodes(cluster, states, plain, everything=cluster.fencing_enabled)
     for container in reversed(cluster.stop_needed):
         node = current_node(container)
         if node is not None:
@@ -74,7 +74,7 @@ def unpack_status(cluster: Cluster) -> None:
             determine_remote_node_online(node)
 
 
-def _unpack_histories(
+def _unpack_histories_of_ready_nodes(
     cluster: Cluster, states: list[etree._Element], fast_path_resources: dict[str | None, Resource], everything: bool
 ) -> bool:
     """Unpack the operation histories of the nodes that are ready, and return True if there were any.
@@ -84,7 +84,7 @@ def _unpack_histories(
     """
     progress = False
     for state in states:
-        node = _node_of_state(cluster, state)
+        node = _node_for_node_state_element(cluster, state)
         if node is None or state.get("uname") is None or node.unpacked:
             continue
         if not everything:
@@ -112,7 +112,7 @@ def _unpack_node_history(cluster: Cluster, node: Node, fast_path_resources: dict
         rsc = fast_path_resources.get(history.id) if history.is_only_negative_probe else None
         if rsc is None or rsc.migration_target is not None or (rsc.actions and op_key(rsc.id, "stop") in rsc.actions_by_key):
             first = cluster.next_action_id
-            found = _unpack_history(cluster, node, history)
+            found = _unpack_resource_history(cluster, node, history)
             is_removed_launched |= found is not None and found.removed_launched
             cluster.notes.record_action_ids(history.element, cluster.next_action_id - first)
         else:
@@ -140,7 +140,7 @@ def _link_orphans_to_their_containers(cluster: Cluster, node: Node) -> None:
             launcher.launched.append(rsc)
 
 
-def _fast_path_resources(cluster: Cluster) -> dict[str | None, Resource]:
+def _simple_primitives_by_id(cluster: Cluster) -> dict[str | None, Resource]:
     """Return, by id, the simple primitives that can just be marked as stopped if a probe found them not running.
 
     Not simple are clone instances, bundle parts, remote connections, and resources with a failure-timeout or target-role.
@@ -175,7 +175,7 @@ def _read_node_history(cluster: Cluster, state: etree._Element) -> None:
         cluster.numbers_before[name] = cluster.numbers_before.get(name, 0) + skipped.after[state]
 
 
-def _unpack_history(cluster: Cluster, node: Node, history: ResourceHistory) -> Resource | None:
+def _unpack_resource_history(cluster: Cluster, node: Node, history: ResourceHistory) -> Resource | None:
     rsc_id, entries, element = history.id, history.entries, history.element
     cluster.notes.current_subject = None
     if rsc_id is None:
@@ -275,7 +275,7 @@ def _choose_anonymous_instance(cluster: Cluster, node: Node, clone: Resource, na
         found = None
 
     if found is None:
-        instance = create_instance(cluster, clone)
+        instance = create_clone_instance(cluster, clone)
         found = None if instance is None else _primitive_in_instance(instance, name)
 
     return found

@@ -120,7 +120,7 @@ def confirm_if_rule_stops_resource(session: CommandContext, edit: EditState) -> 
     present = {pair.get("name") for pair in cib.iterfind("configuration/nodes/node/instance_attributes/nvpair")}
     present |= {pair.get("name") for pair in cib.iterfind("status/node_state/transient_attributes/instance_attributes/nvpair")}
     said = [
-        _banning_rule_report(item.ident, item.element.get("rsc") or "", attribute)
+        _missing_attribute_warning(item.ident, item.element.get("rsc") or "", attribute)
         for item in locations
         if _is_resource_running(edit.now, item.element.get("rsc"), running)
         for attribute in _node_attributes_required_by(item.element)
@@ -138,9 +138,9 @@ def confirm_if_resilience_drops(session: CommandContext, edit: EditState) -> boo
     """
     if not session.output.is_interactive or selected_cib_file():
         return True
-    from standfast.shell.why_and_what_if import warn_if_failures_worsen
+    from standfast.shell.why_and_what_if import warn_if_change_reduces_fault_tolerance
 
-    is_worse = warn_if_failures_worsen(session, edit.now.configuration)
+    is_worse = warn_if_change_reduces_fault_tolerance(session, edit.now.configuration)
     return not is_worse or session.is_one_line or session.output.ask("Do you still want to commit")
 
 
@@ -158,7 +158,7 @@ def _is_resource_running(edited: Configuration, name: str | None, running: Colle
     return resource is not None and any(one.get("id") in running for one in resource.iter("primitive", "group", "clone"))
 
 
-def _banning_rule_report(constraint: str, resource: str, attribute: str) -> Report:
+def _missing_attribute_warning(constraint: str, resource: str, attribute: str) -> Report:
     return warning(
         "crm.attribute-missing",
         f"{resource} stops everywhere until a node has the attribute {attribute}",

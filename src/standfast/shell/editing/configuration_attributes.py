@@ -120,8 +120,10 @@ def set_meta_recursively(
         own = get_attribute(inner, META_ATTRIBUTES_TAG, attribute)
         if own is None or own == value:
             continue
-        if _stops_or_unmanages(inner, attribute) and not is_forced:
-            notes.append(f"{inner.get('id')} keeps its own {attribute}={own}: {_undo_command(inner, attribute)}")
+        if _is_stopped_or_unmanaged_by(inner, attribute) and not is_forced:
+            notes.append(
+                f"{inner.get('id')} keeps its own {attribute}={own}: {_command_to_reset_meta_attribute(inner, attribute)}"
+            )
         else:
             remove_attribute(inner, META_ATTRIBUTES_TAG, attribute)
             notes.append(f"removed {attribute}={own} of {inner.get('id')}, which conflicted")
@@ -137,35 +139,37 @@ def _maintenance_override_notes(element: etree._Element, attribute: str, value: 
     Settings in `rsc_defaults` are never removed.
     """
     if attribute == "target-role":
-        return _unmanaged_notes(element)
+        return _notes_on_unmanaged_state(element)
     other = {"maintenance": "is-managed", "is-managed": "maintenance"}.get(attribute)
     if other is None or (attribute == "maintenance" and is_true(value)):
         return []
     notes = []
-    for found in (element, *element.iterdescendants("primitive", "group"), *_inheritance_chain(element)):
-        if _stops_or_unmanages(found, other):
+    for found in (element, *element.iterdescendants("primitive", "group"), *_meta_attribute_ancestors(element)):
+        if _is_stopped_or_unmanaged_by(found, other):
             shown = f"{other}={get_attribute(found, META_ATTRIBUTES_TAG, other)}"
             if is_forced and found.tag != "rsc_defaults":
                 remove_attribute(found, META_ATTRIBUTES_TAG, other)
                 notes.append(f"removed {shown} of {found.get('id')}, which conflicted")
             else:
                 owner = found.get("id") or "rsc_defaults"
-                notes.append(f"{owner} has {shown}, which stays: {_undo_command(found, other)}")
+                notes.append(f"{owner} has {shown}, which stays: {_command_to_reset_meta_attribute(found, other)}")
     return notes
 
 
-def _unmanaged_notes(element: etree._Element) -> list[str]:
+def _notes_on_unmanaged_state(element: etree._Element) -> list[str]:
     """Return a note for each `is-managed` or `maintenance` setting that prevents the resource from starting or stopping."""
-    reasons = [(found, name) for found in (element, *_inheritance_chain(element)) for name in ("is-managed", "maintenance")]
+    reasons = [
+        (found, name) for found in (element, *_meta_attribute_ancestors(element)) for name in ("is-managed", "maintenance")
+    ]
     return [
         f"{found.get('id') or 'rsc_defaults'} has {name}={get_attribute(found, META_ATTRIBUTES_TAG, name)}:"
-        f" the cluster neither starts nor stops {element.get('id')} before {_undo_command(found, name)}"
+        f" the cluster neither starts nor stops {element.get('id')} before {_command_to_reset_meta_attribute(found, name)}"
         for found, name in reasons
-        if _stops_or_unmanages(found, name)
+        if _is_stopped_or_unmanaged_by(found, name)
     ]
 
 
-def _undo_command(element: etree._Element, attribute: str) -> str:
+def _command_to_reset_meta_attribute(element: etree._Element, attribute: str) -> str:
     """Return the crm command that resets the attribute, so that the cluster runs or manages the resource again."""
     if element.tag == "rsc_defaults":
         flag = "false" if attribute == "maintenance" else "true"
@@ -174,7 +178,7 @@ def _undo_command(element: etree._Element, attribute: str) -> str:
     return "crm resource " + verb.format(element.get("id"))
 
 
-def _stops_or_unmanages(element: etree._Element, attribute: str) -> bool:
+def _is_stopped_or_unmanaged_by(element: etree._Element, attribute: str) -> bool:
     """Return True if this attribute of the element makes the resource stopped, unmanaged or in maintenance."""
     value = get_attribute(element, META_ATTRIBUTES_TAG, attribute)
     if value is None or attribute not in STOPPED_OR_UNMANAGED_VALUES:
@@ -183,7 +187,7 @@ def _stops_or_unmanages(element: etree._Element, attribute: str) -> bool:
     return value == alone if attribute == "target-role" else is_true(value) is is_true(alone)
 
 
-def _inheritance_chain(element: etree._Element) -> Iterator[etree._Element]:
+def _meta_attribute_ancestors(element: etree._Element) -> Iterator[etree._Element]:
     """Yield the elements from which a resource inherits meta attributes: the resources that enclose it, then `rsc_defaults`."""
     while (parent := parent_resource(element)) is not None:
         yield parent

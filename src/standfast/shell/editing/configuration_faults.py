@@ -60,7 +60,7 @@ def problems_after_change(before: Configuration, after: Configuration, only_ids:
     return tuple(report._replace(severity=Severity.WARNING) if report in known else report for report in found)
 
 
-def refuse_new_faults(session: CommandContext, before: Configuration, after: Configuration, ident: str) -> None:
+def refuse_new_configuration_errors(session: CommandContext, before: Configuration, after: Configuration, ident: str) -> None:
     """Report the problems that a change to one object introduces. Raise Refused for new errors, unless the user forces the
     change.
 

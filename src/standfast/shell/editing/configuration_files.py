@@ -21,7 +21,7 @@ from standfast.crm_language.format_objects import value_masked_by_patterns
 from standfast.crm_language.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import providers
 from standfast.shell.command_context import CommandContext
-from standfast.shell.command_files import read_file, source_name
+from standfast.shell.command_files import file_name_for_messages, read_file
 from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import Output, coloured_configuration
 
@@ -34,7 +34,7 @@ _KEYWORD_BY_SET_TAG = {"instance_attributes": "params", "meta_attributes": "meta
 
 def definitions_of_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
     """Parse a file of crm text or XML into definitions. If `is_xml` is None, detect the format. Raise Refused on errors."""
-    data, source = read_file(file_name), source_name(file_name)
+    data, source = read_file(file_name), file_name_for_messages(file_name)
     text, notes = decode_text_file(data, source)
     output.print_reports(notes)
     if is_xml is None:
@@ -107,7 +107,7 @@ def run_filter(text: str, program: str) -> str:
     return decode_text_file(done.stdout, "filter")[0]
 
 
-def write_configuration(
+def print_configuration(
     output: Output,
     configuration: Configuration,
     objects: Sequence[ConfigObject],

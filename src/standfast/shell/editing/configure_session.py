@@ -50,7 +50,7 @@ class EditState:
     def now(self) -> Configuration:
         """Return the configuration with all edits applied. To change it, assign a modified copy."""
         if self._deferred and self._has_grown:
-            self.add_deferred()
+            self.apply_deferred_definitions()
         return self._now if self._now is not None else self.base
 
     @now.setter
@@ -80,7 +80,7 @@ class EditState:
         """
         self._deferred.append(definition)
 
-    def add_deferred(self) -> tuple[Report, ...]:
+    def apply_deferred_definitions(self) -> tuple[Report, ...]:
         """Apply the statements that were postponed because they referred to resources not yet defined.
 
         Return the errors of those that still fail.
@@ -124,7 +124,7 @@ class EditState:
         return changed[1]
 
 
-def edits_folder() -> str:
+def user_data_folder() -> str:
     """Return the directory in which the shell stores this user's data files."""
     base = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
     return os.path.join(base, "standfast")
@@ -140,7 +140,7 @@ def save_edits_for_recovery(base: Configuration, edited: Configuration) -> None:
         root.append(configuration.copy().root)
     path = _own_saved_edits_path()
     with contextlib.suppress(OSError):
-        os.makedirs(edits_folder(), mode=0o700, exist_ok=True)
+        os.makedirs(user_data_folder(), mode=0o700, exist_ok=True)
         handle = os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)  # the file may contain passwords
         with open(handle, "wb") as file:
             file.write(etree.tostring(root))
@@ -153,7 +153,7 @@ def delete_saved_edits(path: str = "") -> None:
         os.unlink(path or _own_saved_edits_path())
 
 
-def offer_saved_edits(output: Output) -> EditState | None:
+def offer_to_restore_saved_edits(output: Output) -> EditState | None:
     """Offer to restore the newest uncommitted edits of a shell that has exited. Return them if the user accepts."""
     for path in sorted(_orphaned_edit_files(), key=os.path.getmtime, reverse=True)[:SAVED_EDIT_FILES_MAX]:
         try:
@@ -170,19 +170,21 @@ def offer_saved_edits(output: Output) -> EditState | None:
 
 
 def _own_saved_edits_path() -> str:
-    return os.path.join(edits_folder(), f"{SAVED_EDITS_FILE_PREFIX}{os.getpid()}.xml")
+    return os.path.join(user_data_folder(), f"{SAVED_EDITS_FILE_PREFIX}{os.getpid()}.xml")
 
 
 def _orphaned_edit_files() -> list[str]:
     try:
         names = [
-            name for name in os.listdir(edits_folder()) if name.startswith(SAVED_EDITS_FILE_PREFIX) and name.endswith(".xml")
+            name for name in os.listdir(user_data_folder()) if name.startswith(SAVED_EDITS_FILE_PREFIX) and name.endswith(".xml")
         ]
     except OSError:
         return []
     pids = {name: name.removeprefix(SAVED_EDITS_FILE_PREFIX).removesuffix(".xml") for name in names}
     return [
-        os.path.join(edits_folder(), name) for name, pid in pids.items() if pid.isdigit() and not os.path.exists(f"/proc/{pid}")
+        os.path.join(user_data_folder(), name)
+        for name, pid in pids.items()
+        if pid.isdigit() and not os.path.exists(f"/proc/{pid}")
     ]
 
 

@@ -30,13 +30,13 @@ _NODE_STYLE = {"shape": "box", "style": "bold", "color": "#7ac142"}
 _PRIMITIVE_STYLE = {"shape": "box", "style": "rounded,filled", "fillcolor": "#e4e5e6", "color": "#b9b9b9"}
 _TEMPLATE_STYLE = {**_PRIMITIVE_STYLE, "style": "rounded,filled,dashed", "fillcolor": "#ffd457"}
 _FENCING_STYLE = {"style": "dashed"}
-_FRAME_STYLE = {**_FONT, "color": "#00aeef", "labelloc": "b", "labeljust": "r"}
+_GROUP_FRAME_STYLE = {**_FONT, "color": "#00aeef", "labelloc": "b", "labeljust": "r"}
 _CLONE_COLOURS = {"clone": "#ec008c", "master": "#f8981d", "bundle": "#00aeef"}
 _LOCATION_EDGE_STYLE = {"style": "dashed", "dir": "none"}
 _COLOCATION_EDGE_STYLE = {"style": "dotted", "dir": "none", "constraint": "false", "color": "#888888"}
 _TEMPLATE_EDGE_STYLE = {"style": "dotted", "dir": "back", "arrowtail": "open", "color": "#b9b9b9"}
 _LINE_BREAK = "\n"
-_MEMBER_TAGS = ("primitive", "group", "clone", "master")
+_CHILD_RESOURCE_TAGS = ("primitive", "group", "clone", "master")
 
 
 def render_image_file(dot_source: str, path: str, output_format: str) -> None:
@@ -128,11 +128,11 @@ def _draw_resource(configuration: Configuration, element: etree._Element, enclos
     if element.tag in ("primitive", "template"):
         yield from _draw_primitive(configuration, element, enclosing_tag)
     elif element.tag == "group":
-        members = [child for child in element if child.tag in _MEMBER_TAGS]
+        members = [child for child in element if child.tag in _CHILD_RESOURCE_TAGS]
         frame = {
             "label": f"{enclosing_tag}:{ident}" if enclosing_tag else ident,
-            **_FRAME_STYLE,
-            "color": _CLONE_COLOURS.get(enclosing_tag, _FRAME_STYLE["color"]),
+            **_GROUP_FRAME_STYLE,
+            "color": _CLONE_COLOURS.get(enclosing_tag, _GROUP_FRAME_STYLE["color"]),
         }
         yield f"subgraph {_quoted('cluster_' + ident)} {{"
         yield f"\tgraph [{_format_attributes(frame)}];"
@@ -142,7 +142,7 @@ def _draw_resource(configuration: Configuration, element: etree._Element, enclos
         yield "}"
     else:
         for child in element:
-            if child.tag in _MEMBER_TAGS:
+            if child.tag in _CHILD_RESOURCE_TAGS:
                 yield from _draw_resource(configuration, child, str(element.tag))
 
 

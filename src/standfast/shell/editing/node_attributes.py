@@ -108,7 +108,7 @@ class FailCounts(NodeAttributes):
             raise Refused(
                 error("shell.fail-count", f"{resource} does not have one fail count there", why, "crm status failcounts")
             )
-        sets.update_all(self._manager, self._attribute_location(node), found, str(value))
+        sets.update_attributes(self._manager, self._attribute_location(node), found, str(value))
         self._manager.send()
 
     def _fail_count_attributes(self, node: str, resource: str) -> list[sets.FoundAttribute]:

@@ -40,7 +40,7 @@ def move(session: CommandContext, words: Sequence[str], usage: str) -> bool:
     """Move a resource to a node, or away from its current node if none is named. Explain how to remove the constraint."""
     configuration = session.cluster.configuration()
     wish = _parse_arguments(session, configuration, words, usage)
-    left = constraints.move_source_nodes(session.cluster.promotion_by_active_node(wish.resource))
+    left = constraints.nodes_to_move_away_from(session.cluster.promotion_by_active_node(wish.resource))
     if not wish.node:
         return _ban_from_nodes(session, wish, left)
 
@@ -61,7 +61,9 @@ def ban(session: CommandContext, words: Sequence[str], usage: str) -> bool:
     return _ban_from_nodes(
         session,
         wish,
-        [wish.node] if wish.node else constraints.move_source_nodes(session.cluster.promotion_by_active_node(wish.resource)),
+        [wish.node]
+        if wish.node
+        else constraints.nodes_to_move_away_from(session.cluster.promotion_by_active_node(wish.resource)),
     )
 
 
@@ -70,7 +72,7 @@ def clear_move_constraints(session: CommandContext, words: Sequence[str], usage:
     if not 1 <= len(words) <= 2:
         raise usage_error(usage)
     configuration = session.cluster.configuration()
-    names = dict.fromkeys((move_target_id(configuration, words[0]), words[0]))
+    names = dict.fromkeys((resource_id_to_constrain(configuration, words[0]), words[0]))
     node = node_name(configuration, words[1]) if len(words) == 2 else ""
     gone: list[str] = []
 
@@ -87,7 +89,7 @@ def clear_move_constraints(session: CommandContext, words: Sequence[str], usage:
     return done
 
 
-def move_target_id(configuration: Configuration, name: str) -> str:
+def resource_id_to_constrain(configuration: Configuration, name: str) -> str:
     """Return the id that a constraint must name to move the resource `name`.
 
     That is the id of the enclosing clone or bundle if there is one, and otherwise the resource's own id. Raise Refused (exit
@@ -104,7 +106,7 @@ def _parse_arguments(session: CommandContext, configuration: Configuration, word
         raise usage_error(usage, "Expected a resource" if not words else "")
 
     typed, *rest = words
-    resource = move_target_id(configuration, typed)
+    resource = resource_id_to_constrain(configuration, typed)
     lifetime = rest.pop() if rest and is_lifetime(rest[-1]) and rest[-1] not in configuration.node_names() else ""
     if len(rest) > 1:
         raise usage_error(usage, f"{rest[1]!r} is not a lifetime such as PT5M")
@@ -150,7 +152,7 @@ def _ban_from_nodes(session: CommandContext, arguments: _MoveArguments, nodes: S
         raise Refused(error("shell.no-place", what, "", f"name a node: crm resource ban {quoted(arguments.typed)} NODE"))
     done = _write_constraints(session, MoveOrBanRequest(arguments.resource, off=nodes[0], until=arguments.until))
     if done and session.should_wait(follows=True):
-        role, found = _role_and_nodes(session, arguments.resource)
+        role, found = _current_role_and_nodes(session, arguments.resource)
         if found:  # Print where the resource runs now. If it runs nowhere, an error has already been printed.
             session.output.info(f"{arguments.resource} is {role} on {', '.join(found)}")
     return done
@@ -211,7 +213,7 @@ def _report_move_result(session: CommandContext, resource: str, node: str) -> bo
     """
     if not session.should_wait(follows=True):
         return True
-    role, nodes = _role_and_nodes(session, resource)
+    role, nodes = _current_role_and_nodes(session, resource)
     if node in nodes:
         session.output.info(f"{resource} is {role} on {node}")
         return True
@@ -220,7 +222,7 @@ def _report_move_result(session: CommandContext, resource: str, node: str) -> bo
     return False
 
 
-def _role_and_nodes(session: CommandContext, resource: str) -> tuple[str, list[str]]:
+def _current_role_and_nodes(session: CommandContext, resource: str) -> tuple[str, list[str]]:
     """Return the resource's role and nodes: its promoted instances if there are any, otherwise its running instances."""
     places = session.cluster.promotion_by_active_node(resource)
     promoted = [node for node, is_promoted in places.items() if is_promoted]

@@ -34,7 +34,7 @@ from standfast.host.secret_files import (
     SecretMissing,
     delete_secret,
     read_secret,
-    stored_versions,
+    stored_secret_versions,
     write_secret,
 )
 from standfast.shell.command_context import CommandContext
@@ -62,7 +62,7 @@ class ResourceSecrets:
             what = f"{name} of {owner} has another value in the configuration"
             remedy = f"crm resource secret {quoted(owner)} stash {quoted(name)}"
             raise Refused(error("secret.other-value", what, "", remedy), exit_code=EXIT_CONFIG)
-        self._store_and_distribute(owner, name, value)
+        self._store_secret_within_limits(owner, name, value)
         self._set_cib_value(owner, name, MARK)
 
     def stash(self, resource: str, name: str) -> None:
@@ -72,7 +72,7 @@ class ResourceSecrets:
             raise _not_found_error(f"{resource} has no {name} in the configuration")
         if present == MARK:
             raise Refused(error("secret.exists", f"{name} of {resource} is already a secret"), exit_code=EXIT_EXISTS)
-        self._store_and_distribute(resource, name, present)
+        self._store_secret_within_limits(resource, name, present)
         self._set_cib_value(resource, name, MARK)
 
     def unstash(self, resource: str, name: str) -> None:
@@ -110,10 +110,10 @@ class ResourceSecrets:
         """Copy all secrets of this host to the other online nodes. Return False if some node will not get them."""
         with self._convert_file_errors():
             values = {key: read_secret(self._folder, *key) for key in self._local_secrets()}
-        return not self._distribute(values)
+        return not self._store_secrets_on_all_nodes(values)
 
     def _local_secrets(self) -> list[SecretKey]:
-        return [key for key, version in stored_versions(self._folder).items() if not version.is_deleted]
+        return [key for key, version in stored_secret_versions(self._folder).items() if not version.is_deleted]
 
     def _value_in_cib(self, resource: str, name: str) -> str | None:
         """Return the parameter's value in the CIB, or None. Raise Refused (exit code 105) if the resource does not exist."""
@@ -131,7 +131,7 @@ class ResourceSecrets:
                 )
             )
 
-    def _store_and_distribute(self, resource: str, name: str, value: str) -> None:
+    def _store_secret_within_limits(self, resource: str, name: str, value: str) -> None:
         """Write a secret on this node and hand it to the other nodes. Raise Refused if it exceeds a limit."""
         key = SecretKey(resource, name)
         if len(value.encode(errors="surrogateescape")) > SECRET_BYTES_MAX:
@@ -140,9 +140,9 @@ class ResourceSecrets:
         if len({key, *self._local_secrets()}) > SECRETS_MAX:
             what = f"this node already has {SECRETS_MAX} secrets"
             raise Refused(error("secret.limit", what, "", "cibsecret delete RESOURCE PARAMETER"), exit_code=EXIT_CONFIG)
-        self._distribute({key: value})
+        self._store_secrets_on_all_nodes({key: value})
 
-    def _distribute(self, values: dict[SecretKey, str]) -> tuple[str, ...]:
+    def _store_secrets_on_all_nodes(self, values: dict[SecretKey, str]) -> tuple[str, ...]:
         """Store these secret values on all online nodes, replacing older ones. Return the nodes that did not receive them."""
         # Each secret has a version number, and the newest version wins.
         # Receive the other nodes' versions first, so that the value written here gets a higher number than all of them.

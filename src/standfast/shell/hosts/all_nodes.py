@@ -207,7 +207,7 @@ def _rolling_upgrade_reports(nodes: list[_NodeRelease], level: int) -> Iterator[
 
 def show_cluster_health(session: CommandContext) -> bool:
     """Print each health problem with its remedy. Return True if the cluster is healthy."""
-    wrong, reports = health_faults(session)
+    wrong, reports = run_health_checks(session)
     for finding in wrong:
         session.output.write(f"WRONG: {finding.what} ({finding.remedy})")
     session.output.print_reports(reports)
@@ -219,7 +219,7 @@ def show_cluster_health(session: CommandContext) -> bool:
     return True
 
 
-def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
+def run_health_checks(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
     """Run the checks of `crm cluster health`.
 
     Return the problems of the running cluster, and separately the errors and warnings about this host and the configuration.
@@ -230,7 +230,7 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
     from standfast.host.sbd_command import sbd_faults
     from standfast.host.sbd_host import is_watcher_running
     from standfast.shell.hosts.secret_checks import secret_findings
-    from standfast.shell.hosts.stored_file_checks import stored_file_findings
+    from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
     from standfast.shell.readiness_command import current_readiness_findings
 
     status = session.cluster.status()
@@ -243,7 +243,7 @@ def health_faults(session: CommandContext) -> tuple[list[Finding], tuple[Report,
     configuration = session.cluster.configuration()
     wrong += secret_findings(session, configuration.root)
     # List damaged files first, because they may be the cause of the other findings.
-    wrong[:0] = stored_file_findings(is_running=bool(engine))
+    wrong[:0] = diagnose_damaged_state_files(is_running=bool(engine))
     reports = (
         *local_link_problems(),
         *network_reports(configuration.root, _link_ports()),

@@ -32,7 +32,7 @@ from standfast.crm_language.configuration_check import split_brain_warning
 from standfast.host.sbd_host import is_watcher_running
 from standfast.joining.join_exchange import JoinClient
 from standfast.joining.join_messages import JoinPackage, JoinRequest
-from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, JoinToken, read_token
+from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, JoinToken, parse_token
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.hosts import node_services
@@ -228,10 +228,10 @@ def join_cluster(session: CommandContext, token_file: str, member: str = "", *, 
     The token is fetched from `member` over ssh if that is given. Otherwise it is read from `token_file`, standard input
     or a prompt.
     """
-    known = _interrupted_join_addresses()
+    known = _node_addresses_if_join_interrupted()
     if not known:
         refuse_if_already_in_a_cluster()
-    token = read_token(_fetch_token(member) if member else _read_token_text(token_file))
+    token = parse_token(_fetch_join_token_over_ssh(member) if member else _read_token_text(token_file))
     if known and not any(host in known for host, _ in token.addresses):
         refuse_if_already_in_a_cluster()
     if is_setup_unfinished():
@@ -270,7 +270,7 @@ def _warn_of_split_brain(session: CommandContext) -> None:
         session.output.say(risk)
 
 
-def _interrupted_join_addresses() -> list[str]:
+def _node_addresses_if_join_interrupted() -> list[str]:
     """Return the addresses of the cluster's nodes if `crm cluster join` was interrupted after the cluster accepted this host.
 
     In any other case, return an empty list.
@@ -298,7 +298,7 @@ def _read_token_text(file: str) -> str:
     return sys.stdin.read(TOKEN_BYTES_MAX)
 
 
-def _fetch_token(member: str) -> str:
+def _fetch_join_token_over_ssh(member: str) -> str:
     (done,) = run_command_on_nodes((member,), "", "crm -o json cluster invite")
     # Search for the token, because root's shell startup files on the other host may print text around it.
     token = re.search(rb'"token": ?"([^"]*)"', done.out)
@@ -421,7 +421,7 @@ def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bo
         _plan_removal(session, name)
     for name in dict.fromkeys(names):
         if name not in listed:
-            _forget_node(session, name)
+            _delete_node_from_cib(session, name)
     return all(_remove_node(session, name, is_agreed=is_agreed) for name in listed)
 
 
@@ -466,11 +466,11 @@ def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool
             return False
         _expel_node(node.id, name)
     replace_corosync_conf_on_members(session, after)
-    _forget_node(session, name)
+    _delete_node_from_cib(session, name)
     return True
 
 
-def _forget_node(session: CommandContext, name: str) -> None:
+def _delete_node_from_cib(session: CommandContext, name: str) -> None:
     session.cluster.call("node.forget", node=name)
     session.output.write(f"{name} is no longer a node of this cluster.")
     session.output.info(f"the disk of {name} still holds the cluster's key: crm cluster rotate-key begin creates a new one")

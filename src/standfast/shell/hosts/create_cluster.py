@@ -198,7 +198,7 @@ def _configure(session: CommandContext, vip: Interface | None, health_check: Fai
     Fencing is turned off: a new cluster has no fence device, and with fencing on it would start no resource.
     """
     from standfast.compat.sbd_times import options_by_pacemaker2_name
-    from standfast.host.host_interfaces import has_address
+    from standfast.host.host_interfaces import is_local_address
     from standfast.shell.editing.configure_session import EditState
 
     edit = EditState(session.cluster.configuration())
@@ -213,7 +213,7 @@ def _configure(session: CommandContext, vip: Interface | None, health_check: Fai
         return
     until_s = time.monotonic() + FAILOVER_IP_TIMEOUT_S
     while time.monotonic() < until_s:
-        if has_address(str(vip.ip)):
+        if is_local_address(str(vip.ip)):
             session.output.write(f"{vip.ip} is served here.")
             return
         time.sleep(0.05)

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from standfast.shell.running_cluster import RunningCluster
 
 
-UDP_PORT = 5405
+DEFAULT_CLUSTER_UDP_PORT = 5405
 MIN_PREFIX_LENGTH = 8
 """The shortest network prefix that `crm openstack` accepts without --force.
 
@@ -56,7 +56,7 @@ class CloudRequestSender(Protocol):
 
 
 def read_desired_state(cluster: RunningCluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
-    """Return what the running cluster needs to be set up in the OpenStack cloud, and the cluster's CIB.
+    """Return what the running cluster needs to be set up in the OpenStackNodeMachine cloud, and the cluster's CIB.
 
     If no cluster is running, return what the named `nodes` need, and None as the CIB. Raise Refused if no nodes or no cloud
     are named.
@@ -137,9 +137,9 @@ def check_subnet_overlap(
 ) -> list[Report]:
     """Return a warning for each network in `items` that overlaps the cluster nodes' own subnet.
 
-    If OpenStack allowed a node to use such a network, the node could spoof the addresses of other machines in its subnet.
-    Raise Refused if the network even contains a cluster node. Nothing is checked if `is_forced` is set, or if all items are
-    single addresses.
+    If OpenStackNodeMachine allowed a node to use such a network, the node could spoof the addresses of other machines in its
+    subnet. Raise Refused if the network even contains a cluster node. Nothing is checked if `is_forced` is set, or if all
+    items are single addresses.
     """
     if is_forced or all(is_single_address(item.address) for item in items):
         return []
@@ -213,7 +213,7 @@ def is_address_in(address: str, addresses: Sequence[str]) -> bool:
         return False
 
 
-def rule_creation_report(request: HttpRequest, reply: Reply) -> Report:
+def security_rule_creation_report(request: HttpRequest, reply: Reply) -> Report:
     """Return a report on the outcome of a request to create a security group rule."""
     rule = (request.body or {}).get("security_group_rule", {})
     what = f"UDP port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
@@ -228,7 +228,7 @@ def rule_creation_report(request: HttpRequest, reply: Reply) -> Report:
 
 
 def open_cloud_worker(cloud: str) -> CloudWorker:
-    """Return a client that sends requests to the named OpenStack cloud. Tests replace this function."""
+    """Return a client that sends requests to the named OpenStackNodeMachine cloud. Tests replace this function."""
     return CloudWorker(cloud)
 
 
@@ -258,7 +258,7 @@ def _udp_ports() -> tuple[int, ...]:
     """Return the UDP ports that the cluster's nodes use, according to corosync.conf or Corosync's default."""
     config = _local_cluster_config()
     if config is None:
-        return (UDP_PORT,)
+        return (DEFAULT_CLUSTER_UDP_PORT,)
     links = {link for node in config.nodelist for link, _ in node.addresses} or {0}
     return tuple(sorted({config.port(link) for link in links}))
 

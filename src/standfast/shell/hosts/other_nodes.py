@@ -27,7 +27,7 @@ COMMAND_TIMEOUT_S = 600
 PARALLEL_NODES_MAX = 16
 _SSH_COMMAND = ("ssh", "-o", "BatchMode=yes", "-o", f"ConnectTimeout={SSH_CONNECT_TIMEOUT_S}")
 
-_SHOWN_REPORT_CODES = ("config.reloaded", "config.restart-needed", "config.not-written")
+_CONFIG_CHANGE_CODES_TO_PRINT = ("config.reloaded", "config.restart-needed", "config.not-written")
 
 
 class NodeResult(NamedTuple):
@@ -55,7 +55,7 @@ def run_command_on_nodes(nodes: Sequence[str], local_node: str, command: str, ty
     """Run a shell command on all `nodes` in parallel, over ssh except on this host. `typed` is the command's standard input."""
     return _run_on_nodes_in_parallel(
         nodes,
-        lambda node: _run_for_node(
+        lambda node: _run_process_for_node(
             node, ("sh", "-c", command) if node == local_node else (*_SSH_COMMAND, "--", node, command), typed
         ),
     )
@@ -64,7 +64,7 @@ def run_command_on_nodes(nodes: Sequence[str], local_node: str, command: str, ty
 def copy_file_to_nodes(nodes: Sequence[str], path: str) -> list[NodeResult]:
     """Copy a local file to the same path on each of the nodes."""
     return _run_on_nodes_in_parallel(
-        nodes, lambda node: _run_for_node(node, ("scp", "-p", "-q", *_SSH_COMMAND[1:], "--", path, f"{node}:{path}"))
+        nodes, lambda node: _run_process_for_node(node, ("scp", "-p", "-q", *_SSH_COMMAND[1:], "--", path, f"{node}:{path}"))
     )
 
 
@@ -73,7 +73,7 @@ def _run_on_nodes_in_parallel(nodes: Sequence[str], run_on_node: Callable[[str],
         return list(pool.map(run_on_node, nodes))
 
 
-def _run_for_node(node: str, argv: Sequence[str], stdin: bytes = b"") -> NodeResult:
+def _run_process_for_node(node: str, argv: Sequence[str], stdin: bytes = b"") -> NodeResult:
     try:
         done = subprocess.run(argv, check=False, capture_output=True, input=stdin, timeout=COMMAND_TIMEOUT_S)
     except FileNotFoundError:
@@ -137,7 +137,7 @@ def replace_corosync_conf_on_members(session: CommandContext, text: str, confirm
     with Connection("engine") as engine:
         answer = engine.call("engine.change", text=text, confirm_s=confirm_s)
     for fields in answer.get("reports", ()):
-        if fields["code"] in _SHOWN_REPORT_CODES:
+        if fields["code"] in _CONFIG_CHANGE_CODES_TO_PRINT:
             severity = Severity(fields["severity"])
             session.output.say(Report(fields["code"], severity, fields["what"], fields["why"], fields["remedy"]))
     if confirm_s:

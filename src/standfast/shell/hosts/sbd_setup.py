@@ -42,7 +42,7 @@ from standfast.compat.sbd_times import (
     watchdog_fencing_errors,
     watchdog_timeout_s,
 )
-from standfast.config.service_defaults import SBD_DISKS_MAX, read_environment, set_variable
+from standfast.config.service_defaults import SBD_DISKS_MAX, parse_environment_file, set_variable
 from standfast.crm_language import configuration_edit
 from standfast.crm_language.configuration import Configuration
 from standfast.host import sbd_command
@@ -141,7 +141,7 @@ def set_up_sbd_with_disks(session: CommandContext, disks: Sequence[str], watchdo
     `watchdog` is the path of a watchdog device, the name of a kernel module, or "" to keep the current watchdog.
     """
     check_disks(disks)
-    if not prepare_disks(session, disks, is_agreed=is_agreed):
+    if not write_missing_sbd_headers(session, disks, is_agreed=is_agreed):
         return False
     _start_watchers(session, disks, watchdog)
     header, _ = sbd_command.read_header(disks[0])
@@ -192,10 +192,10 @@ def _start_watchers(session: CommandContext, disks: Sequence[str], watchdog: str
     lost = [done.node for done in run_on_hosts(hosts, "true") if done.code]
     hosts = ClusterHostNames(tuple(name for name in hosts.names if name not in lost), hosts.local)
     if lost:
-        _report_unreachable(session, lost, disks)
+        _report_unreachable_hosts(session, lost, disks)
     values = {"SBD_DEVICE": ";".join(disks), **({"SBD_WATCHDOG_DEV": watchdog} if watchdog.startswith("/") else {})}
     driver = watchdog if watchdog and not watchdog.startswith("/") else SOFTWARE_WATCHDOG
-    check_watchdog(hosts, watchdog)
+    require_watchdog_on_all_hosts(hosts, watchdog)
     now = read_settings()
     is_other = now.devices != tuple(disks) or (watchdog.startswith("/") and now.watchdog_device != watchdog)
     if is_sbd_change_unfinished() or (is_watcher_running() and is_other):
@@ -207,7 +207,7 @@ def _start_watchers(session: CommandContext, disks: Sequence[str], watchdog: str
     session.output.write(f"sbd runs with the cluster on {', '.join(hosts.names)}.")
 
 
-def _report_unreachable(session: CommandContext, names: Sequence[str], disks: Sequence[str]) -> None:
+def _report_unreachable_hosts(session: CommandContext, names: Sequence[str], disks: Sequence[str]) -> None:
     """Tell the user about each host that ssh cannot reach, and whether SBD is already set up on that host.
 
     A host counts as set up if it has a mailbox on all `disks`. For diskless SBD, the CIB must show its watchdog.
@@ -287,14 +287,14 @@ def check_disks(disks: Sequence[str]) -> None:
         raise Refused(error("sbd.disks", f"{' and '.join(disks)} are not different disks", "", "ls -l /dev/disk/by-id"))
 
 
-def check_watchdog(hosts: ClusterHostNames, watchdog: str) -> None:
+def require_watchdog_on_all_hosts(hosts: ClusterHostNames, watchdog: str) -> None:
     """Raise Refused if any host lacks the watchdog device. Neither SBD nor the cluster manager could start on such a host."""
     if watchdog.startswith("/") and watchdog not in SOFTDOG_DEVICES:
         found = run_on_hosts(hosts, f"[ -e {shlex.quote(watchdog)} ] || {{ echo 'it is not there' >&2; exit 1; }}")
         raise_if_any_host_failed(found, f"{watchdog} cannot be the watchdog of all hosts")
 
 
-def prepare_disks(session: CommandContext, disks: Sequence[str], *, is_agreed: bool) -> bool:
+def write_missing_sbd_headers(session: CommandContext, disks: Sequence[str], *, is_agreed: bool) -> bool:
     """Write an SBD header, with the same timeouts, to each disk that has none. Return False if the user declines."""
     times: Mapping[str, int] = DEFAULT_DISK_TIMEOUTS
     bare = []
@@ -373,7 +373,7 @@ def update_settings_files(
     for done in found:
         path, _, before = done.out.decode(errors="surrogateescape").partition("\n")
         after = before
-        for name, value in compute_new_values(read_environment(before)).items():
+        for name, value in compute_new_values(parse_environment_file(before)).items():
             after = set_variable(after, name, value)
         host = ClusterHostNames((done.node,), hosts.local)
         undo.callback(run_on_hosts, host, f"printf %s {shlex.quote(before)} >{path}")

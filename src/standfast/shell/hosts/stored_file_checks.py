@@ -23,7 +23,9 @@ SCHEDULER_INPUTS_TRIED_MAX = 20
 """How many of the newest saved scheduler inputs are searched for an intact copy of a lost configuration."""
 
 
-def stored_file_findings(*, is_running: bool, folder: Path = Path(STATE_DIR), is_alone: bool | None = None) -> list[Finding]:
+def diagnose_damaged_state_files(
+    *, is_running: bool, folder: Path = Path(STATE_DIR), is_alone: bool | None = None
+) -> list[Finding]:
     """Return a finding for each damaged file in the node's state directory, `folder`. Skip files that this user cannot read.
 
     Each finding suggests the same shell commands, which repair all the files and start the node.
@@ -32,7 +34,7 @@ def stored_file_findings(*, is_running: bool, folder: Path = Path(STATE_DIR), is
     journal = folder / JOURNAL_FILE
     view_numbers = folder / VIEW_SEQUENCE_FILE
     damaged = [folder / name for name in READERS if _is_damaged(folder, name)]
-    is_lost = not is_running and _is_empty(journal)
+    is_lost = not is_running and _is_missing_or_empty(journal)
     if not damaged and not is_lost:
         return []
     is_alone = _has_no_peers() if is_alone is None else is_alone
@@ -64,9 +66,9 @@ def stored_file_findings(*, is_running: bool, folder: Path = Path(STATE_DIR), is
     ]
 
 
-def refuse_damaged_files() -> None:
+def refuse_if_state_files_are_damaged() -> None:
     """Raise Refused if a damaged file would make the daemons exit at once."""
-    found = [finding for finding in stored_file_findings(is_running=False) if finding.code == "state.damaged"]
+    found = [finding for finding in diagnose_damaged_state_files(is_running=False) if finding.code == "state.damaged"]
     if found:
         raise Refused(*(error("state.damaged", each.headline, each.why, "crm doctor shows the repair") for each in found))
 
@@ -80,7 +82,7 @@ def _is_damaged(folder: Path, name: str) -> bool:
         return False
 
 
-def _is_empty(path: Path) -> bool:
+def _is_missing_or_empty(path: Path) -> bool:
     try:
         return path.stat().st_size == 0
     except OSError as fault:

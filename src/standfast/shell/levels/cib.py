@@ -23,8 +23,8 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.command_table import Arity, CommandCall, Level, command, exactly_one, one_or_more, split_flags, usage_error
 from standfast.shell.running_cluster import CALL_TIMEOUT_S, connect_ignoring_shadow_cib
 from standfast.shell.shell_output import unreadable_file_error
+from standfast.shell.simulated_status import INJECTION_FIELD_BY_NODE_STATE, INJECTION_FIELD_BY_TICKET_COMMAND
 from standfast.shell.simulated_status import LIVE as LIVE_STATUS
-from standfast.shell.simulated_status import NODE_STATES, TICKET_VERBS
 
 LIVE_CIB_NAME = "live"
 _NEW_USAGE = "new [NAME] [empty] [force] [withstatus]"
@@ -109,14 +109,14 @@ class CibLevel(Level):
         from standfast.compat.cib_text import patch_text
 
         with closing(connect_ignoring_shadow_cib(CALL_TIMEOUT_S)) as cluster:
-            changes = shadow_cibs.difference(self._selected_shadow_cib_name(()), cluster)
+            changes = shadow_cibs.difference(self._given_or_current_shadow_name(()), cluster)
         self.output.write(patch_text(etree.fromstring(changes.encode())) if changes else "")
         return True
 
     @command("commit [NAME]", "apply a draft to the cluster", completes=("draft",))
     def do_commit(self, call: CommandCall) -> bool:
         """Apply a shadow CIB to the live cluster. The shadow CIB is not deleted."""
-        name = self._selected_shadow_cib_name(call.words)
+        name = self._given_or_current_shadow_name(call.words)
         with closing(connect_ignoring_shadow_cib(CALL_TIMEOUT_S)) as cluster:
             shadow_cibs.commit(name, cluster, "crm")
         self.output.info(f"committed '{name}' shadow CIB to the cluster")
@@ -165,7 +165,7 @@ class CibLevel(Level):
         self.output.info(f"{path} imported to the shadow CIB {name}, which is in use now")
         return True
 
-    def _selected_shadow_cib_name(self, words: tuple[str, ...]) -> str:
+    def _given_or_current_shadow_name(self, words: tuple[str, ...]) -> str:
         name = words[0] if len(words) == 1 else _current_shadow_cib_name()
         if len(words) > 1 or not name:
             raise Refused(error("shell.no-draft", "no draft is in use", "", "crm cib list, then crm cib use NAME"))
@@ -252,8 +252,8 @@ class CibStatusLevel(Level):
     def do_node(self, call: CommandCall) -> bool:
         """Simulate a node state: `online`, `offline` (a clean shutdown) or `unclean` (lost without warning)."""
         match call.words:
-            case (node, state) if state in NODE_STATES:
-                return self._inject_events(f"node {node} {state}", **{NODE_STATES[state]: (node,)})
+            case (node, state) if state in INJECTION_FIELD_BY_NODE_STATE:
+                return self._inject_events(f"node {node} {state}", **{INJECTION_FIELD_BY_NODE_STATE[state]: (node,)})
         raise usage_error("node NODE online|offline|unclean")
 
     @command(
@@ -285,8 +285,8 @@ class CibStatusLevel(Level):
     )
     def do_ticket(self, call: CommandCall) -> bool:
         match call.words:
-            case (ticket, verb) if verb in TICKET_VERBS:
-                return self._inject_events(f"ticket {ticket} {verb}", **{TICKET_VERBS[verb]: (ticket,)})
+            case (ticket, verb) if verb in INJECTION_FIELD_BY_TICKET_COMMAND:
+                return self._inject_events(f"ticket {ticket} {verb}", **{INJECTION_FIELD_BY_TICKET_COMMAND[verb]: (ticket,)})
         raise usage_error("ticket TICKET grant|revoke|activate|standby")
 
     def _inject_events(self, change: str, **events: object) -> bool:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 STARTUP_WAIT_S_MAX = 86_400
 REKEY_PROPAGATION_TIMEOUT_S = 3.0
-DISKLESS_NODES_MIN = 3
+DISKLESS_SBD_NODES_MIN = 3
 """The fewest nodes with which diskless SBD works. A majority must remain after one node is lost."""
 _JOIN_USAGE = "join [--replace] [FILE]\njoin [--replace] -c MEMBER"
 _ACTIONS_WITHOUT_SYSTEMD = {"start": node_services.start_background_node, "stop": node_services.stop_background_node}
@@ -211,7 +211,7 @@ class ClusterLevel(Level):
         sbd, is_agreed = wanted.sbd, wanted.is_agreed or self.is_forced
         if sbd.is_alone:
             return self._set_up_sbd(sbd, is_agreed=is_agreed)
-        if sbd.is_diskless and len(wanted.nodes) < DISKLESS_NODES_MIN - 1:
+        if sbd.is_diskless and len(wanted.nodes) < DISKLESS_SBD_NODES_MIN - 1:
             what = "fencing by watchdogs alone needs at least three nodes"
             raise Refused(error("cluster.one-node", what, "", "crm cluster init; join the others; then crm cluster init sbd -S"))
         if sbd.disks:
@@ -414,9 +414,9 @@ class ClusterLevel(Level):
 
     def _control_systemd_units(self, verb: str, units: tuple[str, ...]) -> bool:
         if verb == "start":
-            from standfast.shell.hosts.stored_file_checks import refuse_damaged_files
+            from standfast.shell.hosts.stored_file_checks import refuse_if_state_files_are_damaged
 
-            refuse_damaged_files()
+            refuse_if_state_files_are_damaged()
         if not node_services.has_systemd() and verb in _ACTIONS_WITHOUT_SYSTEMD:
             _ACTIONS_WITHOUT_SYSTEMD[verb]()
             return True

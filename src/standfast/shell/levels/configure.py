@@ -28,7 +28,7 @@ from standfast.crm_language.statement_parser import KEYWORDS, Definition, canoni
 from standfast.shell.agent_lookup import most_similar_agent_type, providers
 from standfast.shell.command_files import read_commands
 from standfast.shell.command_table import (
-    SHORT_FORMS,
+    LEGACY_ABBREVIATIONS,
     Arity,
     Command,
     CommandCall,
@@ -44,15 +44,15 @@ from standfast.shell.editing.configuration_files import (
     definitions_of_file,
     definitions_of_xml,
     object_json,
+    print_configuration,
     run_editor,
     run_filter,
     upgrade_cib_schema,
-    write_configuration,
 )
 from standfast.shell.editing.configure_session import (
     EditState,
     modgroup_definition,
-    offer_saved_edits,
+    offer_to_restore_saved_edits,
     save_edits_for_recovery,
     set_value_at_path,
 )
@@ -95,7 +95,7 @@ class ConfigureLevel(Level):
         """
         if not self.output.is_interactive or self.session.is_one_line:
             return None
-        return offer_saved_edits(self.output)
+        return offer_to_restore_saved_edits(self.output)
 
     def on_enter(self) -> bool:
         """Offer to restore the unsaved edits of an earlier session when the user enters `configure`.
@@ -113,7 +113,7 @@ class ConfigureLevel(Level):
         if canonical_keyword(word):
             return self.table["define"], None
 
-        released = SHORT_FORMS[self.name].get(lowered, "")
+        released = LEGACY_ABBREVIATIONS[self.name].get(lowered, "")
         if released in KEYWORDS:
             return self.table["define"], Report("shell.short", Severity.INFO, f'"{word}" is accepted as "{released}"')
         try:
@@ -176,7 +176,7 @@ class ConfigureLevel(Level):
             all(word in known for word in words) or (len(words) == 1 and bool(OPTION_NAME_PATTERN.fullmatch(words[0])))
         )
 
-    def _configured_option(self, keyword: str, name: str) -> str | None:
+    def _configured_option_value(self, keyword: str, name: str) -> str | None:
         """Return the value of a cluster property or a resource or operation default, or None if it is not set.
 
         The option is also looked up under its alternative names. If several sets define it, the one with the default id (such
@@ -192,7 +192,7 @@ class ConfigureLevel(Level):
 
     def _show_option(self, keyword: str, name: str) -> bool:
         """Print an option's value, or its default if it is not set. Raise Refused if it has neither."""
-        value = self._configured_option(keyword, name)
+        value = self._configured_option_value(keyword, name)
         if value is not None:
             self.output.write(value)
             return True
@@ -268,7 +268,7 @@ class ConfigureLevel(Level):
         elif is_xml:
             self.output.write(configuration_text.format_as_xml(self.edit.now, objects if chosen else None, hidden))
         else:
-            write_configuration(self.output, self.edit.now, objects, hidden, is_whole=not chosen)
+            print_configuration(self.output, self.edit.now, objects, hidden, is_whole=not chosen)
         return True
 
     @command("save [xml] [ID...] FILE", "write the configuration to a file", completes=("file",), takes=one_or_more("a file"))
@@ -291,7 +291,11 @@ class ConfigureLevel(Level):
         from standfast.shell.editing.configuration_faults import faults
         from standfast.shell.simulate_command import schema_and_scheduler_problems
 
-        reports = (*self.edit.add_deferred(), *faults(self.edit.now), *schema_and_scheduler_problems(self.session, self.edit.now))
+        reports = (
+            *self.edit.apply_deferred_definitions(),
+            *faults(self.edit.now),
+            *schema_and_scheduler_problems(self.session, self.edit.now),
+        )
         self.output.print_reports(reports)
         return not any(report.severity is Severity.ERROR for report in reports)
 
@@ -324,7 +328,7 @@ class ConfigureLevel(Level):
         if len(names) == len(call.words):
             return all(self._show_option("property", name) for name in names)
         for name in names:
-            value = self._configured_option("property", name)
+            value = self._configured_option_value("property", name)
             if value is None:
                 value = PROPERTIES[name].default if name in PROPERTIES else ""
             self.output.write("true" if is_true(value) else "false")
@@ -485,10 +489,10 @@ class ConfigureLevel(Level):
         is_forced = "force" in call.words or self.is_forced
         self._plan_was_declined = False
         if "--plan" in call.words:
-            from standfast.shell.why_and_what_if import predict_configuration_change, warn_if_failures_worsen
+            from standfast.shell.why_and_what_if import predict_configuration_change, warn_if_change_reduces_fault_tolerance
 
             predict_configuration_change(self.session, self.edit.now.configuration, "When this is committed:")
-            warn_if_failures_worsen(self.session, self.edit.now.configuration)
+            warn_if_change_reduces_fault_tolerance(self.session, self.edit.now.configuration)
             if not (is_forced or self.output.ask("Do you want to commit")):
                 self.output.info("nothing was committed")
                 self._plan_was_declined = True
@@ -549,7 +553,7 @@ class ConfigureLevel(Level):
     def _commit(self, *, is_forced: bool, was_planned: bool = False) -> bool:
         edit = self.edit
         output = self.output
-        missing = edit.add_deferred()
+        missing = edit.apply_deferred_definitions()
         reports = (*missing, *self.check_changes())
         output.print_reports(reports, "configure")
         has_errors = any(report.severity is Severity.ERROR for report in reports)
@@ -575,9 +579,9 @@ class ConfigureLevel(Level):
         found = problems_after_change(self.edit.base, self.edit.now, self.edit.changed_ids)
         if any(report.severity is Severity.ERROR for report in found):
             return found
-        from standfast.shell.simulate_command import newly_ignored_resource_errors
+        from standfast.shell.simulate_command import new_errors_that_disable_resources
 
-        return (*found, *newly_ignored_resource_errors(self.session, self.edit.base, self.edit.now, self.edit.changed_ids))
+        return (*found, *new_errors_that_disable_resources(self.session, self.edit.base, self.edit.now, self.edit.changed_ids))
 
     def _running_resources(self, names: Sequence[str]) -> frozenset[str]:
         return commit_checks.resources_stopped_by_deletion(self.session, self.edit, names)

@@ -196,7 +196,7 @@ class ConflictsLevel(Level):
         """Accept the current value for a change that was overruled after a network split, and delete the conflict's record."""
         cib = self.cluster.cib()
         return self._apply_cib_operations(
-            (merge_conflicts.delete_conflict_operation(cib, _selected_conflict(cib, call.words, "keep ID").id),)
+            (merge_conflicts.operation_to_delete_conflict(cib, _selected_conflict(cib, call.words, "keep ID").id),)
         )
 
     def on_enter(self) -> bool:
@@ -350,7 +350,7 @@ class TemplateLevel(Level):
         Warn about all other steps, which the user must do by hand. Raise Refused if the form is invalid.
         """
         text = read_commands(_form_path(name), self.output)
-        if cluster_script.GENERATE_MARKER in text:
+        if cluster_script.TEMPLATE_BODY_MARKER in text:
             return (ScriptStep("cib", cluster_script.expand_template_form(text, name)),)
         found = [
             step for script, given in _parse_parameter_form(text, name, self.files) for step in expand_script_steps(script, given)

@@ -16,14 +16,20 @@ from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, error
 from standfast.base.unknown_names import NODE, RESOURCE, did_you_mean
 from standfast.client.history_source import HistoryExcerpt, read_history_excerpt
-from standfast.history.failover_list import Failover, downtime_of_addresses, entries_around, failovers, find_by_number_or_id
+from standfast.history.failover_list import (
+    Failover,
+    downtime_of_addresses,
+    entries_around_failover,
+    failovers,
+    find_by_number_or_id,
+)
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import (
+    availability_table_text,
     describe_entry,
-    downtime_text,
     events_text,
-    failover_text,
-    failovers_text,
+    failover_details_text,
+    failover_table_text,
     without_duplicates,
 )
 from standfast.shell import past_decisions
@@ -66,7 +72,7 @@ class HistoryLevel(Level):
         """Print the latest events, or all since TIME. Examples of TIME: yesterday, monday, 3 days, 20m, 03:12,
         2026-11-22T03:12.
         """
-        since_us, is_json = self._parse_options_without_arguments(call, "events")
+        since_us, is_json = self._parse_options_and_reject_arguments(call, "events")
         self._print_events(
             self._read_history_entries(is_json=is_json), since_us, is_json=is_json, last=0 if since_us else EVENTS_SHOWN
         )
@@ -94,14 +100,14 @@ class HistoryLevel(Level):
     @command("failovers [--since TIME] [-o json]", "table of failovers: when, what, cause, seconds not served, from, to")
     def do_failovers(self, call: CommandCall) -> bool:
         """List failovers and their outage times, as measured by the node that took over. `show NR` explains a measurement."""
-        since_us, is_json = self._parse_options_without_arguments(call, "failovers")
+        since_us, is_json = self._parse_options_and_reject_arguments(call, "failovers")
         found = [
             failover for failover in failovers(self._read_history_entries(is_json=is_json)) if failover.entry.at_us >= since_us
         ]
         if is_json:
             self.session.write_json([failover.as_json() for failover in found])
         elif found:
-            self.output.write(failovers_text(found, self._time_formatter()))
+            self.output.write(failover_table_text(found, self._time_formatter()))
         else:
             self.output.info("no failover is recorded" + (" since then" if since_us else ""))
         return True
@@ -126,11 +132,11 @@ class HistoryLevel(Level):
             raise usage_error(self.table["show"].usage)
         entries = self._read_history_entries(is_json=is_json)
         chosen = _selected_failover(entries, words)
-        around = without_duplicates(entries_around(entries, chosen))
+        around = without_duplicates(entries_around_failover(entries, chosen))
         if is_json:
-            self.session.write_json({**chosen.as_json(), "timeline": [_as_json(entry) for entry in around]})
+            self.session.write_json({**chosen.as_json(), "timeline": [_entry_as_json(entry) for entry in around]})
         else:
-            self.output.write(failover_text(chosen, around, self._time_formatter()))
+            self.output.write(failover_details_text(chosen, around, self._time_formatter()))
         return True
 
     @command(
@@ -310,7 +316,7 @@ class HistoryLevel(Level):
     def do_slo(self, call: CommandCall) -> bool:
         """Print the downtime of each address: over the whole history, since TIME, or with --month in the current month."""
         month = "--month" in call.words
-        since_us, is_json = self._parse_options_without_arguments(
+        since_us, is_json = self._parse_options_and_reject_arguments(
             CommandCall(call.name, tuple(w for w in call.words if w != "--month")), "slo"
         )
         now = datetime.fromtimestamp(self.session.now_s()).astimezone()
@@ -320,7 +326,7 @@ class HistoryLevel(Level):
         if is_json:
             self.session.write_json([item.as_json() for item in found])
         else:
-            self.output.write(downtime_text(found))
+            self.output.write(availability_table_text(found))
         return True
 
     def find(self, word: str) -> tuple[Command, Report | None]:
@@ -357,7 +363,7 @@ class HistoryLevel(Level):
         since_us = parse_time(" ".join(since[1:]), int(self.session.now_s())) * US_PER_S if since else self._from_us
         return left, since_us, form == "json" or self.session.options.wants_json
 
-    def _parse_options_without_arguments(self, call: CommandCall, verb: str) -> tuple[int, bool]:
+    def _parse_options_and_reject_arguments(self, call: CommandCall, verb: str) -> tuple[int, bool]:
         words, since_us, is_json = self._parse_common_options(call, verb)
         if words:
             raise usage_error(self.table[verb].usage)
@@ -404,7 +410,7 @@ class HistoryLevel(Level):
 
     def _print_events(self, entries: Sequence[Entry], since_us: int, *, is_json: bool, last: int = 0) -> bool:
         if is_json:
-            self.session.write_json([_as_json(entry) for entry in entries if entry.at_us >= since_us][-last:])
+            self.session.write_json([_entry_as_json(entry) for entry in entries if entry.at_us >= since_us][-last:])
             return True
         told = [entry for entry in without_duplicates(entries) if entry.at_us >= since_us][-last:]
         if told:
@@ -434,7 +440,7 @@ def _incompleteness_notice(record: HistoryExcerpt) -> str:
     return ""
 
 
-def _as_json(entry: Entry) -> dict[str, Any]:
+def _entry_as_json(entry: Entry) -> dict[str, Any]:
     return {**entry.as_json(), "text": describe_entry(entry)}
 
 

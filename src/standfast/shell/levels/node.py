@@ -18,7 +18,7 @@ from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.why_and_what_if import confirm_node_is_off
 
 LIFETIMES = ("reboot", "forever")
-_SET_USAGE = "{0} NODE set NAME VALUE\n{0} NODE delete NAME\n{0} NODE show NAME"
+_ATTRIBUTE_USAGE_TEMPLATE = "{0} NODE set NAME VALUE\n{0} NODE delete NAME\n{0} NODE show NAME"
 
 
 class NodeLevel(Level):
@@ -133,15 +133,25 @@ class NodeLevel(Level):
             self.output.write(server or name)
         return True
 
-    @command(_SET_USAGE.format("attribute"), "set, delete or show a permanent attribute", completes=("node", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_USAGE_TEMPLATE.format("attribute"),
+        "set, delete or show a permanent attribute",
+        completes=("node", "attribute_verb"),
+    )
     def do_attribute(self, call: CommandCall) -> bool:
         return self._run_attribute_command(call, NodeAttributes(self.cluster, "nodes"), "nodes")
 
-    @command(_SET_USAGE.format("utilization"), "set, delete or show a capacity", completes=("node", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_USAGE_TEMPLATE.format("utilization"), "set, delete or show a capacity", completes=("node", "attribute_verb")
+    )
     def do_utilization(self, call: CommandCall) -> bool:
         return self._run_attribute_command(call, NodeAttributes(self.cluster, "nodes", is_utilization=True), "utilization")
 
-    @command(_SET_USAGE.format("status-attr"), "set, delete or show a transient attribute", completes=("node", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_USAGE_TEMPLATE.format("status-attr"),
+        "set, delete or show a transient attribute",
+        completes=("node", "attribute_verb"),
+    )
     def do_status_attr(self, call: CommandCall) -> bool:
         """Set, delete or show a transient node attribute, which is cleared when the node leaves the cluster."""
         return self._run_attribute_command(call, NodeAttributes(self.cluster, "status"), "status")
@@ -149,7 +159,7 @@ class NodeLevel(Level):
     def _run_attribute_command(self, call: CommandCall, attributes: NodeAttributes, scope: str) -> bool:
         words = call.words
         if len(words) < 3 or words[1] not in ("set", "delete", "show") or (words[1] == "set") != (len(words) == 4):
-            raise usage_error(_SET_USAGE.format(call.name).replace("\n", " | "))
+            raise usage_error(_ATTRIBUTE_USAGE_TEMPLATE.format(call.name).replace("\n", " | "))
         given, verb, key = words[:3]
         name = node_name(self.cluster.configuration(), given)
         if verb == "show":

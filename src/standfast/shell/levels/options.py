@@ -38,7 +38,7 @@ class OptionsLevel(Level):
         """Set and save a preference, as in `set wait yes` or crmsh's longer form `set core.wait yes`."""
         section, _, key = call.words[0].partition(".")
         if key in CRMSH_ONLY_SETTINGS.get(section, ()):
-            Preferences().save_raw(section, key, call.words[1])
+            Preferences().save_without_validation(section, key, call.words[1])
             self.output.info(f"{call.words[0]} is kept for crmsh; this shell does nothing with it")
             return True
         name, value = _preference_name(call.words[0]), call.words[1]

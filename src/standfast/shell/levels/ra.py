@@ -9,7 +9,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from standfast.shell import agent_lookup
-from standfast.shell.agent_lookup import parameter_line, providers, require_metadata
+from standfast.shell.agent_lookup import format_parameter_help_line, providers, require_metadata
 from standfast.shell.command_table import Arity, CommandCall, Level, command, split_output_option, usage_error
 
 if TYPE_CHECKING:
@@ -53,12 +53,12 @@ class RaLevel(Level):
     @command("info [CLASS:[PROVIDER:]]TYPE", "show an agent's description and parameters", "meta", completes=("agent",))
     def do_info(self, call: CommandCall) -> bool:
         """Print an agent's description, its parameters with their defaults, and its operations with their advised timeouts."""
-        from standfast.crm_language.parse_objects import split_agent
+        from standfast.crm_language.parse_objects import split_agent_spec
 
         words, form = split_output_option(call.words)
         if len(words) != 1:
             raise usage_error("info [CLASS:[PROVIDER:]]TYPE")
-        parts = split_agent(words[0], providers)
+        parts = split_agent_spec(words[0], providers)
         if not any(parts):
             raise usage_error("info [CLASS:[PROVIDER:]]TYPE", f"{words[0]!r} is not the name of an agent")
         metadata = require_metadata(*parts)
@@ -66,7 +66,7 @@ class RaLevel(Level):
         if form == "json" or self.session.options.wants_json:
             self.session.write_json({"agent": name, **asdict(metadata)})
         else:
-            self.output.write("\n".join(_info_lines(name, metadata)))
+            self.output.write("\n".join(_agent_description_lines(name, metadata)))
         return True
 
     @command(
@@ -75,25 +75,25 @@ class RaLevel(Level):
         completes=("agent",),
     )
     def do_validate(self, call: CommandCall) -> bool:
-        from standfast.crm_language.parse_objects import split_agent
+        from standfast.crm_language.parse_objects import split_agent_spec
         from standfast.shell.manual_agent_actions import validate
 
         pairs = [word.partition("=") for word in call.words[1:]]
-        parts = split_agent(call.words[0], providers) if call.words else ("", "", "")
+        parts = split_agent_spec(call.words[0], providers) if call.words else ("", "", "")
         if not any(parts) or not all(equals for _, equals, _ in pairs):
             raise usage_error("validate [CLASS:[PROVIDER:]]TYPE [NAME=VALUE...]")
         agent = ":".join(part for part in parts if part)
         return validate(self.output, parts[-1], agent, {name: value for name, _, value in pairs})
 
 
-def _info_lines(name: str, metadata: Metadata) -> Iterator[str]:
+def _agent_description_lines(name: str, metadata: Metadata) -> Iterator[str]:
     yield f"{metadata.shortdesc} ({name})" if metadata.shortdesc else name
     if metadata.longdesc:
         yield from ("", metadata.longdesc.strip())
     if metadata.parameters:
         yield from ("", "Parameters (*: required, []: default):")
     for parameter in metadata.parameters:
-        yield from ("", parameter_line(parameter))
+        yield from ("", format_parameter_help_line(parameter))
         for paragraph in parameter.longdesc.strip().split("\n\n"):
             yield from (f"    {line}" for line in textwrap.wrap(" ".join(paragraph.split()), 76))
 

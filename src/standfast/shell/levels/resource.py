@@ -30,7 +30,7 @@ from standfast.shell.command_table import (
 from standfast.shell.editing import configuration_attributes, resource_moves
 from standfast.shell.editing.configuration_attributes import META_ATTRIBUTES_TAG, get_attribute, set_cluster_property
 
-_SET_USAGE = "{0} RSC set NAME VALUE [NAME VALUE]...\n{0} RSC delete NAME\n{0} RSC show NAME"
+_ATTRIBUTE_COMMAND_USAGE = "{0} RSC set NAME VALUE [NAME VALUE]...\n{0} RSC delete NAME\n{0} RSC show NAME"
 
 ATTRIBUTE_VALUE_PATTERN = re.compile(r"(?<=value=).*|(?<=Value: ).*(?= \t\(id=)", re.DOTALL)
 """Matches the attribute value in a crm_resource message, so that secret values can be masked."""
@@ -239,7 +239,9 @@ class ResourceLevel(Level):
             raise Refused(error("shell.usage", f"{words[3]!r} is not a number"))
         return self.session.run_and_wait(lambda: counts.change(node, words[0], int(words[3])))
 
-    @command(_SET_USAGE.format("param"), "set, delete or show a parameter", completes=("resource", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_COMMAND_USAGE.format("param"), "set, delete or show a parameter", completes=("resource", "attribute_verb")
+    )
     def do_param(self, call: CommandCall) -> bool:
         return self._run_attribute_command(call, configuration_attributes.INSTANCE_ATTRIBUTES_TAG)
 
@@ -256,11 +258,17 @@ class ResourceLevel(Level):
         owner, verb, *rest = call.words
         return run_secret_command(self.session, verb, (owner, *rest))
 
-    @command(_SET_USAGE.format("meta"), "set, delete or show a meta attribute", completes=("resource", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_COMMAND_USAGE.format("meta"), "set, delete or show a meta attribute", completes=("resource", "attribute_verb")
+    )
     def do_meta(self, call: CommandCall) -> bool:
         return self._run_attribute_command(call, configuration_attributes.META_ATTRIBUTES_TAG)
 
-    @command(_SET_USAGE.format("utilization"), "set, delete or show a utilization", completes=("resource", "attribute_verb"))
+    @command(
+        _ATTRIBUTE_COMMAND_USAGE.format("utilization"),
+        "set, delete or show a utilization",
+        completes=("resource", "attribute_verb"),
+    )
     def do_utilization(self, call: CommandCall) -> bool:
         return self._run_attribute_command(call, configuration_attributes.UTILIZATION_TAG)
 
@@ -268,7 +276,7 @@ class ResourceLevel(Level):
         words = call.words
         is_complete = len(words) >= 4 and len(words) % 2 == 0 if words[1:2] == ("set",) else len(words) == 3
         if not is_complete or words[1] not in ("set", "delete", "show", "get"):
-            raise usage_error(_SET_USAGE.format(call.name).replace("\n", " | "))
+            raise usage_error(_ATTRIBUTE_COMMAND_USAGE.format(call.name).replace("\n", " | "))
         name, verb, key = words[:3]
         if verb in ("show", "get"):
             value = get_attribute(configuration_attributes.require_resource(self.cluster.configuration(), name), kind, key)
@@ -277,7 +285,7 @@ class ResourceLevel(Level):
             else:
                 self.output.write(value)
             return True
-        from standfast.shell.editing.configuration_faults import refuse_new_faults
+        from standfast.shell.editing.configuration_faults import refuse_new_configuration_errors
 
         lines: list[str] = []
 
@@ -296,7 +304,7 @@ class ResourceLevel(Level):
             else:
                 for pair in delete_resource_attribute(element, AttributeSelector(kind, key), tell):
                     tell(pair.line("Deleted"))
-            refuse_new_faults(self.session, before, configuration, name)
+            refuse_new_configuration_errors(self.session, before, configuration, name)
 
         done = self.session.change(alter)
         self.output.write("\n".join(lines) or f"Attribute '{key}' not found for '{name}'")

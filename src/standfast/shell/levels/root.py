@@ -182,9 +182,9 @@ class RootLevel(Level):
     )
     def do_report(self, call: CommandCall) -> bool:
         """Collect a diagnostic archive by translating crmsh's options and running crm_report."""
-        from standfast.shell.crmsh_options import words_for_crm_report
+        from standfast.shell.crmsh_options import translate_report_arguments
 
-        words = words_for_crm_report(call.words)
+        words = translate_report_arguments(call.words)
         if "--help" in words:
             self.output.write(self.keyword_help_page("report"))
             return True

@@ -22,7 +22,7 @@ from standfast.compat.sbd_times import (
 )
 from standfast.config.service_defaults import (
     crashdump_timeout_of,
-    read_environment,
+    parse_environment_file,
     variables_to_disable_crashdump,
     variables_to_enable_crashdump,
 )
@@ -40,7 +40,7 @@ from standfast.shell.hosts import sbd_setup
 from standfast.shell.levels.corosync import has_third_vote
 
 CRASHDUMP_TIMEOUT_OPTION = "crashdump-watchdog-timeout"
-TIMEOUT_MINIMUMS = {
+MINIMUM_SECONDS_BY_TIMEOUT = {
     "watchdog-timeout": 4,
     "allocate-timeout": 2,
     "loop-timeout": 1,
@@ -50,7 +50,7 @@ TIMEOUT_MINIMUMS = {
 """The minimum value, in seconds, of each SBD timeout. The crash dump timeout is stored on each host, the others on the disks."""
 AUTOMATIC_FIXES_MAX = 10
 WATCHDOG_DEVICE_OPTION = "watchdog-device"
-SHOW_SECTIONS = ("disk_metadata", "sysconfig", "property")
+CONFIGURE_SHOW_SECTIONS = ("disk_metadata", "sysconfig", "property")
 _SBD_CLUSTER_PROPERTIES = ("have-watchdog", "stonith-enabled", "stonith-timeout", "stonith-watchdog-timeout")
 
 
@@ -135,11 +135,11 @@ class SbdLevel(Level):
         """Show or change the SBD timeouts and watchdog. A change restarts sbd on all hosts, but resources keep running."""
         usage = self.table["configure"].usage
         if call.words[:1] == ("show",):
-            if len(call.words) > 2 or (call.words[1:] and call.words[1] not in SHOW_SECTIONS):
+            if len(call.words) > 2 or (call.words[1:] and call.words[1] not in CONFIGURE_SHOW_SECTIONS):
                 raise usage_error(usage)
-            return self._print_sbd_settings(call.words[1:] or SHOW_SECTIONS)
+            return self._print_sbd_settings(call.words[1:] or CONFIGURE_SHOW_SECTIONS)
         given = dict(word.partition("=")[::2] for word in call.words)
-        if not given or not given.keys() <= {*TIMEOUT_MINIMUMS, WATCHDOG_DEVICE_OPTION}:
+        if not given or not given.keys() <= {*MINIMUM_SECONDS_BY_TIMEOUT, WATCHDOG_DEVICE_OPTION}:
             raise usage_error(usage)
         times = {name: _parse_seconds(name, value) for name, value in given.items() if name != WATCHDOG_DEVICE_OPTION}
         if not given.get(WATCHDOG_DEVICE_OPTION, "/").startswith("/"):
@@ -161,7 +161,7 @@ class SbdLevel(Level):
             _require_readable_disks([disk for disk in before if disk not in disks], disks, is_only=len(before) == 1)
             after = [*before, *(disk for disk in disks if disk not in before)]
             sbd_setup.check_disks(after)
-            if not sbd_setup.prepare_disks(self.session, after, is_agreed=self.is_forced):
+            if not sbd_setup.write_missing_sbd_headers(self.session, after, is_agreed=self.is_forced):
                 return False
         else:
             if missing := [disk for disk in disks if disk not in before]:
@@ -193,13 +193,13 @@ class SbdLevel(Level):
         if call.words:
             raise usage_error("purge [crashdump]")
         with sbd_setup.stop_watchers_temporarily(self.session) as hosts:
-            self._delete_device()
+            self._delete_sbd_fence_device()
             retired = sbd_setup.run_on_hosts(hosts, sbd_setup.DISABLE_SBD_SCRIPT)
             sbd_setup.raise_if_any_host_failed(retired, "sbd is stopped, but its file was not moved away")
         self.output.write(f"sbd is stopped on {', '.join(hosts.names)}.")
         return True
 
-    def _delete_device(self) -> None:
+    def _delete_sbd_fence_device(self) -> None:
         """Delete the SBD fence device from the CIB.
 
         If it was the last fence device, also disable fencing, because resources could not start otherwise.
@@ -220,7 +220,7 @@ class SbdLevel(Level):
 
     def _change_settings(self, timeouts_s: dict[str, int], watchdog_device: str) -> bool:
         hosts = sbd_setup.all_hosts(self.cluster)
-        sbd_setup.check_watchdog(hosts, watchdog_device)
+        sbd_setup.require_watchdog_on_all_hosts(hosts, watchdog_device)
         disks, on_disk = (
             read_settings().devices,
             {name: seconds for name, seconds in timeouts_s.items() if name != CRASHDUMP_TIMEOUT_OPTION},
@@ -231,7 +231,7 @@ class SbdLevel(Level):
         before = {disk: dict(sbd_command.read_header(disk)[0]) for disk in disks}
         new = _new_disk_timeouts(before[disks[0]], timeouts_s, self._crashdump_timeout_s()) if disks else {}
         if timeouts_s.get(CRASHDUMP_TIMEOUT_OPTION):
-            self._warn_without_crash_kernel(hosts)
+            self._warn_if_no_crash_kernel(hosts)
 
         def change(hosts: sbd_setup.ClusterHostNames, undo: ExitStack) -> None:
             for disk in disks if timeouts_s else ():
@@ -258,9 +258,9 @@ class SbdLevel(Level):
     @staticmethod
     def _crashdump_timeout_s() -> int:
         file = settings_file()
-        return crashdump_timeout_of(read_environment(file.read_text(errors="replace"))) if file is not None else 0
+        return crashdump_timeout_of(parse_environment_file(file.read_text(errors="replace"))) if file is not None else 0
 
-    def _warn_without_crash_kernel(self, hosts: sbd_setup.ClusterHostNames) -> None:
+    def _warn_if_no_crash_kernel(self, hosts: sbd_setup.ClusterHostNames) -> None:
         without = [done.node for done in sbd_setup.run_on_hosts(hosts, "grep -qx 1 /sys/kernel/kexec_crash_loaded") if done.code]
         if without:
             what = f"{', '.join(without)} cannot write a dump yet: no crash kernel is loaded"
@@ -285,7 +285,9 @@ class SbdLevel(Level):
                 write(f"{disk} (UUID {uuid})")
                 write("".join(f"  {name}-timeout={seconds}\n" for name, seconds in times.items()))
         if "sysconfig" in sections and (file := settings_file()) is not None:
-            write("".join(f"{name}={value}\n" for name, value in read_environment(file.read_text(errors="replace")).items()))
+            write(
+                "".join(f"{name}={value}\n" for name, value in parse_environment_file(file.read_text(errors="replace")).items())
+            )
         if "property" in sections:
             configuration = self.cluster.configuration()
             options = options_by_pacemaker2_name(configuration.root)
@@ -310,7 +312,7 @@ def _new_disk_timeouts(before: Mapping[str, int], requested: Mapping[str, int], 
     if "msgwait-timeout" not in requested and not requested.keys().isdisjoint(("watchdog-timeout", CRASHDUMP_TIMEOUT_OPTION)):
         new["msgwait"] = 2 * new["watchdog"] + crashdump_s
     elif "msgwait-timeout" in requested and "watchdog-timeout" not in requested:
-        new["watchdog"] = max((new["msgwait"] - crashdump_s) // 2, TIMEOUT_MINIMUMS["watchdog-timeout"])
+        new["watchdog"] = max((new["msgwait"] - crashdump_s) // 2, MINIMUM_SECONDS_BY_TIMEOUT["watchdog-timeout"])
     needed_s = 2 * new["watchdog"] + crashdump_s
     if new["msgwait"] < needed_s:
         dump = f" and a dump of {crashdump_s} s" if crashdump_s else ""
@@ -341,8 +343,12 @@ def _require_readable_disks(current_disks: Sequence[str], new_disks: Sequence[st
 
 
 def _parse_seconds(name: str, value: str) -> int:
-    if not value.isdecimal() or int(value) < TIMEOUT_MINIMUMS[name]:
+    if not value.isdecimal() or int(value) < MINIMUM_SECONDS_BY_TIMEOUT[name]:
         raise Refused(
-            error("sbd.time", f"{name} cannot be {value or 'empty'}", f"it is in seconds, at least {TIMEOUT_MINIMUMS[name]}")
+            error(
+                "sbd.time",
+                f"{name} cannot be {value or 'empty'}",
+                f"it is in seconds, at least {MINIMUM_SECONDS_BY_TIMEOUT[name]}",
+            )
         )
     return int(value)

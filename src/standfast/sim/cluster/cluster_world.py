@@ -15,7 +15,7 @@ from standfast.engine.engine_contract import ClientEvent
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_host import SimulatedHost
-from standfast.sim.cluster.simulated_kernel import address_of
+from standfast.sim.cluster.simulated_kernel import permanent_address_of
 from standfast.sim.engine_world import EngineWorld
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import EngineHost
@@ -213,7 +213,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
             return
         if clock_stood:
             # Set the host's clock back by the length of the freeze, so that the clock appears to have been paused.
-            host.clock_us -= host.local_us(self.now_us) - host.local_us(machine.frozen_us)
+            host.clock_us -= host.to_host_time_us(self.now_us) - host.to_host_time_us(machine.frozen_us)
             # Record when the freeze ended, for the tests' invariant checks: the host's own clock does not show the freeze.
             machine.thawed_us = host.paused_us = self.now_us
             host.queue = [event for event in host.queue if not isinstance(event, TimerFired)]
@@ -225,10 +225,10 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         self.segment.changed()
         self.resume_processes(node)
 
-    def peers_of(self, node: NodeId) -> tuple[str, ...]:
+    def peer_addresses(self, node: NodeId) -> tuple[str, ...]:
         """Return the other nodes' addresses as they would appear in corosync.conf."""
         if self.segment.has_ring:
-            return tuple(address_of(other) for other in self.hosts if other != node)
+            return tuple(permanent_address_of(other) for other in self.hosts if other != node)
         return tuple(self.address(other, 0)[0] for other in self.hosts if other != node)
 
     def _deliver_arp_event(self, node: NodeId, event: IpInput) -> None:

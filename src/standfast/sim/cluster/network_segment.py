@@ -13,7 +13,7 @@ from dataclasses import field
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.sim.cluster.simulated_kernel import NIC, SimulatedKernel, address_of, mac_of
+from standfast.sim.cluster.simulated_kernel import NIC, SimulatedKernel, mac_of, permanent_address_of
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import SimulationWorld
 
@@ -36,7 +36,7 @@ SWITCH_KINDS = ("plain", "suppress", "stale", "proxy", "ovn")
 
 
 @dataclass(slots=True)
-class AddressClient:
+class FailoverIpClient:
     """A simulated client of the failover IP.
 
     `cached` is the host in its ARP cache, and `silent_us` is the time at which that host stopped answering. `answers_echo` is
@@ -54,7 +54,7 @@ class AddressClient:
 
 
 @dataclass(slots=True)
-class RunningSurvey:
+class RunningNeighbourSurvey:
     """A connectivity check in progress: a host probes its neighbours on the subnet and collects their answers."""
 
     effect: ip.SurveyReachability
@@ -79,7 +79,7 @@ class NetworkSegment:
         tell: Callable[[NodeId, ip.IpInput], None],
     ) -> None:
         self._world, self._at, self._chance, self._kernels, self._deliver = world, world.at, chance, kernels, tell
-        self.clients: dict[int, AddressClient] = {}
+        self.clients: dict[int, FailoverIpClient] = {}
         self.cuts: dict[tuple[int, int], bool] = {}
         self._pinged = ""
         self.loss = 0
@@ -90,7 +90,7 @@ class NetworkSegment:
         self.changed: Callable[[], None] = lambda: None
         self.announced: dict[tuple[str, int], int] = {}
         self.has_ring = False
-        self._surveys: dict[NodeId, RunningSurvey] = {}
+        self._surveys: dict[NodeId, RunningNeighbourSurvey] = {}
 
     # ---- links ------------------------------------------------------------------------------------------------------
 
@@ -209,7 +209,7 @@ class NetworkSegment:
             if self._pinged in ("", address) and self.can_deliver(node, client.id) and not self._is_frame_lost():
                 client.cached, client.silent_us = int(node), None
 
-    def broadcast_witness_frame(self, node: NodeId, effect: ip.ShareWitnesses) -> None:
+    def broadcast_pinged_neighbours(self, node: NodeId, effect: ip.ShareWitnesses) -> None:
         """Tell the other nodes, by Ethernet broadcast, which neighbours `node` pings to check its own connectivity.
 
         The frame is not an IP packet, so it is dropped if the segment simulates a cloud network with port security.
@@ -233,14 +233,14 @@ class NetworkSegment:
 
         When the check ends, `node` receives the result as an event.
         """
-        one = self._surveys[node] = RunningSurvey(effect)
+        one = self._surveys[node] = RunningNeighbourSurvey(effect)
         window_us = effect.window_ms * US_PER_MS
         for n in range(effect.request_round_count):
             delay_us = US_PER_MS if effect.is_strict else self._random_frame_delay_us()
             self._at(window_us * n // effect.request_round_count + delay_us, lambda: self._run_survey_round(node, one))
         self._at(window_us, lambda: self._finish_survey(node, one))
 
-    def _run_survey_round(self, node: NodeId, survey: RunningSurvey) -> None:
+    def _run_survey_round(self, node: NodeId, survey: RunningNeighbourSurvey) -> None:
         if self._surveys.get(node) is not survey:
             return
         first = not survey.answered
@@ -255,13 +255,13 @@ class NetworkSegment:
             if address in survey.answered:
                 continue
             asked_us = survey.asked_us.setdefault(address, self._world.now_us)
-            if self.can_deliver(node, port) and self.can_deliver(port, node) and not self._is_answer_lost(survey):
+            if self.can_deliver(node, port) and self.can_deliver(port, node) and not self._is_survey_reply_lost(survey):
                 survey.was_silent |= self._world.now_us - asked_us >= ip.SURVEY_REPLY_TIME_MS * US_PER_MS
                 survey.answered.append(address)
         if first and (survey.answered or (survey.mirrored and not survey.effect.is_strict)):
             self._at(0 if survey.effect.ends_at_first_answer else 20 * US_PER_MS, lambda: self._finish_survey(node, survey))
 
-    def _is_answer_lost(self, survey: RunningSurvey) -> bool:
+    def _is_survey_reply_lost(self, survey: RunningNeighbourSurvey) -> bool:
         """Decide at random whether a neighbour's reply is lost during the connectivity check `survey`.
 
         If the check has `is_strict` set and the segment has no packet loss, return False without using the random generator.
@@ -269,7 +269,7 @@ class NetworkSegment:
         """
         return bool(self.loss or not survey.effect.is_strict) and self._is_frame_lost()
 
-    def _finish_survey(self, node: NodeId, survey: RunningSurvey) -> None:
+    def _finish_survey(self, node: NodeId, survey: RunningNeighbourSurvey) -> None:
         if self._surveys.get(node) is survey:
             del self._surveys[node]
             answerers = (
@@ -294,7 +294,7 @@ class NetworkSegment:
         # If the cluster link runs over this segment, heartbeats keep the other nodes in the neighbour table.
         others = [n for n in self._kernels if n != node and self.has_ring]
         ages = ((n, 0 if self.can_reach_each_other(node, n) else STALE_NEIGHBOUR_AGE_S) for n in others)
-        return (*clients, *(ip.Neighbour(address_of(n), mac_of(n), age_s) for n, age_s in ages))
+        return (*clients, *(ip.Neighbour(permanent_address_of(n), mac_of(n), age_s) for n, age_s in ages))
 
     def _port(self, address: str) -> int | None:
         number = int(address.rpartition(".")[2])
@@ -316,11 +316,11 @@ class NetworkSegment:
         """Create `count` clients that periodically ping `address`."""
         self._pinged = address
         for n in range(count):
-            client = AddressClient(FIRST_CLIENT_PORT + n)
+            client = FailoverIpClient(FIRST_CLIENT_PORT + n)
             self.clients[client.id] = client
             self._at(self._chance.below(CLIENT_PING_INTERVAL_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
-    def _record_contact(self, node: NodeId, client_ip: str) -> None:
+    def _refresh_client_arp_entry(self, node: NodeId, client_ip: str) -> None:
         """Refresh the client's entry in the node's ARP table. If the entry is new, send the table to the node's address
         keeper.
         """
@@ -329,7 +329,7 @@ class NetworkSegment:
             self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighboursRead(NIC, self.neighbours_of(node))))
         contacts[client_ip] = self._world.now_us
 
-    def _ping(self, client: AddressClient, address: str) -> None:
+    def _ping(self, client: FailoverIpClient, address: str) -> None:
         now_us = self._world.now_us
         self._at(CLIENT_PING_INTERVAL_US, lambda: self._ping(client, address))
         if client.cached is None or (client.silent_us is not None and now_us - client.silent_us >= CLIENT_ARP_CACHE_STALE_US):
@@ -342,6 +342,6 @@ class NetworkSegment:
                 one.answered.append(address)
         if client.cached in self.answering_nodes(client.id, address) and not self._is_frame_lost():
             client.silent_us = None
-            self._record_contact(NodeId(client.cached), client.ip)
+            self._refresh_client_arp_entry(NodeId(client.cached), client.ip)
         elif client.silent_us is None:
             client.silent_us = now_us

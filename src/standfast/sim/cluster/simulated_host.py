@@ -33,8 +33,8 @@ from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_kernel import DiskFault, PendingWrite, SimulatedDisk, SimulatedKernel
 from standfast.sim.cluster.simulated_processes import (
     AgentProcess,
-    ProcessorShare,
     SimulatedAgents,
+    SimulatedCpuBacklog,
     SimulatedScheduler,
     manager_cpu_cost_us,
 )
@@ -44,8 +44,8 @@ from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 IPC_LATENCY_US = 40
 """The latency of a message between two processes on the same host."""
 
-RETRY_US = 50 * US_PER_MS
-DISK_RETRY_US = 5 * US_PER_S
+RETRY_INTERVAL_US = 50 * US_PER_MS
+FAILED_DISK_RETRY_INTERVAL_US = 5 * US_PER_S
 QUEUED_EVENTS_MAX = 100_000
 PARALLEL_OPERATIONS_MAX = 4
 DISTANT_PAST_TIMESTAMP_US = -(10**12)
@@ -55,7 +55,7 @@ Event = TypeVar("Event")
 Effect = TypeVar("Effect")
 
 
-class HostsWorld(SimulationWorld, Protocol):
+class WorldSeenByHost(SimulationWorld, Protocol):
     """What a simulated host needs from the surrounding cluster simulation (implemented in cluster_world.py)."""
 
     seed: int
@@ -65,7 +65,7 @@ class HostsWorld(SimulationWorld, Protocol):
 
     def name_of(self, node: NodeId) -> str: ...
     def newest_level(self, node: NodeId, /) -> int: ...
-    def peers_of(self, node: NodeId) -> tuple[str, ...]: ...
+    def peer_addresses(self, node: NodeId) -> tuple[str, ...]: ...
     def attach(self, node: NodeId) -> None: ...
     def manager_ended(self, node: NodeId, *, is_restart: bool) -> None: ...
     def on_manager_exit(self, node: NodeId, exit_code: int) -> None: ...
@@ -80,12 +80,12 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
     `life` counts the starts of the process. Events addressed to it before its latest start are dropped.
     """
 
-    def __init__(self, world: HostsWorld, host: EngineHost, kernel: SimulatedKernel) -> None:
+    def __init__(self, world: WorldSeenByHost, host: EngineHost, kernel: SimulatedKernel) -> None:
         self.world, self.host, self.id, self.kernel = world, host, host.id, kernel
         self.life = 0
         self.is_running = self.is_paused = self._is_waiting = False
         self.began_us, self.slept_us = 0, DISTANT_PAST_TIMESTAMP_US
-        self.processor = ProcessorShare()
+        self.processor = SimulatedCpuBacklog()
         self.timers: dict[str, SetTimer] = {}
         self._queue: deque[Event | TimerFired] = deque()
         self._effects: deque[Effect] = deque()
@@ -119,7 +119,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
         if self.is_running:
             if len(self._queue) < QUEUED_EVENTS_MAX:
                 self._queue.append(event)
-            self._process_queue()
+            self._handle_queued_events()
 
     def deliver_soon(self, event: Event, after_us: int = IPC_LATENCY_US) -> None:
         """Deliver an event to this process after the inter-process latency."""
@@ -150,7 +150,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
 
     def _on_resumed(self) -> None:
         self.perform(())
-        self._process_queue()
+        self._handle_queued_events()
 
     def _schedule(self, after_us: int, callback: Callable[[], None]) -> None:
         life = self.life
@@ -162,9 +162,9 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
     def _perform_next(self) -> None:
         self._perform_one(self._effects.popleft())
 
-    def _process_queue(self) -> None:
+    def _handle_queued_events(self) -> None:
         while self._queue and not self.is_paused:
-            if waiting_us := self.processor.waiting_us(self.world.now_us):
+            if waiting_us := self.processor.wait_for_cpu_us(self.world.now_us):
                 if not self._is_waiting:
                     self._is_waiting = True
                     self._schedule(waiting_us, self._on_cpu_available)
@@ -173,7 +173,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
 
     def _on_cpu_available(self) -> None:
         self._is_waiting = False
-        self._process_queue()
+        self._handle_queued_events()
 
     def _arm_timer(self, request: SetTimer) -> None:
         # Store a fresh copy of the timer, so that `ring` can tell by identity whether the timer has been set again since.
@@ -184,7 +184,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
                 del self.timers[timer.name]
                 self.handle_or_queue_event(TimerFired(timer.name))
 
-        self.world.at(max(0, self.host.world_us(timer.at_us) - self.world.now_us), ring)
+        self.world.at(max(0, self.host.to_simulation_time_us(timer.at_us) - self.world.now_us), ring)
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,8 +214,8 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
             return
         self.life += 1
         self._on_process_started()
-        self.keeper = AddressKeeper(self.world.peers_of(self.id), tuple(self.held.items()))
-        self.perform(self.keeper.start(self.host.local_us(self.world.now_us)))
+        self.keeper = AddressKeeper(self.world.peer_addresses(self.id), tuple(self.held.items()))
+        self.perform(self.keeper.start(self.host.to_host_time_us(self.world.now_us)))
         self.deliver_soon(NetworkChange())
         if self.host.is_up:
             self.deliver_soon(self._membership)
@@ -242,7 +242,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
     def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
         assert self.keeper is not None
         happened = self.kernel.report() if isinstance(event, NetworkChange) else event
-        return self.keeper.step(self.host.local_us(self.world.now_us), happened)
+        return self.keeper.step(self.host.to_host_time_us(self.world.now_us), happened)
 
     def _perform_one(self, effect: KeeperEffect) -> None:
         match effect:
@@ -268,7 +268,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
             case ip.DropAddress(_, address, _):
                 kernel.drop_address(address)
                 self.deliver_soon(NetworkChange())
-            case ip.PutRoute(route):
+            case ip.RestoreRoute(route):
                 kernel.put_route(route)
             case ip.ReadNetworkState():
                 self.deliver_soon(NetworkChange())
@@ -283,7 +283,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
             case ip.SendHandoverSignal(_, address, signal) if address not in kernel.held:
                 segment.broadcast_handover_signal(self.id, signal)
             case ip.ShareWitnesses():
-                segment.broadcast_witness_frame(self.id, effect)
+                segment.broadcast_pinged_neighbours(self.id, effect)
             case ip.WatchAddressFrames(_, address, True):
                 kernel.watched[address] = None
             case ip.WatchAddressFrames(_, address, False):
@@ -299,10 +299,10 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     (`Store`) are held back until that write is on disk.
     """
 
-    def __init__(self, world: HostsWorld, host: EngineHost) -> None:
+    def __init__(self, world: WorldSeenByHost, host: EngineHost) -> None:
         super().__init__(world, host, SimulatedKernel(world, host, SeededRandom(world.seed, f"kernel {host.id}")))
         self.name = world.name_of(host.id)
-        self.kernel.changed = self._kernel_changed
+        self.kernel.changed = self._on_kernel_network_changed
         self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
         self.agents = SimulatedAgents(world.at, self._agent_exited)
         self.units: dict[str, str] = {}
@@ -320,7 +320,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     @property
     def now(self) -> fx.Now:
         world_us = self.world.now_us
-        return fx.Now(self.host.local_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
+        return fx.Now(self.host.to_host_time_us(world_us), (self.world.wall_us + world_us + self.wall_us) // US_PER_S)
 
     def start(self) -> None:
         """Start the manager from the journal on its disk. It exits with a configuration error if the journal is unreadable."""
@@ -344,7 +344,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self._on_process_started()
         if self.keeper.is_running:
             self.deliver_soon(fx.KeeperConnected())
-        self._connect()
+        self._connect_to_engine()
 
     def end(self, *, is_restart: bool = False) -> None:
         """End the manager process immediately, leaving agents and addresses in place. `is_restart` marks a planned restart."""
@@ -364,7 +364,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     def engine_ended(self) -> None:
         if self.is_running:
             self.deliver_soon(fx.EngineLost("the engine closed it"))
-            self._schedule(RETRY_US, partial(self._connect, is_reconnect=True))
+            self._schedule(RETRY_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=True))
 
     def on_engine_event(self, event: ClientEvent) -> None:
         self.deliver_soon(fx.EngineEvent(event))
@@ -391,7 +391,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         assert recovered is not None or not self.disk.durable, "S12: a journal with bytes in it passed for none"
         return recovered
 
-    def _connect(self, *, is_reconnect: bool = False) -> None:
+    def _connect_to_engine(self, *, is_reconnect: bool = False) -> None:
         if not self.is_running or self.host.is_attached:
             return
         if self.host.is_up and not self.is_paused:
@@ -399,13 +399,13 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.on_engine_event(Congested(congested=False))
             self.world.attach(self.id)
         else:
-            self._schedule(RETRY_US, partial(self._connect, is_reconnect=is_reconnect))
+            self._schedule(RETRY_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=is_reconnect))
 
     def _on_resumed(self) -> None:
         self._send_held_messages()
         super()._on_resumed()
 
-    def _kernel_changed(self) -> None:
+    def _on_kernel_network_changed(self) -> None:
         self.keeper.deliver_soon(NetworkChange())
         self.world.segment.changed()
 
@@ -469,14 +469,14 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     def _queue_journal_write(self, data: bytes, *, rewrite: bool) -> None:
         if not self.disk.has_failed:
             self._storing += 1
-            self._schedule(self.disk.latency_us() + IPC_LATENCY_US * len(self.disk.pending_writes), self._on_write_done)
+            self._schedule(self.disk.latency_us() + IPC_LATENCY_US * len(self.disk.pending_writes), self._on_journal_write_done)
             self.disk.pending_writes.append(PendingWrite(data, rewrite))
 
-    def _on_write_done(self) -> None:
+    def _on_journal_write_done(self) -> None:
         if not self.is_running or not self.disk.pending_writes:
             return
         if self.is_frozen or (self.is_paused and not self.disk.is_working):
-            self._schedule(RETRY_US, self._on_write_done)
+            self._schedule(RETRY_INTERVAL_US, self._on_journal_write_done)
         elif fault := self.disk.complete_write():
             held = tuple(self._held)
             self._held.clear()
@@ -484,8 +484,8 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             self.disk.pending_writes.clear()
             # Report the disk failure before all queued events, whose handlers could otherwise confirm the write as saved.
             self._queue.appendleft(fx.DiskFailed(fault, held))
-            self._process_queue()
-            self._schedule(DISK_RETRY_US, self._retry_failed_disk)
+            self._handle_queued_events()
+            self._schedule(FAILED_DISK_RETRY_INTERVAL_US, self._retry_failed_disk)
         else:
             self._storing = max(0, self._storing - 1)
             # Messages that waited for this disk write are sent now or, if the process is paused, when it resumes.
@@ -494,7 +494,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _retry_failed_disk(self) -> None:
         if self.is_running and (self.is_frozen or not self.disk.reopen()):
-            self._schedule(DISK_RETRY_US, self._retry_failed_disk)
+            self._schedule(FAILED_DISK_RETRY_INTERVAL_US, self._retry_failed_disk)
         else:
             self.handle_or_queue_event(fx.DiskRecovered())
 

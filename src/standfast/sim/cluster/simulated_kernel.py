@@ -52,7 +52,7 @@ class SimulatedKernel:
         """The addresses that the kernel refuses to add, for fault injection."""
         self.held: dict[str, HeldAddress] = {}
         self.routes = self.routes_after_boot()
-        self.lost_routes: tuple[ip.SourcedRoute, ...] = ()
+        self.lost_routes: tuple[ip.RouteWithSourceAddress, ...] = ()
         """The routes that the kernel has deleted because their source address was removed. `report` returns and clears them."""
         self.carrier = True
         self.is_forwarded = True
@@ -78,13 +78,13 @@ class SimulatedKernel:
         """Add or renew an address. Return an error message, or "" on success."""
         if effect.ip in self.refused:
             return "the kernel refuses it (rehearsed)"
-        if self.host.local_us(self._world.now_us) >= effect.before_us:
+        if self.host.to_host_time_us(self._world.now_us) >= effect.before_us:
             return f"too late to put {effect.ip}: this node was paused just before the system call"
         self._puts += 1
         ends_us = None
         if effect.valid_s is not None:
             late_us = self._chance.between(-EARLY_US, LATE_US if self._chance.happens(30) else USUAL_US)
-            ends_us = self.host.local_us(self._world.now_us) + effect.valid_s * US_PER_S + late_us
+            ends_us = self.host.to_host_time_us(self._world.now_us) + effect.valid_s * US_PER_S + late_us
         is_new = effect.ip not in self.held
         seen = ip.InterfaceAddress(effect.interface, effect.ip, effect.prefix, effect.label or "", effect.valid_s)
         since_us = self._world.now_us if is_new else self.held[effect.ip].since_us
@@ -100,14 +100,16 @@ class SimulatedKernel:
             self.lost_routes += tuple(map(self.routes.pop, gone))
             self.changed()
 
-    def routes_after_boot(self) -> dict[str, ip.SourcedRoute]:
+    def routes_after_boot(self) -> dict[str, ip.RouteWithSourceAddress]:
         """Return the routes that the host has after boot, keyed by destination network."""
-        connected = ip.SourcedRoute(NETWORK, address_of(self.host.id), is_connected=True, is_hosts_own=True)
-        return {NETWORK: connected, DEFAULT: ip.SourcedRoute(DEFAULT, "", is_connected=False, is_hosts_own=True)}
+        connected = ip.RouteWithSourceAddress(NETWORK, permanent_address_of(self.host.id), is_connected=True, is_hosts_own=True)
+        return {NETWORK: connected, DEFAULT: ip.RouteWithSourceAddress(DEFAULT, "", is_connected=False, is_hosts_own=True)}
 
-    def put_route(self, route: ip.SourcedRoute) -> None:
+    def put_route(self, route: ip.RouteWithSourceAddress) -> None:
         """Add a route. Like Linux, reject it if the host lacks its source address or cannot reach its gateway."""
-        if route.source in ("", address_of(self.host.id), *self.held) and (route.is_connected or NETWORK in self.routes):
+        if route.source in ("", permanent_address_of(self.host.id), *self.held) and (
+            route.is_connected or NETWORK in self.routes
+        ):
             self.routes.setdefault(route.network, route)
             self.changed()
 
@@ -115,13 +117,16 @@ class SimulatedKernel:
         held = self.held[address]
         if held.ends_us is not None:
             number = held.put
-            self._world.at(max(0, self.host.world_us(held.ends_us) - self._world.now_us), lambda: self._expire(address, number))
+            self._world.at(
+                max(0, self.host.to_simulation_time_us(held.ends_us) - self._world.now_us),
+                lambda: self._expire_address_if_due(address, number),
+            )
 
-    def _expire(self, address: str, renewal_number: int) -> None:
+    def _expire_address_if_due(self, address: str, renewal_number: int) -> None:
         held = self.held.get(address)
         if held is not None and held.put == renewal_number and not self.is_frozen and self.host.is_powered:
             assert held.ends_us is not None
-            if self.host.local_us(self._world.now_us) >= held.ends_us:
+            if self.host.to_host_time_us(self._world.now_us) >= held.ends_us:
                 self.drop_address(address)
                 self.expired(address)
             else:
@@ -133,7 +138,7 @@ class SimulatedKernel:
         self.is_frozen = False
         for address, held in list(self.held.items()):
             if held.ends_us is not None:
-                self._expire(address, held.put)
+                self._expire_address_if_due(address, held.put)
 
     def unplug(self) -> None:
         """Simulate the loss of carrier, which on Linux also flushes the neighbour table."""
@@ -174,14 +179,14 @@ class SimulatedKernel:
     def state(self) -> ip.NetworkState:
         link = ip.Interface(NIC, 2, mac_of(self.host.id), is_up=True, carrier=self.carrier)
         own = [(str(network[-1 - self.host.id]), network.prefixlen) for network in map(ip_network, self.networks)]
-        own.append((address_of(self.host.id), 24))
+        own.append((permanent_address_of(self.host.id), 24))
         permanent = (ip.InterfaceAddress(NIC, address, prefix, NIC, None, frozenset({"permanent"})) for address, prefix in own)
         connected = (route.network for route in self.routes.values() if route.is_connected)
         routes = tuple(ip.Route(network, NIC, 0) for network in (*connected, *self.networks))
         return ip.NetworkState((link,), (*permanent, *(held.seen for held in self.held.values())), routes)
 
 
-def address_of(node: NodeId) -> str:
+def permanent_address_of(node: NodeId) -> str:
     """Return a node's permanent IP address on the simulated network that it shares with the clients."""
     return f"172.16.0.{10 + node}"
 

@@ -52,7 +52,7 @@ def manager_cpu_cost_us(event: fx.NodeInput, effects: tuple[fx.NodeEffect, ...])
 
 
 @dataclass(slots=True)
-class ProcessorShare:
+class SimulatedCpuBacklog:
     """Models how fast a simulated process gets through its CPU work.
 
     `per_mille` is the process's share of one CPU. `free_us` is the simulation time at which its pending work is done.
@@ -61,14 +61,14 @@ class ProcessorShare:
     per_mille: int = FULL_CPU_PER_MILLE
     free_us: int = 0
 
-    def elapsed_us(self, work_us: int) -> int:
+    def duration_of_work_us(self, work_us: int) -> int:
         return work_us * FULL_CPU_PER_MILLE // self.per_mille
 
     def add_cpu_work(self, now_us: int, work_us: int) -> None:
         """Add `work_us` of CPU time to the process's backlog."""
-        self.free_us = max(self.free_us, now_us) + self.elapsed_us(work_us)
+        self.free_us = max(self.free_us, now_us) + self.duration_of_work_us(work_us)
 
-    def waiting_us(self, now_us: int) -> int:
+    def wait_for_cpu_us(self, now_us: int) -> int:
         """Return how long the process's next event must wait for the CPU, or 0 if it can be handled immediately."""
         behind_us = self.free_us - now_us
         return behind_us if behind_us > NEGLIGIBLE_BACKLOG_US else 0
@@ -77,7 +77,7 @@ class ProcessorShare:
 NOT_RUNNING, PROMOTED = 7, 8  # OCF_NOT_RUNNING, OCF_RUNNING_MASTER
 STATE_CHANGING_ACTIONS = ("start", "stop", "promote", "demote")
 SIMULATED_FENCE_AGENT = "fence_simulated"
-POWER_SWITCH_METADATA = (
+SIMULATED_FENCE_AGENT_METADATA = (
     b'<resource-agent><parameters><parameter name="plug"/></parameters>'
     b'<actions><action name="off"/><action name="reboot"/><action name="monitor"/></actions></resource-agent>'
 )
@@ -115,12 +115,12 @@ class SimulatedAgents:
 
     def run(self, life: int, effect: RunAgent) -> None:
         if self.power_off_node is not None and effect.argv[0].endswith(SIMULATED_FENCE_AGENT):
-            self._fence(life, effect, self.power_off_node)
+            self._run_fence_agent(life, effect, self.power_off_node)
             return
         resource = dict(effect.environment).get("OCF_RESOURCE_INSTANCE", "")
         self.begin_agent_action(AgentProcess(effect.run, life, resource, effect.argv[-1]))
 
-    def _fence(self, incarnation: int, effect: RunAgent, power_off_node: Callable[[str], bool]) -> None:
+    def _run_fence_agent(self, incarnation: int, effect: RunAgent, power_off_node: Callable[[str], bool]) -> None:
         given = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines() if "=" in line)
         action = given.get("action", "")
         is_fencing = action in ("off", "reboot")
@@ -130,14 +130,16 @@ class SimulatedAgents:
             # The fence agent's process no longer exists if its own host was powered off in the meantime.
             if (incarnation, effect.run) in self.processes:
                 is_done = not is_fencing or power_off_node(given["plug"])
-                self._exit(incarnation, effect.run, int(not is_done), POWER_SWITCH_METADATA if action == "metadata" else b"")
+                self._exit(
+                    incarnation, effect.run, int(not is_done), SIMULATED_FENCE_AGENT_METADATA if action == "metadata" else b""
+                )
 
         self._at((self.fencing_ms if is_fencing else 10) * US_PER_MS, finish)
 
     def begin_agent_action(self, process: AgentProcess) -> None:
         self.processes[process.life, process.run] = process
         takes_ms = self.agent_ms if process.action in STATE_CHANGING_ACTIONS else min(10, self.agent_ms)
-        self._at(takes_ms * US_PER_MS, lambda: self._finish(process))
+        self._at(takes_ms * US_PER_MS, lambda: self._finish_agent_action(process))
 
     def end(self, incarnation: int, effect: KillAgent) -> None:
         """Terminate an agent with SIGTERM, or with SIGKILL if `effect.force` is set."""
@@ -156,7 +158,7 @@ class SimulatedAgents:
         self.processes.clear()
         self.changed()
 
-    def _finish(self, process: AgentProcess) -> None:
+    def _finish_agent_action(self, process: AgentProcess) -> None:
         if (process.life, process.run) in self.processes:
             self._exit(process.life, process.run, *self._apply_agent_action(process))
 
@@ -245,7 +247,7 @@ class SimulatedScheduler:
         if request.xml is not None:
             return fx.PlanMade(request.number, schedule(etree.fromstring(request.xml), request.wall_s))
         if request.came_with is not None and (
-            first := self.cib_replica.plan_duplicate_stops(request.wall_s, 0, request.came_with)
+            first := self.cib_replica.plan_stop_of_duplicate_resources(request.wall_s, 0, request.came_with)
         ):
             return fx.PlanMade(request.number, first)
         plan = self._plan(request)

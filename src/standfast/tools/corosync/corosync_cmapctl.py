@@ -52,7 +52,7 @@ def main(options: Options, _: Sequence[str]) -> int:
 
     with connect("Failed to initialize the cmap API. Error CS_ERR_LIBRARY") as engine:
         status = engine_status(engine)
-    keys = corosync_text.stats_cmap_keys(status) if which == "stats" else corosync_text.cmap_of(status)
+    keys = corosync_text.stats_cmap_keys(status) if which == "stats" else corosync_text.cmap_from_status(status)
     if "g" in options:
         for key in options.rest:
             if key not in keys:

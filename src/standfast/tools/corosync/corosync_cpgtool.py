@@ -13,7 +13,7 @@ from standfast.base.exit_codes import EXIT_ERROR
 from standfast.cli.option_parser import Options, option
 from standfast.cli.tool_runner import entry_point_with_fixed_help, say
 from standfast.client.daemon_connection import Connection
-from standfast.compat.corosync_text import addresses_of
+from standfast.compat.corosync_text import node_link_addresses
 from standfast.tools.corosync.engine_client import connect, engine_status
 
 HELP = """\
@@ -43,7 +43,7 @@ def main(options: Options, _: Sequence[str]) -> int:
         say("".join(f"{GROUP}{delimiter}{pid}{delimiter}{node}\n" for node, pid in members))
     else:
         say(f"Group Name\t{'PID':>10}\t{'Node ID':>10}\n" + (f"{GROUP}\n" if members else ""))
-        say("".join(f"\t\t{pid:>10}\t{node:>10} ({' '.join(addresses_of(status, node))})\n" for node, pid in members))
+        say("".join(f"\t\t{pid:>10}\t{node:>10} ({' '.join(node_link_addresses(status, node))})\n" for node, pid in members))
     sys.stdout.flush()
     return 0
 

@@ -30,8 +30,8 @@ from standfast.cli.tool_runner import run_tool, say
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.diagnosis.migration_check import NodeFacts, findings_for_pacemaker, findings_for_standfast
-from standfast.diagnosis.migration_state import is_empty
+from standfast.diagnosis.migration_check import NodeFacts, check_migration_to_pacemaker, check_migration_to_standfast
+from standfast.diagnosis.migration_state import is_cib_empty
 from standfast.host import sbd_host
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
 from standfast.host.local_processes import corosync_client_names
@@ -58,7 +58,7 @@ running, but there is no failover until the last node has moved. After an interr
 Exit codes: 0 ready or done; 2 (--check) ready, but something behaves differently; 78 blocked, and nothing was changed;
 107 moved, but left in maintenance mode because a resource would be interrupted; 124 gave up waiting.
 """
-EXIT_BEHAVES_DIFFERENTLY = 2
+EXIT_READY_WITH_WARNINGS = 2
 DEFAULT_MIGRATION_TIMEOUT_S = 600
 LOCK_FILE = "/run/standfast-migration.lock"
 PACEMAKER_PACKAGES = ("corosync", "pacemaker", "crmsh")
@@ -88,7 +88,7 @@ def _run_migration_command(argv: Sequence[str]) -> int:
     try:
         config = _read_config()
     except Refused as refused:
-        say(findings_text(refused.reports))
+        say(format_findings(refused.reports))
         return EXIT_CONFIG
 
     source: Stack = Pacemaker(config)
@@ -109,13 +109,13 @@ def _check_migration(source: Stack, target: Stack, config: ClusterConfig) -> int
         why = f"{target.title} already runs here" if target.is_running() else "the check needs the running cluster's state"
         raise Refused(error("migrate.not-running", f"{source.title} is not running", why), exit_code=EXIT_DISCONNECTED)
     findings = _migration_check_findings(source, config)
-    say(findings_text(findings))
+    say(format_findings(findings))
     severities = {report.severity for report in findings}
     if Severity.ERROR in severities:
         say(f"This node cannot move to {target.title} yet.\n")
         return EXIT_CONFIG
     say(f"This node can move to {target.title}. Check the other nodes too.\n")
-    return EXIT_BEHAVES_DIFFERENTLY if Severity.WARNING in severities else 0
+    return EXIT_READY_WITH_WARNINGS if Severity.WARNING in severities else 0
 
 
 def _migrate_node(
@@ -135,15 +135,15 @@ def _migrate_node(
         raise _usage_error("Standfast is not installed, and no package is named", "standfast migrate ./dist/*.deb")
 
     if source.is_running():
-        is_undoing = SAVED_CIB.exists() and is_empty(source.cib())
+        is_undoing = SAVED_CIB.exists() and is_cib_empty(source.cib())
         findings = [] if is_undoing else _migration_check_findings(source, config)
-        say(findings_text([report for report in findings if report.severity is not Severity.NOTICE]))
+        say(format_findings([report for report in findings if report.severity is not Severity.NOTICE]))
         if any(report.severity is Severity.ERROR for report in findings):
             say(f"This node cannot move to {target.title} yet. Nothing was changed.\n")
             return EXIT_CONFIG
-        _run_shell(download, "nothing was changed")
+        _run_package_command(download, "nothing was changed")
     _import_lazy_modules()
-    Move(source, target, partial(_run_shell, install, "remove the cause, then repeat this command"), timeout_s).run()
+    Move(source, target, partial(_run_package_command, install, "remove the cause, then repeat this command"), timeout_s).run()
     return 0
 
 
@@ -161,14 +161,14 @@ def _migration_check_findings(source: Stack, config: ClusterConfig) -> list[Repo
         has_debian_packages=Path("/etc/debian_version").exists(),
     )
     if isinstance(source, Standfast):
-        return findings_for_pacemaker(facts)
+        return check_migration_to_pacemaker(facts)
     # Leave out the notices about corosync.conf keys that only tune Corosync's own protocol.
     # Users can see those notices with `standfast config check`.
     differences = [report for report in config.notices if report.code not in ("config.no-effect", "config.transport")]
-    return [*(report._replace(severity=Severity.WARNING) for report in differences), *findings_for_standfast(facts)]
+    return [*(report._replace(severity=Severity.WARNING) for report in differences), *check_migration_to_standfast(facts)]
 
 
-def findings_text(findings: Sequence[Report]) -> str:
+def format_findings(findings: Sequence[Report]) -> str:
     """Format the findings of the migration check under one heading per severity.
 
     The most serious come last, so that they stay on the screen.
@@ -239,7 +239,7 @@ def _import_lazy_modules() -> None:
         import_module(module.name)
 
 
-def _run_shell(command: str, remedy: str) -> None:
+def _run_package_command(command: str, remedy: str) -> None:
     if not command:
         return
     say(f"Running: {command}\n")

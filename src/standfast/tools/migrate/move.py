@@ -67,8 +67,8 @@ class Move:
         # Installing the packages again could restart the running daemons.
         if self._source.is_running() or SAVED_CIB.exists() or not self._target.is_running():
             self._replace_stack()
-        self._poll_until_done(self._advance_configuration_load)
-        self._poll_until_done(self._end_maintenance)
+        self._poll_until_done(self._try_to_load_saved_cib)
+        self._poll_until_done(self._try_to_end_maintenance)
         if SAVED_CIB.exists():
             SAVED_CIB.replace(LAST_CIB)
         SAVED_STATUS.unlink(missing_ok=True)
@@ -98,7 +98,7 @@ class Move:
         """Put the old cluster into maintenance mode, and save its CIB."""
         source = self._source
         cib = source.cib()
-        if state.is_empty(cib):
+        if state.is_cib_empty(cib):
             # An empty CIB means that the user is undoing a migration that stopped before it loaded the configuration.
             # Keep the CIB file that this unfinished migration saved, because it still holds the real configuration.
             return
@@ -107,7 +107,7 @@ class Move:
         if not state.is_in_maintenance(cib):
             _print_progress("Putting the cluster into maintenance mode: there is no failover until all nodes have moved")
             source.set_option(state.MAINTENANCE_MODE_OPTION, "true")
-        if policy := state.quorum_policy_to_suspend(cib):
+        if policy := state.quorum_policy_to_override(cib):
             source.set_option(state.SAVED_QUORUM_POLICY_OPTION, policy)
             source.set_option(state.QUORUM_POLICY_OPTION, "freeze")
         self._poll_until_done(lambda: _waiting_message("operations", state.pending_operations(source.cib())))
@@ -120,7 +120,7 @@ class Move:
         _write(SAVED_STATUS, cib)
         _write(SAVED_CIB, cib)
 
-    def _advance_configuration_load(self) -> str:
+    def _try_to_load_saved_cib(self) -> str:
         """Take the next step towards loading the saved CIB into the new cluster software.
 
         Return "" once the CIB is loaded. Until then, return a description of what the caller is waiting for.
@@ -129,9 +129,9 @@ class Move:
         cib = target.cib()
         node = target.node_name()
         offers = state.saved_cib_version_by_node(cib)
-        if not state.is_empty(cib):
+        if not state.is_cib_empty(cib):
             if node in offers:
-                target.delete_attribute(state.CIB_OFFER_ATTRIBUTE)
+                target.delete_attribute(state.SAVED_CIB_VERSION_ATTRIBUTE)
             return ""
 
         saved = _saved_cib()
@@ -139,8 +139,8 @@ class Move:
         if absent := [name for name in state.members(saved) if name not in online]:
             return f"{', '.join(absent)} to join {target.title}: run the same command on every node"
         if node not in offers:
-            self._restore_attributes(node)
-            target.set_attribute(state.CIB_OFFER_ATTRIBUTE, state.saved_cib_version_text(saved))
+            self._restore_transient_attributes(node)
+            target.set_attribute(state.SAVED_CIB_VERSION_ATTRIBUTE, state.saved_cib_version_text(saved))
         if any(name not in offers for name in state.members(saved)):
             return "all nodes to offer their configuration: this command must be running on each"
         loading_node = state.node_that_loads_cib(offers)
@@ -148,20 +148,20 @@ class Move:
             target.load(state.cib_for_new_stack(saved, cib))
         return f"{loading_node} to load the configuration"
 
-    def _restore_attributes(self, node: str) -> None:
+    def _restore_transient_attributes(self, node: str) -> None:
         if SAVED_STATUS.exists():
             before = parse_cib(SAVED_STATUS.read_bytes(), str(SAVED_STATUS))
             for name, value in state.transient_attributes_to_migrate(before, node).items():
                 self._target.set_attribute(name, value)
 
-    def _end_maintenance(self) -> str:
+    def _try_to_end_maintenance(self) -> str:
         """End the maintenance mode that the migration turned on, if that is safe now.
 
         Return "" when done. Otherwise return a description of what the caller must still wait for.
         """
         target = self._target
         cib = target.cib()
-        if state.is_empty(cib):
+        if state.is_cib_empty(cib):
             return "the configuration"
         if not state.migration_marker(cib):
             return ""
@@ -254,7 +254,7 @@ def _saved_cib() -> Element:
     if SAVED_CIB.exists():
         return parse_cib(SAVED_CIB.read_bytes(), str(SAVED_CIB))
     stored = stored_pacemaker_cib()
-    if stored is None or state.is_empty(stored):
+    if stored is None or state.is_cib_empty(stored):
         remedy = "start the cluster on this node, then repeat this command"
         raise Refused(error("migrate.no-cib", "this node has no configuration to take over", "", remedy), exit_code=EXIT_NO_INPUT)
     return stored
@@ -266,7 +266,7 @@ def _save_pacemaker_cib_if_newer() -> None:
     The configuration may have changed after the copy was made, and cib.xml includes every change until Pacemaker stopped.
     """
     stored = stored_pacemaker_cib()
-    if stored is None or state.is_empty(stored):
+    if stored is None or state.is_cib_empty(stored):
         return
     if not SAVED_CIB.exists() or state.version(stored) > state.version(_saved_cib()):
         _write(SAVED_CIB, stored)

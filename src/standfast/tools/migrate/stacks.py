@@ -19,7 +19,7 @@ from standfast.client.local_files import RUN_DIR, STATE_DIR, SYSTEM_SHADOW_FOLDE
 from standfast.config.cluster_config import ClusterConfig
 from standfast.host.local_processes import pids_by_process_name
 from standfast.host.node_lock import is_node_running
-from standfast.host.unit_overrides import OVERRIDE_DIR, PACEMAKER_OVERRIDE, cluster_controlled_units, write_drop_in
+from standfast.host.unit_overrides import PACEMAKER_DROP_IN_NAME, RUNTIME_DROP_IN_DIR, cluster_controlled_units, write_drop_in
 from standfast.shell.hosts import node_services
 
 TOOL_TIMEOUT_S = 60.0
@@ -27,7 +27,7 @@ TOOL_TIMEOUT_S = 60.0
 
 It is generous because Pacemaker's tools block until a coordinator (DC) is elected, which takes 20 s.
 """
-_PARSER = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
+_SAFE_XML_PARSER = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
 
 
 class Stack:
@@ -186,7 +186,7 @@ def stored_pacemaker_cib() -> Element | None:
 def parse_cib(xml: bytes, origin: str) -> Element:
     """Parse a CIB. Raise Refused if the XML is damaged, or is no CIB."""
     try:
-        root = etree.fromstring(xml, _PARSER)
+        root = etree.fromstring(xml, _SAFE_XML_PARSER)
     except etree.XMLSyntaxError as fault:
         raise Refused(error("migrate.cib", f"{origin} is not XML", str(fault))) from None
     if root.tag != "cib" or root.find("configuration/crm_config") is None:
@@ -216,9 +216,9 @@ def _write_pacemaker_drop_ins() -> None:
     Pacemaker writes that file only when it starts a unit. In a migration it takes over units that already run, so they would
     lack the file.
     """
-    folder = Path(OVERRIDE_DIR)
+    folder = Path(RUNTIME_DROP_IN_DIR)
     for unit in cluster_controlled_units(folder):
-        write_drop_in(folder, unit, PACEMAKER_OVERRIDE)
+        write_drop_in(folder, unit, PACEMAKER_DROP_IN_NAME)
     node_services.run_systemctl("daemon-reload")
 
 

@@ -12,7 +12,7 @@ from standfast.cli.tool_runner import Output, tool_entry_point
 from standfast.compat.xml_text import elements, xpath_literal
 from standfast.tools.pacemaker.attribute_dampening import (
     DAMPENED_ATTRIBUTE_PREFIX,
-    _set_dampened,
+    _set_attribute_after_delay,
     attribute_values_by_node,
     dampening_delay_s,
 )
@@ -83,7 +83,7 @@ def main(options: Options, output: Output) -> int:
 
     value = options.value(command)
     if pattern:
-        sets.update_all(manager, place, found, value)
+        sets.update_attributes(manager, place, found, value)
         return 0
 
     value = sets.expand_increment(found[0].value if found else "", value)
@@ -92,7 +92,7 @@ def main(options: Options, output: Output) -> int:
 
     delay_s = dampening_delay_s(options.value("delay"))
     if delay_s:
-        _set_dampened(manager, place, name, value, delay_s)
+        _set_attribute_after_delay(manager, place, name, value, delay_s)
     else:
         sets.update(manager, place, name, value, found, options.value("set"))
 

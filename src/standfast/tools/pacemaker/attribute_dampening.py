@@ -58,7 +58,7 @@ def attribute_values_by_node(manager: Manager, name: str) -> list[tuple[str, str
     return found
 
 
-def _set_dampened(manager: Manager, location: AttributeSetLocation, name: str, value: str, delay_s: float) -> None:
+def _set_attribute_after_delay(manager: Manager, location: AttributeSetLocation, name: str, value: str, delay_s: float) -> None:
     """Set a node attribute after a delay, so that the changes of several nodes take effect together.
 
     Each node first stores its new value under a temporary name, and waits for `delay_s` seconds. The node that stored its

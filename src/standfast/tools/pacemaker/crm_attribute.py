@@ -8,7 +8,7 @@ from standfast.base.exit_codes import EXIT_CONFIG, EXIT_NO_SUCH_OBJECT, EXIT_USA
 from standfast.cli import attribute_sets as sets
 from standfast.cli.manager_client import Manager
 from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import AGENT_RESOURCE_VARIABLE, Output, tool_entry_point
+from standfast.cli.tool_runner import AGENT_RESOURCE_ID_ENV_VAR, Output, tool_entry_point
 from standfast.compat.xml_text import AttributeSetLocation
 
 TYPE_CHECKING = False
@@ -72,7 +72,7 @@ def main(options: Options, output: Output) -> int:
         return list_options(output, options.value("list-options"), ("cluster",), everything="all" in options)
     name = options.value("name")
     if "promotion" in options:
-        resource = options.value("promotion") or os.environ.get(AGENT_RESOURCE_VARIABLE, "")
+        resource = options.value("promotion") or os.environ.get(AGENT_RESOURCE_ID_ENV_VAR, "")
         if not resource:
             raise _usage_error("-p needs a resource", "name one, or call it from an agent (OCF_RESOURCE_INSTANCE)")
         name = f"master-{resource}"
@@ -95,7 +95,7 @@ def main(options: Options, output: Output) -> int:
         if manager.file or place.scope != "status":
             output.say("".join(f"{sets.deletion_message(place, match)}\n" for match in matches))
     elif wanted.pattern:
-        sets.update_all(manager, place, matches, options.value("update"))
+        sets.update_attributes(manager, place, matches, options.value("update"))
     else:
         sets.update(manager, place, name, options.value("update"), matches, wanted.set_id, wanted.nvpair_id)
         if section == "crm_config" and not wanted.nvpair_id:
@@ -114,7 +114,7 @@ def _update_option_aliases(
 
     for other in names_of_option(attribute_filter.name):
         if other != attribute_filter.name:
-            sets.update_all(
+            sets.update_attributes(
                 manager, location, sets.find(manager, location, sets.AttributeFilter(other, attribute_filter.set_id)), value
             )
 

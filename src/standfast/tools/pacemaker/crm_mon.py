@@ -315,9 +315,9 @@ def _network_faults(status: Mapping[str, Any]) -> tuple[Report, ...]:
     if selected_cib_file() or (status["quorate"] and all(node["online"] for node in status["situation"]["nodes"])):
         return ()
     from standfast.client.daemon_connection import engine_status
-    from standfast.diagnosis.fault_reports import fault_reports, node_names, quorum_policy
+    from standfast.diagnosis.fault_reports import network_fault_reports, no_quorum_policy_from_status, node_names
 
-    return fault_reports(engine_status(), node_names(status), quorum_policy(status))
+    return network_fault_reports(engine_status(), node_names(status), no_quorum_policy_from_status(status))
 
 
 def write_status(text: str, path: str, *, clear: bool = False) -> None:

@@ -6,7 +6,7 @@ import os
 
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, import_refused_class, refusal
 from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import AGENT_NODE_VARIABLE, Output, tool_entry_point
+from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, Output, tool_entry_point
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def main(options: Options, output: Output) -> int:
     action = options.last((*_QUERY_COMMANDS, "remove"))
     if not action:
         raise refusal("crm_node.usage", "a command is needed", "", "crm_node -n, -l, -q, ...", exit_code=EXIT_USAGE)
-    here = os.environ.get(AGENT_NODE_VARIABLE)
+    here = os.environ.get(AGENT_NODE_NAME_ENV_VAR)
     if action == "name" and here:  # a resource agent has its node's name in the environment
         output.item(here, "node-info", uname=here)
         return 0

@@ -111,7 +111,7 @@ def _create_report(argv: Sequence[str]) -> int:
     default = time.strftime("crm_report-%a-%d-%b-%Y_%H%M%S")
     name = options.value("destination") or next(iter(options.rest), default)
     secrets = ReportSecretMasker(
-        _compile_patterns((MATCH_NOTHING_PATTERN, *_split_values(options, "pattern")), "-p"), stored_secrets()
+        _compile_patterns((MATCH_NOTHING_PATTERN, *_split_option_values(options, "pattern")), "-p"), stored_secrets()
     )
     telling = _compile_patterns((ERROR_LINE_PATTERN, *filter(None, options.values("telling"))), "-L")
     with tempfile.TemporaryDirectory() as place:
@@ -130,7 +130,7 @@ def _create_report(argv: Sequence[str]) -> int:
         return _save_report(top, Path(name), missing, options)
 
 
-def _split_values(options: Options, key: str) -> list[str]:
+def _split_option_values(options: Options, key: str) -> list[str]:
     """Return all values of a repeatable option, splitting each at whitespace."""
     return [word for value in options.values(key) for word in value.split()]
 
@@ -240,7 +240,7 @@ def _collect_other_nodes(report_dir: Path, local_node: str, options: Options, pe
             return ["all others"]
         nodes, local = tuple(named), local_node
     wanted_too = [
-        ("-p", "|".join(_split_values(options, "pattern"))),
+        ("-p", "|".join(_split_option_values(options, "pattern"))),
         *(("-E", os.path.abspath(name)) for name in _extra_files(options)),
     ]
     quoted_options = "".join(f" {name} {shlex.quote(value)}" for name, value in wanted_too if value)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_ERROR, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli.option_parser import Command, Options, option
 from standfast.cli.tool_runner import Output, tool_entry_point
-from standfast.tools.pacemaker.crm_resource_request import Invocation
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ _QUERY_OPTIONS = (
     option("stack", "A", "stack", text="the same as --constraints --recursive"),
     option("why", "Y", "why", text="what keeps resources from running"),
 )
-_COMMANDS = (
+_COMMAND_OPTIONS = (
     option("validate", "validate", takes="maybe", value="LEVEL",
            text="have the agent check its parameters: of -r, or of --class, --provider, --agent and --option"),
     option("cleanup", "C", "cleanup", text="clear failures and probe again"),
@@ -95,7 +95,7 @@ COMMAND = Command(
     "Show resources, move them, change their parameters, clean up after failures.",
     {
         "Queries": _QUERY_OPTIONS,
-        "Commands": _COMMANDS,
+        "Commands": _COMMAND_OPTIONS,
         "Locations": _LOCATION_OPTIONS,
         "Advanced": _ADVANCED_OPTIONS,
         "Further options": _ADDITIONAL_OPTIONS,
@@ -112,7 +112,7 @@ Examples:
         "quiet refresh reprobe resource set-name set-parameter stack timeout utilization verbose version wait"
     ),
 )
-_HANDLERS = {
+_HANDLER_NAME_BY_COMMAND = {
     "list": "show.resources",
     "raw": "show.ids",
     "operations": "show.active_operations",
@@ -158,12 +158,12 @@ _COMMANDS_WITH_ARGUMENTS = ("digests", "force-check", "force-start", "force-stop
 
 @tool_entry_point(COMMAND)
 def main(options: Options, output: Output) -> int:
-    command = options.last(tuple(_HANDLERS)) or "list"
+    command = options.last(tuple(_HANDLER_NAME_BY_COMMAND)) or "list"
     _check_option_conflicts(options, command)
-    asked = Invocation(options, output, waits=command in {"wait", "restart"})
-    module, _, name = _HANDLERS[command].partition(".")
+    asked = CrmResourceInvocation(options, output, waits=command in {"wait", "restart"})
+    module, _, name = _HANDLER_NAME_BY_COMMAND[command].partition(".")
     # __import__ avoids the startup cost of importing importlib.
-    functions: Mapping[str, Callable[[Invocation], int]] = vars(
+    functions: Mapping[str, Callable[[CrmResourceInvocation], int]] = vars(
         __import__(f"standfast.tools.pacemaker.crm_resource_{module}", fromlist=[name])
     )
     if command not in _COMMANDS_WITHOUT_NODE_CHECK:
@@ -182,7 +182,7 @@ def _check_option_conflicts(options: Options, command: str) -> None:
     elif {"class", "agent", "provider"} & {key for key, _ in options.given}:
         if "resource" in options:
             wrong = "--class, --agent, and --provider cannot be used with -r/--resource"
-        elif _HANDLERS[command] != "by_hand.run":
+        elif _HANDLER_NAME_BY_COMMAND[command] != "by_hand.run":
             wrong = "--class, --agent, and --provider can only be used with --validate and --force-*"
     elif "option" in options:
         wrong = "--option must be used with --validate and without -r"

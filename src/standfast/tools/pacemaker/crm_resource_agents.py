@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, refusal
 from standfast.base.report import Refused, error
 from standfast.host import installed_agents
-from standfast.tools.pacemaker.crm_resource_request import Invocation
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 _STANDARDS = ("ocf", "lsb", "service", "systemd", "stonith")
 """The agent standards, in the order in which Pacemaker lists them."""
 
 
-def print_standards(invocation: Invocation) -> int:
+def print_standards(invocation: CrmResourceInvocation) -> int:
     known = installed_agents.classes()
     found = [name for name in _STANDARDS if name in known]
     if invocation.output.tree is not None:
@@ -22,11 +22,11 @@ def print_standards(invocation: Invocation) -> int:
     return 0
 
 
-def print_all_providers(invocation: Invocation) -> int:
+def print_all_providers(invocation: CrmResourceInvocation) -> int:
     return _print_names(invocation, installed_agents.providers(), "provider", standard="ocf")
 
 
-def print_agent_providers(invocation: Invocation) -> int:
+def print_agent_providers(invocation: CrmResourceInvocation) -> int:
     """Print the providers that have the named OCF agent. Raise Refused (exit code 105) if there are none."""
     agent = invocation.options.value("alternatives")
     found = installed_agents.providers(agent)
@@ -35,7 +35,7 @@ def print_agent_providers(invocation: Invocation) -> int:
     return _print_names(invocation, found, "provider", **{"for": agent})
 
 
-def print_agents_of_standard(invocation: Invocation) -> int:
+def print_agents_of_standard(invocation: CrmResourceInvocation) -> int:
     """Print the agents of a standard, or of one provider. Raise Refused (exit code 1) if there are none."""
     standard, _, provider = invocation.options.value("agents").partition(":")
     found: Sequence[str] = ()
@@ -47,7 +47,7 @@ def print_agents_of_standard(invocation: Invocation) -> int:
     return _print_names(invocation, found, "agent", standard=standard, provider=provider or None)
 
 
-def show_metadata(invocation: Invocation) -> int:
+def show_metadata(invocation: CrmResourceInvocation) -> int:
     """Print an agent's metadata unchanged. Raise Refused (exit code 105) if the agent is not installed."""
     spec = invocation.options.value("metadata")
     if ":" not in spec:
@@ -64,7 +64,7 @@ def show_metadata(invocation: Invocation) -> int:
     return 0
 
 
-def _print_names(asked: Invocation, found: Sequence[str], element: str, **about: str | None) -> int:
+def _print_names(asked: CrmResourceInvocation, found: Sequence[str], element: str, **about: str | None) -> int:
     tree = asked.output.tree
     if tree is not None:
         with tree.open(f"{element}s", **about):

@@ -10,14 +10,14 @@ from standfast.executor.exit_status import REASON_PREFIX
 from standfast.host.agent_action import ActionResult, run_action_capturing_output
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
 from standfast.scheduler.cluster_model import Resource, Variant
-from standfast.tools.pacemaker.crm_resource_request import Invocation, strip_clone_suffix
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, strip_clone_suffix
 from standfast.tools.time_text import parse_time_option_s
 
 DEFAULT_ACTION_TIMEOUT_S = 20.0
 _AGENT_ACTION_BY_COMMAND = {"validate": "validate-all", "force-check": "monitor"}
 
 
-def run(asked: Invocation) -> int:
+def run(asked: CrmResourceInvocation) -> int:
     """Run the agent action and return its exit code. Raise Refused if the resource cannot be run directly."""
     command = asked.options.last(("validate", "force-check", "force-start", "force-stop", "force-promote", "force-demote"))
     action = _AGENT_ACTION_BY_COMMAND.get(command, command.removeprefix("force-"))
@@ -46,7 +46,7 @@ def run(asked: Invocation) -> int:
     return ended.code
 
 
-def _agent_from_options(invocation: Invocation) -> str:
+def _agent_from_options(invocation: CrmResourceInvocation) -> str:
     """Return the agent named by --class, --provider and --agent. Raise Refused (exit code 64) if there is no such agent."""
     standard, provider, agent = (invocation.options.value(key) for key in ("class", "provider", "agent"))
     wrong = ""
@@ -66,7 +66,7 @@ def _agent_from_options(invocation: Invocation) -> str:
     return ":".join(part for part in (standard, provider, agent) if part)
 
 
-def _target_primitive(invocation: Invocation, command: str) -> Resource:
+def _target_primitive(invocation: CrmResourceInvocation, command: str) -> Resource:
     """Return the primitive resource whose agent `command` should run. For a clone, return its first instance.
 
     Raise Refused with exit code 3 for a group or bundle. Raise Refused with exit code 107 if the command would start, promote
@@ -88,7 +88,7 @@ def _target_primitive(invocation: Invocation, command: str) -> Resource:
 
 
 def _print_action_result(
-    invocation: Invocation, command: str, name: str, agent: str, overrides: dict[str, str], result: ActionResult
+    invocation: CrmResourceInvocation, command: str, name: str, agent: str, overrides: dict[str, str], result: ActionResult
 ) -> None:
     reasons = [line.removeprefix(REASON_PREFIX) for line in result.stderr.splitlines() if line.startswith(REASON_PREFIX)]
     for key, value in overrides.items():

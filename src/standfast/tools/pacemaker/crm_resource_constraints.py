@@ -18,7 +18,7 @@ from standfast.scheduler.node_health import node_health_colour
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.plan import set_variant_methods
 from standfast.scheduler.unpack.history_entries import HistoryEntry, compare_age
-from standfast.tools.pacemaker.crm_resource_request import Invocation
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 _TASKS_THAT_APPLY_PARAMETERS = ("monitor", "start", "promote", "migrate_from")
 
@@ -26,7 +26,7 @@ _TASKS_THAT_APPLY_PARAMETERS = ("monitor", "start", "promote", "migrate_from")
 # ---- Locations and colocations ----
 
 
-def show(invocation: Invocation) -> int:
+def show(invocation: CrmResourceInvocation) -> int:
     """Print the constraints of the resource's group or clone or, with --force, of the resource itself."""
     resource = invocation.scheduler_resource()
     load_constraints(invocation.cluster)
@@ -87,7 +87,7 @@ def _print_colocations(
     for colocation in found:
         other = colocation.dependent if is_dependents else colocation.primary
         if tree is not None:
-            tree.element("rsc_colocation", _format_colocation(colocation))
+            tree.element("rsc_colocation", _colocation_xml_attributes(colocation))
         if other in visited:
             text_builder.item(f"{other.id} (id={colocation.id} - loop)")
             continue
@@ -103,7 +103,7 @@ def _print_colocations(
     text_builder.end()
 
 
-def _format_colocation(colocation: Colocation) -> dict[str, str | None]:
+def _colocation_xml_attributes(colocation: Colocation) -> dict[str, str | None]:
     roles = [None if role == Role.UNKNOWN else ROLE_TEXT[role] for role in (colocation.dependent_role, colocation.primary_role)]
     return {
         "id": colocation.id,
@@ -119,7 +119,7 @@ def _format_colocation(colocation: Colocation) -> dict[str, str | None]:
 # ---- Reasons for not running ----
 
 
-def why(invocation: Invocation) -> int:
+def why(invocation: CrmResourceInvocation) -> int:
     """Print whether resources are running and which settings prevent it, for one resource, one node or the whole cluster."""
     cluster, node = invocation.cluster, invocation.cluster.find_node(invocation.node()) if invocation.node() else None
     resource = invocation.scheduler_resource() if invocation.name else None
@@ -189,7 +189,7 @@ def _is_unhealthy(cluster: Cluster, node: Node, strategy: str) -> bool:
 # ---- Digests ----
 
 
-def digests(invocation: Invocation) -> int:
+def digests(invocation: CrmResourceInvocation) -> int:
     """Print the digests of a resource's parameters on a node. NAME=VALUE arguments override the configured values."""
     name = invocation.node(is_needed=True)
     resource, node = invocation.scheduler_resource(), invocation.cluster.find_node(name)

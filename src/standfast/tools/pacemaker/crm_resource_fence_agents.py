@@ -9,7 +9,7 @@ import os
 import select
 import sys
 
-from standfast.tools.pacemaker.crm_resource_request import Invocation
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 FOLDER = "/usr/sbin"
 DEADLINE_S = 10
@@ -17,7 +17,7 @@ KILL_GRACE_S = 1
 FENCE_AGENT_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C"}
 
 
-def show_metadata(invocation: Invocation) -> int:
+def show_metadata(invocation: CrmResourceInvocation) -> int:
     """Print the metadata of a fence agent from the system's packages.
 
     For any other agent, or if that fails, use the general but slower code in crm_resource_agents.py.

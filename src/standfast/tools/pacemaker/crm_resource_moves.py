@@ -18,7 +18,7 @@ from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import move_constraints as constraints
 from standfast.crm_language.move_constraints import MoveOrBanConstraint, MoveOrBanRequest, end_of_lifetime
 from standfast.scheduler.iso8601_dates import parse_date
-from standfast.tools.pacemaker.crm_resource_request import Invocation, active_node_names, flatten_resources
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, active_node_names, flatten_resources
 
 if TYPE_CHECKING:
     from standfast.cli.manager_client import Operation
@@ -35,7 +35,7 @@ def existing_move_and_ban_constraints(manager: Manager) -> list[MoveOrBanConstra
 # ---- Commands ----
 
 
-def move(asked: Invocation) -> int:
+def move(asked: CrmResourceInvocation) -> int:
     """Move a resource to the -N node, or away from its current node. Raise Refused (exit code 108) if it is already there."""
     node, resource = asked.node(), asked.resource(may_be_instance=False)
     if not node:
@@ -46,7 +46,7 @@ def move(asked: Invocation) -> int:
         asked.output.say_unless_quiet(f"Ignoring --promoted option: {asked.name} is not promotable\n")
         role = "Started"
 
-    left = constraints.move_source_nodes(_active_nodes(resource), role)
+    left = constraints.nodes_to_move_away_from(_is_promoted_by_active_node(resource), role)
     if len(left) > 1 and resource.kind != "clone":
         what = f"{asked.name} is active on {len(left)} nodes"
         raise refusal("crm_resource.several", what, "", "--ban says where it must not be", exit_code=EXIT_MULTIPLE_MATCHES)
@@ -61,14 +61,14 @@ def move(asked: Invocation) -> int:
     )
 
 
-def ban(invocation: Invocation) -> int:
+def ban(invocation: CrmResourceInvocation) -> int:
     """Ban a resource from the node given with -N, or else from the node where it runs.
 
     Without -N, raise Refused (exit code 64) unless the resource runs on exactly one node.
     """
     node, resource = invocation.node(), invocation.resource(may_be_instance=False)
-    places = _active_nodes(resource)
-    nodes = [node] if node else constraints.move_source_nodes(places)
+    places = _is_promoted_by_active_node(resource)
+    nodes = [node] if node else constraints.nodes_to_move_away_from(places)
     if len(nodes) != 1:
         what = f"Resource '{invocation.name}' not moved: active in {len(places)} locations"
         raise refusal("crm_resource.node", what, "", "specify a node: -N NODE", exit_code=EXIT_USAGE)
@@ -79,7 +79,7 @@ def ban(invocation: Invocation) -> int:
     )
 
 
-def clear(asked: Invocation) -> int:
+def clear(asked: CrmResourceInvocation) -> int:
     """Remove a resource's move and ban constraints, optionally for one node. With --expired, remove only the expired ones."""
     is_expired = "expired" in asked.options
     if not is_expired or asked.name:
@@ -98,7 +98,7 @@ def clear(asked: Invocation) -> int:
 # ---- Constraints ----
 
 
-def _active_nodes(resource: ResourceStatus) -> dict[str, bool]:
+def _is_promoted_by_active_node(resource: ResourceStatus) -> dict[str, bool]:
     """Return {node name: is promoted there} for each node on which the resource, or one of its members, is active."""
     places = dict.fromkeys(active_node_names(resource), False)
     for leaf in flatten_resources((resource,)):
@@ -106,7 +106,7 @@ def _active_nodes(resource: ResourceStatus) -> dict[str, bool]:
     return places
 
 
-def _is_promotable(invocation: Invocation, resource: ResourceStatus) -> bool:
+def _is_promotable(invocation: CrmResourceInvocation, resource: ResourceStatus) -> bool:
     from standfast.compat.status_text_resources import is_promotable
 
     top = next((top for top in invocation.cluster_state.resources if resource in flatten_resources((top,))), resource)
@@ -118,7 +118,7 @@ def _has_expired(constraint: MoveOrBanConstraint) -> bool:
     return end_s is not None and end_s < time.time()
 
 
-def _write_constraints(invocation: Invocation, placement: MoveOrBanRequest) -> int:
+def _write_constraints(invocation: CrmResourceInvocation, placement: MoveOrBanRequest) -> int:
     """Write the constraints for a move or ban, replacing the earlier ones that they supersede."""
     made = placement.constraints()
     for constraint in made:
@@ -133,7 +133,7 @@ def _write_constraints(invocation: Invocation, placement: MoveOrBanRequest) -> i
     return 0
 
 
-def _warn_of_ban(invocation: Invocation, placement: MoveOrBanRequest) -> None:
+def _warn_of_ban(invocation: CrmResourceInvocation, placement: MoveOrBanRequest) -> None:
     name, node = placement.resource, placement.off
     what = "being promoted" if placement.role == "Promoted" else "running"
     invocation.output.say_unless_quiet(
@@ -149,7 +149,7 @@ def _delete_constraint_operation(constraint_id: str) -> Operation:
     return delete_operation(f"{_LOCATIONS_XPATH}[@id={xpath_literal(constraint_id)}]")
 
 
-def _lifetime_end(invocation: Invocation) -> str:
+def _lifetime_end(invocation: CrmResourceInvocation) -> str:
     """Return the date at which --lifetime ends, or "" if it was not given. Raise Refused (exit code 64) if it is invalid."""
     lifetime = invocation.options.value("lifetime")
     return end_of_lifetime(lifetime, int(time.time())) if lifetime else ""

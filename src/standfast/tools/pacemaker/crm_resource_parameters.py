@@ -16,7 +16,7 @@ from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import resource_attributes as attributes
 from standfast.crm_language.resource_attributes import AttributeSelector, ChangedNvpair, Tell
 from standfast.scheduler.cluster_model import Resource, walk_resources
-from standfast.tools.pacemaker.crm_resource_request import Invocation, strip_clone_suffix
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, strip_clone_suffix
 
 if TYPE_CHECKING:
     from standfast.cli.manager_client import Operation
@@ -26,7 +26,7 @@ _LEGACY_PROPERTY_COMMANDS = ("get-property", "set-property")
 _RESOURCES_XPATH = "/cib/configuration/resources"
 
 
-def _attribute_set_tag(invocation: Invocation) -> str:
+def _attribute_set_tag(invocation: CrmResourceInvocation) -> str:
     """Return the XML tag of the attribute set that the command-line options select, such as `meta_attributes` for --meta.
 
     Return "" if the options select the XML attributes of the resource's own element.
@@ -35,7 +35,7 @@ def _attribute_set_tag(invocation: Invocation) -> str:
     return {"meta": "meta_attributes", "utilization": "utilization", "": "instance_attributes"}.get(chosen, "")
 
 
-def _attribute_name(invocation: Invocation, command: str) -> str:
+def _attribute_name(invocation: CrmResourceInvocation, command: str) -> str:
     """Return the attribute name given to --get-parameter or --set-parameter, or to its legacy --*-property form."""
     return invocation.options.value(invocation.options.last((command, f"{command}-property")))
 
@@ -43,7 +43,7 @@ def _attribute_name(invocation: Invocation, command: str) -> str:
 # ---- Reading ----
 
 
-def list_all(invocation: Invocation) -> int:
+def list_all(invocation: CrmResourceInvocation) -> int:
     """Print all known meta attributes or fencing parameters, with their defaults."""
     from standfast.tools.pacemaker.daemon_metadata import list_options
 
@@ -51,7 +51,7 @@ def list_all(invocation: Invocation) -> int:
     return list_options(invocation.output, wanted, allowed, everything="all" in invocation.options)
 
 
-def get(asked: Invocation) -> int:
+def get(asked: CrmResourceInvocation) -> int:
     """Print the effective value of a resource's attribute, after applying templates, rules and defaults."""
     from standfast.scheduler.actions.operation_settings import rsc_params
     from standfast.scheduler.rules import RuleContext, collect_nvpairs
@@ -79,7 +79,7 @@ def get(asked: Invocation) -> int:
 # ---- Changing ----
 
 
-def set_value(invocation: Invocation) -> int:
+def set_value(invocation: CrmResourceInvocation) -> int:
     """Set a resource's attribute. Raise Refused with exit code 64 if -v is missing, and with 109 if several attributes match."""
     name, value = _attribute_name(invocation, "set"), invocation.options.value("value")
     if not value:
@@ -102,7 +102,7 @@ def set_value(invocation: Invocation) -> int:
 
 
 def _set_resource_attribute(
-    invocation: Invocation,
+    invocation: CrmResourceInvocation,
     resource: Resource,
     selector: AttributeSelector,
     value: str,
@@ -135,7 +135,7 @@ def _cib_operation_for_nvpair(pair: ChangedNvpair) -> Operation:
     )
 
 
-def _print_written_attributes(invocation: Invocation, set_tag: str, written: list[ChangedNvpair]) -> None:
+def _print_written_attributes(invocation: CrmResourceInvocation, set_tag: str, written: list[ChangedNvpair]) -> None:
     tree = invocation.output.tree
     if tree is not None and written:
         with tree.open("resource-settings"):
@@ -148,7 +148,7 @@ def _print_written_attributes(invocation: Invocation, set_tag: str, written: lis
         invocation.output.say_unless_quiet(pair.line("Set") + "\n")
 
 
-def delete_value(invocation: Invocation) -> int:
+def delete_value(invocation: CrmResourceInvocation) -> int:
     """Delete a resource's attribute. Raise Refused (exit code 109) if several attributes match."""
     name, kind = invocation.options.value("delete-parameter"), _attribute_set_tag(invocation)
     resource = invocation.scheduler_resource()
@@ -170,18 +170,18 @@ def delete_value(invocation: Invocation) -> int:
     return 0
 
 
-def _build_attribute_selector(invocation: Invocation, set_tag: str, name: str) -> AttributeSelector:
+def _build_attribute_selector(invocation: CrmResourceInvocation, set_tag: str, name: str) -> AttributeSelector:
     return AttributeSelector(
         set_tag, name, invocation.options.value("set-name"), invocation.options.value("nvpair"), is_forced=invocation.is_forced
     )
 
 
-def _resource_element(invocation: Invocation, resource: Resource) -> Element:
+def _resource_element(invocation: CrmResourceInvocation, resource: Resource) -> Element:
     """Return the resource's element in the CIB, not the scheduler's template-expanded copy."""
     found = invocation.cluster.root.find("configuration/resources")
     assert found is not None
     return next(element for element in found.iter() if element.get("id") == strip_clone_suffix(resource.id))
 
 
-def _message_printer(invocation: Invocation) -> Tell:
+def _message_printer(invocation: CrmResourceInvocation) -> Tell:
     return lambda line: invocation.output.say_unless_quiet(f"{line}\n")

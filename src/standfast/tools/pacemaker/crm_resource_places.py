@@ -5,7 +5,12 @@ Scripts call this command often. For speed, it parses only the few fields of the
 
 from __future__ import annotations
 
-from standfast.tools.pacemaker.crm_resource_request import Invocation, active_node_names, flatten_resources, strip_clone_suffix
+from standfast.tools.pacemaker.crm_resource_request import (
+    CrmResourceInvocation,
+    active_node_names,
+    flatten_resources,
+    strip_clone_suffix,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,7 +31,7 @@ class LocatedResource:
         self.children = [LocatedResource(child) for child in fields.get("children", ())]
 
 
-def print_resource_locations(invocation: Invocation) -> int:
+def print_resource_locations(invocation: CrmResourceInvocation) -> int:
     invocation.require_resource_option()
     resources = [LocatedResource(fields) for fields in invocation.manager.call("status")["situation"]["resources"]]
     units = _instances_to_locate(invocation.name, invocation.find_resource_in(resources), resources)

@@ -20,7 +20,12 @@ from standfast.compat.xml_text import AttributeSetLocation, transient_attribute_
 from standfast.crm_language.move_constraints import MoveOrBanRequest, ban_constraint_id, resource_refresh_output_lines
 from standfast.scheduler.cluster_options import interval_ms
 from standfast.tools.pacemaker.crm_resource_constraints import reasons_not_to_run
-from standfast.tools.pacemaker.crm_resource_request import Invocation, active_node_names, flatten_resources, strip_clone_suffix
+from standfast.tools.pacemaker.crm_resource_request import (
+    CrmResourceInvocation,
+    active_node_names,
+    flatten_resources,
+    strip_clone_suffix,
+)
 
 if TYPE_CHECKING:
     from standfast.cli.manager_client import Operation
@@ -38,22 +43,22 @@ _FAILED_OP_ATTRIBUTES = {
 # ---- Cleanup ----
 
 
-def cleanup(invocation: Invocation) -> int:
+def cleanup(invocation: CrmResourceInvocation) -> int:
     """Clear the failures of all resources, or of one resource and its group or clone."""
     return _clear_history(invocation, refresh=False)
 
 
-def refresh(asked: Invocation) -> int:
+def refresh(asked: CrmResourceInvocation) -> int:
     """Clear the operation history, so that the cluster probes the resources' state again."""
     return _clear_history(asked, refresh=True)
 
 
-def _clear_history(invocation: Invocation, *, refresh: bool) -> int:
+def _clear_history(invocation: CrmResourceInvocation, *, refresh: bool) -> int:
     node = invocation.node()
     if invocation.name:
         invocation.resource()  # raises Refused for an unknown resource
     if invocation.manager.file:
-        return _report_dry_run(invocation, node)
+        return _print_cleanup_dry_run(invocation, node)
 
     chosen: dict[str, str] = {}
     if "operation" in invocation.options:
@@ -75,7 +80,7 @@ def _clear_history(invocation: Invocation, *, refresh: bool) -> int:
     return 0
 
 
-def _report_dry_run(invocation: Invocation, node: str) -> int:
+def _print_cleanup_dry_run(invocation: CrmResourceInvocation, node: str) -> int:
     """Print what a cleanup would do, without doing it. This is used with CIB_file, where no cluster could probe resources."""
     names = (
         resource_ids_affected_by_cleanup(invocation.cluster.root, invocation.name, whole=not invocation.is_forced)
@@ -92,7 +97,7 @@ def _report_dry_run(invocation: Invocation, node: str) -> int:
     return 0
 
 
-def _print_reasons_not_to_run(invocation: Invocation) -> None:
+def _print_reasons_not_to_run(invocation: CrmResourceInvocation) -> None:
     """Print any settings that still prevent the resource from running after the cleanup."""
     if not invocation.name or invocation.output.is_quiet:
         return
@@ -102,7 +107,7 @@ def _print_reasons_not_to_run(invocation: Invocation) -> None:
     )
 
 
-def fail(asked: Invocation) -> int:
+def fail(asked: CrmResourceInvocation) -> int:
     """Record a simulated monitor failure in the status, so that the cluster recovers the resource."""
     node, resource = asked.node(is_needed=True), asked.resource()
     if resource.children or node not in active_node_names(resource):
@@ -165,7 +170,7 @@ class TemporaryStopOperations(NamedTuple):
     end: tuple[Operation, ...]
 
 
-def restart(invocation: Invocation) -> int:
+def restart(invocation: CrmResourceInvocation) -> int:
     """Stop a resource and its dependents, then start them again. The temporary configuration change is always undone.
 
     Raise Refused with exit code 105 if the resource is not running, 75 if it is unmanaged, and 124 on timeout.
@@ -214,7 +219,7 @@ def restart(invocation: Invocation) -> int:
     return 0
 
 
-def _refetch_resource_status(invocation: Invocation) -> tuple[ResourceStatus, ...]:
+def _refetch_resource_status(invocation: CrmResourceInvocation) -> tuple[ResourceStatus, ...]:
     """Fetch the status again, and return its resources."""
     invocation.discard_cached_status()
     return invocation.cluster_state.resources
@@ -229,7 +234,7 @@ def _active_resource_node_pairs(resources: Sequence[ResourceStatus]) -> set[tupl
     }
 
 
-def _wait_until_idle(invocation: Invocation, deadline_s: float) -> bool:
+def _wait_until_idle(invocation: CrmResourceInvocation, deadline_s: float) -> bool:
     left_s = deadline_s - time.monotonic()
     return left_s > 0 and bool(invocation.manager.call("wait", timeout_s=left_s).get("stable"))
 
@@ -243,7 +248,7 @@ def _temporary_ban_operations(resource: ResourceStatus, node: str) -> TemporaryS
     )
 
 
-def _temporary_stop_operations(invocation: Invocation, resource: ResourceStatus) -> TemporaryStopOperations:
+def _temporary_stop_operations(invocation: CrmResourceInvocation, resource: ResourceStatus) -> TemporaryStopOperations:
     """Return the CIB operations that temporarily set target-role=Stopped on a resource, and those that undo it.
 
     If a member of a group or clone has its own target-role, the operations change that one too.
@@ -280,14 +285,14 @@ def _set_target_role_operation(nvpair: Element, value: str) -> Operation:
 # ---- Waiting and deleting ----
 
 
-def wait(invocation: Invocation) -> int:
+def wait(invocation: CrmResourceInvocation) -> int:
     """Wait until the cluster is idle. Raise Refused (exit code 124) on timeout."""
     if _wait_until_idle(invocation, time.monotonic() + invocation.wait_s):
         return 0
     raise refusal("crm_resource.busy", "actions are still in progress", "", "crm status", exit_code=EXIT_TIMEOUT)
 
 
-def delete_resource(invocation: Invocation) -> int:
+def delete_resource(invocation: CrmResourceInvocation) -> int:
     """Delete a resource from the configuration. As in Pacemaker 3, a missing resource is not an error."""
     invocation.require_resource_option()
     element = invocation.options.value("element")

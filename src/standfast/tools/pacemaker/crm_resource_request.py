@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 DEFAULT_WAIT_TIMEOUT_S = 3600.0
 
 
-class Invocation:
+class CrmResourceInvocation:
     """One invocation of crm_resource. Cluster data is fetched on first use and then cached."""
 
     def __init__(self, options: Options, output: Output, *, waits: bool) -> None:

@@ -11,10 +11,10 @@ from standfast.compat.exit_codes import exec_status_text
 from standfast.compat.status_text_parts import StatusDisplayOptions
 from standfast.compat.status_text_resources import resource_text, resources_section
 from standfast.compat.xml_text import xpath_literal
-from standfast.tools.pacemaker.crm_resource_request import Invocation, flatten_resources, strip_clone_suffix
+from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, flatten_resources, strip_clone_suffix
 
 
-def resources(invocation: Invocation) -> int:
+def resources(invocation: CrmResourceInvocation) -> int:
     tree = invocation.output.tree
     if tree is not None:
         from standfast.compat.status_xml import add_status_sections
@@ -24,7 +24,7 @@ def resources(invocation: Invocation) -> int:
     return 0
 
 
-def ids(invocation: Invocation) -> int:
+def ids(invocation: CrmResourceInvocation) -> int:
     """Print the ids of all primitives. Raise Refused (exit code 105) if there are none."""
     leaves = [resource for resource in flatten_resources(invocation.cluster_state.resources) if not resource.children]
     if not leaves:
@@ -35,7 +35,7 @@ def ids(invocation: Invocation) -> int:
     return 0
 
 
-def definition(invocation: Invocation) -> int:
+def definition(invocation: CrmResourceInvocation) -> int:
     """Print a resource's state and XML, with its template expanded."""
     text = _configured_xml(invocation)
     if " template=" in text.partition("\n")[0]:
@@ -45,17 +45,17 @@ def definition(invocation: Invocation) -> int:
     return _print_definition(invocation, text)
 
 
-def written_definition(invocation: Invocation) -> int:
+def written_definition(invocation: CrmResourceInvocation) -> int:
     """Print a resource's state and XML as configured, without expanding its template."""
     return _print_definition(invocation, _configured_xml(invocation))
 
 
-def _configured_xml(invocation: Invocation) -> str:
+def _configured_xml(invocation: CrmResourceInvocation) -> str:
     place = f"/cib/configuration/resources//*[@id={xpath_literal(strip_clone_suffix(invocation.resource().id))}]"
     return str(invocation.manager.call("cib.query", xpath=place)["xml"]).rstrip() + "\n"
 
 
-def _print_definition(invocation: Invocation, text: str) -> int:
+def _print_definition(invocation: CrmResourceInvocation, text: str) -> int:
     resource, tree = invocation.resource(), invocation.output.tree
     if tree is not None:
         from standfast.compat.status_xml import add_resource_element
@@ -75,24 +75,24 @@ def _print_definition(invocation: Invocation, text: str) -> int:
     return 0
 
 
-def active_operations(invocation: Invocation) -> int:
+def active_operations(invocation: CrmResourceInvocation) -> int:
     """Print the operation history of the running resources on their current nodes."""
     return _print_operations(invocation, only_active=True)
 
 
-def all_operations(invocation: Invocation) -> int:
+def all_operations(invocation: CrmResourceInvocation) -> int:
     """Print the operation history of all resources, running or not."""
     return _print_operations(invocation, only_active=False)
 
 
-def _print_operations(invocation: Invocation, *, only_active: bool) -> int:
+def _print_operations(invocation: CrmResourceInvocation, *, only_active: bool) -> int:
     from standfast.compat.status_text import call_id_sort_key
 
     node = invocation.node()
     by_id = {
         strip_clone_suffix(resource.id): resource for resource in reversed(flatten_resources(invocation.cluster_state.resources))
     }
-    in_force = _calls_since_last_start(invocation) if only_active else None
+    in_force = _operations_since_last_start(invocation) if only_active else None
     found = [
         operation
         for operation in invocation.cluster_state.operations
@@ -113,7 +113,7 @@ def _print_operations(invocation: Invocation, *, only_active: bool) -> int:
     return 0
 
 
-def _calls_since_last_start(invocation: Invocation) -> set[tuple[str, str, int]]:
+def _operations_since_last_start(invocation: CrmResourceInvocation) -> set[tuple[str, str, int]]:
     """Return (node, resource, call id) for each operation since an active resource was last started on its node."""
     found = set()
     for node, histories in invocation.cluster.node_history.items():

@@ -82,11 +82,11 @@ _EVENT_OPTIONS = {
     "ticket-standby": ("b", "tickets_standby"),
     "ticket-activate": ("e", "tickets_activated"),
 }
-_VALUE_OPTIONS = {
+_SHORT_NAME_BY_VALUE_OPTION = {
     "op-fail": "F", "quorum": "q", "watchdog": "w", "set-datetime": "t", "xml-file": "x", "save-input": "I", "save-output": "O",
     "save-graph": "G", "save-dotfile": "D", "profile": "P", "repeat": "N", "output-as": "", "output-to": "",
 }  # fmt: skip
-_FLAGS = {
+_SHORT_NAME_BY_FLAG_OPTION = {
     "run": "R", "simulate": "S", "in-place": "X", "show-attrs": "A", "show-failcounts": "c", "show-scores": "s",
     "show-utilization": "U", "pending": "j", "all-actions": "a", "live-check": "L", "xml-pipe": "p", "quiet": "Q",
     "verbose": "V", "text-fancy": "", "version": "$",
@@ -94,8 +94,8 @@ _FLAGS = {
 _HELP_OPTIONS = ("help", *(f"help-{part}" for part in ("all", "operations", "synthetic", "artifact", "source", "output")))
 _OPTIONS = (
     *(option(name, letter, name, takes="value") for name, (letter, _) in _EVENT_OPTIONS.items()),
-    *(option(name, *filter(None, (letter, name)), takes="value") for name, letter in _VALUE_OPTIONS.items()),
-    *(option(name, *filter(None, (letter, name))) for name, letter in _FLAGS.items()),
+    *(option(name, *filter(None, (letter, name)), takes="value") for name, letter in _SHORT_NAME_BY_VALUE_OPTION.items()),
+    *(option(name, *filter(None, (letter, name))) for name, letter in _SHORT_NAME_BY_FLAG_OPTION.items()),
     option("help", "h", "?", *_HELP_OPTIONS),
 )
 
@@ -149,13 +149,13 @@ def _run_simulation(options: Options, output_format: str, request: str) -> tuple
 
 
 def _simulation_options(options: Options, source: str, output_format: str) -> SimulateOptions:
-    from standfast.compat.simulation_text import Injections, OutputParts, SimulateOptions
+    from standfast.compat.simulation_text import EventsToInject, OutputParts, SimulateOptions
 
     events = {field: tuple(options.values(name)) for name, (_, field) in _EVENT_OPTIONS.items()}
     is_run = bool({"simulate", "in-place", "op-fail"} & {key for key, _ in options.given})
     plans = ("run", "show-scores", "show-utilization", "save-graph", "save-dotfile")
     return SimulateOptions(
-        Injections(quorum=options.value("quorum"), watchdog=options.value("watchdog"), **events),
+        EventsToInject(quorum=options.value("quorum"), watchdog=options.value("watchdog"), **events),
         failing=tuple(options.values("op-fail")),
         plan=is_run or any(name in options for name in plans),
         run=is_run,
@@ -228,14 +228,14 @@ def _unreadable_input_error(why: str) -> Refused:
 
 def _save_requested_files(options: Options, simulation: Simulation, in_place_path: str) -> None:
     """Write the files that --save-* and --in-place request. Raise Refused if one cannot be written."""
-    from standfast.compat.simulation_text import cib_text, dot_text, graph_text
+    from standfast.compat.simulation_text import cib_text, transition_graph_dot_text, transition_graph_xml_text
 
     if "save-input" in options:
         _write(options.value("save-input"), cib_text(simulation.cib), 0)
     if "save-graph" in options:
-        _write(options.value("save-graph"), graph_text(simulation), EXIT_IO)
+        _write(options.value("save-graph"), transition_graph_xml_text(simulation), EXIT_IO)
     if "save-dotfile" in options:
-        picture = dot_text(simulation, all_actions="all-actions" in options, ids="verbose" in options)
+        picture = transition_graph_dot_text(simulation, all_actions="all-actions" in options, ids="verbose" in options)
         _write(options.value("save-dotfile"), picture, EXIT_IO)
     target = in_place_path if "in-place" in options else options.value("save-output")
     if target:
@@ -282,9 +282,9 @@ def _profile_scheduler(options: Options, output_format: str, request: str) -> tu
     paths = [path for path in (f"{directory}/{name}" for name in names) if os.path.isfile(path)]
     timings = [(path, _scheduler_cpu_seconds(path, options, repeat)) for path in paths]
     if output_format == "xml":
-        from standfast.compat.status_xml import timings_xml
+        from standfast.compat.status_xml import simulation_profile_xml
 
-        return 0, timings_xml(request, timings)
+        return 0, simulation_profile_xml(request, timings)
     lines = ["Timings:"] if timings else []
     return 0, "".join(f"{line}\n" for line in [*lines, *(f"  * Testing {path} ... {spent:.2f} secs" for path, spent in timings)])
 
@@ -297,10 +297,10 @@ def _repeat_count(options: Options) -> int:
 
 
 def _scheduler_cpu_seconds(path: str, options: Options, repeat: int) -> float:
-    from standfast.compat.simulation_text import Injections, SimulateOptions, run
+    from standfast.compat.simulation_text import EventsToInject, SimulateOptions, run
 
     cib = _read_input_cib(path)
-    asked = SimulateOptions(Injections(), run=False, date=options.value("set-datetime"))
+    asked = SimulateOptions(EventsToInject(), run=False, date=options.value("set-datetime"))
     start = time.process_time()
     for _ in range(repeat):
         run(cib, asked, int(time.time()), time.localtime().tm_gmtoff)

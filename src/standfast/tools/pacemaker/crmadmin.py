@@ -32,7 +32,7 @@ COMMAND = Command(
 DEFAULT_TIMEOUT_S = 30.0
 _TRANSITIONAL_ROLES = ("Starting", "Stopping", "Promoting", "Demoting", "Migrating")
 _NODE_TYPES = ("cluster", "guest", "remote")
-_DAEMON_STATES = {
+_PACEMAKERD_STATE_BY_MANAGER_STATE = {
     "starting": ("starting_daemons", "Pacemaker daemons are starting"),
     "joining": ("starting_daemons", "Pacemaker daemons are starting"),
     "stopping": ("shutting_down", "Pacemaker daemons are shutting down"),
@@ -92,7 +92,7 @@ def print_pacemakerd_status(status: dict[str, Any], output: Output) -> None:
     """Print the local manager's state in the format of pacemakerd's status, as text or XML."""
     from standfast.compat.date_text import iso_text
 
-    state, words = _DAEMON_STATES.get(status["local_state"], ("running", "Pacemaker is running"))
+    state, words = _PACEMAKERD_STATE_BY_MANAGER_STATE.get(status["local_state"], ("running", "Pacemaker is running"))
     when = iso_text(int(status["now_s"]))
     text = state if output.is_quiet else f"Status of pacemakerd: '{words}' (last updated {when})"
     output.item(text, "pacemakerd", sys_from="pacemakerd", state=state, last_updated=when)

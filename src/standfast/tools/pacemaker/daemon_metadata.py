@@ -16,9 +16,9 @@ from standfast.cli.option_parser import Command, Options
 from standfast.cli.tool_runner import Output, run_command
 from standfast.compat.result_xml import XmlBuilder
 from standfast.compat.setting_tables import (
+    CLUSTER_OPTIONS_FOR_METADATA,
     FENCING_PARAMETERS,
-    LISTED_CLUSTER_OPTIONS,
-    SETTING_LISTS_BY_NAME,
+    SETTINGS_BY_CATEGORY,
     Setting,
     add_settings_metadata,
 )
@@ -38,7 +38,7 @@ def list_options(output: Output, list_name: str, allowed: tuple[str, ...], *, ev
     if list_name not in allowed:
         what = f"there is no list {list_name!r} of options"
         raise refusal("tool.list", what, "", f"one of: {', '.join(allowed)}", exit_code=EXIT_USAGE)
-    name, title, settings = SETTING_LISTS_BY_NAME[list_name]
+    name, title, settings = SETTINGS_BY_CATEGORY[list_name]
     shown = tuple(item for item in settings if everything or output.tree is not None or item.level != "advanced")
     if output.tree is not None:
         add_settings_metadata(output.tree, name, title, shown)
@@ -70,7 +70,7 @@ def _run_metadata_command(options: Options, output: Output) -> int:
         what, remedy = f"{output.name} only prints its metadata", "the cluster is run by: systemctl start standfast"
         raise refusal("daemon.usage", what, "", remedy, exit_code=EXIT_USAGE)
     tree = XmlBuilder()
-    settings = tuple(item for item in (*LISTED_CLUSTER_OPTIONS, *FENCING_PARAMETERS) if item.part == part)
+    settings = tuple(item for item in (*CLUSTER_OPTIONS_FOR_METADATA, *FENCING_PARAMETERS) if item.part == part)
     add_settings_metadata(tree, output.name, f"Options of {output.name}", settings, attributes=False)
     output.say('<?xml version="1.0"?>\n' + "".join(f"{line}\n" for line in tree.lines))
     return 0

@@ -7,19 +7,19 @@ import re
 from collections.abc import Iterable, Iterator
 
 from standfast.base.secret_values import (
-    ALERT_RECIPIENT_NAME,
+    ALERT_RECIPIENT_SETTING_NAME,
     SECRET_MASK,
     is_secret_name,
     masked_text,
     masked_value,
     secret_values_in,
 )
-from standfast.host.secret_files import FOLDER, read_secret_with_version, stored_versions
+from standfast.host.secret_files import FOLDER, read_secret_with_version, stored_secret_versions
 
 _START_TAG_PATTERN = re.compile(r"""(<[\w-]+(?:\s+[\w:.-]+="[^"]*")+\s*/?>)""")
 _XML_ATTRIBUTE_PATTERN = re.compile(r'([\w:.-]+)="([^"]*)"')
 _NAME_VALUE_PATTERN = re.compile(r"""(?<![\w.-])([\w.-]{1,80})(=|:[ \t]+)(?=("(?:\\.|[^"\\\n])*"|'[^'\n]*'|\S+))""")
-_TEXT_ATTRIBUTES = ("description", "exit-reason", "path")
+_FREE_TEXT_ATTRIBUTES = ("description", "exit-reason", "path")
 """The XML attributes that hold free text, which is searched for secrets.
 
 The other attributes hold ids and keywords, which must stay intact so that crm_simulate can read the report's files.
@@ -28,7 +28,7 @@ The other attributes hold ids and keywords, which must stay intact so that crm_s
 
 def stored_secrets() -> list[str]:
     """Return the values of this node's resource secrets. Only root can read them."""
-    found = (read_secret_with_version(FOLDER, key) for key in stored_versions(FOLDER))
+    found = (read_secret_with_version(FOLDER, key) for key in stored_secret_versions(FOLDER))
     return [stored[1].decode(errors="replace") for stored in found if stored is not None]
 
 
@@ -63,7 +63,7 @@ class ReportSecretMasker:
             elif found[1] == "value":
                 masked = masked_value(name, value)
             else:
-                masked = masked_text(masked_value(name, value), self._known if name in _TEXT_ATTRIBUTES else ())
+                masked = masked_text(masked_value(name, value), self._known if name in _FREE_TEXT_ATTRIBUTES else ())
             return found[0] if masked == value else f'{found[1]}="{html.escape(masked)}"'
 
         return _XML_ATTRIBUTE_PATTERN.sub(mask_attribute, tag)
@@ -92,5 +92,5 @@ def _settings_in_start_tag(tag: str) -> Iterator[tuple[str, str]]:
     """Yield the name and value of the setting that an XML start tag holds, if it holds one."""
     attributes = dict(_XML_ATTRIBUTE_PATTERN.findall(tag))
     if "value" in attributes:
-        name = ALERT_RECIPIENT_NAME if tag.startswith("<recipient") else attributes.get("name", "")
+        name = ALERT_RECIPIENT_SETTING_NAME if tag.startswith("<recipient") else attributes.get("name", "")
         yield html.unescape(name), html.unescape(attributes["value"])

@@ -184,14 +184,14 @@ def _print_list(output: Output, names: Sequence[str], title: str, noun: str = "f
 
 def _monitor_device(manager: Manager, options: Options, output: Output, name: str) -> int:  # noqa: ARG001
     """Check a fence device by running its agent's monitor action on this host."""
-    answer = fence_agents.run_agent_action(*_device_invocation(manager, name, "monitor"))
+    answer = fence_agents.run_agent_action(*_fence_agent_call_arguments(manager, name, "monitor"))
     if answer.code:
         output.print_error(answer.stderr.rstrip())
     return int(answer.code != 0)
 
 
 def _list_targets(manager: Manager, options: Options, output: Output, name: str) -> int:  # noqa: ARG001
-    answer = fence_agents.run_agent_action(*_device_invocation(manager, name, "list"))
+    answer = fence_agents.run_agent_action(*_fence_agent_call_arguments(manager, name, "list"))
     if answer.code:
         output.print_error(f"stonith_admin: Couldn't list targets: {answer.stderr.strip()}")
         return 1
@@ -199,7 +199,7 @@ def _list_targets(manager: Manager, options: Options, output: Output, name: str)
     return _print_list(output, [words[0] for words in lines if words], "fence targets", "fence target", None)
 
 
-def _device_invocation(manager: Manager, name: str, action: str) -> tuple[str, str, Mapping[str, str]]:
+def _fence_agent_call_arguments(manager: Manager, name: str, action: str) -> tuple[str, str, Mapping[str, str]]:
     """Return the agent, action and parameters for calling a fence device. Raise Refused (exit code 105) if it does not exist."""
     devices = {device: agent for device, agent, _ in manager.call("fence.devices")["devices"]}
     if name not in devices:

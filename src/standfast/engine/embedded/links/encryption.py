@@ -143,7 +143,7 @@ class ClusterKey:
         return f"ClusterKey('***', fingerprint={self.fingerprint.hex()})"
 
 
-def cluster_tag(cluster_name: str) -> bytes:
+def cluster_name_hash(cluster_name: str) -> bytes:
     """Return the four-byte hash of the cluster name that every header carries, so that foreign clusters can be recognised."""
     return hashlib.sha256(b"standfast cluster\0" + cluster_name.encode()).digest()[:4]
 
@@ -167,7 +167,7 @@ class LinkDatagramKind(IntEnum):
 _COMMON_HEADER = struct.Struct("!2sBB4sIB")
 _DATA_HEADER = struct.Struct(f"!2sBB4sIB{SESSION_TAG_BYTES}sQ")
 _HANDSHAKE_HEADER = struct.Struct(f"!2sBB4sIB{FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
-_HANDSHAKE_TAIL = struct.Struct(f"!{FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
+_HANDSHAKE_HEADER_TAIL = struct.Struct(f"!{FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
 _U32 = struct.Struct("!I")
 _KINDS: dict[int, LinkDatagramKind] = {kind.value: kind for kind in LinkDatagramKind}
 
@@ -224,7 +224,7 @@ def parse_datagram_header(datagram: bytes) -> DatagramHeader:
     if kind is LinkDatagramKind.DATA or size < _HANDSHAKE_HEADER.size + AUTH_TAG_BYTES:
         raise Malformed("datagram", f"{size} bytes are too short")
 
-    name, boot, counter = _HANDSHAKE_TAIL.unpack_from(datagram, _COMMON_HEADER.size)
+    name, boot, counter = _HANDSHAKE_HEADER_TAIL.unpack_from(datagram, _COMMON_HEADER.size)
     return DatagramHeader(kind, cluster, NodeId(sender), link, name, boot, counter)
 
 

@@ -25,7 +25,7 @@ REASSEMBLY_TIMEOUT_US = 10_000_000
 """An incomplete message is discarded if no fragment of it arrives for this long."""
 
 _FRAGMENT_HEADER = struct.Struct("!QHHI")
-FRAGMENT_HEAD_BYTES = _FRAGMENT_HEADER.size
+FRAGMENT_HEADER_BYTES = _FRAGMENT_HEADER.size
 
 
 def split_into_fragments(data: bytes, max_bytes: int) -> tuple[bytes, ...]:
@@ -36,7 +36,7 @@ def split_into_fragments(data: bytes, max_bytes: int) -> tuple[bytes, ...]:
     """
     assert len(data) <= MESSAGE_BYTES_MAX
     total = len(data)
-    count = -(-total // (max_bytes - FRAGMENT_HEAD_BYTES))
+    count = -(-total // (max_bytes - FRAGMENT_HEADER_BYTES))
     assert 0 < count <= FRAGMENTS_MAX, (total, max_bytes)
     name = int.from_bytes(hashlib.blake2b(data, digest_size=8).digest(), "big")
     cuts = [index * total // count for index in range(count + 1)]
@@ -123,7 +123,7 @@ class Reassembler:
 
 
 def _read_fragment(fragment: bytes) -> tuple[int, int, int, int, bytes]:
-    if len(fragment) <= FRAGMENT_HEAD_BYTES:
+    if len(fragment) <= FRAGMENT_HEADER_BYTES:
         raise Malformed("fragment", f"{len(fragment)} bytes are too short")
     name, count, index, total = _FRAGMENT_HEADER.unpack_from(fragment)
     if not 0 < count <= FRAGMENTS_MAX:
@@ -132,7 +132,7 @@ def _read_fragment(fragment: bytes) -> tuple[int, int, int, int, bytes]:
         raise Malformed("fragment.index", f"{index} of {count}")
     if not count <= total <= MESSAGE_BYTES_MAX:
         raise Malformed("fragment.total", f"{total} is not {count} .. {MESSAGE_BYTES_MAX}")
-    return name, count, index, total, fragment[FRAGMENT_HEAD_BYTES:]
+    return name, count, index, total, fragment[FRAGMENT_HEADER_BYTES:]
 
 
 def _join_fragments(partial: _IncompleteMessage, message_hash: int) -> bytes:

@@ -26,7 +26,7 @@ from standfast.engine.embedded.links.encryption import (
     DatagramHeader,
     KeyRing,
     LinkDatagramKind,
-    cluster_tag,
+    cluster_name_hash,
     decrypt_datagram,
     encrypt_datagram,
     encrypt_with_packed_header,
@@ -47,8 +47,8 @@ from standfast.engine.embedded.links.sessions import (
     Session,
     decode_handshake_proof,
     encode_handshake_proof,
+    encode_protocol_levels,
     read_levels,
-    write_levels,
 )
 from standfast.engine.engine_effects import Address, SendDatagram
 
@@ -70,7 +70,7 @@ _CONTENT_WHOLE_MESSAGE = b"\x00"
 _CONTENT_FRAGMENT = b"\x01"
 _CONTENT_MTU_PROBE = b"\x02"
 _CONTENT_MTU_PROBE_REPLY = b"\x03"
-_CONTENT_HEAD_BYTES = 2
+_CONTENT_HEADER_BYTES = 2
 _PROBE_SIZE_FIELD_BYTES = 2
 
 
@@ -167,7 +167,7 @@ class Links:
         self.levels = ProtocolLevels()
         self._boot = entropy(BOOT_ID_BYTES)
         self._challenger = HandshakeChallenger(entropy(32))
-        self._cluster = cluster_tag(config.cluster_name)
+        self._cluster = cluster_name_hash(config.cluster_name)
         self._rejections = RejectedDatagrams()
         self._lag_us = config.link_lag_ms * US_PER_MS
         self._handshakes_sent = 0
@@ -215,7 +215,7 @@ class Links:
         """Return True if `peer` was refused because its release does not support the cluster's protocol level."""
         return 0 < self._peers[peer].advertised_level < self.levels.needed
 
-    def hears_unsupported_release(self, now_us: int) -> bool:
+    def has_heard_peer_with_too_old_release(self, now_us: int) -> bool:
         """Return True if this node has recently heard a peer whose software release is too old to communicate with."""
         return any(
             0 < p.advertised_level < LOWEST_PROTOCOL_LEVEL and now_us - p.advertised_us < STALE_SESSION_GRACE_US
@@ -227,7 +227,7 @@ class Links:
         found = []
         for link, address in p.addresses.items():
             path = p.paths.get(link)
-            sizes = (path.usable, path.is_unusable, path.is_below_allowed_size) if path else (0, False, False)
+            sizes = (path.usable, path.is_unusable, path.is_mtu_below_configured_limit) if path else (0, False, False)
             found.append(LinkHealth(link, address, p.heard_us.get(link), bool(p.hears >> link & 1), *sizes))
         return tuple(found)
 
@@ -304,7 +304,7 @@ class Links:
         fingerprints = [self._keys[0].fingerprint]
         if self._new_fingerprint:
             fingerprints.append(self._new_fingerprint)
-        content = write_levels(self.levels.levels_for_hello_datagram())
+        content = encode_protocol_levels(self.levels.levels_for_hello_datagram())
         hellos: list[SendDatagram] = []
         for fingerprint in fingerprints:
             hellos.extend(self._handshake_datagram(p, link, LinkDatagramKind.HELLO, fingerprint, content) for link in p.addresses)
@@ -337,7 +337,7 @@ class Links:
         """Return the datagrams that carry `data` on `link`, fragmented to the link's path MTU, plus a probe if one is due."""
         path = peer_links.paths.get(link)
         mtu_bytes = path.usable if path else self._config.mtu_bytes
-        room = mtu_bytes - DATA_OVERHEAD_BYTES - _CONTENT_HEAD_BYTES
+        room = mtu_bytes - DATA_OVERHEAD_BYTES - _CONTENT_HEADER_BYTES
         if len(data) <= room:
             out = [self._encrypt(peer_links, session, link, link_bitmap + _CONTENT_WHOLE_MESSAGE + data)]
         else:
@@ -358,14 +358,14 @@ class Links:
         for link, path in p.paths.items():
             if size := path.next_probe_size(now_us, p.heard_us.get(link, -1)):
                 out.append(self._mtu_probe_datagram(p, p.session, link, _link_bitmap(p.working_links(self._lag_us)), size))
-        p.update_cut_off_by_path_mtu(self._lag_us)
+        p.update_is_cut_off_from_path_mtus(self._lag_us)
         return tuple(out)
 
     def _mtu_probe_datagram(
         self, peer_links: PeerLinks, session: Session, link: int, link_bitmap: bytes, size: int
     ) -> SendDatagram:
         """Return a path MTU probe that is padded to exactly `size` bytes."""
-        content = link_bitmap + _CONTENT_MTU_PROBE + bytes(size - DATA_OVERHEAD_BYTES - _CONTENT_HEAD_BYTES)
+        content = link_bitmap + _CONTENT_MTU_PROBE + bytes(size - DATA_OVERHEAD_BYTES - _CONTENT_HEADER_BYTES)
         return self._encrypt(peer_links, session, link, content, is_probe=True)
 
     def on_probe_too_large(self, link: int, address: Address, size: int) -> None:
@@ -485,7 +485,7 @@ class Links:
         self, now_us: int, peer_links: PeerLinks, session: Session, link: int, content: bytes, size: int
     ) -> Inbound:
         """Process the decrypted `content` of a DATA datagram whose total length was `size` bytes."""
-        if len(content) < _CONTENT_HEAD_BYTES:
+        if len(content) < _CONTENT_HEADER_BYTES:
             raise Malformed("content", f"{len(content)} bytes are too short")
         peer_links.hears = content[0]
         kind = content[1:2]
@@ -531,7 +531,7 @@ class Links:
         if key is None:
             is_heard = (
                 peer_links.session is not None
-                and peer_links.session_for_boot(header.boot) is peer_links.session
+                and peer_links.session_for_boot_id(header.boot) is peer_links.session
                 and not peer_links.is_silent(now_us)
             )
             if is_heard:
@@ -541,7 +541,7 @@ class Links:
         if not peer_links.handshake_rate.try_acquire(now_us):
             return self._reject_datagram(now_us, RejectReason.FLOOD, source, f"{HANDSHAKES_PER_S_MAX} a second")
 
-        session = peer_links.session_for_boot(header.boot)
+        session = peer_links.session_for_boot_id(header.boot)
         if session is not None and not session.greetings.is_fresh(header.counter):
             return self._reject_datagram(now_us, RejectReason.REPLAYED, source)
 
@@ -611,7 +611,7 @@ class Links:
         if not self._challenger.is_valid_answer(now_us, peer_links.id, header.boot, peer_links.epoch, proof.given):
             return self._reject_stale_session_datagram(now_us, peer_links, source)
         is_new = peer_links.session is None or peer_links.session.boot != header.boot
-        if is_new and not peer_links.accepts_new_boot(now_us, header.boot):
+        if is_new and not peer_links.may_replace_session(now_us, header.boot):
             return self._reject_datagram(now_us, RejectReason.TWIN, source)
         replies: tuple[SendDatagram, ...] = ()
         if header.kind is LinkDatagramKind.ANSWER:
@@ -629,7 +629,7 @@ class Links:
         If there was an earlier session with the same engine process of the peer (the same boot id in `header`), resume that
         session. It remembers which datagrams were received, so an attacker cannot replay them.
         """
-        session = peer_links.session_for_boot(header.boot)
+        session = peer_links.session_for_boot_id(header.boot)
         if session is None:
             session = Session(header.boot, level, peer_links.epoch)
             session.greetings.mark_seen_up_to(header.counter)

@@ -30,7 +30,7 @@ PROBE_ATTEMPTS = 4
 Only probes sent while other traffic arrives from the peer are counted.
 """
 
-TINY_REPLIES_UNTIL_PATH_UNUSABLE = 24
+UNUSABLE_PATH_TINY_PROBE_REPLIES = 24
 """A path counts as unusable once this many tiny MTU probes were answered while every normal-sized probe was lost.
 
 Reaching this count takes six seconds. A working path that loses a third of all datagrams reaches it by chance only about once
@@ -72,10 +72,10 @@ class PathMtu:
     @property
     def is_unusable(self) -> bool:
         """Return True if the path carries tiny datagrams but none of a useful size."""
-        return self._tiny >= TINY_REPLIES_UNTIL_PATH_UNUSABLE
+        return self._tiny >= UNUSABLE_PATH_TINY_PROBE_REPLIES
 
     @property
-    def is_below_allowed_size(self) -> bool:
+    def is_mtu_below_configured_limit(self) -> bool:
         """Return True if a completed search has found a path MTU below the allowed size. A search in progress does not count."""
         return self.usable < self._too_large <= min(self.allowed, self.usable + MTU_SEARCH_PRECISION_BYTES)
 

@@ -139,7 +139,7 @@ class RejectedDatagrams:
             return ()
         self._reported_us[key] = now_us
         self._last[key] = (now_us, detail)
-        return (self._report(reason, source, detail, self._unreported.pop(key, 0)),)
+        return (self._build_rejection_report(reason, source, detail, self._unreported.pop(key, 0)),)
 
     def recent_misconfiguration(self, now_us: int, source: str, accepted_us: int) -> Report | None:
         """Return a report if datagrams from `source` were recently rejected for a misconfiguration, such as a wrong authkey.
@@ -150,7 +150,7 @@ class RejectedDatagrams:
         for kind in MISCONFIGURATION_REASONS:
             came_us, detail = self._last.get((kind, source), (accepted_us, ""))
             if came_us > accepted_us and now_us - self._reported_us[kind, source] < REJECTION_EXPIRY_US:
-                return self._report(kind, source, detail, 0)
+                return self._build_rejection_report(kind, source, detail, 0)
         return None
 
     def _can_track_another_source(self, now_us: int) -> bool:
@@ -163,7 +163,7 @@ class RejectedDatagrams:
         return len(self._reported_us) < TRACKED_SOURCES_MAX
 
     @staticmethod
-    def _report(reason: RejectReason, source: str, detail: str, suppressed_count: int) -> Report:
+    def _build_rejection_report(reason: RejectReason, source: str, detail: str, suppressed_count: int) -> Report:
         severity, what, why, remedy = _TEXTS[reason]
         why = why.format(source=source, detail=detail)
         if suppressed_count:

@@ -140,10 +140,10 @@ class ProtocolLevels:
         Releases 0.2.0 and 0.3.0 ignore a HELLO that requires more than they support. But a starting node needs their reply to
         learn that they are running. All later handshake messages state the real minimum.
         """
-        return ProtocolLevels(self.newest, needed=FIRST_RELEASE_LEVELS.needed)
+        return ProtocolLevels(self.newest, needed=FIRST_RELEASE_PROTOCOL_LEVELS.needed)
 
 
-FIRST_RELEASE_LEVELS = ProtocolLevels(newest=1, needed=1)
+FIRST_RELEASE_PROTOCOL_LEVELS = ProtocolLevels(newest=1, needed=1)
 """The protocol versions assumed for a peer that announces none in its handshake. Such a peer runs release 0.1.0."""
 
 
@@ -160,14 +160,14 @@ class HandshakeProof:
     boot: bytes
     given: bytes
     asked: bytes = b""
-    levels: ProtocolLevels = FIRST_RELEASE_LEVELS
+    levels: ProtocolLevels = FIRST_RELEASE_PROTOCOL_LEVELS
 
 
 def encode_handshake_proof(proof: HandshakeProof) -> bytes:
-    return proof.boot + proof.given + proof.asked + write_levels(proof.levels)
+    return proof.boot + proof.given + proof.asked + encode_protocol_levels(proof.levels)
 
 
-def write_levels(levels: ProtocolLevels) -> bytes:
+def encode_protocol_levels(levels: ProtocolLevels) -> bytes:
     """Encode the protocol levels as the two bytes that end a handshake message."""
     return Writer().u8(levels.newest).u8(levels.needed).done()
 
@@ -179,7 +179,7 @@ def read_levels(reader: Reader) -> ProtocolLevels:
     """
     if reader.bytes_left:
         return ProtocolLevels(reader.u8("newest"), reader.u8("needed"))
-    return FIRST_RELEASE_LEVELS
+    return FIRST_RELEASE_PROTOCOL_LEVELS
 
 
 def decode_handshake_proof(content: bytes, *, is_answer: bool) -> HandshakeProof:
@@ -323,7 +323,7 @@ class PeerLinks:
         self.paths = {link: PathMtu(now_us, allowed_bytes) for link in self.addresses}
         self.is_cut_off = False
 
-    def update_cut_off_by_path_mtu(self, lag_us: int) -> None:
+    def update_is_cut_off_from_path_mtus(self, lag_us: int) -> None:
         """Recompute `is_cut_off`, which is True if every working link to the peer has an MTU too small to be useful."""
         heard = self.working_links(lag_us)
         for link in heard:
@@ -332,7 +332,7 @@ class PeerLinks:
                 return
         self.is_cut_off = bool(heard)
 
-    def session_for_boot(self, boot_id: bytes) -> Session | None:
+    def session_for_boot_id(self, boot_id: bytes) -> Session | None:
         """Return the current or an earlier session with the peer's engine process whose random id is `boot_id`, or None."""
         if self.session is not None and self.session.boot == boot_id:
             return self.session
@@ -347,7 +347,7 @@ class PeerLinks:
     def is_stuck_in_handshake(self, now_us: int) -> bool:
         return self.hello_us is not None and now_us - self.hello_us < STUCK_HANDSHAKE_EXPIRY_US
 
-    def accepts_new_boot(self, now_us: int, boot_id: bytes) -> bool:
+    def may_replace_session(self, now_us: int, boot_id: bytes) -> bool:
         """Return True if another engine process of the peer, whose random id is `boot_id`, may replace the current session.
 
         Either the peer has restarted, or a second host uses the same node id. If it appears to be a second host, record the
