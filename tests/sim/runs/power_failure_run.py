@@ -1,6 +1,8 @@
-"""Power fails at one of many nodes: how long until the last of the others has the new view. Engines alone, a quiet network.
+"""Measures how long the survivors take to install a new view after one of many nodes loses power.
 
-Owns: the runs and what is counted. Does not own: the world, what the engine does.
+Only engines run, on a network without faults.
+
+Owns: the runs and their measurements. Does not own: the simulated world, the engine's behaviour.
 """
 
 from __future__ import annotations
@@ -17,8 +19,11 @@ AHEAD_US = 125 * US_PER_MS
 
 @dataclass(frozen=True, slots=True)
 class PowerFailure:
-    """One of them. `last_us`: until the last survivor had its last view; `views`: the most that any of them had until then;
-    `datagrams` and `sent_bytes` by a survivor on average, heartbeats included."""
+    """The measurements of one power failure.
+
+    `last_us` is the time until the last survivor installed its final view. `views` is the largest number of views that one
+    survivor installed. `datagrams` and `sent_bytes` are averages per survivor, including heartbeats.
+    """
 
     last_us: int
     views: int
@@ -27,11 +32,12 @@ class PowerFailure:
 
 
 def power_failure(seed: int, nodes: int) -> PowerFailure:
-    """Run one. Raises AssertionError when the survivors do not agree."""
+    """Simulate one power failure. Raise AssertionError if the survivors do not agree on a view."""
     world = CheckedEngines(seed, nodes, is_checked=False)
     for node in world.hosts:
         world.start(node)
-    world.run(SETTLE_US + seed * 17 * US_PER_MS % AHEAD_US)  # at any point of the heartbeat's interval
+    # The seed varies the point in the heartbeat interval at which the power fails.
+    world.run(SETTLE_US + seed * 17 * US_PER_MS % AHEAD_US)
     victim = NodeId(1 + seed * 7 % nodes)
     world.kill(victim, power=True)
     start_us = world.now_us

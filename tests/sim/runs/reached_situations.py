@@ -1,7 +1,9 @@
-"""Situations that the simulator has to reach: an invariant is tested only where it could be violated.
+"""Situations that the simulator must reach, because an invariant is only tested by runs that could violate it.
 
-Owns: which situations there are, and how each is recognised. Does not own: the invariants (cluster_invariants.py).
-Required are all of them within 1,000 seeds (`./run sim --situations`); a generator that stops reaching one fails as untested.
+Owns: the list of situations, and how each is recognised. Does not own: the invariants (cluster_invariants.py).
+
+Every situation must occur within 1,000 seeds (`./run sim --situations`). If the fault generator stops reaching one, that check
+fails.
 """
 
 from __future__ import annotations
@@ -71,13 +73,13 @@ _PATTERNS = {name: re.compile(pattern) for name, pattern in LOG_PATTERNS.items()
 
 
 class ReachedSituations:
-    """What one run has reached."""
+    """Counts how often one run has reached each situation."""
 
     def __init__(self) -> None:
         self.reached: dict[str, int] = {}
 
     def heard(self, _now_us: int, _node: NodeId, text: str) -> None:
-        """A line of a node's log."""
+        """Count the situations that a line of a node's log shows."""
         if text.startswith("!"):
             return
         for name, pattern in _PATTERNS.items():
@@ -85,7 +87,7 @@ class ReachedSituations:
                 self._count(name)
 
     def ended(self, plan: RunPlan, world: CheckedCluster, done: Mapping[str, int]) -> None:
-        """The run is over: add what can be counted. `done` says how often each command was carried out."""
+        """Add the counters of a finished run. `done` says how often each fault command was executed."""
         for verb, times in done.items():
             if verb in COMMANDS:
                 self._count(f"fault: {verb}", times)
@@ -111,5 +113,5 @@ class ReachedSituations:
 
 
 def missing(reached: dict[str, int]) -> list[str]:
-    """The required situations that were not reached."""
+    """Return the required situations that were not reached."""
     return [name for name in REQUIRED if not reached.get(name)]

@@ -1,6 +1,6 @@
-"""A plan: one run's cluster and everything that is done to it, as data: chosen by a seed, shrunk, written and read.
+"""The plan of a simulated run: its cluster and its faults, as data that a seed generates and that can be shrunk and saved.
 
-Owns: the form of a plan and its text. Does not own: the choices (choose_faults.py), carrying it out (play_run.py).
+Owns: the plan's structure and text format. Does not own: choosing faults (choose_faults.py), running the plan (play_run.py).
 
     > cluster seed=7 nodes=3 links=1 policy=stop lan=shared resources=vip delay_us=200 loss=50
     > at 4212ms pause 2 until 5012ms resume 2
@@ -21,7 +21,7 @@ from tests.sim.world.checked_cluster import ClusterSettings
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something done at an instant (milliseconds after the start), and perhaps undone at another."""
+    """A fault command, and optionally the command that undoes it. Times are milliseconds after the start of the run."""
 
     at_ms: int
     verb: str
@@ -30,13 +30,16 @@ class Fault:
 
     @property
     def text(self) -> str:
-        """As written in a plan."""
+        """The fault as a line of the plan's text."""
         return f"at {self.at_ms}ms {self.verb}" + (f" until {self.until_ms}ms {self.undo}" if self.undo else "")
 
 
 @dataclass(frozen=True, slots=True)
 class RunPlan:
-    """See the module. `core` are the nodes that are healed in the end, `broken` the others' permanent faults."""
+    """The cluster and the faults of one run.
+
+    `core` lists the nodes that are healed at the end. `broken` lists the permanent faults of the other nodes.
+    """
 
     seed: int
     settings: ClusterSettings
@@ -47,7 +50,7 @@ class RunPlan:
     safety_ms: int
 
     def text(self) -> str:
-        """The plan as lines that `read` understands."""
+        """Return the plan as text that `read` can parse."""
         words = [f"seed={self.seed}"]
         for thing, good in ((self.settings, ClusterSettings()), (self.conditions, NetworkConditions())):
             words += [
@@ -71,7 +74,7 @@ def _text(value: object) -> str:
 
 
 def read(text: str) -> RunPlan:
-    """The plan of a text. Raises Refused for other text."""
+    """Parse the text of a plan. Raise Refused if a line is invalid."""
     plan = RunPlan(1, ClusterSettings(), NetworkConditions(), (), (), (), 20_000)
     for line in text.splitlines():
         if not line.startswith("> "):

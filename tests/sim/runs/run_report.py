@@ -1,6 +1,7 @@
-"""Reports of runs: a line for each, and the line that replays a failure.
+"""Formats the one-line summary of a simulated run.
 
-Owns: those texts. Does not own: the command line (__main__.py), what a run does (engine_run.py: engines; cluster/: whole nodes).
+Owns: the summaries. Does not own: the command line (__main__.py), the runs (engine_run.py for engines, play_run.py for whole
+nodes).
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from tests.sim.runs import engine_run, play_run
 
 
 def engine_sentence(outcome: engine_run.Outcome) -> str:
-    """One run of engines on one line."""
+    """Summarise a run of engines in one line."""
     p = outcome.plan
     state = outcome.failure or "held"
     faults = f"{outcome.faults} faults ({' '.join(p.kinds) or 'none'})"
@@ -22,7 +23,7 @@ def engine_sentence(outcome: engine_run.Outcome) -> str:
 
 
 def cluster_sentence(outcome: play_run.Outcome) -> str:
-    """One run of whole nodes on one line."""
+    """Summarise a run of whole nodes in one line."""
     p, trace = outcome.plan, outcome.trace and f", trace {outcome.trace[:12]}"
     return (
         f"seed {p.seed}: {outcome.failure or 'held'} [{p.settings.nodes} nodes, {outcome.faults} faults,"

@@ -1,6 +1,8 @@
-"""Shrinking a failure: first faults are left out, then nodes, then time, as long as the same invariant is violated.
+"""Shrinks a failing plan by removing faults, then nodes, then time, as long as the same invariant is violated.
 
-Owns: the order of attempts and their number. Does not own: running a plan. The result is a plan, whose text is a scenario.
+The result is a plan whose text can be saved as a scenario.
+
+Owns: the order and the number of attempts. Does not own: running a plan.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ TRIES_MAX = 300
 
 
 def kind_of(failure: str) -> str:
-    """The violated invariant, without time and place: `S1`, `L2`, or the type of a bug."""
+    """Return the violated invariant (`S1`, `L2`) or the exception type that a failure message names."""
     for word in failure.replace(":", " ").replace("(", " ").split():
         if len(word) in (2, 3) and word[0] in "SL" and word[1:].isdigit():
             return word
@@ -25,7 +27,7 @@ def kind_of(failure: str) -> str:
 
 
 def shrink(plan: RunPlan, failure: str, say: Callable[[str], None] = lambda _: None) -> tuple[RunPlan, str]:
-    """A smaller plan that violates the same invariant, and its failure."""
+    """Return a smaller plan that violates the same invariant, and its failure message."""
     search = _Search(plan, failure, say)
     search.faults()
     search.nodes()
@@ -53,7 +55,7 @@ class _Search:
         return True
 
     def faults(self) -> None:
-        """Leave out halves, quarters, ... single ones (ddmin)."""
+        """Remove faults in halves, then in quarters, and finally one by one (ddmin)."""
         size = max(1, len(self.plan.faults) // 2)
         while self.plan.faults:
             at = 0
@@ -66,7 +68,7 @@ class _Search:
             size //= 2
 
     def nodes(self) -> None:
-        """Leave out the highest node, when nothing names it."""
+        """Remove the highest node and the faults that name it, for as long as the failure remains."""
         while self.plan.settings.nodes > 2:
             last = self.plan.settings.nodes
             named = [f for f in self.plan.faults if str(last) in f"{f.verb} {f.undo}".split()]
@@ -80,7 +82,7 @@ class _Search:
                 return
 
     def extras(self) -> None:
-        """A good network, one link, one resource, clocks that agree."""
+        """Try simpler settings: a perfect network, one link, one client, one resource, clocks without drift."""
         if self.plan.conditions != NetworkConditions():
             self._try(replace(self.plan, conditions=NetworkConditions()))
         for name, value in (("ppm", 0), ("links", 1), ("clients", 1), ("resources", "vip"), ("wait_for_all", False)):
@@ -88,7 +90,7 @@ class _Search:
                 self._try(replace(self.plan, settings=replace(self.plan.settings, **{name: value})))  # type: ignore[arg-type]
 
     def time(self) -> None:
-        """End the safety phase earlier."""
+        """Try to end the safety phase soon after the last fault."""
         last = max((max(f.at_ms, f.until_ms) for f in self.plan.faults), default=4_000) + 500
         for safety_ms in (last, last + 3_000):
             if safety_ms < self.plan.safety_ms and self._try(replace(self.plan, safety_ms=safety_ms)):

@@ -1,6 +1,6 @@
-"""A run drawn as a timeline: a row for each node, time from left to right, its views, who has the address, and the faults.
+"""Draws a run as a timeline with one row per node, showing views, the holder of the address, and faults.
 
-Owns: one self-contained page of HTML and SVG, without scripts. Does not own: what happened (the run reports it).
+Owns: one self-contained page of HTML and SVG, without scripts. Does not own: the events, which the run reports.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _COLOURS = ("#dbe9f6", "#e3f1dc", "#fbe8d3", "#eee3f5", "#fdf3c7", "#e0f2f1")
 
 @dataclass(slots=True)
 class Bar:
-    """A period: begin, end, text."""
+    """A labelled period on the timeline."""
 
     begin_us: int
     end_us: int
@@ -38,7 +38,7 @@ class TimelineDrawing:
     log: list[tuple[int, NodeId, str]] = field(default_factory=list)
 
     def heard(self, now_us: int, node: NodeId, text: str) -> None:
-        """A line."""
+        """Record one log line, and the fault, address move or view that it reports."""
         if len(self.log) < LINES_MAX:
             self.log.append((now_us, node, text))
         if text.startswith("! "):
@@ -62,7 +62,7 @@ class TimelineDrawing:
                 bars[-1].end_us = now_us
 
     def page(self, title: str, end_us: int) -> str:
-        """The page."""
+        """Return the timeline as an HTML page."""
         width = LEFT + end_us * PER_S // US_PER_S + 40
         height = TOP + ROW * len(self.nodes) + 40
         parts = [self._grid(end_us, height), *(self._lane(i, node, end_us) for i, node in enumerate(self.nodes))]

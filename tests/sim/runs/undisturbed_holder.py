@@ -1,13 +1,14 @@
-"""After the faults: hosts that leave and come back while another one serves, and a stranger that has the address for a while.
+"""Liveness checks that run after the faults have ended. The "holder" is the host that has the address.
 
-L9: a healthy holder's address and services never stop because another host left or came back. L10: an address that a host outside
-the cluster had is served as soon as that host lets go, without a person's help. L11: what was taken over while its host stood
-still stays where it is when that host runs again, and that host lets go of the address at once. L12: nothing stops or starts
-because a slow host is upgraded: the next manager takes long to load, and questions about services get no answer. L13: hosts that
-get no processor for a moment now and then do not lose each other, once a stall as long has been seen. L14: after a
-cut somebody serves, without a cleanup, whatever the two sides did meanwhile.
+- L9: a healthy holder's address and services never stop because another host left or came back.
+- L10: an address that a host outside the cluster used is served as soon as that host releases it, without manual help.
+- L11: resources that were taken over from a paused host do not move when that host resumes. The resumed host releases the
+  address at once.
+- L12: upgrading a slow host stops and starts nothing, even if its new manager loads slowly and its monitors hang.
+- L13: hosts that stall briefly now and then stay members, once a stall of that length has been observed.
+- L14: after a partition some host serves without a cleanup, whatever the two sides did meanwhile.
 
-Owns: these judgements. Does not own: what is done to hosts (fault_commands.py), when a run is settled (play_run.py).
+Owns: these checks. Does not own: the fault commands (fault_commands.py), deciding when a run has settled (play_run.py).
 """
 
 from __future__ import annotations
@@ -28,39 +29,39 @@ AWAY = (("isolate {}", "rejoin {}"), ("carrier {} off", "carrier {} on"), ("paus
 STOOD_STILL = (("pause {}", "resume {}"), ("freeze {}", "thaw {}"), ("freeze {}", "thaw {} stood"))
 AWAY_MS = (700, 2_500, 6_000)
 STOOD_MS = (6_000, 12_000)
-"""By then another host has taken over."""
+"""Durations of the holder's pause, long enough for another host to take over."""
 
 TWO_HOLDERS_US = 60_000
-"""Two hosts may have the address for so long after one of them runs again: until the next heartbeat of the other one arrives."""
+"""How long two hosts may both have the address after one resumes: until the other host's next heartbeat arrives."""
 
 STALL_EVERY_MS = 15_000
 STALLING_US = 240 * US_PER_S
-"""For so long hosts stall, each so often on average."""
+"""The length of the phase in which hosts stall. Each host stalls once per STALL_EVERY_MS on average."""
 
 MET_US = 12 * US_PER_S
-"""By then a host that is back is a member, and everything that follows is done."""
+"""Enough time for a returning host to rejoin, and for all resulting actions to finish."""
 
 TAKEN_US = 8 * US_PER_S
-"""So long the stranger answers: starts give up after 5.5 s."""
+"""How long, per node, the host outside the cluster answers for the address. A start gives up after 5.5 s."""
 
 REMEMBERED_US = 5 * US_PER_S
-"""By then a dead host's address is served elsewhere, whatever the switch says."""
+"""The deadline for taking over a dead host's address, even if the switch still answers ARP for it."""
 
 FREE_US = 6 * US_PER_S
-"""So soon after the stranger has gone the address is served."""
+"""The deadline for serving the address after the host outside the cluster has released it."""
 
 CUTS = ("holder", "switch", "standby")
-"""The holder is cut off; all hosts lose their carrier; each side of a cut puts the other one into standby."""
+"""Kinds of partition: the holder is isolated; all hosts lose their carrier; each side puts the other into standby."""
 
 CUT_US = 8 * US_PER_S
 SERVED_AGAIN_US = 20 * US_PER_S + SWITCH_PORT_SETTLING_US
 
 UPGRADED_MS = ((12_000, 0), (1_000, 8_000), (12_000, 20_000))
-"""How long the next manager takes until it is ready, and for how long after that questions get no answer."""
+"""Pairs of (how long the new manager takes to load, how long monitors hang after that)."""
 
 
 class UndisturbedHolder:
-    """See the module. `core` are healthy nodes."""
+    """Runs the checks L9 to L14 on the healthy nodes in `core`."""
 
     def __init__(self, world: CheckedCluster, commands: FaultCommands, core: tuple[NodeId, ...]) -> None:
         self._world, self._commands, self._core = world, commands, core
@@ -73,15 +74,18 @@ class UndisturbedHolder:
             self._held.append(tuple(self._world.invariants.counts.holders))
 
     def choose_host_returns(self) -> None:
-        """One of the ways in which a host leaves and returns."""
+        """Check L9 with a random kind and length of absence."""
         self.host_returns(self._chance.choice(AWAY), self._chance.choice(AWAY_MS))
 
     def choose_holder_returns(self) -> None:
-        """One of the ways in which the holder stands still."""
+        """Check L11 with a random kind and length of pause."""
         self.holder_returns(self._chance.choice(STOOD_STILL), self._chance.choice(STOOD_MS))
 
     def host_returns(self, away: tuple[str, str], away_ms: int) -> None:
-        """L9. Where two nodes need each other (by their configuration), or may fence each other, the holder has to stop."""
+        """Check L9: another host leaves and returns, and the holder keeps serving.
+
+        Skipped for two nodes that need each other for quorum or may fence each other, because the holder then has to stop.
+        """
         world = self._world
         counts, settings = world.invariants.counts, world.settings
         if len(counts.holders) != 1 or (settings.nodes == 2 and (settings.fencing or not settings.goes_on_alone)):
@@ -105,8 +109,12 @@ class UndisturbedHolder:
             raise InvariantViolated(f"{what}, and the address is on {counts.holders}")
 
     def holder_returns(self, away: tuple[str, str], away_ms: int) -> None:
-        """L11. A host without quorum takes over only by the policy `ignore`: `freeze` keeps what runs, and starts nothing. If the
-        holder may be reset, or an operator's order may have given one of a pair quorum, there is nothing to judge."""
+        """Check L11: the holder is paused and resumes, and the resources stay on the host that took them over.
+
+        A host without quorum takes over only under the policy `ignore`. The policy `freeze` keeps running resources but starts
+        nothing. The check is skipped if the holder may be reset, or if an operator's command may have made one of two nodes
+        quorate.
+        """
         world = self._world
         counts, settings = world.invariants.counts, world.settings
         takes_over = settings.nodes > 2 or settings.qnetd or settings.two_node or settings.policy == "ignore"
@@ -117,7 +125,7 @@ class UndisturbedHolder:
             winner = 2 if settings.quorum.auto_tie_breaker_node == "highest" else 1
             takes_over = takes_over or stood != winner
         away_ms += 2 * settings.token_ms  # A paused host is declared down after the token, and is then waited for.
-        if settings.cloud == "exclusive":  # a new coordinator reads the cloud first, with one call a second
+        if settings.cloud == "exclusive":  # A new coordinator first reads the cloud, at one call per second.
             away_ms = max(away_ms, *STOOD_MS)
         begin, end = away
         self._commands.do(begin.format(stood))
@@ -150,11 +158,15 @@ class UndisturbedHolder:
             raise InvariantViolated(f"{what}, and {SERVICE} still runs there, too")
 
     def choose_cut_heals(self) -> None:
-        """One of the cuts."""
+        """Check L14 with a random kind of partition."""
         self.cut_heals(self._chance.choice(CUTS))
 
     def cut_heals(self, cut: str) -> None:
-        """L14. A host that is fenced needs a person, and releases before 0.3.0 do not merge what both sides changed."""
+        """Check L14: as many hosts serve after a partition as before it.
+
+        Skipped with fencing, because a fenced host needs an operator. In a cluster of mixed releases the sides make no
+        changes, because releases before 0.3.0 do not merge them.
+        """
         world, do = self._world, self._commands.do
         settings, before = world.settings, self._serving()
         if before[0] != 1 or settings.fencing or settings.watchdog:
@@ -175,16 +187,19 @@ class UndisturbedHolder:
             raise InvariantViolated(f"L14: after a cut ({cut}) the address and {SERVICE} are on {now} hosts, not {before}")
 
     def _serving(self) -> tuple[int, int]:
-        """How many hosts have the address, and how many run the service."""
+        """Return how many hosts have the address, and how many run the service."""
         return len(self._world.invariants.counts.holders), sum(runs for runs, _, _ in self._services().values())
 
     def choose_host_is_upgraded(self) -> None:
-        """One host, and how slow it is."""
+        """Check L12 with a random host and random delays."""
         self.host_is_upgraded(self._chance.choice(self._core), *self._chance.choice(UPGRADED_MS))
 
     def host_is_upgraded(self, node: NodeId, loading_ms: int, deaf_ms: int) -> None:
-        """L12. Without a disk, a watchdog needs the manager's word: if that is away for ten seconds, the host is reset, since
-        nobody could tell it that it is being fenced."""
+        """Check L12: upgrading a slow host moves, stops and starts nothing.
+
+        Skipped with a diskless watchdog, which resets a host whose manager is absent for ten seconds. Without its manager, the
+        host could not learn that it is being fenced.
+        """
         world = self._world
         if world.settings.watchdog:
             return
@@ -202,7 +217,7 @@ class UndisturbedHolder:
             raise InvariantViolated(f"{what}, and {SERVICE} did not stay as it was: {before}, {self._services()}")
 
     def _services(self) -> dict[NodeId, tuple[bool, int, int]]:
-        """Whether the service runs on each node, and how often it was stopped and started there."""
+        """Return for each node whether the service runs there, and how often it was stopped and started."""
         all_agents = {node: machine.agents for node, machine in self._world.machines.items()}
         return {
             node: (SERVICE in each.running, each.stops.get(SERVICE, 0), each.starts.get(SERVICE, 0))
@@ -210,7 +225,7 @@ class UndisturbedHolder:
         }
 
     def hosts_stall(self) -> None:
-        """L13."""
+        """Check L13: brief stalls cause no new views once each host has stalled for the longest time."""
         world = self._world
         for node in self._core:
             self._commands.do(f"stall {node} {STALL_MS[1]}")
@@ -227,7 +242,7 @@ class UndisturbedHolder:
             raise InvariantViolated(f"L13: hosts that stall for up to {STALL_MS[1]} ms lost each other: new views {more}")
 
     def lose_holder(self, switch: str) -> None:
-        """The holder dies, on a network whose switch answers ARP for others."""
+        """Power off the holder, and check that the takeover lasts although the switch answers ARP for other hosts."""
         world = self._world
         (holder,) = world.invariants.counts.holders
         self._commands.do(f"switch {switch}")
@@ -242,7 +257,7 @@ class UndisturbedHolder:
             raise InvariantViolated(f"n{heirs[0]} serves, and lets go because a switch ({switch}) answers: {self._held}")
 
     def stranger_leaves(self) -> None:
-        """L10."""
+        """Check L10: the address is served once a host outside the cluster releases it, and not before."""
         world, by = self._world, self._core[0]
         world.people.role(by, VIP, "Stopped")
         world.run(3 * US_PER_S)

@@ -1,4 +1,4 @@
-"""A cluster of whole hosts whose invariants are asserted, with administrators, fencing devices and perhaps a cloud."""
+"""A simulated cluster of whole hosts with invariant checks, administrators, fence devices and optionally a cloud."""
 
 from __future__ import annotations
 
@@ -34,16 +34,23 @@ RECORDED_MAX = 200
 
 @dataclass(frozen=True, slots=True)
 class ClusterSettings:
-    """What kind of cluster this is. `policy` is no-quorum-policy; `lan` says whether the first link runs over the segment of the
-    address (`shared`) or has links of its own (`apart`); `ppm` is the largest difference of clock rates; `delay`: who waits
-    before fencing (`base`: the node that fences n1, by pcmk_delay_base; `max`: both, by pcmk_delay_max); `disks`: the device
-    takes the disks of a node, which goes on running, and not its power; `watchdog`: there is no device, and each host is reset by
-    its own watchdog; `cloud`: openstack-mode, "" for hosts that are no servers
-    of a cloud; `qnetd`: two nodes ask a corosync-qnetd for the third vote; `mixed`: nodes begin with different releases
-    (CheckedEngines.mix_releases); `boots_alone`: `wait_for_all: 0` beside `two_node`; `quorum_option`: one more
-    option of votequorum that is switched on; `token_ms`: totem.token, or 0 for the default;
-    `has_silence_floor`: silence_floor_ms is set beside the token, so that the timeout still adapts;
-    `has_early_takeover`: standfast.early_takeover is set."""
+    """The settings of a simulated cluster.
+
+    - `policy`: no-quorum-policy.
+    - `lan`: whether the first link uses the network segment of the address (`shared`) or a separate one (`apart`).
+    - `ppm`: the largest deviation of a clock's rate.
+    - `delay`: the delay before fencing. `base` delays fencing n1 (pcmk_delay_base); `max` delays both nodes (pcmk_delay_max).
+    - `disks`: the fence device cuts a node's disk access instead of its power, so the node keeps running.
+    - `watchdog`: there is no fence device, and each host is reset by its own watchdog.
+    - `cloud`: openstack-mode, or "" outside a cloud.
+    - `qnetd`: two nodes get a third vote from corosync-qnetd.
+    - `mixed`: the nodes start with different releases (CheckedEngines.mix_releases).
+    - `boots_alone`: `wait_for_all: 0` is set together with `two_node`.
+    - `quorum_option`: one further votequorum option that is enabled.
+    - `token_ms`: totem.token, or 0 for the default.
+    - `has_silence_floor`: silence_floor_ms is set in addition to the token, so that the timeout still adapts.
+    - `has_early_takeover`: standfast.early_takeover is set.
+    """
 
     nodes: int = 3
     links: int = 1
@@ -93,7 +100,7 @@ class ClusterSettings:
 
     @property
     def goes_on_alone(self) -> bool:
-        """Whether the configuration gives up what quorum guarantees: two sides of a cut may both act."""
+        """Whether the configuration lets both sides of a partition act, which quorum normally prevents."""
         return self.two_node or self.policy in ("ignore", "freeze")
 
 
@@ -148,28 +155,27 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
 
     @property
     def goes_on_alone(self) -> bool:
-        """Whether two sides of a cut may both act, by the configuration or by an operator's order since."""
+        """Whether both sides of a partition may act, because of the configuration or a later operator command."""
         return self.settings.goes_on_alone or self.is_overridden
 
     def name_of(self, node: NodeId) -> str:
-        """A node's name."""
         return f"n{node}"
 
     def make_checks(self) -> EngineInvariants:
-        """Payloads are the managers' own here."""
+        """Return the engine invariants for a world in which real managers send the payloads."""
         return ManagedEngineInvariants(self)
 
     def traced(self, node: NodeId, event: object, effects: tuple[object, ...]) -> None:
-        """Every event of a Node or an address keeper, and all its effects, go into the trace."""
+        """Add an event of a Node or an address keeper, and all its effects, to the trace hash."""
         if not self.is_traced:
             return
         self.trace.update(b"%d n%d " % (self.now_us, node))
-        if not isinstance(event, fx.PlanMade):  # what a plan leads to is traced
+        if not isinstance(event, fx.PlanMade):  # Only the effects of a plan are traced, not the plan itself.
             self.trace.update(repr(event).encode())
         self.trace.update(repr(effects).encode())
 
     def say(self, node: NodeId, text: str) -> None:
-        """A line for those that follow the run."""
+        """Pass a log line to the listeners in `heard`."""
         for listener in self.heard:
             listener(self.now_us, node, text)
 
@@ -182,7 +188,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         machine = self.machines[node]
         if not machine.is_frozen:
             if node in self.switch.cut_off and machine.node is None:
-                self.power_off(node)  # what runs there is older than the disk: docs/fencing.md
+                self.power_off(node)  # The services still running there have an outdated view of the disk (docs/fencing.md).
             if node in self.watchdogs:
                 machine.is_wanted = True
                 self.watchdogs[node].boot()
@@ -194,7 +200,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         super().power_off(node)
 
     def persist(self, host: EngineHost, name: str, data: bytes) -> None:
-        """The engine's files are on the same disk as the journal."""
+        """Write a file of the engine. The file shares the journal's disk, so the engine exits if that disk has failed."""
         if self.machines[host.id].disk.is_working:
             host.disk[name] = data
             if self.machines[host.id].is_last_write():
@@ -205,30 +211,30 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
         self._restart_engine(host)
 
     def restart_manager(self, node: NodeId, after_us: int) -> None:
-        """`systemctl restart standfast`; the next manager is ready after that time."""
+        """Simulate `systemctl restart standfast`. The new manager is ready after `after_us`."""
         machine = self.machines[node]
         machine.end(is_restart=True)
         self.at(after_us, lambda: machine.start() if machine.is_wanted else None)
 
     def restart_engine(self, node: NodeId, after_us: int) -> None:
-        """kill -9; it runs again after that time."""
+        """Kill the engine as with kill -9, and start it again after `after_us`."""
         self.kill(node)
         self.at(after_us, lambda: self._start_engine_when_possible(self.hosts[node]))
 
     def kill_keeper(self, node: NodeId) -> None:
-        """kill -9; the supervisor starts it again."""
+        """Kill the address keeper as with kill -9. The supervisor restarts it after a random delay."""
         machine = self.machines[node]
         machine.keeper.end()
         again_us = self._pauses.between(150, 1_000) * US_PER_MS
         self.at(again_us, lambda: machine.keeper.start() if machine.is_wanted else None)
 
     def back_up(self, node: NodeId) -> None:
-        """What is on its disk now can be brought back."""
+        """Save a copy of the node's disk, which `replace_disk` can restore."""
         self._backups[node] = dict(self.hosts[node].disk)
         self.machines[node].disk.backup = self.machines[node].disk.durable
 
     def replace_disk(self, node: NodeId, *, from_backup: bool) -> None:
-        """The host is off, and gets an empty disk, or one with what was backed up."""
+        """Power off the host, and replace its disk with an empty one or with the backup."""
         self.power_off(node)
         self.hosts[node].disk.clear()
         self.hosts[node].disk.update(self._backups.get(node, {}) if from_backup else {})
@@ -240,21 +246,21 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
     def deliver_datagram(
         self, source: EngineHost, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes
     ) -> None:
-        """A datagram reaches a host; every so many are kept, to be replayed later."""
+        """Deliver a datagram, and record one in RECORD_EVERY for `replay`."""
         self._arrivals += 1
         if self._arrivals % RECORD_EVERY == 0:
             self._recorded.append((source.id, target.id, link, source_address, data))
         super().deliver_datagram(source, target, link, source_address, data)
 
     def replay(self, node: NodeId) -> None:
-        """Every datagram that was recorded on its way to this node comes again."""
+        """Deliver every recorded datagram for this node a second time."""
         target = self.hosts[node]
         for source, to, link, address, data in tuple(self._recorded):
             if to == node and target.is_up:
                 super().deliver_datagram(self.hosts[source], target, link, address, data)
 
     def mend_wire(self, source: NodeId, target: NodeId, link: int) -> None:
-        """End a cut."""
+        """Restore a link that was cut from `source` to `target`."""
         self.network.cuts.pop((source, target, link), None)
         if link == 0 and self.settings.lan == "shared":
             self.segment.restore_path(source, target)

@@ -1,6 +1,6 @@
-"""A world of engines whose invariants are asserted, with stubs for managers and the faults that only tests cause.
+"""A simulated world of engines with invariant checks, stub managers, and faults that only tests inject.
 
-The trace hash takes in every event and every effect: two runs of one seed have the same hash under any PYTHONHASHSEED.
+The trace hash covers every event and every effect. Two runs of one seed have the same hash under any PYTHONHASHSEED.
 """
 
 from __future__ import annotations
@@ -39,32 +39,32 @@ class CheckedEngines(EngineWorld):
     def __init__(
         self, seed: int, nodes: int = 3, links: int = 1, *, is_checked: bool = True, is_traced: bool = False, **more: Any
     ) -> None:
-        """`is_checked`: the engines' own invariants are asserted. `is_traced`: all events and effects are hashed."""
+        """Create the world. `is_checked` asserts the engines' internal invariants; `is_traced` hashes all events and effects."""
         super().__init__(seed, nodes, links, **more)
         self.trace = hashlib.sha256()
         self.checks = self.make_checks()
         self._is_checked = is_checked
         self.is_traced = is_traced
         self.ignores_quorum = False
-        """What the stubs of managers say of no-quorum-policy."""
+        """Whether the stub managers report that no-quorum-policy ignores quorum."""
         self.listeners: list[Callable[[int, NodeId, EngineEffect], None]] = []
         self.power_fails_after: dict[NodeId, int] = {}
         self.upgrades: dict[NodeId, int] = {}
-        """With which start of its engine a node gets this release; before that it has the first one."""
+        """For each node, the number of the engine start from which it runs the current release instead of the oldest."""
         self.twins: dict[NodeId, EngineHost] = {}
-        """Copies of hosts that run beside them: same disk, id, key and address."""
+        """Clones of hosts that run at the same time as their originals, with the same disk, id, key and address."""
         self._neighbours = SeededRandom(seed, "neighbours")
 
     def make_checks(self) -> EngineInvariants:
-        """What must hold in this world."""
+        """Return the invariant checker for this world."""
         return EngineInvariants(self)
 
     def newest_level(self, node: NodeId) -> int:
-        """What the release of a node knows."""
+        """Return the highest protocol level that the node's installed release supports."""
         return LOWEST_PROTOCOL_LEVEL if self.hosts[node].life < self.upgrades.get(node, 0) else NEWEST_PROTOCOL_LEVEL
 
     def mix_releases(self) -> None:
-        """Most nodes begin with the oldest release that can take part, and get this one with one of their next starts."""
+        """Start most nodes with the oldest compatible release, and upgrade each at one of its next starts."""
         chance = SeededRandom(self.seed, "upgrades")
         self.upgrades = {node: chance.choice((0, 2, 2, 3, 4)) for node in self.hosts}
 
@@ -85,12 +85,12 @@ class CheckedEngines(EngineWorld):
         super().give(node, event)
 
     def engine_started(self, host: EngineHost) -> None:
-        """An engine's process has begun: its manager attaches soon after."""
+        """Attach the stub manager shortly after the engine has started."""
         life = host.life
         self.at(10 * US_PER_MS, lambda: self.attach(host.id) if host.life == life else None)
 
     def deliver_to_manager(self, host: EngineHost, event: ClientEvent) -> None:
-        """A message to the manager: here a stub, which only shows that it is alive."""
+        """Deliver an event to the stub manager, which only reports that it is alive and records congestion."""
         if isinstance(event, MembershipConfirmed) and not host.is_hung:
             life = host.life
             self.at(100, lambda: self._deliver_now(host, life, Requested(Alive(self.ignores_quorum))))
@@ -98,19 +98,19 @@ class CheckedEngines(EngineWorld):
             host.congested = event.congested
 
     def adjust(self, node: NodeId, order: OperatorCommand) -> None:
-        """An operator's order; the engine may refuse it."""
+        """Send an operator's command to the engine, and ignore a refusal."""
         with suppress(Refused):
             self.give(node, order)
 
     def broadcast(self, node: NodeId, payload: bytes) -> None:
-        """The manager of `node` broadcasts."""
+        """Broadcast `payload` from the manager of `node`, if that manager can send now."""
         host = self.hosts[node]
         if host.is_up and host.is_attached and not host.is_paused and not host.congested:
             self.checks.sent(host, payload)
             self.give(node, Requested(Broadcast(payload)))
 
     def caught_up(self, host: EngineHost, newer: FileTransfer) -> None:
-        """The engine ends, and starts again with a corosync.conf that it had missed."""
+        """Restart the engine with a newer corosync.conf that it had missed."""
         self.kill(host.id)
         self.store_file(host.id, newer.text)
         host.disk[VERSION_FILE] = encode_conf_version_file(newer.version, newer.text)
@@ -118,10 +118,10 @@ class CheckedEngines(EngineWorld):
         self.at(20 * US_PER_MS, lambda: None if host.is_up or host.life != life else self.start(host.id))
 
     def store_file(self, node: NodeId, text: str) -> None:
-        """This is the node's corosync.conf from now on."""
+        """Replace the node's corosync.conf. This is a hook for subclasses, and does nothing here."""
 
     def start_twin(self, node: NodeId) -> None:
-        """A virtual machine is copied, and the copy is started beside its original. No manager: nobody asks it anything."""
+        """Clone the node's virtual machine and start the clone next to the original. The clone needs no manager."""
         original = self.hosts[node]
         twin = EngineHost(node, original.clock_us, original.ppm, life=original.life, disk=dict(original.disk))
         self.twins[node] = twin
@@ -129,12 +129,12 @@ class CheckedEngines(EngineWorld):
         self._perform_effects(twin, twin.engine.start(twin.to_host_time_us(self.now_us)), None)
 
     def end_twin(self, node: NodeId) -> None:
-        """The copy is switched off."""
+        """Power off the clone of the node."""
         twin = self.twins.pop(node)
         twin.engine, twin.timer = None, twin.timer + 1
 
     def _machine(self, target: EngineHost) -> EngineHost:
-        """Which of the two machines with this address gets a datagram: whichever the sender has learnt of last."""
+        """Choose at random whether the host or its clone gets a datagram, since a sender may have learned either one last."""
         twin = self.twins.get(target.id)
         return target if twin is None or self._neighbours.happens(500) else twin
 
@@ -173,7 +173,10 @@ class CheckedEngines(EngineWorld):
             self.checks.stepped(host, effects)
 
     def _fails_now(self, host: EngineHost) -> bool:
-        """`power_fails_after[node] = k`: power fails after k more effects, so that a crash can fall between any two of them."""
+        """Count one effect, and return True if the host's power fails now.
+
+        With `power_fails_after[node] = k`, power fails after k more effects. A crash can thus fall between any two effects.
+        """
         left = self.power_fails_after.get(host.id)
         if left is None:
             return False
@@ -184,7 +187,10 @@ class CheckedEngines(EngineWorld):
         return True
 
     def _corrupt(self, target: EngineHost, link: int, source_address: tuple[str, int], data: bytes) -> None:
-        """S10: what does not decrypt is not answered, and no process is told of it. (What was due anyway may go out with it.)"""
+        """Deliver a corrupt datagram, and check S10: the engine neither answers it nor passes it to a client.
+
+        If the engine's timer was due anyway, the same step may have other effects.
+        """
         assert target.engine is not None
         self.steps += 1
         is_due = target.to_host_time_us(self.now_us) >= target.timer_us

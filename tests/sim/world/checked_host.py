@@ -33,15 +33,17 @@ if TYPE_CHECKING:
     from tests.sim.world.checked_cluster import CheckedCluster
 
 UNTIMELY = re.compile(r"lease ran out|has not confirmed this node's membership|manager does not answer")
-"""Why an address is removed without a request: the confirmation came too late."""
+"""Matches the log messages for an address that was removed because a confirmation or renewal came too late."""
 
 CHECK_EVERY = 4
 PLANS_MAX = 512
 
 
 class PlanCheck:
-    """Compares plans with those from scratch: each that was made ahead, and one in `every` of the others. Nodes with the same
-    document share that work."""
+    """Counts and caches the comparisons of incremental plans with plans computed from scratch.
+
+    Every precomputed plan is compared, and one in `every` of the others. Nodes with the same CIB share the cached result.
+    """
 
     def __init__(self, every: int) -> None:
         self.every = every
@@ -60,7 +62,7 @@ class PlanCheck:
 
 
 class CheckedScheduler(SimulatedScheduler):
-    """The plan of a document that was updated by changes has to equal the plan of the same document read anew."""
+    """A scheduler that checks that the plan of an incrementally updated CIB equals the plan of the same CIB parsed afresh."""
 
     def __init__(self, plans: PlanCheck) -> None:
         super().__init__()
@@ -130,7 +132,11 @@ class CheckedKeeper(SimulatedKeeper):
 
 
 class CheckedHost(SimulatedHost):
-    """`interruption`: after so many effects of manager or keeper, this happens. `is_promise`: the present answer will last."""
+    """A simulated host that reports its steps to the invariant checks.
+
+    `interruption` is (n, fault): the fault happens after n more effects of the manager or the address keeper. `is_promise`
+    says whether the answer being sent guarantees that its change will last.
+    """
 
     world: CheckedCluster
     agents: FaultyAgents
@@ -153,25 +159,25 @@ class CheckedHost(SimulatedHost):
 
     @property
     def is_behind(self) -> bool:
-        """Whether there are messages of its engine that it has not read yet."""
+        """Whether the manager has unread messages from its engine."""
         return self._unread > 0
 
     @property
     def is_storing(self) -> bool:
-        """Whether its journal lacks something that the manager has: nobody is told of it yet."""
+        """Whether the manager has changes that are not in its journal yet, and so have not been reported to anyone."""
         return self._storing > 0
 
     @property
     def unanswered(self) -> int:
-        """How many commands typed here have not ended yet."""
+        """The number of commands on this host that still wait for an answer."""
         return len(self._reply_callbacks)
 
     def share_processor(self, per_mille: int) -> None:
-        """From now on its manager and agents get so much of a processor."""
+        """Limit the host's manager and agents to this share of a CPU."""
         self.processor.per_mille = per_mille
 
     def is_interrupted(self) -> bool:
-        """Whether something happens to the host right before the next effect of its manager or its address keeper."""
+        """Count one effect of the manager or address keeper. If the pending interruption is due, run it and return True."""
         if self.interruption is None:
             return False
         left, interrupt = self.interruption
@@ -195,7 +201,7 @@ class CheckedHost(SimulatedHost):
             super()._on_journal_write_done()
 
     def has_run(self, for_us: int, process: SimulatedProcess[Any, Any] | None = None) -> bool:
-        """Whether the manager, or this process of the host, has run all that time, however slowly."""
+        """Return True if `process` (by default the manager) has run without a pause for the last `for_us`, however slowly."""
         process = process or self
         since_us = max(process.began_us, process.slept_us, self.thawed_us)
         return process.is_running and not process.is_paused and self.world.now_us - since_us >= for_us

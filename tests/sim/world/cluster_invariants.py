@@ -1,12 +1,12 @@
-"""What must hold in a cluster of whole nodes, after every event: the safety invariants that are not the engine's own.
+"""The safety invariants of a cluster of whole nodes, checked after every event.
 
-Owns: which host answers for the address as clients see it (S1), which one must keep it (S13), acknowledged changes (S5, S15),
-a host's own attributes (S19), services (S6, S8, S17), one coordinator (S7), refusals (S12), what an older release gets (S14), who
-writes a shared disk (S16), timers (S18), who fences (S20).
-Does not own: order, views, quorum and the confirmation (engine_invariants.py: S2, S3, S4).
+Owns: which host answers clients for the address (S1), which host must keep the address (S13), acknowledged changes (S5, S15),
+a host's own attributes (S19), services (S6, S8, S17), a single coordinator (S7), refusals (S12), messages to older releases
+(S14), writers of a shared disk (S16), timers (S18), fencing (S20).
+Does not own: message order, views, quorum and the membership confirmation (engine_invariants.py: S2, S3, S4).
 
-S1 is checked at the segment: two kernels that answer one client at the same time are an overlap, whatever the nodes' state is.
-Only those in docs/failover-ip.md are allowed, for the time given there (`_allowed_us`).
+S1 is checked on the network segment. Two kernels that answer one client at the same time are an overlap, whatever the nodes
+believe. Only the overlaps listed in docs/failover-ip.md are allowed, for the time given there (`_allowed_us`).
 """
 
 from __future__ import annotations
@@ -39,32 +39,32 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 Place = tuple[ViewId, int]
-"""A view, and how many of its messages a manager has read."""
+"""A manager's position in the message stream: a view, and how many messages of that view it has read."""
 
 CONFIRMATION_US = 1_850 * US_PER_MS
-"""The longest rest of a confirmation once the others have left the view, and the time to act on it."""
+"""The longest time that a membership confirmation stays valid after the others have left the view, plus time to react."""
 
 VOTED_US = 50 * US_PER_MS
-"""The same with a third vote: whoever gets it waits until the other's confirmation has ended."""
+"""Replaces CONFIRMATION_US with a quorum device. The node that wins the vote waits until the other's confirmation has expired."""
 
 LEASE_US = 3_300 * US_PER_MS
-"""How long the kernel keeps an address that is not renewed, at most: two seconds, and its own delay."""
+"""The longest time that the kernel keeps an address that is not renewed: two seconds plus the kernel's own delay."""
 
 STOOD_US = 4_150 * US_PER_MS
-"""The rest of confirmation and lease of a machine whose clock stood still with it."""
+"""The longest remainder of confirmation and lease on a machine that was frozen together with its clock."""
 
 HEAL_US = 6_000 * US_PER_MS
-"""Two holders that a split had kept apart: by then one has given way. (Usually within a second.)"""
+"""The deadline for one of two holders to yield after a partition heals. It usually takes under a second."""
 
 REMEMBERED_US = 60 * US_PER_S
-"""For how long after its end a cut may explain two holders that are in no common view yet."""
+"""How long after its end a partition may still excuse two holders that do not share a view yet."""
 
 FOR_EVER_US = 10**15
 
 
 @dataclass(slots=True)
 class Overlap:
-    """Two nodes answer one client. From `until_us` on that is a violation."""
+    """A period in which two nodes answer one client. It violates S1 from `until_us` on."""
 
     since_us: int
     until_us: int
@@ -73,8 +73,11 @@ class Overlap:
 
 @dataclass(slots=True)
 class AgreedDocument:
-    """What one incarnation of a manager has agreed to: the phase seen last, the highest version and its document. `is_new`:
-    people may not have read this configuration yet."""
+    """The CIB that one incarnation of a manager has agreed to.
+
+    It records whether the manager was last seen in sync, its highest version, and that version's digest. `is_new` means that
+    users cannot have read this configuration yet.
+    """
 
     was_synced: bool = False
     version: Version | None = None
@@ -84,7 +87,7 @@ class AgreedDocument:
 
 @dataclass(slots=True)
 class Counts:
-    """What has been seen: for reports, and for reached_situations.py."""
+    """Counters of a run, for the reports and for reached_situations.py."""
 
     overlap_us: int = 0
     overlaps: int = 0
@@ -99,7 +102,7 @@ class Counts:
 
 
 class ManagedEngineInvariants(EngineInvariants):
-    """The engine's invariants, where payloads are the managers' own; with votes set by hand there may be two quorate views."""
+    """The engine invariants for real managers' payloads. Two quorate views are allowed once votes were set by hand."""
 
     _world: CheckedCluster
 
@@ -107,7 +110,7 @@ class ManagedEngineInvariants(EngineInvariants):
         super().__init__(world)
 
     def has_clock_stood_still(self, host: EngineHost) -> bool:
-        """Whether the machine was frozen with its clock."""
+        """Return True if the machine was recently frozen together with its clock."""
         return self._world.now_us - self._world.machines[host.id].thawed_us < STOOD_US + self._world.extra_lease_us
 
     def _no_two_quorate(self) -> None:
@@ -132,7 +135,9 @@ class ManagedEngineInvariants(EngineInvariants):
         return any(2 * len(view.members) <= len(world.hosts) for view in views)
 
     def _once(self, host: EngineHost, life: EngineLife, sender: NodeId, payload: bytes) -> None:
-        """Managers number their own messages; the document shows that none counts twice."""
+        """Skip the check for duplicates. Managers number their own messages, and a message applied twice would show in the
+        CIB.
+        """
 
 
 class ClusterInvariants:
@@ -150,9 +155,10 @@ class ClusterInvariants:
         self._read: dict[tuple[NodeId, int, int], bytes] = {}
         self._read_without_disk: dict[NodeId, list[tuple[int, int]]] = {}
         self._read_to: dict[NodeId, Place] = {}
-        self._member_since_us: dict[NodeId, dict[NodeId, int]] = {}  # by manager: when it read that each member had joined
+        self._member_since_us: dict[NodeId, dict[NodeId, int]] = {}  # For each manager: when it read that each member had joined.
         self._acknowledged: dict[str, Place] = {}
-        self._remaining_copies: dict[str, set[NodeId]] = {}  # by change: the nodes that still had it when a disk was replaced
+        # For each change: the nodes that still had it when a disk was replaced.
+        self._remaining_copies: dict[str, set[NodeId]] = {}
         self.by_hand: dict[NodeId, None] = {}
         self.is_forgiving_disks = False
         self._emptied: dict[NodeId, None] = {}
@@ -166,7 +172,7 @@ class ClusterInvariants:
     # ---- S1 ---------------------------------------------------------------------------------------------------------
 
     def segment_changed(self) -> None:
-        """An address or a link has changed: check again which host answers which client."""
+        """Recheck which host answers which client, after an address or a link has changed."""
         world, segment = self._world, self._world.segment
         now_us = world.now_us
         nodes = tuple(world.machines)
@@ -175,7 +181,7 @@ class ClusterInvariants:
         for pair in self._pairs:
             is_deaf = segment.is_cut_between(*pair)
             if is_deaf or self._is_deaf.get(pair):
-                self._deaf_us[pair] = now_us  # until now, at least
+                self._deaf_us[pair] = now_us  # The cut has lasted at least until now.
             self._is_deaf[pair] = is_deaf
 
         holders = [n for n in nodes if ADDRESS in world.machines[n].kernel.held]
@@ -215,12 +221,15 @@ class ClusterInvariants:
             self._world.at(over.until_us - now_us, lambda: self._judge(key))
 
     def _allowed_us(self, over: Overlap, a: NodeId, b: NodeId) -> int:
-        """Until when these two may overlap: the table of docs/failover-ip.md. The instant of the overlap itself: not at all."""
+        """Return the time until which nodes `a` and `b` may overlap, by the table in docs/failover-ip.md.
+
+        If no overlap is allowed, return the time at which it began.
+        """
         world, since_us = self._world, over.since_us
         until_us = since_us
-        # With a power switch nothing is taken before fencing; after a false success of the switch it is as without one.
+        # With fencing, no node takes over before the holder is fenced, unless the device has reported a false success.
         alone = world.goes_on_alone and (not world.settings.fencing or world.switch.has_confirmed_falsely)
-        # A node that goes on alone does so whatever part of the cluster it cannot see: the last holder may be in that part.
+        # A node that may act alone takes over whichever nodes it cannot see, and the last holder may be one of them.
         pairs = [pair for pair in self._pairs if (a in pair or b in pair if alone else pair == (a, b))]
         is_deaf = any(world.segment.is_cut_between(*pair) for pair in pairs)
         deaf_us = world.now_us if is_deaf else max(self._deaf_us.get(pair, -FOR_EVER_US) for pair in pairs)
@@ -235,7 +244,7 @@ class ClusterInvariants:
         if alone:
             was_apart = deaf_us > since_us - REMEMBERED_US or self._lossy_us >= since_us - US_PER_S
             if was_apart and not self._share_a_view(a, b):
-                over.apart_us = world.now_us  # the view that leaves one of them is still to come
+                over.apart_us = world.now_us  # The view in which one of the two yields is still to come.
                 until_us = max(until_us, world.now_us + US_PER_S)
             until_us = max(until_us, deaf_us + HEAL_US, over.apart_us + HEAL_US)
         elif deaf_us >= since_us - US_PER_S:
@@ -259,15 +268,18 @@ class ClusterInvariants:
         return any(self._world.now_us - self._world.machines[node].keeper.slept_us < LEASE_US for node in (a, b))
 
     def put(self, machine: CheckedHost, address: str) -> None:
-        """A Node puts an address up, or renews it: an address that a person had put there is the node's from now on."""
+        """Record that a node has added or renewed an address. An address that was added by hand now belongs to the node."""
         if address == ADDRESS:
             self.by_hand.pop(machine.id, None)
 
     # ---- S13 --------------------------------------------------------------------------------------------------------
 
     def let_go(self, machine: CheckedHost, address: str, why: str) -> None:
-        """S13: the address is removed because something came too late. Not allowed on a node that its engine has always confirmed
-        as a member of a quorate view, and whose processes run, however slowly."""
+        """Check S13 when an address is removed because a confirmation or renewal came too late.
+
+        This must not happen on a node that was continuously confirmed as a member of a quorate view and whose processes run,
+        however slowly.
+        """
         life, host, now_us = self._world.checks.lives.get(machine.id), machine.host, self._world.now_us
         if address != ADDRESS or life is None or life.quorum is None or not life.quorum.quorate:
             return
@@ -284,30 +296,33 @@ class ClusterInvariants:
     # ---- processes ------------------------------------------------------------------------------------------------------
 
     def began(self, machine: CheckedHost) -> None:
-        """A manager's process begins."""
+        """Record that a manager process has started."""
         self._known[machine.id] = AgreedDocument()
         assert machine.node is not None
         recovered = machine.node.controller.cib.version
-        for numbers in self._read_without_disk.pop(machine.id, ()):  # the exception in can_be_read
+        for numbers in self._read_without_disk.pop(machine.id, ()):  # See the exception in the docstring of can_be_read.
             if numbers > (recovered.admin_epoch, recovered.epoch):
                 self._read.pop((machine.id, *numbers), None)
 
     def ended(self, machine: CheckedHost) -> None:
-        """It has ended."""
+        """Record that a manager process has ended."""
         self._known.pop(machine.id, None)
 
     def refused(self, machine: CheckedHost) -> None:
-        """S12: what cannot be read is refused with a reason, and nothing is joined or started."""
+        """Check S12: a manager that cannot read its state refuses to start with a reason, and joins and starts nothing."""
         self.counts.refusals += 1
         self._must(bool(machine.refusal), machine, "S12: refused without a reason")
 
     # ---- S5, S7 -----------------------------------------------------------------------------------------------------
 
     def configured(self) -> None:
-        """The first configuration was acknowledged."""
+        """Hook that is called when the first configuration has been acknowledged. There is nothing to check."""
 
     def promises(self, machine: CheckedHost, answer: Json) -> bool:
-        """Whether a change that this manager acknowledges now lasts. The disk may delay the answer until another view."""
+        """Return True if a change that this manager acknowledges now is guaranteed to last.
+
+        This is decided now, because a slow disk may delay the answer until another view.
+        """
         node = machine.node
         if node is None or node.controller.managers.quorum is None or not node.controller.managers.quorum.quorate:
             return False  # without quorum nothing is guaranteed (cib/replicated_cib.py)
@@ -318,18 +333,18 @@ class ClusterInvariants:
         return not warned
 
     def _may_be_followed(self, machine: CheckedHost) -> bool:
-        """With a third vote, one of two nodes may go on alone, and after it the other, which has none of its changes."""
+        """Return True if the node runs alone on a quorum device's vote. Its peer may later run alone, without its changes."""
         life = self._world.checks.lives.get(machine.id)
         return self._world.settings.qnetd and life is not None and life.view is not None and len(life.view.members) == 1
 
     def acknowledged(self, mark: Mark, version: str) -> None:
-        """This change was acknowledged to a person."""
+        """Record that a change was acknowledged to a user."""
         self.counts.acknowledged += 1
         if version and self._world.machines[mark.node].is_promise:
             self._acknowledged[mark.name] = self._read_to[mark.node]
 
     def heard(self, machine: CheckedHost, event: ClientEvent) -> None:
-        """A manager of an earlier release gets nothing that it cannot read."""
+        """Record how far the manager has read, and check S14: an older release gets no message that it cannot read."""
         match event:
             case ViewInstalled(view):
                 self._read_to[machine.id] = view.id, 0
@@ -346,11 +361,11 @@ class ClusterInvariants:
         self._must(is_old, machine, f"S14: sent to a manager of level {level}: {message}")
 
     def armed(self, machine: CheckedHost, timer: SetTimer, now_us: int) -> None:
-        """S18: nobody asks to be woken at a time that is over: he would ask again each time he is, and the host had no rest."""
+        """Check S18: no timer is set in the past. Such a timer would be set again on every wake-up, in a busy loop."""
         self._must(timer.at_us >= now_us, machine, f"S18: the timer {timer.name} is set {now_us - timer.at_us} us in the past")
 
     def stepped(self, machine: CheckedHost) -> None:
-        """After each event of a Node."""
+        """Check S5 and S7 after each event of a Node."""
         node, known = machine.node, self._known.get(machine.id)
         if node is None or known is None:
             return
@@ -380,22 +395,22 @@ class ClusterInvariants:
             self._one_coordinator(machine)
 
     def _agreed(self, machine: CheckedHost) -> None:
-        """The document is agreed anew: everything that was acknowledged is in it."""
+        """Check S5 after the managers have agreed on the CIB again: it must contain every acknowledged change."""
         assert machine.node is not None
         self.counts.agreements += 1
         controller = machine.node.controller
         life = self._world.checks.lives.get(machine.id)
         if life is None or life.view is None or life.quorum is None or not life.quorum.quorate or self._world.goes_on_alone:
-            return  # two sides may both go on, and give their changes the same numbers
+            return  # Both sides of a partition may continue, and give their changes the same version numbers.
         if not controller.has_enough_managers:
-            return  # too few managers to have every change; their document is replaced when the others are back
+            return  # Too few managers to have every change. Their CIB is replaced when the others are back.
 
         others = self._world.checks.lives.values()
         quorate = [
             other.view.id for other in others if other.view is not None and other.quorum is not None and other.quorum.quorate
         ]
         if max(quorate) > life.view.id:
-            return  # it stood still, and reads what came before: the others have gone on, and it is about to hear so
+            return  # This node was paused and is reading old messages. It is about to learn of the others' newer view.
 
         version, digest = controller.cib.version, controller.cib.digest()
         first = self._digests.setdefault((life.view.id, version), digest)
@@ -410,13 +425,16 @@ class ClusterInvariants:
             self._must(not lost, machine, f"S5: acknowledged, and not in {version}: {', '.join(lost)}")
 
     def can_be_read(self, machine: CheckedHost, cib: Cib) -> None:
-        """S5: on one host an epoch never comes to mean another configuration, whatever happens to its processes: people's drafts
-        are compared by it. (Hosts that were apart may each have one of that number: docs/adr/0007.) Since two majorities have a
-        host in common, it holds for the whole cluster once enough journals have it.
+        """Check S5: on one host, an epoch always means the same configuration, whatever happens to the host's processes.
 
-        One exception: an epoch that was first read while the disk had failed is forgotten if the manager ends before its journal
-        has caught up. The next manager finds the same disk as if that epoch had never been, so it cannot avoid the number. Only
-        a node that applied no change without its disk could, and we want it to go on serving (docs/adr/0007)."""
+        Users' drafts are compared by epoch. Hosts that were partitioned may each have their own epoch with the same number
+        (docs/adr/0007). Any two majorities share a host, so the rule holds for the whole cluster once enough journals have the
+        epoch.
+
+        There is one exception: an epoch that was first read while the disk had failed. It is forgotten if the manager ends
+        before its journal has caught up. The next manager finds no trace of that epoch on disk, so it cannot avoid reusing the
+        number. Only refusing all changes without a disk would prevent that, and the node should keep serving (docs/adr/0007).
+        """
         version = cib.version
         text = hashlib.sha256(compact_xml(cib.configuration)).digest()
         if machine.disk.has_failed and (machine.id, version.admin_epoch, version.epoch) not in self._read:
@@ -426,7 +444,7 @@ class ClusterInvariants:
         self._must(first == text or is_free, machine, f"S5: epoch {version.epoch} was another configuration on this host")
 
     def _one_coordinator(self, machine: CheckedHost) -> None:
-        """S7, for two nodes that were delivered the same messages of one view."""
+        """Check S7: of two nodes that have read the same messages of one view, at most one is the coordinator."""
         lives = self._world.checks.lives
         mine = lives.get(machine.id)
         if mine is None or mine.view is None or mine.seq is None:
@@ -458,8 +476,11 @@ class ClusterInvariants:
         self._read = {known: text for known, text in self._read.items() if known[0] != node}
 
     def all_is_there(self, core: tuple[NodeId, ...], people: SimulatedPeople) -> None:
-        """S15: whatever was frozen, cut off or killed meanwhile, each change that was answered with success on one of the nodes
-        that agree in the end is in their configuration, or is told to have given way. So is the address's resource."""
+        """Check S15: no acknowledged change is silently lost, whatever was frozen, cut off or killed.
+
+        Each change acknowledged on a node of `core` must be in the final configuration, or be recorded as the loser of a merge
+        conflict. The first resource must still exist, too.
+        """
         if self.is_forgiving_disks:
             return
         machine = self._world.machines[core[0]]
@@ -471,7 +492,7 @@ class ClusterInvariants:
         self._must(
             is_there or not kept or not people.is_configured, machine, f"S15: the resource {people.first_resource} is gone"
         )
-        for node in core:  # whose manager has run since then
+        for node in core:  # Only nodes whose manager has not restarted since it set the attribute are checked.
             if people.scored.get(node, self) is self._world.machines[node].node:
                 is_there = SCORE in cib_queries.transient_attributes(root, node)
                 self._must(is_there, machine, f"S19: the attributes of n{node}, which its agents set there, are gone")
@@ -479,11 +500,11 @@ class ClusterInvariants:
     # ---- S6, S8 -----------------------------------------------------------------------------------------------------
 
     def overlapped(self, machine: CheckedHost, one: AgentProcess, other: AgentProcess) -> None:
-        """Two agents run for one service."""
+        """Report a violation of S8: two agents run for one service at the same time."""
         raise InvariantViolated(f"n{machine.id}: S8: {one.action} of {one.resource} while {other.action} runs")
 
     def access_given(self, node: NodeId) -> None:
-        """S16: who gets its disk back does not run a service on it that has started elsewhere meanwhile."""
+        """Check S16: a node that regains disk access does not run a service that has meanwhile started elsewhere."""
         writers = [
             other
             for other, machine in self._world.machines.items()
@@ -494,8 +515,11 @@ class ClusterInvariants:
             raise InvariantViolated(f"S16: n{node} has its disk back and still writes it, as does {others}")
 
     def stopped(self, machine: CheckedHost, exit_code: int) -> None:
-        """S19: a node that leaves in order has waited until its services have stopped, however often it was told to leave: the
-        others take them for stopped."""
+        """Check S19: a node that shuts down cleanly waits until its services have stopped, however often it is told to shut
+        down.
+
+        The other nodes assume that those services are stopped.
+        """
         assert machine.node is not None
         view = machine.node.controller.managers.view
         if exit_code == 0 and view is not None and len(view.members) > 1:
@@ -503,8 +527,11 @@ class ClusterInvariants:
             self._must(not stops, machine, f"S19: it leaves, and {', '.join(stops)} still stops")
 
     def service_started(self, machine: CheckedHost, resource: str) -> None:
-        """A service begins here: not while it runs on a node of the same view, which could have been told to stop it; with a
-        power switch without false answers, not while it runs anywhere."""
+        """Check S6 and S17 when a service starts.
+
+        The service must not run on another node of the same view, which could have been told to stop it. With a fence device
+        that has never reported a false success, it must not run anywhere else.
+        """
         self.counts.starts += 1
         mine = self._world.checks.lives.get(machine.id)
         if resource != SERVICE or mine is None or mine.view is None:
@@ -514,7 +541,7 @@ class ClusterInvariants:
             theirs = self._world.checks.lives.get(node)
             if (
                 node == machine.id
-                or node in self._world.switch.cut_off  # it can't write any more
+                or node in self._world.switch.cut_off  # That node has lost its disk access.
                 or not other.agents.running.get(resource)
                 or node in self.false_confirmations
                 or machine.id in self.false_confirmations
@@ -526,15 +553,18 @@ class ClusterInvariants:
                 self._must(not self._had_time_to_stop(other), machine, f"S17: {resource} is started, and still runs on n{node}")
                 continue
             if other.is_paused and machine.node is not None and node in machine.node.controller.managers.unannounced_members:
-                continue  # a paused manager cannot be told, and was waited for
+                continue  # A paused manager cannot be told to stop, and the coordinator has waited for it.
             met_us = self._member_since_us.get(machine.id, {}).get(node, self._world.now_us)
             if max(theirs.together_us, met_us) > machine.agents.begun_us.get(resource, 0):
                 continue  # The start began before both nodes knew that they had met.
             raise InvariantViolated(f"n{machine.id}: S6: {resource} is started, and runs on n{node} of the same view")
 
     def fences(self, machine: CheckedHost, target: str) -> None:
-        """S20: a host that has just gone on after a freeze fences no member: that one was lost when it was told to. A
-        target that stands still itself is no member, whatever its last view says."""
+        """Check S20: a host that has just resumed from a freeze does not fence a member.
+
+        Such a fencing request dates from before the freeze, when the target was lost. A target that is itself paused does not
+        count as a member, whatever its last view says.
+        """
         other = self._world.machines[NodeId(int(target.removeprefix("n")))]
         theirs = None if other.is_frozen or other.host.is_paused else self._world.checks.lives.get(other.id)
         is_back = theirs is not None and theirs.view is not None and theirs.quorum is not None and theirs.quorum.quorate
@@ -542,8 +572,10 @@ class ClusterInvariants:
         self._must(not is_back or went_on_us > US_PER_S or self._world.goes_on_alone, machine, f"S20: it fences {target}")
 
     def _had_time_to_stop(self, other: CheckedHost) -> bool:
-        """S17: whether a host that others went on without must have stopped its services by now: it loses quorum, its processes
-        have run all the time, and what it runs stops quickly."""
+        """Return True if a host that left the view must have stopped its services by now (S17).
+
+        That is the case if it loses quorum, its processes were not paused, and its services stop quickly.
+        """
         settings, now_us = self._world.settings, self._world.now_us
         engine_runs = other.host.is_up and not other.host.is_paused and now_us - other.host.resumed_us >= LEASE_US
         is_quick = (
@@ -585,6 +617,9 @@ def _mark_names_on_disk(machine: CheckedHost) -> set[str]:
 
 
 def _is_yet_to_come(acknowledged: Place, here: Place) -> bool:
-    """Whether a change was acknowledged further on in this very view: a host that reads its messages late agrees on the document
-    with which the view began, and changes follow. The next agreement must have it."""
+    """Return True if a change was acknowledged later in the same view than the position `here`.
+
+    A host that reads its messages late first agrees on the CIB with which the view began, and reads the changes afterwards.
+    The next agreement must contain the change.
+    """
     return acknowledged[0] == here[0] and acknowledged[1] > here[1]

@@ -1,11 +1,12 @@
-"""What must hold after every event, whatever the faults: the contract of engine/engine_contract.py as code.
+"""The contract of engine/engine_contract.py as checks that run after every event, whatever the faults.
 
-Owns: a record of what every manager was told, and the checks. Does not own: causing anything.
+Owns: a record of the events that each manager received, and the checks. Does not own: causing faults.
 
-S2 one order and no gaps in a view; S3 same view, same members, growing ids, virtual synchrony; S4 no two quorate views beside
-each other; the confirmation's guarantee (engine/embedded/membership_lease.py); Stable's guarantee; a broadcast is
-delivered once to
-whoever stays with its sender, and exactly once to its sender.
+- S2: the messages of a view have one order and no gaps.
+- S3: a view has the same members everywhere, view ids grow, and virtual synchrony holds.
+- S4: no two quorate views exist side by side.
+- The guarantees of the membership confirmation (engine/embedded/membership_lease.py) and of Stable hold.
+- A broadcast is delivered once to each node that stays in a view with its sender, and exactly once to the sender.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 
 CHECK_EVERY = 4
 IDLE_CHECK_EVERY = 16
-"""Of the steps without effects, nearly all of them heartbeats that only moved times."""
+"""Check one in this many steps without effects. Nearly all of them are heartbeats that only update timestamps."""
 
 DRIFT_PPM_MAX = 1_100
 """The largest difference of two clocks' rates, one fast and one slow."""
@@ -44,13 +45,16 @@ MINORITY_QUORUM_FLAGS = frozenset({"AutoTieBreaker", "LastManStanding", "AllowDo
 
 
 class InvariantViolated(AssertionError):
-    """An invariant was violated: the text tells which, where and when."""
+    """An invariant was violated. The message says which one, where and when."""
 
 
 @dataclass(slots=True)
 class EngineLife:
-    """What one incarnation of a node's manager saw. `apart` counts, for each peer, how often it came back into view; `seq` is
-    None while it is not known how much of the view's messages a manager that attached late has missed."""
+    """What one incarnation of a node's manager has seen.
+
+    `apart` counts how often each peer has joined the view. `seq` is None while it is unknown how many of the view's messages a
+    manager that attached late has missed.
+    """
 
     view: View | None = None
     quorum: Quorum | None = None
@@ -75,7 +79,7 @@ class EngineInvariants:
         self._world = world
         self.lives: dict[NodeId, EngineLife] = {}
         self._members: dict[ViewId, tuple[NodeId, ...]] = {}
-        self._former: set[tuple[ViewId, tuple[NodeId, ...]]] = set()  # views that their coordinator has lost with its disk
+        self._former: set[tuple[ViewId, tuple[NodeId, ...]]] = set()  # Views that their coordinator forgot when it lost its disk.
         self._commands: dict[ViewId, dict[tuple[tuple[NodeId, ...], int], tuple[NodeId, bytes]]] = {}
         self._newest_seq: dict[NodeId, int] = {}
         self._levels: dict[ViewId, int] = {}
@@ -90,15 +94,15 @@ class EngineInvariants:
     # ---- what happens ---------------------------------------------------------------------------------------------
 
     def started(self, host: EngineHost) -> None:
-        """A new incarnation."""
+        """Record that a new incarnation of the engine has started."""
         self.lives[host.id] = EngineLife()
 
     def ended(self, host: EngineHost) -> None:
-        """An incarnation has ended."""
+        """Forget the incarnation that has ended."""
         self.lives.pop(host.id, None)
 
     def disk_replaced(self, node: NodeId) -> None:
-        """Its engine has forgotten which views there were, and may give their numbers to new ones."""
+        """Forget the views that the node coordinated. With a new disk, its engine may reuse their numbers."""
         self._newest_seq.pop(node, None)
         self._level_of.pop(node, None)
         self._former |= {(view, members) for view, members in self._members.items() if view.coordinator == node}
@@ -115,11 +119,11 @@ class EngineInvariants:
             del known[view]
 
     def sent(self, host: EngineHost, payload: bytes) -> None:
-        """A manager broadcasts `payload`, which is unique."""
+        """Record that a manager has broadcast `payload`, which must be unique."""
         self.lives[host.id].waiting[payload] = True
 
     def attaching(self, host: EngineHost) -> None:
-        """A manager connects: the next view it is told is the current one, and it may have missed anything."""
+        """Record that a manager connects. It receives the current view next, and may have missed any earlier message."""
         life = self.lives[host.id]
         life.is_attaching = True
         life.seq = None
@@ -128,19 +132,19 @@ class EngineInvariants:
         life.newest.clear()
 
     def detached(self, host: EngineHost) -> None:
-        """A manager is gone: what happens from now on is not seen."""
+        """Record that a manager has disconnected, and so sees no further events."""
         life = self.lives[host.id]
         life.view = life.seq = None
         life.waiting.clear()
 
     def stepped(self, host: EngineHost, effects: tuple[EngineEffect, ...]) -> None:
-        """The engine's own invariants: of every fourth step that did something, because they cost as much as the step."""
+        """Check the engine's internal invariants. Only some steps are checked, because a check costs as much as a step."""
         self._steps += 1
         if host.engine is not None and self._steps % (CHECK_EVERY if effects else IDLE_CHECK_EVERY) == 0:
             host.engine.check()
 
     def told(self, host: EngineHost, event: ClientEvent) -> None:
-        """A manager was told something."""
+        """Check an event that the engine sends to its manager."""
         life = self.lives[host.id]
         match event:
             case ViewInstalled(view, quorum):
@@ -154,8 +158,8 @@ class EngineInvariants:
             case Delivered(view_id, seq, sender, payload):
                 self._ordered(host, life, view_id, seq, sender, payload)
                 self._once(host, life, sender, payload)
-            case ClientAbsent(view_id, seq, node) if seq:  # 0 repeats to a late client what was ordered before
-                if life.seq is not None:  # else it may be what a manager that attaches late has to know
+            case ClientAbsent(view_id, seq, node) if seq:  # seq 0 repeats an earlier event for a late client.
+                if life.seq is not None:  # Otherwise this may be a repeat for a manager that attached late.
                     self._ordered(host, life, view_id, seq, node, b"absent")
             case Stable(view_id, seq):
                 self._stable(host, life, view_id, seq)
@@ -165,7 +169,7 @@ class EngineInvariants:
     # ---- S14 ------------------------------------------------------------------------------------------------------
 
     def _speaks(self, host: EngineHost, view: View) -> None:
-        """All members of a view speak one level, and no node goes back to a lower one."""
+        """Check S14: all members of a view use the same protocol level, and no node returns to a lower one."""
         level = host.engine.level.in_use if host.engine is not None else LOWEST_PROTOCOL_LEVEL
         known, before = self._levels.setdefault(view.id, level), self._level_of.get(host.id, LOWEST_PROTOCOL_LEVEL)
         self._must(level == known, host, f"S14: view {view.id} speaks level {level}, elsewhere {known}")
@@ -201,7 +205,10 @@ class EngineInvariants:
         life.confirmed_until_us = 0
 
     def _together(self, host: EngineHost, life: EngineLife, old: View, new: View) -> None:
-        """Two that move together delivered the same (`_ordered` checks the order)."""
+        """Check that nodes that move from one view to the same next view delivered equally many messages.
+
+        `_ordered` checks the order of the messages.
+        """
         if life.seq is None:
             return
         first, count = self._moves.setdefault((old.id, new.id), (host.id, life.seq))
@@ -241,7 +248,7 @@ class EngineInvariants:
         for node in members:
             other = self.lives.get(node)
             if other is None or other.view is None or other.view.id != view or other.seq is None:
-                continue  # it has ended or gone on; what it held then was checked by virtual synchrony
+                continue  # That node has ended or left the view. The virtual synchrony check covers its messages.
             self._must(other.seq >= seq, host, f"stable {seq} in {view}, but node {node} has {other.seq}")
 
     # ---- S4 and the confirmation -----------------------------------------------------------------------------------------
@@ -269,7 +276,10 @@ class EngineInvariants:
         return self._world.hosts[node].is_paused and life.confirmed_until_us <= self._world.now_us
 
     def _may_act(self, life: EngineLife, quorum: Quorum) -> bool:
-        """A quorum device's vote ends by itself, even if the manager cannot be told, so the confirmation says who may act."""
+        """Return True if a quorate node may still act.
+
+        A quorum device's vote expires even if the manager cannot be notified, so with a device the confirmation decides.
+        """
         return "Qdevice" not in quorum.flags or life.confirmed_until_us > self._world.now_us
 
     def _counted(self, life: EngineLife, quorum: Quorum) -> None:
@@ -294,8 +304,8 @@ class EngineInvariants:
         self._must(life.view is not None, host, "a confirmation without a view")
         assert life.view is not None
         slept = host.resumed_us - host.paused_us
-        # A survivor without CPU time goes on confirming itself: see Engine._wake. So does one that met others since, or had an
-        # answer from them, and was left by them.
+        # A survivor that got no CPU time keeps confirming itself: see Engine._wake.
+        # So does a node that has met or heard from peers since it resumed, and then lost them.
         if len(life.view.members) > 1:
             life.proven_us = now_us
         is_unproven = slept > lease_us // 2 + times.heartbeat_us and (max(life.together_us, life.proven_us) < host.resumed_us)
@@ -310,11 +320,11 @@ class EngineInvariants:
             )
 
     def has_clock_stood_still(self, _host: EngineHost) -> bool:
-        """Whether its clock has stood still a moment ago, so that its confirmation is older than it can know."""
+        """Return True if the host's clock recently stood still, so that its confirmation is older than the host can know."""
         return False
 
     def _parted(self, node: NodeId, view: View, quorum: Quorum | None) -> int | None:
-        """Since when the others that are still in `view` are too few to confirm `node`."""
+        """Return the time since which too few peers remain in `view` to confirm `node`, or None if enough remain."""
         moved = self._moved_us.get(view.id, {})
         others = [other for other in view.members if other != node]
         if not others or (quorum is not None and "Qdevice" in quorum.flags):
@@ -331,7 +341,7 @@ class EngineInvariants:
     # ---- liveness -------------------------------------------------------------------------------------------------
 
     def unsettled(self, nodes: Iterable[NodeId]) -> str:
-        """Why these nodes are not in one view with everything delivered; empty when they are."""
+        """Return why these nodes are not yet in one view with all messages delivered, or "" if they are."""
         wanted = tuple(sorted(nodes))
         views = {}
         for node in wanted:

@@ -1,7 +1,7 @@
-"""Agents with the errors that agents make, and the power switch that fence agents use.
+"""Simulated resource agents that misbehave, and the power switch that fence agents use.
 
-The switch works, is down, is slow, hangs, or reports a false result. It may instead stand between the hosts and a shared disk:
-then it takes a host's access, and not its power. It has links of its own: a node that is cut off from the others may fence them.
+The switch can work, be down, be slow, hang, or report a false result. It can also act as fabric fencing, and cut a host's
+access to a shared disk instead of its power. The switch has its own network links, so an isolated node can fence the others.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from standfast.sim.simulated_engine import SimulationWorld
 
 DATABASE = "db"
 STALL_MS = (100, 400)
-"""How long a virtual machine stood still at a time while PostgreSQL started on two of them, which shared two cores."""
+"""The range of a stall's length, measured while PostgreSQL started on two virtual machines that shared two cores."""
 
 
 def next_stall(chance: SeededRandom, every_ms: int) -> tuple[int, int]:
-    """(in how many milliseconds a host stalls next, for how many): each host on its own, one in `every_ms` on average."""
+    """Return the delay until a host's next stall and the stall's length, in ms. The delay averages `every_ms`."""
     return 1 + chance.below(2 * every_ms), chance.between(*STALL_MS)
 
 
@@ -31,8 +31,11 @@ GARBAGE = b"\xff\xfe not text \x00" * 2000
 
 @dataclass(slots=True)
 class AgentBehaviour:
-    """How the agent of one service behaves on one host. `fails` operations fail next; `hangs` names actions that never end;
-    `lies` names those with a false result; `stubborn` ignores TERM."""
+    """How the agent of one service misbehaves on one host.
+
+    `fails` is the number of upcoming operations that fail. `hangs` lists the actions that never end, and `lies` the actions
+    that return a false result. A `stubborn` agent ignores TERM.
+    """
 
     fails: int = 0
     hangs: str = ""
@@ -43,7 +46,10 @@ class AgentBehaviour:
 
 
 class FaultyAgents(SimulatedAgents):
-    """One host's. `overlap` is called when two run for one service at once; `begun_us` is when a service's last one began."""
+    """The agents of one host.
+
+    `overlap` is called when two agents run for one service at once. `begun_us` records when each service's last action began.
+    """
 
     def __init__(
         self,
@@ -61,7 +67,7 @@ class FaultyAgents(SimulatedAgents):
         self.overlap: Callable[[AgentProcess, AgentProcess], None] = lambda _one, _other: None
         self.started: Callable[[str], None] = lambda _resource: None
         self.scored: Callable[[str], None] = lambda _resource: None
-        """A database's agent writes how fit its host is to be promoted, as PostgreSQL's and MariaDB's do in each monitor."""
+        """Called when the database agent writes its promotion score, as the PostgreSQL and MariaDB agents do in each monitor."""
         self.fences: Callable[[str], None] = lambda _host: None
         self.switch: PowerSwitch | None = None
 
@@ -72,7 +78,7 @@ class FaultyAgents(SimulatedAgents):
             super().run(life, effect)
 
     def begin_agent_action(self, process: AgentProcess) -> None:
-        """It ends after some milliseconds, or never."""
+        """Start an agent action. It ends after a random delay, or never if it is set to hang."""
         for other in self.processes.values():
             if other.resource == process.resource and other.life == process.life:
                 self.overlap(process, other)
@@ -97,7 +103,7 @@ class FaultyAgents(SimulatedAgents):
         self.switch.run(effect, lambda rc, output: self._exit(life, effect.run, rc, output))
 
     def is_at_work(self, life: int) -> bool:
-        """Whether an agent runs that this manager process has started."""
+        """Return True if an agent that this incarnation of the manager started is still running."""
         return any(of == life for of, _ in self.processes)
 
     def _apply_agent_action(self, process: AgentProcess) -> tuple[int, bytes]:
@@ -135,19 +141,22 @@ FABRIC_METADATA = METADATA.replace(b'name="on"', b'name="on" automatic="1"').rep
 
 
 class SwitchBehaviour(StrEnum):
-    """What is wrong with the device."""
+    """How the fence device behaves."""
 
     WORKS = "works"
-    DOWN = "down"  # it does nothing and reports that
-    HANGS = "hangs"  # no answer
+    DOWN = "down"  # does nothing, and reports a failure
+    HANGS = "hangs"  # never answers
     SLOW = "slow"
-    MUTE = "mute"  # it acts, and reports that it failed
-    LIES = "lies"  # it reports that it acted, and did nothing
+    MUTE = "mute"  # acts, but reports a failure
+    LIES = "lies"  # reports success, but does nothing
 
 
 class PowerSwitch:
-    """One for all hosts. `off` and `on` are what it can do to a host, `is_on` what it sees; `fenced` counts by host. Where it is
-    about `disks`, `cut_off` are the hosts without access."""
+    """The fence device that all hosts share.
+
+    `off` and `on` switch a host's power, and `is_on` reads it. `fenced` counts the fencings of each host. If `disks` is set,
+    the device cuts disk access instead, and `cut_off` lists the hosts without access.
+    """
 
     def __init__(
         self,
@@ -166,7 +175,7 @@ class PowerSwitch:
         self.gave_access: Callable[[NodeId], None] = lambda _node: None
 
     def run(self, effect: RunAgent, answer: Callable[[int, bytes], None]) -> None:
-        """An agent's process calls it; `answer` is its exit code and what it prints."""
+        """Handle a fence agent's request, and call `answer` with the agent's exit code and output."""
         action, name = asked(effect)
         if action == "metadata":
             self._at(5 * US_PER_MS, lambda: answer(0, FABRIC_METADATA if self.disks else METADATA))
@@ -214,6 +223,6 @@ class PowerSwitch:
 
 
 def asked(effect: RunAgent) -> tuple[str, str]:
-    """The action that an agent is to carry out, and on which host ("" for none)."""
+    """Return the action and the target host ("" for none) from a fence agent's standard input."""
     given = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines() if "=" in line)
     return given.get("action", ""), given.get("plug") or given.get("nodename", "")

@@ -1,17 +1,17 @@
-"""The cloud that the hosts are servers of: a Neutron behind an API that is down, hangs, loses answers, lags or refuses.
+"""The simulated cloud of the hosts: a Neutron API that can be down, hang, lose answers, lag or refuse requests.
 
-Owns: the result of each call (when it takes effect, what is answered), other users' writes, and what must hold of the cloud:
-no write of ours changes what others wrote or takes the address from where it runs (simulated_neutron.py); one call a second and
-node; no node takes the address before the cloud has shown it as its port's (mode exclusive), or while it allows it for a lost
-node that has it (fenced).
-Does not own: the services' own rules (simulated_neutron.py), what is asked (openstack/), who else works there.
-It does not filter datagrams: what Neutron would drop is not dropped here.
+FaultyNeutron owns the result of each call (when it takes effect, and its reply), other users' writes, and these invariants:
 
-Who else works in the cloud: people who switch port security, use up the quota and reserve addresses, and those who type
-`crm openstack allow` and `revoke` for addresses that are no resources.
+- No write by Standfast changes what others wrote, or takes the address from the node that runs it (simulated_neutron.py).
+- Each node makes at most one call per second.
+- In mode exclusive, a node takes the address only after the cloud has shown it on that node's port.
+- In mode fenced, no node takes the address while a lost node has it and the cloud still allows it there.
 
-Owns: what they do, and the rounds of a typed command. Does not own: when (choose_faults.py), what must hold
-(simulated_neutron.py).
+It does not own Neutron's own rules (simulated_neutron.py) or the requests (openstack/). It does not drop the datagrams that
+Neutron would drop.
+
+CloudUsers simulates the other users of the cloud. They switch port security, use up the quota and reserve addresses. They also
+run `crm openstack allow` and `revoke` for addresses that are not resources. choose_faults.py decides when they act.
 """
 
 from __future__ import annotations
@@ -57,29 +57,31 @@ NETWORK_6 = "2001:db8::/64"
 EVERY_US = US_PER_S
 SLEPT_US = 3 * US_PER_S
 SHOWN_US = 45 * US_PER_S
-"""The longest time since the cloud showed an address as a port's own when its node takes it: the coordinator's reads are some ten
-seconds apart, and one that hangs takes ten."""
+"""How long after the cloud last showed the address on a node's port the node may still take it.
+
+The coordinator reads the cloud about every ten seconds, and a read that hangs takes another ten.
+"""
 
 FOREIGN = tuple(f"10.9.0.{n}" for n in range(1, 7))
 
 
 class ApiFault(StrEnum):
-    """What is wrong with the API."""
+    """How the cloud's API behaves."""
 
     WORKS = "works"
     AWAY = "away"  # connections are refused
-    HANGS = "hangs"  # no answer within the call's time, and nothing is done
+    HANGS = "hangs"  # the call times out, and has no effect
     SLOW = "slow"
-    LOSES = "loses"  # a write is made, and the answer never comes, or is a proxy's
+    LOSES = "loses"  # a write takes effect, but its reply is lost or replaced by a proxy's error
     BUSY = "busy"  # 429, and 503 with Retry-After
     CONFLICTS = "conflicts"  # every other write is refused: 409, 412
-    STALE = "stale"  # reads show what was before the last write
-    HTML = "html"  # a proxy answers everything
+    STALE = "stale"  # reads return the state before the last write
+    HTML = "html"  # a proxy answers every request with HTML
     LOCKED = "locked"  # 401
 
 
 class FaultyNeutron:
-    """See the module. `ports` are the nodes' own."""
+    """A Neutron API with injected faults and invariant checks. `ports` maps each node to the id of its port."""
 
     def __init__(self, world: CheckedCluster, seed: int) -> None:
         self._world = world
@@ -94,7 +96,7 @@ class FaultyNeutron:
         self.cloud.page_size = (None, 1, 2)[seed % 3]
         self.cloud.driver = "ovn" if seed % 2 else "ovs"
         self.cloud.subnets[0]["enable_dhcp"] = seed % 5 in (1, 2)
-        if seed % 7 < 3:  # Pike, with a port for each service
+        if seed % 7 < 3:  # OpenStack Pike, with a separate TCP port for each service
             self.cloud.microversion, self.cloud.paths = "2.53", {Service.NETWORK: "", Service.COMPUTE: "/v2.1"}
         self.api_fault = ApiFault.WORKS
         self.ports: dict[NodeId, str] = {}
@@ -113,27 +115,27 @@ class FaultyNeutron:
         self._is_typed = False
         self._called_us: dict[tuple[NodeId, int, str], int] = {}
         self._owner: NodeId | None = None
-        self._owned_us: dict[NodeId, int] = {}  # until when a port had the address, at least
-        self.open_us: dict[NodeId, int] = {}  # until when a port had no port security
+        self._owned_us: dict[NodeId, int] = {}  # when each node's port last had the address
+        self.open_us: dict[NodeId, int] = {}  # when each node's port was last without port security
         self.calls = self.lost = self.lagged = self.foreign_writes = self.put_back = self.passed_on = self.closed = 0
 
     # ---- what the nodes ask ------------------------------------------------------------------------------------------
 
     def perform(self, machine: CheckedHost, effect: CallCloudApi | ReadCloudIdentity) -> None:
-        """A node's request: as runtime/cloud_worker_connection.py, always answered while its manager runs."""
+        """Handle a node's request, like runtime/cloud_worker_connection.py. A reply always comes while the manager runs."""
         if isinstance(effect, CallCloudApi):
             self._call(machine, effect)
         else:
             self._identify(machine)
 
     def _identify(self, machine: CheckedHost) -> None:
-        """The metadata service; one time in five it does not know the port."""
+        """Answer as the metadata service, which omits the port id one time in five."""
         port = self.ports[machine.id] if self._chance.happens(800) else ""
         found = CloudIdentityRead(Identity(self._servers[machine.id], (Nic(NIC, _mac(machine.id), port),)))
         self._answer(machine, self._chance.between(5, 400) * US_PER_MS, found)
 
     def _call(self, machine: CheckedHost, call: CallCloudApi) -> None:
-        """It takes effect even if the manager ends meanwhile."""
+        """Start an API call. It takes effect even if the manager ends before the reply."""
         self._paced(machine, call.request)
         self.calls += 1
         took_us = self._chance.between(20, 300) * US_PER_MS
@@ -150,7 +152,7 @@ class FaultyNeutron:
         self._world.at(took_us // 2, lambda: self._take_effect(machine, life, call, took_us // 2, api_fault))
 
     def _refusal(self, request: HttpRequest) -> Reply | None:
-        """The answer where nothing is done; None where the request reaches the service."""
+        """Return the error reply for a request that the current fault blocks, or None if the request reaches the service."""
         match self.api_fault:
             case ApiFault.AWAY:
                 return Reply(fault=HttpFault.UNREACHABLE, detail="connection refused")
@@ -170,7 +172,7 @@ class FaultyNeutron:
                 return None
 
     def answer(self, machine: CheckedHost, request: HttpRequest) -> Reply:
-        """The result of a request that a command makes, which somebody typed on a host. It is about another address."""
+        """Return the reply to a request from a command that a user typed. Such commands are about other addresses."""
         self._is_typed = True
         try:
             return self._refusal(request) or self._carry_out(machine, request, self.api_fault)
@@ -216,8 +218,11 @@ class FaultyNeutron:
         return reply
 
     def _stays(self) -> Iterable[tuple[str, str]]:
-        """(port, address) that a write of ours may not end: in mode pairs all nodes' ports while one has the address; in the
-        others, where it passes from port to port, the one where it is, by a command about another address."""
+        """Return the (port, address) pairs that a write by Standfast must not remove.
+
+        In mode pairs, these are all nodes' ports while any node has the address. In the other modes the address moves between
+        ports. There, only the holder's port is protected, and only from typed commands about other addresses.
+        """
         holders = [node for node, machine in self._world.machines.items() if ADDRESS in machine.kernel.held]
         if self._world.settings.cloud == "pairs":
             holders = list(self.ports) if holders else []
@@ -244,7 +249,7 @@ class FaultyNeutron:
         key = (machine.id, machine.life, request.lane or machine.name)
         last_us = self._called_us.get(key)
         self._called_us[key] = now_us
-        has_slept = self._world.now_us - machine.slept_us < SLEPT_US  # decided before, and done after it
+        has_slept = self._world.now_us - machine.slept_us < SLEPT_US  # The call may have been decided before a pause.
         if last_us is not None and now_us - last_us < EVERY_US and not has_slept:
             raise InvariantViolated(
                 f"n{machine.id}: two calls for {key[2]} within {(now_us - last_us) // US_PER_MS} ms: {request}"
@@ -253,7 +258,7 @@ class FaultyNeutron:
     # ---- what others do ----------------------------------------------------------------------------------------------
 
     def foreign_write(self, node: NodeId) -> None:
-        """Another user's tool writes the whole list of a port: its pairs, and none of ours."""
+        """Simulate another user's tool that overwrites all of a port's address pairs, which removes Standfast's pairs."""
         count = self._chance.below(4)
         ips = tuple(self._chance.shuffled(FOREIGN)[:count])
         self._before = copy.deepcopy(self.cloud.ports)
@@ -262,7 +267,7 @@ class FaultyNeutron:
         self.foreign_writes += 1
 
     def put(self, machine: CheckedHost) -> None:
-        """A node takes the address that it did not have. (One that was paused in the middle decided before.)"""
+        """Check that a node may take the address now. A node that was just paused is exempt, because it decided earlier."""
         if self._world.now_us - machine.slept_us < SLEPT_US:
             return
         if self._world.settings.cloud == "exclusive":
@@ -272,7 +277,7 @@ class FaultyNeutron:
 
     def _put_exclusive(self, machine: CheckedHost) -> None:
         if self.cloud.subnets[0]["enable_dhcp"] and self._world.now_us - self.open_us.get(machine.id, -SHOWN_US) < SHOWN_US:
-            return  # a port without port security takes no pair, and needs none
+            return  # A port without port security cannot have an address pair, and needs none.
         shown_us = self._world.now_us if self._owner == machine.id else self._owned_us.get(machine.id)
         if shown_us is None or self._world.now_us - shown_us > SHOWN_US:
             when = "never" if shown_us is None else f"{(self._world.now_us - shown_us) // US_PER_S} s ago"
@@ -294,17 +299,19 @@ class FaultyNeutron:
     # ---- queries -----------------------------------------------------------------------------------------------------
 
     def owns(self, node: NodeId, ip: str) -> bool:
-        """Whether the address is a fixed one of the node's port; with DHCP, whether only this node has a pair of it."""
+        """Return True if `ip` is a fixed IP of the node's port. With DHCP in mode exclusive: if only this port has it as a
+        pair.
+        """
         if self.cloud.subnets[0]["enable_dhcp"] and self._world.settings.cloud == "exclusive":
             return [other for other in self.ports if self.allows(other, ip)] == [node]
         return ip in [fixed["ip_address"] for fixed in self.cloud.ports[self.ports[node]]["fixed_ips"]]
 
     def allows(self, node: NodeId, ip: str) -> bool:
-        """Whether the node's port has the pair."""
+        """Return True if the node's port has `ip` as an allowed address pair."""
         return ip in self.cloud.pairs(self.ports[node])
 
     def lets_through(self, node: NodeId, ip: str) -> bool:
-        """Whether the node can send from it."""
+        """Return True if the cloud lets the node send from `ip`."""
         port = self.cloud.ports[self.ports[node]]
         return port.get("admin_state_up", True) and (self.allows(node, ip) or not port["port_security_enabled"])
 
@@ -323,48 +330,48 @@ def _mac(node: NodeId) -> str:
 NEIGHBOURS = "neighbours"
 """Another project, whose ports are in the same network."""
 EXTRAS = ("172.16.0.120", "172.16.0.121", "2001:db8::120", "10.8.0.0/24")
-"""What people allow beside the failover IP: of both families, and a network."""
+"""Addresses that users allow in addition to the failover IP: IPv4, IPv6, and a whole network."""
 RESERVABLE = tuple(address for address in EXTRAS if is_single_address(address))
-"""Those that a port can have."""
+"""The EXTRAS that are single addresses, and so can be a port's fixed IP."""
 
 SetProperty = Callable[[NodeId, str, str, Callable[[dict[str, Any]], None]], None]
 
 
 class CloudUsers:
-    """See the module. `set_property` changes the configuration: (on which node, name, value, what hears the answer)."""
+    """Simulates the other users of the cloud. `set_property` takes (node, name, value, callback for the answer)."""
 
     def __init__(self, world: CheckedCluster, api: FaultyNeutron, network: str, seed: int, set_property: SetProperty) -> None:
         self._world, self._api, self._network, self._set_property = world, api, network, set_property
         self._chance = SeededRandom(seed, "cloud users")
         self.commands = 0
-        """Typed commands that have ended."""
+        """The number of typed commands that have finished."""
 
     # ---- in the project, and beside it -------------------------------------------------------------------------------
 
     def switch_port_security(self, node: NodeId, *, is_on: bool) -> None:
-        """Neutron takes it off a port only together with its pairs."""
+        """Switch port security on or off. Neutron only switches it off if the port's address pairs are removed too."""
         fields: dict[str, Any] = {"port_security_enabled": is_on} | ({} if is_on else {"allowed_address_pairs": []})
         self._api.cloud.change(self._api.ports[node], fields)
         self._api.open_us[node] = self._world.now_us if is_on else FOR_EVER_US
 
     def fill_quota(self, *, is_full: bool) -> None:
-        """The project may have no port more than it has."""
+        """Set the project's port quota to the current number of ports, or remove the limit."""
         self._api.cloud.ports_max = len(self._api.cloud.ports) if is_full else None
 
     def reserve(self, address: str) -> None:
-        """Another project gets a port with the address, unless somebody has it."""
+        """Create a port with the address in another project, unless the address is taken."""
         if not self._api.cloud.holder(self._network, address):
             self._api.cloud.add_port(self._network, address, owner="", project_id=NEIGHBOURS)
 
     def free(self, address: str) -> None:
-        """And deletes that port."""
+        """Delete the port that `reserve` created for the address."""
         cloud = self._api.cloud
         own = cloud.holder(self._network, address)
         if own and cloud.ports[own]["project_id"] == NEIGHBOURS:
             del cloud.ports[own]
 
     def end(self) -> None:
-        """Every port is protected again, and there is room for others. Who has reserved an address keeps it."""
+        """Switch port security back on everywhere, and remove the quota. Reserved addresses stay reserved."""
         self.fill_quota(is_full=False)
         for node, own in self._api.ports.items():
             if not self._api.cloud.ports[own]["port_security_enabled"]:
@@ -373,7 +380,7 @@ class CloudUsers:
     # ---- typed commands ----------------------------------------------------------------------------------------------
 
     def type_command(self, node: NodeId, verb: str, address: str) -> None:
-        """`crm openstack allow|revoke ADDRESS` on a node whose manager runs and knows the cloud."""
+        """Run `crm openstack allow|revoke ADDRESS` on a node. Do nothing unless its manager runs and knows the cloud."""
         machine = self._world.machines[node]
         root = None if machine.node is None else machine.node.controller.cib.root
         found = None if root is None else wanted_addresses.read_desired_state(root)
@@ -400,7 +407,7 @@ class CloudUsers:
         answers: tuple[Reply, ...],
         ended: Callable[[ReconcileResult], None],
     ) -> None:
-        """The next batch of a command, answered a moment later. It ends with the host."""
+        """Send a command's next batch of requests, and continue after a delay. The command ends if the host's manager ends."""
         if machine.life != life:
             return
         try:
@@ -424,7 +431,7 @@ class CloudUsers:
         is_kept: bool,
         answered: Callable[[dict[str, Any]], None] = lambda _answer: None,
     ) -> None:
-        """The property that says what is allowed beside the resources' addresses."""
+        """Add `address` to the cluster property that lists additional allowed addresses, or remove it."""
         before = wanted_addresses.cluster_property(root, wanted_addresses.ALLOW).split()
         after = [word for word in before if word != address] + ([address] if is_kept else [])
         self._set_property(node, wanted_addresses.ALLOW, " ".join(after), answered)

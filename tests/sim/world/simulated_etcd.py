@@ -1,7 +1,7 @@
-"""An etcd as its clients see it: keys with revisions, leases, transactions, watches; and what may go wrong with it.
+"""A simulated etcd as its clients see it: keys with revisions, leases, transactions, watches, and faults.
 
-Owns: the answers of the JSON gateway to the requests that Standfast makes (etcd 3.4, api/etcdserverpb/rpc.proto). Does not own:
-the network between a node and it, time. Keys and values travel in base64, as they do there.
+Owns: the JSON gateway's answers to the requests that Standfast makes (etcd 3.4, api/etcdserverpb/rpc.proto). Does not own: the
+network between the nodes and etcd, or time. Keys and values are in base64, as in the real gateway.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ QUOTA_BYTES, USED_BYTES = 100_000_000, 1_000_000
 
 
 class EtcdRefusal(Exception):
-    """An answer that is an error. `code` is gRPC's."""
+    """An error response from etcd. `code` is the gRPC status code."""
 
     def __init__(self, text: str, code: int) -> None:
         super().__init__(text)
@@ -31,7 +31,7 @@ class EtcdRefusal(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """One change of a key; `value` None is its end."""
+    """One change of a key. A `value` of None deletes the key."""
 
     revision: int
     key: str
@@ -41,7 +41,9 @@ class Written:
 
 @dataclass(slots=True)
 class Watch:
-    """What a watch has yet to bring. `is_silent`: a firewall has forgotten its connection."""
+    """A watch on a key range, with its undelivered events. `is_silent` means that a firewall has dropped the connection's
+    state.
+    """
 
     begin: str
     end: str
@@ -51,7 +53,7 @@ class Watch:
 
 @dataclass(slots=True)
 class Store:
-    """What is on etcd's disk, and so in a backup. `leases`: (seconds, when it ends)."""
+    """The contents of etcd's disk, and so of a backup. `leases` maps an id to (TTL in seconds, expiry time)."""
 
     history: list[Written] = field(default_factory=list)
     leases: dict[str, tuple[int, int]] = field(default_factory=dict)
@@ -59,11 +61,11 @@ class Store:
 
     @property
     def revision(self) -> int:
-        """Of the last change."""
+        """The revision of the last change."""
         return self.history[-1].revision if self.history else 1
 
     def keys(self, revision: int = 0) -> dict[str, Written]:
-        """What was there after this revision; 0: what is there."""
+        """Return the keys as of `revision`, or the current keys if `revision` is 0."""
         found: dict[str, Written] = {}
         for change in self.history:
             if revision and change.revision > revision:
@@ -75,11 +77,14 @@ class Store:
 
 
 class SimulatedEtcd:
-    """See the module."""
+    """An in-memory etcd that answers calls to the JSON gateway."""
 
     def __init__(self, news: Callable[[], None] = lambda: None) -> None:
-        """`news` is called when a watch has something to bring, or has ended. `file_bytes` holds `history_bytes` that nobody
-        needs any more, until a compaction, and is as large until a defragmentation."""
+        """Create an empty etcd. `news` is called when a watch has an event or has ended.
+
+        `history_bytes` is the obsolete part of `file_bytes`. A compaction frees it, but only a defragmentation shrinks the
+        file.
+        """
         self._news = news
         self.store = Store()
         self.now_us = 0
@@ -103,7 +108,7 @@ class SimulatedEtcd:
         }
 
     def call(self, now_us: int, path: str, body: Json) -> Json:
-        """One request and its answer. Raises EtcdRefusal."""
+        """Return the response to one request. Raise EtcdRefusal for an error response."""
         self.pass_time(now_us)
         if path not in self._calls:
             raise EtcdRefusal(f"{path} is not played", NO_SUCH_CALL)
@@ -111,7 +116,7 @@ class SimulatedEtcd:
         return {"header": self._header(), **answer}
 
     def watch(self, body: Json) -> Watch:
-        """A watch from a revision on."""
+        """Create a watch that starts at the requested revision."""
         request = body["create_request"]
         watch = Watch(request["key"], request["range_end"])
         self.watches.append(watch)
@@ -121,29 +126,32 @@ class SimulatedEtcd:
         return watch
 
     def pass_time(self, now_us: int) -> None:
-        """Leases end, and their keys with them."""
+        """Advance the clock, and delete the expired leases with their keys."""
         self.now_us = max(self.now_us, now_us)
         for lease in [lease for lease, (_, end_us) in self.store.leases.items() if end_us <= self.now_us]:
             self._revoke({"ID": lease})
 
     def depose_leader(self, revoked: slice = slice(None)) -> None:
-        """A deposed leader of an old etcd wakes up, and takes leases for expired: all, unless it stalled for just about a ttl."""
+        """Simulate a bug of old etcd releases: a deposed leader wakes up and revokes leases that it considers expired.
+
+        It revokes all leases, unless it stalled for only about one TTL. `revoked` selects the leases.
+        """
         self.term += 1
         for lease in list(self.store.leases)[revoked]:
             self._revoke({"ID": lease})
 
     def backup(self) -> Store:
-        """What `etcdctl snapshot save` writes."""
+        """Return a snapshot, like `etcdctl snapshot save`."""
         return deepcopy(self.store)
 
     def restore(self, backup: Store) -> None:
-        """Started with an older disk: the history goes on from there, each lease anew; connections are gone."""
+        """Restart from a backup. The history continues from there, each lease gets its full TTL again, and all watches end."""
         self.store = deepcopy(backup)
         self.store.leases = {lease: (ttl_s, self.now_us + ttl_s * US_PER_S) for lease, (ttl_s, _) in backup.leases.items()}
         self.break_watches()
 
     def break_watches(self) -> None:
-        """Their connections end."""
+        """End the connections of all watches."""
         self.watches.clear()
         self._news()
 
@@ -182,7 +190,7 @@ class SimulatedEtcd:
         return {"kvs": [_shown(w, is_whole=not body.get("keys_only")) for w in sorted(found, key=lambda w: w.key)]}
 
     def _compact(self, _body: Json) -> Json:
-        """Who reads what has just been written is not disturbed: the simulated history stays."""
+        """Free `history_bytes`, but keep the simulated history, so that reads of recent revisions still work."""
         self.history_bytes = 0
         return {}
 
@@ -203,7 +211,7 @@ class SimulatedEtcd:
         return {"alarms": [{"memberID": "7", "alarm": "NOSPACE"}]} if self.is_full else {}
 
     def fill(self) -> None:
-        """History has grown until the file reached its quota."""
+        """Simulate a history that has grown until the database file reached its quota."""
         self.is_full, self.file_bytes, self.history_bytes = True, QUOTA_BYTES, QUOTA_BYTES - USED_BYTES
 
     def _put(self, body: Json) -> Json:
@@ -226,7 +234,7 @@ class SimulatedEtcd:
 
     def _holds(self, compare: Json) -> bool:
         if compare["target"] == "VERSION":
-            return False  # none is less than 0
+            return False  # The only such comparison is "version < 0", which never holds.
         written = self.store.keys().get(compare["key"])
         return (written.revision if written is not None else 0) == int(compare["mod_revision"])
 
@@ -258,7 +266,7 @@ def _shown(written: Written, *, is_whole: bool) -> Json:
 
 
 def _is_in(key: str, first: str, end: str) -> bool:
-    """Base64 keeps no order."""
+    """Return True if `key` is in the range. The keys are decoded first, because base64 does not preserve their order."""
     raw = base64.b64decode(key)
     if end and base64.b64decode(end) == b"\0":  # all keys from the first on (rpc.proto)
         return raw >= base64.b64decode(first)

@@ -1,12 +1,11 @@
-"""A Neutron for the simulator and for transcripts: ports, subnets, revisions, and the refusals that the real one gives.
+"""A fake Neutron for the simulator and for transcripts: ports, subnets, revisions, and the real service's errors.
 
-Owns: the state of a small cloud and the answers to requests (openstack/openstack_effects.py). Does not own: time, which faults
-occur when: `inject` adds a fault. The rules are those measured on the real Neutron 29 (whole-list writes, If-Match, 409 by the
-unique key of an address in a subnet, 10 pairs at most).
+Owns: the state of a small cloud and the replies to requests (openstack/openstack_effects.py). Does not own: time, or when
+faults occur (`inject` adds one). The rules were measured on a real Neutron 29: writes replace whole lists, If-Match is
+supported, a duplicate address in a subnet returns 409, and a port has at most 10 pairs.
 
-A Neutron that judges each write of Standfast's: what somebody else wrote stays as it was, and what runs stays reachable.
-
-Owns: whose each part of a port is.
+WatchedCloud also checks each write by Standfast. The write must preserve what others wrote, and running resources must stay
+reachable.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ from tests.sim.world.engine_invariants import InvariantViolated
 PAIRS_MAX = 10
 _MANUAL = (Path(__file__).parents[3] / "docs" / "openstack.md").read_text(encoding="utf-8")
 ACCESS_RULES: list[Json] = json.loads(_MANUAL.partition("```json")[2].partition("```")[0])
-"""The ones that the manual recommends. Every simulated cloud enforces them, so a call that they don't cover fails a test."""
+"""The access rules that the manual recommends. Every simulated cloud enforces them, so a call outside them fails a test."""
 
 
 class FakeCloud:
-    """See the module. `project` is the caller's; every answer is a copy."""
+    """An in-memory Neutron and Nova. `project` is the caller's project. Every reply is a copy of the state."""
 
     def __init__(self, project: str = "cluster") -> None:
         self.project = project
@@ -38,7 +37,7 @@ class FakeCloud:
         self.subnets: list[Json] = []
         self.servers: dict[str, str] = {}
         self.others: dict[str, list[Json]] = {}
-        """What other lists show: floatingips, networks, security-groups, extensions, server_groups."""
+        """The items of the other collections: floatingips, networks, security-groups, extensions, server_groups."""
         self.log: list[str] = []
         self.forbidden: tuple[str, ...] = ()
         """Fields and methods that the policy refuses: allowed_address_pairs, fixed_ips, POST, ..."""
@@ -46,32 +45,32 @@ class FakeCloud:
         self.ports_max: int | None = None
         """The project's quota of ports."""
         self.shows_port_security = True
-        """Whether the extension that says so is loaded; it holds all the same."""
+        """Whether replies show port_security_enabled, which takes an extension. Port security is enforced either way."""
         self.driver = "ovs"
-        """Or ovn, as Neutron from Yoga to 2023.1 sets it up."""
+        """The network driver: "ovs", or "ovn" as Neutron from Yoga to 2023.1 sets it up."""
         self.microversion = "2.95"
-        """Nova's highest; empty if it does not say."""
+        """Nova's highest microversion, or "" if Nova does not report one."""
         self.access_rules = ACCESS_RULES
         self.paths = {Service.NETWORK: "/networking", Service.COMPUTE: f"/compute/v2.1/{project}"}
-        """What follows the host in each endpoint: a prefix, Nova's version, the project's id."""
+        """The path of each endpoint's URL, which may contain a prefix, Nova's version and the project id."""
         self.page_size: int | None = None
         """Neutron's pagination_max_limit. The product's own code puts the pages together, as it does in the worker."""
         self.pages = 0
-        """How many were asked for after a first one."""
+        """The number of requests for pages after the first one."""
         self._faults: list[Callable[[HttpRequest], Reply | None]] = []
         self._number = 0
 
-    # ---- making it ---------------------------------------------------------------------------------------------------
+    # ---- setup -------------------------------------------------------------------------------------------------------
 
     def add_subnet(self, network: str, cidr: str, ipv6_address_mode: str | None = None) -> str:
-        """A subnet; gives its id."""
+        """Add a subnet, and return its id."""
         own = self._id("subnet")
         made: Json = {"id": own, "network_id": network, "cidr": cidr, "allocation_pools": []}
         self.subnets.append(made | {"ipv6_address_mode": ipv6_address_mode, "enable_dhcp": bool(ipv6_address_mode)})
         return own
 
     def add_port(self, network: str, ip: str, device: str = "", owner: str = "compute:nova", **fields: object) -> str:
-        """A port, without an address where `ip` is empty; gives its id."""
+        """Add a port, and return its id. If `ip` is empty, the port has no address."""
         own = self._id("port")
         self.ports[own] = {
             "id": own,
@@ -92,59 +91,63 @@ class FakeCloud:
         return own
 
     def add_node(self, name: str, network: str, ip: str) -> str:
-        """A server with one port; gives the port's id."""
+        """Add a server with one port, and return the port's id."""
         server = self._id("server")
         self.servers[server] = name
         return self.add_port(network, ip, server)
 
     def add_floating_ip(self, ip: str, port: str, fixed: str) -> Json:
-        """A floating IP that leads to an address of a port; gives the record."""
+        """Add a floating IP that is associated with the address `fixed` of a port, and return its record."""
         made: Json = {"id": f"f1-{ip}", "floating_ip_address": ip, "port_id": port, "fixed_ip_address": fixed}
         made |= {"description": "web", "project_id": self.project, "revision_number": 1}
         self.others.setdefault("floatingips", []).append(made)
         return made
 
     def pairs(self, port: str) -> tuple[str, ...]:
-        """The addresses of a port's pairs."""
+        """Return the addresses of a port's allowed address pairs."""
         return tuple(pair["ip_address"] for pair in self.ports[port]["allowed_address_pairs"])
 
     def set_pairs(self, port: str, *ips: str) -> None:
-        """Another user writes the whole list, as Terraform does."""
+        """Replace all of a port's address pairs as another user, the way Terraform does."""
         self.change(port, {"allowed_address_pairs": [{"ip_address": ip} for ip in ips]})
 
     def change(self, port: str, fields: Json) -> None:
-        """Another user changes a port."""
+        """Change a port as another user."""
         self._write(self.ports[port], fields)
 
     def holder(self, network: str, ip: str) -> str:
-        """The port that has an address, "" for none."""
+        """Return the id of the port that has `ip` as a fixed IP, or "" if there is none."""
         for own, port in self.ports.items():
             if port["network_id"] == network and any(fixed["ip_address"] == ip for fixed in port["fixed_ips"]):
                 return own
         return ""
 
     def offered(self, port: str) -> list[str]:
-        """What DHCP gives the guest, one address per subnet: in the order of their texts OVN the first, dnsmasq the last."""
+        """Return the address that DHCP offers the guest in each subnet. In text order, OVN picks the first and dnsmasq the
+        last.
+        """
         fixed = sorted(self.ports[port]["fixed_ips"], key=lambda one: str(one["ip_address"]), reverse=self.driver == "ovn")
         served = {subnet["id"] for subnet in self.subnets if subnet["enable_dhcp"]}
         return list({one["subnet_id"]: one["ip_address"] for one in fixed if one["subnet_id"] in served}.values())
 
     def answers_arp(self, network: str, ip: str) -> str:
-        """The MAC with which the switch itself answers for an address, "" for none. OVN does for every port with port security,
-        unless a pair on another port makes the address virtual."""
+        """Return the MAC with which the virtual switch answers ARP for `ip`, or "" if it does not answer.
+
+        OVN answers for every port with port security, unless a pair on another port makes the address virtual.
+        """
         port = self.ports.get(self.holder(network, ip))
         if self.driver != "ovn" or port is None or not port["port_security_enabled"]:
             return ""
         return "" if any(ip in self.pairs(own) for own in self.ports) else str(port["mac_address"])
 
     def inject(self, fault: Callable[[HttpRequest], Reply | None]) -> None:
-        """Answer with what `fault` gives, once for each call of this, for the first request for which it gives something."""
+        """Add a one-time fault. The first time that `fault` returns a reply for a request, that reply replaces the real one."""
         self._faults.append(fault)
 
     # ---- answering ---------------------------------------------------------------------------------------------------
 
     def call(self, request: HttpRequest) -> Reply:
-        """The answer to a request."""
+        """Log a request and return its reply, which may come from an injected fault."""
         self.log.append(str(request))
         for fault in list(self._faults):
             reply = fault(request)
@@ -154,7 +157,7 @@ class FakeCloud:
         return self.carry_out(request)
 
     def carry_out(self, request: HttpRequest) -> Reply:
-        """The same without faults: what a fault does that lets the write through and loses the answer."""
+        """Execute a request without injected faults. A fault calls this to apply a write whose reply it then drops."""
         if refusal := self.refusal(request):
             return refusal
         what = request.path.strip("/").split("/")
@@ -180,7 +183,7 @@ class FakeCloud:
         return _error(404, "NotFound", "no such resource")
 
     def refusal(self, request: HttpRequest) -> Reply | None:
-        """What keystonemiddleware and Nova's choice of microversion answer before the service looks at a request."""
+        """Return the error from keystonemiddleware or Nova's microversion check, or None if the request passes both."""
         path = request_url(self.paths[request.service], request.service, request.path)
         rules = [rule for rule in self.access_rules if (rule["service"], rule["method"]) == (request.service, request.method)]
         patterns = (re.escape(rule["path"]).replace(r"\*\*", ".*").replace(r"\*", "[^/]+") for rule in rules)
@@ -192,7 +195,9 @@ class FakeCloud:
         return None
 
     def _page(self, kind: str, query: Iterable[tuple[str, str]]) -> Json:
-        """As neutron/api/api_common.py: a page begins after the item `marker`, and a full one has a link to the next."""
+        """Return one page, as neutron/api/api_common.py does. It starts after the item `marker`, and links to the next if
+        full.
+        """
         reply = self._list(kind, tuple(pair for pair in query if pair[0] not in ("marker", "limit")))
         body, name, marker = reply.body or {}, kind.replace("-", "_"), dict(query).get("marker")
         if self.page_size and reply.status == 200 and kind != "extensions":
@@ -244,7 +249,7 @@ class FakeCloud:
             return _error(409, "OverQuota", "Quota exceeded for resources: ['port'].")
         network = fields["network_id"]
         automatic = {subnet["id"]: subnet["cidr"] for subnet in self.subnets if subnet["ipv6_address_mode"] == "slaac"}
-        if not fields["fixed_ips"]:  # Neutron adds an address of each such subnet, made from the port's MAC
+        if not fields["fixed_ips"]:  # Neutron adds an address from each SLAAC subnet, derived from the port's MAC.
             mine = [str(ip_network(cidr)[0x200000000000000 + self._number]) for cidr in automatic.values()]
             fields["fixed_ips"] = [{"ip_address": ip} for ip in mine]
         elif self._subnet(network, fields["fixed_ips"][0]["ip_address"]) in automatic:
@@ -273,7 +278,7 @@ class FakeCloud:
                 return _error(400, "AllowedAddressPairExhausted", "The number of allowed address pair exceeds the maximum 10.")
             if fields["allowed_address_pairs"] and not port["port_security_enabled"]:
                 return _error(409, "AddressPairAndPortSecurityRequired", "Port Security must be enabled")
-        if "fixed_ips" in fields:  # l3_db.prevent_internal_ip_change_for_fip looks at the first alone
+        if "fixed_ips" in fields:  # l3_db.prevent_internal_ip_change_for_fip checks only the first floating IP.
             staying = [fixed["ip_address"] for fixed in fields["fixed_ips"]]
             if any(floating["fixed_ip_address"] not in staying for floating in self._floating_of(port["id"])[:1]):
                 return _error(400, "BadRequest", "its original fixed_ip has been associated to a floating ip")
@@ -283,12 +288,12 @@ class FakeCloud:
                 return _error(409, "IpAddressAlreadyAllocated", f"IP address {fixed['ip_address']} already allocated")
             fixed["subnet_id"] = self._subnet(port["network_id"], fixed["ip_address"])
         if "fixed_ips" in fields:
-            fields["fixed_ips"].sort(key=lambda fixed: str(fixed["ip_address"]))  # as Neutron shows them: as texts
+            fields["fixed_ips"].sort(key=lambda fixed: str(fixed["ip_address"]))  # Neutron sorts addresses as text.
         self._write(port, fields)
         return self._ok({"port": self._shown(port)})
 
     def _lead(self, request: HttpRequest, own: str) -> Reply:
-        """Lead a floating IP to an address of a port, or nowhere."""
+        """Associate a floating IP with an address of a port, or disassociate it."""
         fields: Json = copy.deepcopy((request.body or {}).get("floatingip", {}))
         found = next((item for item in self.others.get("floatingips", ()) if item["id"] == own), None)
         if "floatingips" in self.forbidden:
@@ -357,13 +362,16 @@ def _error(status: int, kind: str, message: str) -> Reply:
 OURS_ON_A_NODES_PORT = frozenset(
     {"allowed_address_pairs", "fixed_ips", "description", "admin_state_up", "revision_number", "updated_at"}
 )
-"""Fields in which Standfast may change its own part."""
+"""The fields of a node's port in which Standfast may change its own entries."""
 MARKS = re.compile(r" ?\[standfast [^\]]*\]")
 
 
 class WatchedCloud(FakeCloud):
-    """See the module. `clusters` are the device ids of ports that the judged clusters make, `ours` the addresses that somebody
-    has told them to allow; `stays` gives (port, address) that a running resource needs."""
+    """A fake cloud that checks that Standfast's writes harm neither other users nor running resources.
+
+    `clusters` recognises the device ids of ports that the clusters under test create. `ours` lists the addresses that those
+    clusters were told to allow. `stays` returns the (port, address) pairs that running resources need.
+    """
 
     def __init__(self, clusters: Callable[[str], bool], ours: Iterable[str]) -> None:
         super().__init__()
@@ -374,7 +382,7 @@ class WatchedCloud(FakeCloud):
         self.stays: Callable[[], Iterable[tuple[str, str]]] = tuple
 
     def carry_out(self, request: HttpRequest) -> Reply:
-        """The answer to a request. Raises InvariantViolated."""
+        """Execute a request. Raise InvariantViolated if it changes another user's data or blocks a running resource's address."""
         if not request.is_write:
             return super().carry_out(request)
         before = copy.deepcopy(self.ports)
@@ -388,7 +396,7 @@ class WatchedCloud(FakeCloud):
         return reply
 
     def _harm(self, before: Json, after: Json | None) -> str:
-        """What a write has done to somebody else's, "" for nothing."""
+        """Return how a write has changed another user's data in a port, or "" if it has not."""
         if before["device_owner"] == VIP_DEVICE_OWNER and self._is_ours(before["device_id"]):
             return ""
         if after is None:
