@@ -1,4 +1,4 @@
-"""Transition graphs compared as text files would be: equal under any numbering, and equal to the byte."""
+"""Compares transition graphs as text, either exactly or regardless of how actions and synapses are numbered."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 
 from lxml import etree
 
-# What the suite's own normalisation deletes: it differs from release to release.
+# Pacemaker's test suite also drops these attributes, because they differ between releases.
 _DROPPED = ("crm_feature_set", "batch-limit")
 
 
@@ -16,7 +16,7 @@ def _attributes(element: etree._Element, ids: bool) -> str:
 
 
 def _event_lines(event: etree._Element, ids: bool) -> list[str]:
-    """An action with its children; only the action's own id is a number, its children's are names."""
+    """Return an action and its children as lines. The children always keep their ids, which are names and not numbers."""
     children = [child for child in event.iter() if child is not event]
     return [_attributes(event, ids), *(f"  {_attributes(child, True)}" for child in children)]
 
@@ -26,7 +26,7 @@ def _inputs(synapse: etree._Element, ids: bool) -> list[str]:
 
 
 def canonical(root: etree._Element) -> Counter[str]:
-    """Every synapse as text without numbers: the action, its attributes, its inputs in order of name."""
+    """Return every synapse as text without numeric ids: its action, the action's attributes, and its sorted inputs."""
     found = [_attributes(root, False)]
     for synapse in root.iterfind("synapse"):
         lines = [f"synapse priority={synapse.get('priority', '0')}"]
@@ -37,7 +37,7 @@ def canonical(root: etree._Element) -> Counter[str]:
 
 
 def exact(root: etree._Element) -> list[str]:
-    """Every line with its numbers, in order: what a comparison of the files without white space compares."""
+    """Return the graph as lines with all ids, in document order. Comparing them is like a diff that ignores white space."""
     lines = [_attributes(root, True)]
     for synapse in root.iterfind("synapse"):
         lines.append(_attributes(synapse, True))
@@ -47,7 +47,7 @@ def exact(root: etree._Element) -> list[str]:
 
 
 def difference(expected: etree._Element, ours: etree._Element) -> list[str]:
-    """What only one of two graphs has, number-free; empty if they are equal."""
+    """Return the synapses that only one of the two graphs has, ignoring numeric ids. Equal graphs give an empty list."""
     theirs, own = canonical(expected), canonical(ours)
     missing = [f"- {text}" for text in sorted((theirs - own).elements())]
     added = [f"+ {text}" for text in sorted((own - theirs).elements())]

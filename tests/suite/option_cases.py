@@ -7,7 +7,7 @@ from itertools import count
 
 NOW_S = 1_700_000_000  # 2023-11-14T22:13:20Z, a Tuesday
 _NUMBERS = count(1)
-# Digests of no parameters, and of none but the default timeout of a recurring operation.
+# The operation digests for no parameters, and for only the default timeout of a recurring operation.
 _PLAIN, _RECURRING = "f2317cad3d54cec5d7d7aa7d0bf35cf8", "4811cef7f7f94e3a35a70be7916cb2fd"
 
 
@@ -46,7 +46,10 @@ def fence(name: str = "f", meta: dict[str, str] | None = None) -> str:
 
 
 def ran(rsc: str, *entries: str, agent: str = "ocf:pacemaker:Dummy") -> str:
-    """A history of "task[/interval_ms] rc [target_rc] [age_s] [status]"; of entries without interval the last one stays."""
+    """Return a resource's operation history from entries of the form "task[/interval_ms] rc [target_rc] [age_s] [status]".
+
+    Of the entries without an interval, only the last one is kept.
+    """
     klass, *provider, kind = agent.split(":")
     provided = f' provider="{provider[0]}"' if provider else ""
     lines: dict[str, str] = {}
@@ -75,7 +78,7 @@ BAN_REST = '<rsc_location id="lb" rsc="a" node="n3" score="-INFINITY"/>'
 
 @dataclass
 class Cluster:
-    """Three nodes, and what is different in one case. `history`, `transient` and `permanent` are by node."""
+    """A cluster of three nodes, whose fields a case overrides. `history`, `transient` and `permanent` are keyed by node."""
 
     resources: str = field(default_factory=lambda: prim("a") + prim("b"))
     options: dict[str, str] = field(default_factory=dict)
@@ -142,7 +145,7 @@ def date(inner: str = "", **words: str) -> str:
 
 
 def only_n2(inner: str) -> str:
-    """A location that draws `a` to n2 if `inner` holds."""
+    """Return a location constraint that puts resource `a` on n2 if the expression `inner` holds."""
     return rule(attribute("#uname", "eq", "n2") + inner)
 
 
@@ -165,7 +168,7 @@ MONITORED = op("monitor", "10s")
 
 
 def failed(task: str = "monitor/10000", rc: str = "1", age: str = "100") -> dict[str, str]:
-    """`a` runs on n1, and an operation of it failed."""
+    """Return a history in which an operation of resource `a` has failed on n1."""
     entries = ["start 0"] if task != "start" else []
     return {"n1": ran("a", *entries, f"{task} {rc} 0 {age}")}
 
@@ -725,5 +728,5 @@ PARTS = (_options, _fencing, _health, _modes, _meta, _clones, _operations, _tick
 
 
 def cases() -> dict[str, Cluster]:
-    """Every case by its name."""
+    """Return all cases by name."""
     return {name: cluster for part in PARTS for name, cluster in part().items()}

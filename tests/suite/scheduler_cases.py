@@ -20,7 +20,7 @@ needs_suite = pytest.mark.skipif(
 
 
 def simulated(name: str, arguments: list[str]) -> tuple[etree._Element, Simulation]:
-    """A case's CIB, and what `crm_simulate -S` makes of it."""
+    """Return a case's CIB, and the result of simulating it like `crm_simulate -S`."""
     root = etree.parse(SUITE / "xml" / f"{name}.xml").getroot()
     before = etree.tostring(root)
     request = Scenario(date=arguments[1], date_s=parse_date(arguments[1]) or 0) if arguments else Scenario()
@@ -31,7 +31,7 @@ def simulated(name: str, arguments: list[str]) -> tuple[etree._Element, Simulati
 
 @cache
 def index() -> dict[str, list[str]]:
-    """Each case's arguments, by name."""
+    """Return each case's command line arguments by case name, or nothing if the suite is missing."""
     if not SUITE.is_dir():
         return {}
     return {entry["name"]: list(entry["args"]) for entry in json.loads((SUITE / "index.json").read_text())}

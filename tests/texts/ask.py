@@ -1,7 +1,8 @@
-"""`python -m tests.texts.ask CRM_VERIFY [DIRECTORY]`: what the original's crm_verify answers, as the files that the tests read.
+"""`python -m tests.texts.ask CRM_VERIFY [DIRECTORY]`: records the answers of Pacemaker's crm_verify for the tests.
 
-Without DIRECTORY: the corpus, to `answers.txt`. With it: every XML file there (the cases of Pacemaker's own suite), to
-`suite_answers.txt`, which names only those it has something to say about.
+Without DIRECTORY, it checks the cases of corpus.py and writes `answers.txt`. With DIRECTORY, it checks every XML file there
+(the cases of Pacemaker's own suite) and writes `suite_answers.txt`. That file lists only the cases with a message or a
+non-zero exit status.
 """
 
 from __future__ import annotations
@@ -20,16 +21,15 @@ SAYING = re.compile(r"(error|warning): ")
 
 
 class Answer:
-    """What was said, each sentence once, and the exit status (below 0: it crashed)."""
+    """The messages of one crm_verify run without duplicates, and its exit status (negative after a crash)."""
 
     def __init__(self, exit_status: int, lines: list[str]) -> None:
-        """Keep both."""
         self.exit_status = exit_status
         self.lines = list(dict.fromkeys(lines))
 
 
 def answer_of(program: str, path: Path) -> Answer:
-    """Ask about one file."""
+    """Run `program` on one file, and return its errors, warnings and exit status."""
     environment = os.environ | {"LC_ALL": "C", "TZ": "UTC"}
     asked = [program, "-V", "-x", str(path)]
     done = subprocess.run(asked, capture_output=True, text=True, env=environment, check=False)
@@ -38,7 +38,7 @@ def answer_of(program: str, path: Path) -> Answer:
 
 
 def read_answers(path: Path) -> dict[str, Answer]:
-    """A file of answers: `## NAME EXIT`, then the sentences."""
+    """Parse a file of answers. Each answer is a line `## NAME EXIT` followed by its messages."""
     found: dict[str, Answer] = {}
     for block in path.read_text().split("## ")[1:]:
         head, *lines = block.splitlines()
@@ -48,7 +48,7 @@ def read_answers(path: Path) -> dict[str, Answer]:
 
 
 def main() -> int:
-    """Write the files."""
+    """Record the answers, and write them to their file."""
     program, *rest = sys.argv[1:]
     answers: dict[str, Answer] = {}
     if rest:

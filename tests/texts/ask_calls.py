@@ -1,9 +1,12 @@
-"""`python3 -m tests.texts.ask_calls`: what the installed Pacemaker answers to calls.txt, kept in call_answers_VERSION.txt.
-With `crm`: what crmsh answers to crm_calls.txt.
+"""`python3 -m tests.texts.ask_calls`: records the installed Pacemaker's answers to calls.txt in call_answers_VERSION.txt.
 
-Of each call: the exit status, the first line on each stream, and what it changed in the CIB. A line of calls.txt has files of its
-own; `;;` stands between commands that follow one another on the same files. Standard library only, and no network: run it where
-the originals are, for example in an unpacked Debian. `--new` asks only what has no answer yet.
+With the argument `crm`, it records crmsh's answers to crm_calls.txt. With `--new`, it runs only lines that have no answer yet.
+
+An answer consists of the exit status, the first line of each output stream, and the changes to the CIB. Each line of calls.txt
+runs on fresh files. `;;` separates commands that run one after another on the same files.
+
+This script needs only the standard library and no network. Run it where Pacemaker is installed, for example in an unpacked
+Debian.
 """
 
 from __future__ import annotations
@@ -50,7 +53,7 @@ quorum {
 }
 """
 MANY = 20
-"""Of so many changes only the number is kept."""
+"""If a call changes more than this many elements, only their number is recorded."""
 AT_A_TIME = 4
 
 
@@ -65,7 +68,7 @@ class Said:
 
 
 def calls(prefix: str = "") -> dict[str, list[str]]:
-    """Heading -> the lines below it. `prefix` is "crm_" for those of the shell."""
+    """Return the command lines of calls.txt by heading. The `prefix` "crm_" selects the crm shell's file."""
     found: dict[str, list[str]] = {}
     for line in (HERE / f"{prefix}calls.txt").read_text().splitlines():
         if line.startswith("# "):
@@ -76,7 +79,7 @@ def calls(prefix: str = "") -> dict[str, list[str]]:
 
 
 def ask(folder: Path, line: str, call: Callable[[list[str]], tuple[int, str, str]]) -> Said:
-    """Type a line in the new folder `folder`, where cib.xml is the CIB."""
+    """Run a command line in the new directory `folder`, with cib.xml as the CIB, and return its answer."""
     for name in ("cib.xml", "other.xml"):
         shutil.copyfile(CIB, folder / name)
     (folder / "text.txt").write_text("no XML\n")
@@ -96,7 +99,7 @@ def ask(folder: Path, line: str, call: Callable[[list[str]], tuple[int, str, str
 
 
 def elements_of(path: Path) -> Counter[str]:
-    """Each element with its attributes and where it stands."""
+    """Return every element of an XML file as text, with its attributes and its parent's id."""
     found: Counter[str] = Counter()
 
     def walk(element: ET.Element, place: str) -> None:
@@ -115,19 +118,19 @@ def elements_of(path: Path) -> Counter[str]:
 
 
 def first_line(text: str) -> str:
-    """The first line that says anything."""
+    """Return the first line that is not blank, without colours and timestamps."""
     return steady(next((line.strip() for line in text.splitlines() if line.strip()), ""))
 
 
 def steady(text: str) -> str:
-    """Without colours, and the time of the call."""
+    """Remove colour codes and mask timestamps, so that the text is the same in every run."""
     text = re.sub(r"\x1b\[\d*m", "", text)
     text = re.sub(r'(last-granted|cib-last-written|execution-date)="?[^" ]*"?', r'\1="..."', text)
     return re.sub(r"\b\d{4}-\d\d-\d\d \d\d:\d\d:\d\d ?\S*", "...", text)
 
 
 def read(path: Path) -> dict[str, Said]:
-    """Answers in a file, by line."""
+    """Parse a file of answers, and return them by command line."""
     found: dict[str, Said] = {}
     for block in ("\n" + path.read_text()).split("\n$ ")[1:]:
         line, *rest = block.splitlines()
@@ -139,7 +142,7 @@ def read(path: Path) -> dict[str, Said]:
 
 
 def written(answers: dict[str, Said]) -> str:
-    """The text of a file of answers."""
+    """Format answers as the text that `read` parses."""
     lines = []
     for line, said in answers.items():
         lines += [f"$ {line}", f"= {' '.join(map(str, said.codes))}"]
@@ -149,7 +152,7 @@ def written(answers: dict[str, Said]) -> str:
 
 
 def main() -> None:
-    """Ask the originals."""
+    """Run the calls with the installed Pacemaker or crmsh, and write the file of answers."""
     environment = {**os.environ, "LC_ALL": "C", "TZ": "UTC", "CIB_file": "cib.xml", "USER": "root", "SHELL": "/bin/false"}
 
     def run(folder: Path, words: list[str]) -> tuple[int, str, str]:
@@ -177,7 +180,7 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as name:
             return ask(Path(name), line, partial(run, Path(name)))
 
-    with ThreadPoolExecutor(AT_A_TIME) as pool:  # the shell waits for a cluster, and for hosts
+    with ThreadPoolExecutor(AT_A_TIME) as pool:  # Run in parallel, because crmsh waits for a cluster and for hosts.
         said_to = dict(zip(lines, pool.map(answer, lines), strict=True))
     path.write_text(written(said_to))
 

@@ -1,10 +1,10 @@
-"""`python -m tests.texts.compare_release [RESOURCE_REGEX_PATTERN]`: lists the command lines that answer unlike the release
-and the original.
+"""`python -m tests.texts.compare_release [PATTERN]`: lists commands whose result matches neither the last release nor
+Pacemaker.
 
-Each line of calls.txt, crm_calls.txt and release_calls.txt is typed with the last release and with this checkout, on fresh files.
-If the exit status, the CIB or the standard output differs, the installed original is asked too: an answer that became the
-original's is a correction. Any other difference needs a reason in release_differs.txt. New elements, keys and lines in the output
-are no difference.
+Each line of calls.txt, crm_calls.txt and release_calls.txt is run on fresh files, with the last release and with this
+checkout. If the exit status, the CIB or the standard output differs, the line is also run with the installed Pacemaker or
+crmsh (the "original"). A result that now matches the original is a correction. Any other difference needs a reason in
+release_differs.txt. Additional elements, keys and lines in the output do not count as differences.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from tests.texts.type_lines import FOLDER, Answer
 
 ORIGINALS = "/usr/sbin:/usr/bin:/sbin:/bin"
 _HELP = re.compile(r"(^| )(help|--help|--he|-h|-\?)( |$)")
-"""Help is for people: its exit status counts, and its words do not."""
+"""Matches requests for help. Help is written for people, so only its exit status is compared."""
 _APART = """
 for each in /run /dev/shm /etc/corosync /var/cache /var/log /var/lib/corosync /var/lib/pacemaker \\
   /var/lib/heartbeat /var/lib/standfast
 do [ ! -d $each ] || mount -t tmpfs tmpfs $each || exit; done
 mkdir /var/log/crmsh /var/cache/crm && "$@"
 """
-"""With namespaces of its own around it, no line reaches a daemon, a file of a cluster or the network of this host."""
+"""Runs a command in private namespaces, so that it cannot reach this host's daemons, cluster files or network."""
 _ENVIRONMENT = {
     **dict.fromkeys(("HOME", "TMPDIR", "CIB_shadow_dir", "STANDFAST_RUN_DIR", "STANDFAST_STATE_DIR"), str(FOLDER)),
     "COROSYNC_MAIN_CONFIG_FILE": str(FOLDER / "corosync.conf"),
@@ -50,7 +50,7 @@ _ENVIRONMENT = {
 
 
 class Difference(NamedTuple):
-    """A line that the release answered otherwise."""
+    """A command line whose result differs between the last release and this checkout."""
 
     line: str
     released: Answer
@@ -58,7 +58,7 @@ class Difference(NamedTuple):
     original: Answer
 
     def aspects(self) -> list[str]:
-        """What is neither the release's nor the original's: `codes`, `changes`, `out`, or a `traceback`."""
+        """Return the aspects that match neither the release nor the original: `codes`, `changes`, `out` or `traceback`."""
         return [
             aspect
             for aspect in lost(self.line, self.released, self.today)
@@ -73,18 +73,18 @@ class Difference(NamedTuple):
 
 
 def lines() -> list[str]:
-    """All that is typed."""
+    """Return all command lines to compare."""
     return [line for prefix in ("", "crm_", "release_") for group in calls(prefix).values() for line in group]
 
 
 def reasons() -> dict[str, str]:
-    """Line -> why it answers otherwise on purpose."""
+    """Return the reason for each intended difference, by command line."""
     groups = re.findall(r"^# (.+)\n((?:[^#\n].*\n)+)", (HERE / "release_differs.txt").read_text(), re.MULTILINE)
     return {line: reason for reason, group in groups for line in group.splitlines()}
 
 
 def answers(python: str, path: str, typed: Sequence[str]) -> dict[str, Answer]:
-    """What the commands on `path` answer. `python` is that of their environment."""
+    """Run the lines in `typed` with the commands on `path`, and return their answers. `python` is the interpreter to use."""
     user = [] if os.geteuid() == 0 else ["--map-root-user"]
     unshare = ["unshare", *user, "--net", "--ipc", "--mount", "--pid", "--mount-proc", "--kill-child"]
     done = subprocess.run(
@@ -100,7 +100,7 @@ def answers(python: str, path: str, typed: Sequence[str]) -> dict[str, Answer]:
 
 
 def differences(typed: Sequence[str], folder: Path) -> list[Difference]:
-    """Between the last release, which is unpacked into `folder`, and this checkout."""
+    """Return the differences between this checkout and the last release, which is unpacked into `folder`."""
     release = earlier_release.install(earlier_release.FOURTH, folder).partition(":")[0]
     with ThreadPoolExecutor(2) as pool:
         released, today = pool.map(
@@ -113,7 +113,7 @@ def differences(typed: Sequence[str], folder: Path) -> list[Difference]:
 
 
 def lost(line: str, then: Answer, now: Answer) -> list[str]:
-    """The aspects of the first answer on which a program cannot rely any more."""
+    """Return the aspects of the old answer `then` that `now` has changed in a way that could break a script."""
     is_lost = {
         "codes": then.codes != now.codes,
         "changes": then.changes != now.changes,
@@ -133,7 +133,7 @@ def _holds_output(old: str, new: str) -> bool:
 
 
 def _holds_xml(old: ET.Element, new: ET.Element) -> bool:
-    """Whether each old element has its like in the new one, in the same order, with all that it had."""
+    """Return True if `new` contains all elements of `old` in the same order, with all their attributes and text."""
     if old.tag != new.tag or not old.attrib.items() <= new.attrib.items() or (old.text or "").strip() != (new.text or "").strip():
         return False
     there = iter(new)
@@ -150,7 +150,7 @@ def _holds_json(old: object, new: object) -> bool:
 
 
 def main(pattern: str = "") -> int:
-    """List what has no reason, among the lines that match `pattern`."""
+    """Print the differences without a listed reason, among the command lines that match `pattern`."""
     typed = [line for line in lines() if re.search(pattern, line)]
     with tempfile.TemporaryDirectory() as folder:
         found = [each for each in differences(typed, Path(folder)) if each.aspects()]

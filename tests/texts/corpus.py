@@ -1,7 +1,7 @@
-"""Configurations with something wrong in them: one fault each, so that a missing or a wrong sentence points at its cause.
+"""Faulty configurations for crm_verify. Each has one fault, so that a missing or wrong message points to its cause.
 
-`CASES` maps a name to a whole CIB. Many are not possible while a schema is in force: `validate-with="none"` lets them in.
-The line breaks matter: messages of ours name lines.
+`CASES` maps a name to a whole CIB. Many faults would violate the schema, so those cases use `validate-with="none"`. The line
+breaks matter, because Standfast's messages give line numbers.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def cib(
     attributes: str = 'have-quorum="1"',
     config: str = "",
 ) -> str:
-    """A CIB of two nodes that are online. `options` is NAME=VALUE, separated by spaces; `history` is of n1."""
+    """Return a CIB with two online nodes. `options` is NAME=VALUE pairs separated by spaces; `history` belongs to n1."""
     pairs = "".join(
         '<nvpair id="o-{0}" name="{0}" value="{1}"/>'.format(*option.split("=", 1)) for option in options.split() if option
     )
@@ -54,13 +54,13 @@ def cib(
 def primitive(
     meta: str = "", ops: str = "", name: str = "a", agent: str = 'class="ocf" provider="pacemaker" type="Dummy"'
 ) -> str:
-    """A primitive with meta-attributes NAME=VALUE and operations."""
+    """Return a primitive with operations and with meta-attributes given as NAME=VALUE."""
     inside = attributes("meta_attributes", f"{name}-meta", meta) + (f"<operations>{ops}</operations>" if ops else "")
     return f'<primitive id="{name}" {agent}>{inside}</primitive>'
 
 
 def attributes(tag: str, name: str, pairs: str, rule: str = "", more: str = "") -> str:
-    """A set of name-value pairs, or nothing."""
+    """Return a set of name-value pairs, or "" if `pairs` is empty."""
     if not pairs:
         return ""
     made = "".join('<nvpair id="{2}-{0}" name="{0}" value="{1}"/>'.format(*pair.split("=", 1), name) for pair in pairs.split(" "))
@@ -68,22 +68,19 @@ def attributes(tag: str, name: str, pairs: str, rule: str = "", more: str = "") 
 
 
 def clone(meta: str = "", inside: str = A, name: str = "c") -> str:
-    """A clone with meta-attributes."""
     return f'<clone id="{name}">{attributes("meta_attributes", f"{name}-meta", meta)}{inside}</clone>'
 
 
 def group(meta: str = "", inside: str = A + B, name: str = "g") -> str:
-    """A group with meta-attributes."""
     return f'<group id="{name}">{attributes("meta_attributes", f"{name}-meta", meta)}{inside}</group>'
 
 
 def op(name: str, interval: str = "0", more: str = "", op_id: str = "") -> str:
-    """An operation."""
     return f'<op id="{op_id or name + interval}" name="{name}" interval="{interval}" {more}/>'
 
 
 def resource_set(members: str, name: str = "s", more: str = "") -> str:
-    """A resource set of these members."""
+    """Return a resource set. `members` is ids separated by spaces."""
     return (
         f'<resource_set id="{name}" {more}>' + "".join(f'<resource_ref id="{m}"/>' for m in members.split()) + "</resource_set>"
     )
@@ -93,14 +90,14 @@ LOOSE = 'sequential="false"'
 
 
 def rule(inside: str, more: str = 'score="INFINITY"') -> str:
-    """A location constraint by rule."""
+    """Return a location constraint with one rule."""
     return f'<rsc_location id="l" rsc="a"><rule id="r" {more}>{inside}</rule></rsc_location>'
 
 
 def ran(
     result: str = 'rc-code="0"', name: str = "monitor", rsc: str = "a", entry: str = "", status: str = 'op-status="0"'
 ) -> str:
-    """What happened to a resource on n1."""
+    """Return a resource's operation history with one entry."""
     key = f"{rsc}_{name}_0"
     return (
         f'<lrm_resource id="{rsc}" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="{entry or rsc + "_last_0"}" '
@@ -111,17 +108,16 @@ def ran(
 
 
 def date(more: str, inside: str = "") -> str:
-    """A rule with one date in it."""
+    """Return a location constraint whose rule has one date expression."""
     return rule(f'<date_expression id="e" {more}>{inside}</date_expression>')
 
 
 def bundle(network: str = "", inside: str = A, replicas: str = "", storage: str = "") -> str:
-    """A bundle around a primitive."""
     return f'<bundle id="b"><docker image="i" {replicas}/>{network}{storage}{inside}</bundle>'
 
 
 def tickets(inside: str) -> str:
-    """A ticket constraint."""
+    """Return the start of a ticket constraint. `inside` must close the tag."""
     return f'<rsc_ticket id="t" ticket="T" {inside}'
 
 

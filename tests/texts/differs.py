@@ -1,4 +1,4 @@
-"""Where crm_verify says something else than Pacemaker 3.0.2 on purpose, and why. What is not named here must be equal."""
+"""The intended differences between crm_verify and Pacemaker 3.0.2's, with reasons. Everything else must be equal."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ SILENT: Final = (
     (re.compile(r"warning: Support for the (Master|Slave) role"), "the same"),
     (re.compile(r"warning: Support for the master-(node-)?max meta-attribute"), "the same"),
 )
-"""Sentences of the original that are left out; without them its verdict may be that all is well."""
+"""Pacemaker's messages that Standfast omits. Without them, a configuration may pass that Pacemaker rejects."""
 
 NOTED: Final = re.compile(r"(?<=does not reference a valid object).*")
-"""An XPath, which is for its own log; ours ends with the line."""
+"""Matches the XPath that Pacemaker appends for its own log. Standfast's message ends with the line number instead."""
 
 CASES: Final = {
     "bug-cl-5219": "poweroff",
@@ -34,10 +34,13 @@ CASES: Final = {
     "not-a-cib": "said without 'error:', by both",
     "no-xml": "said without 'error:', by both",
 }
-"""`poweroff`: 3.x would reboot instead, without being asked; fencing-action=poweroff stays what 2.1.5 made of it, off, with
-2.1.5's warning. The exit status is the same."""
+"""The cases that differ, each with its reason.
+
+"poweroff" means this: Pacemaker 3.x would reboot a node although fencing-action=poweroff is set. Standfast treats the value as
+off and warns, like 2.1.5. The exit status is the same.
+"""
 
 EXIT: Final = {"schema-missing": 0, "node-no-name": 78, "order-itself": 78} | dict.fromkeys(
     ("template-itself", "template-of-a-primitive", "unknown-kind-none"), 78
 )
-"""The exit status of ours where it is another one."""
+"""Standfast's exit status, for the cases in which it differs from Pacemaker's."""

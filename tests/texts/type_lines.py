@@ -1,8 +1,10 @@
-"""`python -m tests.texts.type_lines`: types each line of the standard input on files of its own, and prints the answer as JSON.
+"""`python -m tests.texts.type_lines`: runs each line of standard input on fresh files, and prints the result as JSON.
 
-The commands are those that come first on PATH. Those of this Python's own environment run in forks of this process, which has
-imported Standfast once: a start of Python for each would take ten times as long. compare_release.py starts it, in namespaces in
-which FOLDER is its own. Standard library only, because the Python of any release runs it.
+Commands are looked up on PATH. Those from this Python's own environment run in forks of this process, which has imported
+Standfast once. Starting Python for each command would take ten times as long.
+
+compare_release.py starts this module in namespaces where FOLDER is private. It uses only the standard library, because it runs
+under the Python of any release.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ FILES = {
 
 
 class Answer(NamedTuple):
-    """Of one line: the exit status of each command, all that they printed, and the elements that left or entered cib.xml."""
+    """The result of one line: each command's exit status, all output, and the elements removed from or added to cib.xml."""
 
     codes: list[int]
     out: str
@@ -56,7 +58,7 @@ class Answer(NamedTuple):
 
 
 def answer(line: str) -> Answer:
-    """`;;` stands between commands that follow one another on the same files."""
+    """Run one line on fresh files. `;;` separates commands that run one after another on the same files."""
     shutil.rmtree(FOLDER, ignore_errors=True)
     FOLDER.mkdir()
     for name, text in FILES.items():
@@ -90,7 +92,7 @@ def _become(command: str, out: Path, err: Path) -> NoReturn:
         runpy.run_path(sys.argv[0], run_name="__main__")
     except SystemExit as ended:
         code = ended.code or 0 if not isinstance(ended.code, str) else 1
-    except BaseException:  # noqa: BLE001  (as Python itself ends)
+    except BaseException:  # noqa: BLE001  # Print the traceback, as Python would.
         traceback.print_exc()
     finally:
         sys.stdout.flush()
@@ -99,7 +101,7 @@ def _become(command: str, out: Path, err: Path) -> NoReturn:
 
 
 def _of_any_run(text: str) -> str:
-    """Without the time of the call, and without the number and the folder of the release."""
+    """Mask timestamps and the release's version and directory, so that runs can be compared."""
     text = re.sub(r"\b[A-Z][a-z]{2} [A-Z][a-z]{2} [ \d]\d [\d:]{8}( \d{4})?", "...", text)
     text = re.sub(r'(last-rc-change|update-origin)="[^"]*"', r'\1="..."', text)
     text = re.sub(r"\b\d{10}\b", lambda found: "..." if abs(int(found[0]) - time.time()) < DAY_S else found[0], text)
@@ -118,7 +120,7 @@ def _import_commands() -> None:
 
 
 def main() -> None:
-    """Answer line by line."""
+    """Run each line of standard input, and print its result."""
     lines = os.fdopen(os.dup(0)).read().splitlines()
     if shutil.which("crm") == str(_OWN / "crm"):
         _import_commands()

@@ -1,7 +1,8 @@
-"""A host with pacemaker-remoted in a simulated world: it answers as Debian's does (2.1.5, recorded in tests/unit/remote), and its
-agents take as long as they are told to.
+"""A simulated host that runs pacemaker-remoted, with agents whose run time the test chooses.
 
-Owns: which resources run there, which clients it has. Does not own: time, the lines between it and the cluster.
+It answers like Debian's daemon (2.1.5, recorded in tests/unit/remote).
+
+Owns: the resources that run on the host, and its clients. Does not own: time, the connections between host and cluster.
 """
 
 from __future__ import annotations
@@ -21,21 +22,21 @@ NO_SUCH = -19  # ENODEV
 
 @dataclass(slots=True)
 class RemoteClient:
-    """One connection to the daemon, and what it was sent."""
+    """One connection to the daemon, with the reader that reassembles its incoming messages."""
 
     send: Callable[[bytes], None]
     reader: MessageReader = field(default_factory=MessageReader)
 
 
 class SimulatedRemoteHost:
-    """See the module. `later` calls something after so many microseconds."""
+    """Simulates pacemaker-remoted on one host. `later` schedules a callback after a delay in microseconds."""
 
     def __init__(self, later: Callable[[int, Callable[[], None]], None]) -> None:
         self.running: set[str] = set()
         self.ran: list[str] = []
         self.known: set[str] = set()
         self.told: list[Element] = []
-        """What commands on the host were answered."""
+        """The cluster's replies to commands that were run on the host."""
         self.clients: dict[int, RemoteClient] = {}
         self.takes_us = 20_000
         self.is_up = True
@@ -45,30 +46,29 @@ class SimulatedRemoteHost:
         self._waiting: dict[str, list[Callable[[], None]]] = {}
 
     def connect(self, line: int, send: Callable[[bytes], None]) -> None:
-        """A client has finished its handshake: the others are told."""
+        """Add a client that has finished its handshake, and notify the other clients."""
         for other in self.clients.values():
             self._tell(other, "lrmd_notify", lrmd_op="lrmd_rsc_new_client")
         self.clients[line] = RemoteClient(send)
 
     def disconnect(self, line: int) -> None:
-        """A client has gone."""
         self.clients.pop(line, None)
 
     def restart(self) -> None:
-        """The daemon dies and comes back: services run on, and it knows nothing of them."""
+        """Crash and restart the daemon. Services keep running, but the new daemon does not know them."""
         self.known.clear()
         self.clients.clear()
         self._life += 1
 
     def stop_in_order(self) -> None:
-        """The daemon is told to end: it takes no more connections, and asks the cluster to move its resources."""
+        """Shut the daemon down cleanly. It accepts no more connections, and asks the cluster to move its resources."""
         self.is_up = False
         for client in self.clients.values():
             self._tell(client, "lrmd_ipc_proxy", lrmd_ipc_op="shutdown_req", lrmd_ipc_session="0")
 
     def types(self, server: str, message: Element, *, wants_reply: bool = True) -> None:
-        """A command on the host speaks to one of the cluster's daemons."""
-        for client in list(self.clients.values())[-1:]:  # the last that has registered
+        """Send `message` to one of the cluster's daemons through the IPC proxy, as a command on the host would."""
+        for client in list(self.clients.values())[-1:]:  # the client that registered last
             self._tell(client, "lrmd_ipc_proxy", lrmd_ipc_op="new", lrmd_ipc_server=server, lrmd_ipc_session="s1")
             proxy = etree.Element("lrmd_ipc_proxy")
             flags = "768" if wants_reply else "256"
@@ -79,7 +79,7 @@ class SimulatedRemoteHost:
                 client.send(record)
 
     def heard(self, line: int, record: bytes) -> None:
-        """Something came from a client."""
+        """Handle a TLS record from a client."""
         client = self.clients.get(line)
         for message in client.reader.feed(record) if client is not None else ():
             self._asked(line, client, message)
@@ -109,7 +109,7 @@ class SimulatedRemoteHost:
         self._tell(client, "lrmd_reply", lrmd_rc=str(rc), lrmd_remote_msg_id=number)
 
     def _queue(self, resource: str, ends: Callable[[], None]) -> None:
-        """The daemon runs one operation of a resource at a time."""
+        """Queue an operation, because the daemon runs only one operation per resource at a time."""
         waiting = self._waiting.setdefault(resource, [])
         waiting.append(ends)
         if len(waiting) == 1:
@@ -122,7 +122,7 @@ class SimulatedRemoteHost:
             self._later(self.takes_us, lambda: self._next(resource))
 
     def _ran(self, life: int, line: int, resource: str, action: str, run: str) -> None:
-        """The agent has ended; who asked may be gone."""
+        """Apply a finished agent action, and report it if the requesting client is still connected."""
         self.ran.append(f"{resource} {action}")
         rc = 0 if action != "monitor" or resource in self.running else 7
         if action == "start":

@@ -1,7 +1,8 @@
-"""A host's watchdog and the watcher that feeds it (sbd/watcher.py), for clusters that fence by that alone.
+"""A simulated watchdog device and the watcher that feeds it (sbd/watcher.py), for clusters that fence by watchdog only.
 
-Owns: the device, which resets a host that has not fed it in time, whatever its state; what the watcher hears. Does not own: the
-watcher's decisions. A host boots with its watcher: the manager starts after it.
+The device resets a host that has not fed it in time, whatever the host's state. At boot the watcher starts before the manager.
+
+Owns: the device, and the watcher's inputs. Does not own: the watcher's decisions.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ BOOT_US = 20 * US_PER_S
 
 
 class SimulatedWatchdog:
-    """`resets` counts how often it has taken its host down."""
+    """The watchdog of one host. `resets` counts how often it has reset the host."""
 
     def __init__(self, world: CheckedCluster, machine: CheckedHost) -> None:
         self._world, self._machine = world, machine
@@ -42,7 +43,7 @@ class SimulatedWatchdog:
         self.resets = 0
 
     def boot(self) -> None:
-        """The host has power, and its watcher runs."""
+        """Start the watcher and the device's countdown, unless they are running already."""
         if self._watcher is None:
             self._watcher = watcher = Watcher(RULES, self._local_us)
             self._fed_us = self._world.now_us
@@ -51,11 +52,11 @@ class SimulatedWatchdog:
             self._count(watcher)
 
     def power_off(self) -> None:
-        """Nothing runs, and the device does not count."""
+        """Stop the watcher and the device's countdown."""
         self._watcher = None
 
     def told(self, membership: ConfirmedMembership) -> None:
-        """The engine's record, as the address keeper gets it."""
+        """Pass the engine's membership confirmation to the watcher. The address keeper gets the same record."""
         self._step(membership)
 
     @property
@@ -63,7 +64,7 @@ class SimulatedWatchdog:
         return self._machine.host.to_host_time_us(self._world.now_us)
 
     def _tick(self, watcher: Watcher) -> None:
-        """Once a second, while the host is not frozen."""
+        """Run the watcher's timer and query the manager once a second, unless the host is frozen."""
         if self._watcher is not watcher:
             return
         if not self._machine.is_frozen:
@@ -76,7 +77,7 @@ class SimulatedWatchdog:
         self._world.at(US_PER_S, lambda: self._tick(watcher))
 
     def _answered(self, asked_us: int, answer: dict[str, Any]) -> None:
-        """As the watcher's process takes it (runtime/sbd_watcher_process.py)."""
+        """Pass the manager's answer to the watcher, as runtime/sbd_watcher_process.py does."""
         if not answer.get("ok"):
             return
         self._step(ManagerAnswered(asked_us, self._fencing.is_this_host_being_fenced(answer["records"])))
@@ -92,7 +93,7 @@ class SimulatedWatchdog:
                 return
 
     def _count(self, watcher: Watcher) -> None:
-        """The device, which knows nothing of frozen hosts."""
+        """Run the device's countdown, which continues while the host is frozen."""
         if self._watcher is not watcher:
             return
         left_us = self._fed_us + RULES.watchdog_timeout_us - self._world.now_us

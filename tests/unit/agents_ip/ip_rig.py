@@ -52,14 +52,18 @@ ROUTES = (Route("172.16.0.0/24", "eth0", 0), Route("fd00::/64", "eth0", 256))
 
 
 class Rig:
-    """One node: the machine under test, a kernel that keeps leases, a stranger that may answer, a `confirming` engine."""
+    """One node around the FailoverIps state machine under test.
+
+    The rig simulates a kernel that expires addresses, and a foreign host (`stranger`) that may answer for the address. If
+    `confirming` is set, an engine confirms the node's membership regularly.
+    """
 
     def __init__(self, *, confirming: bool = True) -> None:
         self.ips = FailoverIps(PEERS)
         self.cut = False  # no frame passes, though the carrier stays
-        self.living: dict[str, bytes] = {}  # who answers on the network
-        self.known: tuple[Neighbour, ...] = ()  # the kernel's table
-        self.surveys: dict[str, SurveyReachability] = {}  # under way
+        self.living: dict[str, bytes] = {}  # the neighbours that answer, as IP to MAC
+        self.known: tuple[Neighbour, ...] = ()  # the kernel's neighbour table
+        self.surveys: dict[str, SurveyReachability] = {}  # the surveys in progress, by interface
         self.now = 0
         self.order = count()
         self.queue: list[tuple[int, int, IpInput]] = []
@@ -67,21 +71,21 @@ class Rig:
         self.link = Interface("eth0", 2, OWN, is_up=True, carrier=True)
         self.links: tuple[Interface, ...] = ()
         self.routes: tuple[Route, ...] = ROUTES
-        self.up: dict[tuple[str, str, int], int | None] = {}  # when the kernel ends it; None: never
+        self.up: dict[tuple[str, str, int], int | None] = {}  # address to expiry time; None means never
         self.puts: list[PutAddress] = []
-        self.stranger_until = 0  # answers probes until then
+        self.stranger_until = 0  # the foreign host answers probes until this time
         self.stranger = FOREIGN
-        self.is_keeper = False  # the stranger answers announcements, as another node does that holds the address
-        self.switch_until = 0  # until then a switch answers as well, with the MAC that it remembers
+        self.is_keeper = False  # the foreign host answers announcements, like another node that holds the address
+        self.switch_until = 0  # until this time a switch answers too, with the MAC that it has cached
         self.switch_says, self.switch_answers_all = PEER, False
-        self.gateway = b""  # the MAC that answers for every address
+        self.gateway = b""  # the MAC of a proxy that answers for every address
         self.confirming = confirming
         self.next_confirmation = 0
         self.until = 0
         self.frozen = False
         self.stubborn = False  # somebody adds the address again whenever it is deleted
-        self.deaf = False  # the kernel refuses every put
-        self.is_reconfigured = False  # a network manager has removed the host's own address and put it back, behind ours
+        self.deaf = False  # the kernel refuses to add or renew any address
+        self.is_reconfigured = False  # a network manager has re-added the host's own address, which is now secondary
         self.labels: dict[str, int] = {}
         self.log: list[str] = []
         self.done: dict[int, NativeOperationDone] = {}
@@ -94,7 +98,7 @@ class Rig:
         self.runs = count(1)
         self.tell_network()
 
-    # -- the world --
+    # -- the simulated kernel and network --
 
     def state(self) -> NetworkState:
         seen = tuple(
@@ -117,7 +121,7 @@ class Rig:
         self.log.append(f"{self.now / MS:g}: {text}")
 
     def run(self, duration: int) -> None:
-        """Let time pass: confirmations, kernel expiries, queued events and the machine's timer, each at its time."""
+        """Advance time, and process confirmations, address expiries, queued events and the timer as each becomes due."""
         end = self.now + duration
         while True:
             due = [t for t in (self.timer, *(e for e in self.up.values())) if t is not None]
@@ -193,7 +197,7 @@ class Rig:
             case SurveyReachability():
                 self.queue = [
                     entry for entry in self.queue if not isinstance(entry[2], ReachabilitySurveyDone)
-                ]  # a new one replaces it
+                ]  # A new survey replaces the one in progress.
                 heapq.heapify(self.queue)
                 assert len(effect.ips) <= NEIGHBOURS_MAX
                 self.surveys[effect.interface] = effect
@@ -239,12 +243,12 @@ class Rig:
                 pass
 
     def answered(self, survey: SurveyReachability) -> tuple[str, ...]:
-        """Who would answer now: whoever is asked for, known to the kernel, or speaks by itself."""
+        """Return the neighbours that would answer now: all living ones, whether asked, known to the kernel, or just overheard."""
         return tuple(self.living) if self.passes else ()
 
     @property
     def passes(self) -> bool:
-        """Whether frames come and go."""
+        """Whether the interface can send and receive frames."""
         return self.link.carrier and self.link.is_up and self.link.index > 0 and not self.cut
 
     def put(self, put: PutAddress) -> None:
@@ -256,14 +260,15 @@ class Rig:
             self.at(0, KernelRefused(put, "Operation not permitted", is_permission=True))
             return
         key = (put.interface, put.ip, put.prefix)
-        if ":" in put.ip:  # an IPv6 address is on an interface once: what is there is changed, and keeps its prefix length
+        # An interface has an IPv6 address only once, so an existing one is updated and keeps its prefix length.
+        if ":" in put.ip:
             key = next((there for there in self.up if there[:2] == key[:2]), key)
         if key not in self.up:
             self.note(f"put {put.ip}/{put.prefix} on {put.interface}")
             self.tell_network()
         self.up[key] = None if put.valid_s is None else self.now + put.valid_s * S
 
-    # -- what tests say --
+    # -- actions for the tests --
 
     def operate(
         self, action: str, parameters: tuple[tuple[str, str], ...] = SEED, *, handover: bool = False, probe: bool = False
@@ -294,7 +299,7 @@ class Rig:
 
 
 def reborn(rig: Rig) -> Rig:
-    """The manager is killed and started again: a new machine, the same kernel."""
+    """Kill and restart the manager: the state machine is new, and the kernel keeps its addresses."""
     rig.ips, rig.timer, rig.queue, rig.until = FailoverIps(PEERS), None, [], 0
     rig.surveys.clear()
     rig.log.clear()

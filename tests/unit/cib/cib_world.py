@@ -1,8 +1,11 @@
-"""A small world for machines: partitions, an engine that orders and flushes, disks, crashes. No time: steps, chosen by the test.
+"""A small simulated cluster for ReplicatedCib state machines, with partitions, an ordering engine, disks and crashes.
 
-The engine here promises what engine/engine_contract.py promises: one order inside a view; nodes that move together have delivered
-the same; a message whose own sender did not see it in its view is sent again in that sender's next one; who attaches in the
-middle of a view hears only what comes later.
+There is no clock: the test chooses each step. The engine gives the guarantees of engine/engine_contract.py:
+
+- The messages of a view have one order.
+- Nodes that move to the next view together have delivered the same messages.
+- A message that its sender did not see delivered in one view is sent again in the sender's next view.
+- A manager that attaches in the middle of a view receives only later messages.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 
 @dataclass(frozen=True)
 class Sent:
-    """A message on its way or ordered: a machine's bytes, a change (number > 0), or that the sender's manager is absent."""
+    """A queued or ordered message: a protocol message, a change (number > 0), or a notice that the sender's manager is absent."""
 
     sender: int
     data: bytes
@@ -55,12 +58,12 @@ class View:
     quorate: bool
     log: list[Sent] = field(default_factory=list)
     taken: dict[tuple[int, int], None] = field(default_factory=dict)
-    """(place in the log, node): the change at that place was applied by that node's machine, not only held by its engine."""
+    """(log position, node) for each change that the node's state machine has applied, and not just its engine received."""
 
 
 @dataclass
 class Host:
-    """An engine with its disk, and the manager's machine while it runs."""
+    """One host: its engine, its disk, and the manager's state machine while the manager runs."""
 
     node: int
     disk: bytes = b""
@@ -78,7 +81,7 @@ class Host:
 
 
 class World:
-    """`hosts` by id; every host is in exactly one view. Majority of all hosts is quorate."""
+    """The simulated cluster. Every host is in exactly one view, and a view with a majority of all hosts is quorate."""
 
     def __init__(self, count: int) -> None:
         self.merge_rules: dict[int, int] = {}
@@ -95,11 +98,13 @@ class World:
         self.stable: list[tuple[View, int, str, Version, str]] = []
         self.settle_views([list(self.hosts)])
 
-    # ---- what the test does -----------------------------------------------------------------------------------------
+    # ---- actions for the tests --------------------------------------------------------------------------------------
 
     def settle_views(self, groups: list[list[int]], *, quorate: bool = False) -> None:
-        """Install a new view for each group: flush, then install. `quorate`: also those that are no majority, and from then on
-        two sides may use one number."""
+        """Flush the old views, and install a new view for each group.
+
+        `quorate` makes groups without a majority quorate too. From then on, two sides may use the same version number.
+        """
         self.is_two_node = self.is_two_node or quorate
         for group in groups:
             members = tuple(sorted(group))
@@ -125,7 +130,7 @@ class World:
                     host.outbox.append(Sent(n, b"", is_absence=True))
 
     def start(self, node: int) -> None:
-        """Start the manager: it attaches to the view that is there."""
+        """Start the node's manager, and attach it to the current view."""
         host = self.hosts[node]
         assert host.machine is None
         host.boot += 1
@@ -141,12 +146,12 @@ class World:
         self.step(node, ViewInstalled(host.view.seq, tuple(NodeId(m) for m in host.view.members), host.view.quorate))
 
     def break_line(self, node: int) -> None:
-        """The manager loses its engine and finds it again."""
+        """Disconnect the manager from its engine, and attach it again."""
         self.step(node, ViewLost())
         self.attach(node)
 
     def crash(self, node: int) -> None:
-        """The manager dies."""
+        """Kill the node's manager."""
         host = self.hosts[node]
         host.machine = None
         self.unanswered = {key: None for key in self.unanswered if key[0] != node}
@@ -155,7 +160,7 @@ class World:
         host.outbox.append(Sent(node, b"", is_absence=True))
 
     def write(self, node: int, name: str, *, to_status: bool = False) -> bool:
-        """A client of `node` adds an object of that name; False when the machine there is not synced."""
+        """Add an object called `name` as a client of `node`. Return False if the node's CIB is not in sync."""
         host = self.hosts[node]
         if host.machine is None or not host.machine.is_synced:
             return False
@@ -167,7 +172,7 @@ class World:
         return True
 
     def list_nodes(self, node: int) -> None:
-        """`node` writes down who belongs to the cluster, as the coordinator does: whoever it has met."""
+        """Add the members of the node's view to the CIB's nodes section, as the coordinator does."""
         view = self.hosts[node].view
         assert view is not None
         rows = (f'<node id="{each}" uname="n{each}"/>' for each in view.members)
@@ -176,7 +181,7 @@ class World:
         self.send(node, Change(tuple(operations), Origin("u", "nodes", f"n{node}", 1)))
 
     def contest(self, node: int, own: int) -> None:
-        """A client of `node` reads a value that others change too, and adds its own number, if nobody was faster."""
+        """Append `own` to a value that other nodes change too. The write fails if the value has changed meanwhile."""
         machine = self.hosts[node].machine
         if machine is None or not machine.is_synced:
             return
@@ -191,19 +196,19 @@ class World:
         self.send(node, Change((operation,), Origin("u", f"#{own}", f"n{node}", 1)))
 
     def contested(self, node: int) -> str:
-        """The value of `contest`."""
+        """Return the node's copy of the value that `contest` changes."""
         machine = self.hosts[node].machine
         assert machine is not None
         return next((str(pair.get("value")) for pair in machine.cib.root.iter("nvpair") if pair.get("id") == "contested"), "")
 
     def send(self, node: int, change: Change) -> None:
-        """A client of `node` asks for a change."""
+        """Submit a change as a client of `node`."""
         host = self.hosts[node]
         host.number += 1
         host.outbox.append(Sent(node, encode_change(change), host.number, boot=host.boot))
 
     def order(self, node: int) -> bool:
-        """The oldest message that `node` has sent gets its place in the order."""
+        """Append the node's oldest queued message to its view's log. Return False if there is none."""
         host = self.hosts[node]
         if not host.outbox:
             return False
@@ -212,7 +217,7 @@ class World:
         return True
 
     def deliver(self, node: int) -> bool:
-        """`node` takes the next message of its view."""
+        """Deliver the next message of its view to `node`. Return False if there is none."""
         host = self.hosts[node]
         assert host.view is not None
         if host.at >= len(host.view.log):
@@ -234,14 +239,14 @@ class World:
         return True
 
     def run(self) -> None:
-        """Until nothing is left to do."""
+        """Order and deliver messages until none are left."""
         for _ in range(100_000):
             moved = [self.order(n) for n in self.hosts] + [self.deliver(n) for n in self.hosts]
             if not any(moved):
                 return
         raise AssertionError("it never ends")
 
-    # ---- what it watches --------------------------------------------------------------------------------------------
+    # ---- effects and checks -----------------------------------------------------------------------------------------
 
     def step(self, node: int, event: ReplicaInput) -> None:
         host = self.hosts[node]
@@ -272,8 +277,11 @@ class World:
         self.watch(node)
 
     def note_applied(self, node: int, applied: Applied) -> None:
-        """A change of this node's client has been applied here: it counts as acknowledged once every member's machine has taken
-        it in a quorate view that all of them take part in."""
+        """Record that the node has applied a change.
+
+        A change counts as acknowledged once every member has applied it, in a quorate view in which all members have a
+        manager.
+        """
         host = self.hosts[node]
         assert host.view is not None
         machine = host.machine
@@ -308,7 +316,7 @@ class World:
                 assert known == digest or self.is_two_node, f"{number} names two documents"
 
     def documents(self, members: list[int]) -> list[str]:
-        """Digests of the synced documents among these."""
+        """Return the CIB digests of those `members` that are in sync."""
         found = []
         for node in members:
             machine = self.hosts[node].machine
@@ -322,7 +330,7 @@ class World:
         return [str(e.get("id")) for e in machine.cib.root.iter("primitive")]
 
     def numbers(self, node: int) -> list[str]:
-        """The numbers of `contest`, in force or told to have given way."""
+        """Return the numbers that `contest` has added, whether in the current value or recorded as a merge conflict."""
         machine = self.hosts[node].machine
         assert machine is not None
         values = [self.contested(node), *(conflict.lost for conflict in merge_conflicts.read_conflict_records(machine.cib.root))]

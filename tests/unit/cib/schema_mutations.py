@@ -1,4 +1,4 @@
-"""Documents that are almost right: a CIB with everything in it, cut down to what a schema knows, then spoilt a little."""
+"""Generates nearly valid CIBs: a CIB that uses every feature is cut down to one schema version, and then mutated slightly."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ VALUES = [
 
 
 def everything() -> Element:
-    """A fresh copy of the whole."""
+    """Return a fresh copy of everything.xml."""
     return etree.fromstring(EVERYTHING, _PARSER)
 
 
 def spoilt(chance: random.Random, version: str) -> Element:
-    """A document that is nearly of that version."""
+    """Return a random CIB that is valid, or nearly valid, for the schema `version`."""
     root = everything()
     if chance.random() < 0.7:
         for name in set(root.keys()) - set(grammar_for_version(version).definition("cib").attributes()):

@@ -1,4 +1,7 @@
-"""A `status` reply made from what Pacemaker's own `crm_mon --output-as=xml` said, so that its own text can be the expectation."""
+"""Builds a `status` reply from the output of Pacemaker's `crm_mon --output-as=xml`.
+
+Tests can then use Pacemaker's text output for the same cluster as their expected result.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ PENDING_ROLES = {"Starting", "Stopping", "Migrating", "Promoting", "Demoting"}
 
 
 def status_of_xml(text: str, now_s: int) -> dict[str, Any]:
-    """The reply that would make the same picture."""
+    """Return the `status` reply that describes the same cluster as the XML."""
     root = etree.fromstring(text.encode())
     summary = root.find("summary")
     assert summary is not None
@@ -42,7 +45,7 @@ def status_of_xml(text: str, now_s: int) -> dict[str, Any]:
 
 
 def _option(name: str, value: str) -> tuple[str, str]:
-    """An option as the scheduler has it: times with their unit, names of today."""
+    """Return an option in the scheduler's form: times have a unit, and names are the current ones."""
     if name.endswith("-ms"):
         name, value = name.removesuffix("-ms"), f"{value}ms"
     return name.replace("stonith-", "fencing-"), value
@@ -153,7 +156,7 @@ def _failure(item: Element) -> OperationStatus:
 
 
 def _seconds(text: str | None) -> int:
-    """Of either form of date that crm_mon writes, in UTC."""
+    """Parse either of crm_mon's date formats as UTC, and return seconds since the epoch."""
     if not text:
         return 0
     form = "%Y-%m-%d %H:%M:%SZ" if text.endswith("Z") else "%a %b %d %H:%M:%S %Y"

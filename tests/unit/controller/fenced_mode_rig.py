@@ -1,4 +1,4 @@
-"""A simulated cluster on OpenStackNodeMachine in the mode `fenced`."""
+"""A simulated cluster on OpenStack with openstack-mode `fenced`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ FENCED = {"stonith_enabled": "false", "no_quorum_policy": "stop", "openstack_clo
 
 
 class Watched(CloudRig):
-    """Whenever an address comes up, the ports of all hosts that are gone are looked at."""
+    """A cloud rig that checks, whenever an address comes up, that the ports of all lost hosts block that address."""
 
     gone: set[str]
     proven: int = 0
@@ -27,7 +27,7 @@ class Watched(CloudRig):
         super().touch_network(host, effect)
 
     def kill(self, *numbers: int) -> None:
-        """These hosts lose their power; the others agree on a view."""
+        """Power off these hosts, and install a view of the remaining ones."""
         self.gone = getattr(self, "gone", set()) | {f"n{n}" for n in numbers}
         for number in numbers:
             self.hosts[NodeId(number)].is_up = False

@@ -24,17 +24,20 @@ def device(name: str = "fence", **parameters: str) -> str:
 
 
 class FencedRig(Rig):
-    """Fence agents answer as `replies` say: action -> (rc, stdout), or None for an agent that hangs; "AGENT ACTION" is for one
-    agent."""
+    """A rig whose fence agents answer from `replies`.
+
+    `replies` maps an action to (rc, stdout), or to None for an agent that hangs. A key "AGENT ACTION" applies to one agent
+    only.
+    """
 
     def __init__(self, count: int = 2, metadata: bytes = METADATA) -> None:
         self.asked: list[str] = []
         self.replies: dict[str, tuple[int, bytes] | None] = {"metadata": (0, metadata), "status": (2, b"")}
         self.kills = True
         self.works_us = 5_000
-        """What an agent takes; its victim dies at the end of that."""
+        """How long an off or reboot action takes. The target dies at the end of that time."""
         self.last_run = 0
-        """The last agent that hangs."""
+        """The run number of the last agent that hung."""
         super().__init__(count)
 
     def touch(self, host: Host, effect: Any) -> None:
@@ -72,7 +75,7 @@ class FencedRig(Rig):
         return AgentExited(run, rc, output, b"the device says no" if rc == 1 else b"")
 
     def start_again(self, name: str) -> None:
-        """The host has booted."""
+        """Boot the host again from its disk."""
         old = self.host(name)
         self.hosts[old.id] = self.boot(old.id, old.disk.durable)
         self.begin(self.hosts[old.id])
@@ -89,7 +92,7 @@ class FencedRig(Rig):
 
 
 def fenced(count: int = 2, *devices: str, metadata: bytes = METADATA, **wanted: str) -> FencedRig:
-    """A cluster with fencing on, a service on n1 and the devices."""
+    """Return a cluster with fencing enabled, the given fence devices, and a service running on n1."""
     rig = FencedRig(count, metadata)
     devices = devices or (device(pcmk_host_list=" ".join(f"n{i + 1}" for i in range(count))),)
     rig.configure_all(
