@@ -67,11 +67,14 @@ def _compile_init(cls: type, fields: tuple[Field, ...], *, frozen: bool) -> Meth
         if field.default is not dataclasses.MISSING:
             names[f"_default_{name}"] = field.default
             argument = f"{name}=_default_{name}"
-            value = name if field.init else f"_default_{name}"
+            if not field.init:
+                value = f"_default_{name}"
         elif field.default_factory is not dataclasses.MISSING:
             names[f"_new_{name}"] = field.default_factory
             argument = f"{name}=_nobody"
-            value = f"_new_{name}() if {name} is _nobody else {name}" if field.init else f"_new_{name}()"
+            value = f"_new_{name}()"
+            if field.init:
+                value += f" if {name} is _nobody else {name}"
         elif not field.init:  # A field with init=False and no default is left for __post_init__ to set.
             continue
         if field.init:

@@ -119,8 +119,6 @@ class IncrementalPlanner:
         self._parse_cache = ParseCache()
         self._unchanged = UnchangedResources()
         self._last: CachedPlan | None = None
-        # True if the cached plan kept resources off a node because that node had recently rejoined the cluster.
-        self._has_hold_down = False
         self._connects = True  # True if the last plan was computed with support for Pacemaker Remote nodes.
         self._prepared: dict[bytes, bytes] = {}
         self.reused = self.ready = self.skipped_count = 0
@@ -187,11 +185,11 @@ class IncrementalPlanner:
         """Discard the cached plan if it was computed while a node was in its failback delay.
 
         During that delay, resources do not move back to a node that has just rejoined. Call this after a configuration change,
-        which ends the delay and so makes the plan outdated.
+        which ends the delay and so makes the plan outdated. `UnchangedResources` notices the end of the delay by itself,
+        because it compares the nodes' states.
         """
-        if self._has_hold_down:
+        if self._last is not None and self._last.has_hold_down:
             self._last = None
-            self._unchanged.stop_skipping(None)
 
     def xml(self) -> bytes:
         """Return the planner's copy of the CIB as XML, or empty bytes if no CIB is loaded."""
@@ -217,8 +215,6 @@ class IncrementalPlanner:
         if found is not None and found.is_valid_at(now_s, utc_offset_s):
             self.ready += 1
             self._last = found
-            # Never clear the flag here, because `_unchanged` still describes the last plan that this planner computed.
-            self._has_hold_down |= found.has_hold_down
             return found
         return self._compute_plan(now_s, utc_offset_s, connects=connects)
 
@@ -295,8 +291,8 @@ class IncrementalPlanner:
                 break
 
         self.skipped_count = len(cluster.skipped.resources)
-        self._has_hold_down = any(node.calm_from_s for node in cluster.nodes)
-        self._last = CachedPlan(plan, now_s, cluster.valid_until_s, utc_offset_s, tells, self._has_hold_down)
+        has_hold_down = any(node.calm_from_s for node in cluster.nodes)
+        self._last = CachedPlan(plan, now_s, cluster.valid_until_s, utc_offset_s, tells, has_hold_down)
         return self._last
 
     def key(self) -> bytes:
