@@ -1,4 +1,4 @@
-"""Rigs whose hosts can stand still, and find what was said to them meanwhile when they go on."""
+"""Rigs in which a host can be frozen. When it resumes, it processes the events that it missed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ from tests.unit.controller.remote_rig import RemoteRig
 
 
 class FreezingRig(Rig):
-    """`frozen` is the host that stands still; `freezes_at` is a kind of order whose next target will, before it takes it."""
+    """A rig in which one host can be frozen.
+
+    `frozen` is that host's name. If `freezes_at` is a command type, the target of the next such command freezes just before it
+    receives the command.
+    """
 
     frozen = ""
     freezes_at: type[Execute | Cancel | RunFencing] | None = None
@@ -38,12 +42,12 @@ class FreezingRig(Rig):
             super().keep(host, event)
 
     def say(self, host: Host, event: ClientEvent) -> None:
-        """Nobody confirms its membership while it stands still."""
+        """Deliver an engine event, except that a frozen host gets no membership confirmation."""
         if host.name != self.frozen or not isinstance(event, MembershipConfirmed):
             super().say(host, event)
 
     def deliver(self, sender: NodeId, view_seq: int, payload: bytes) -> None:
-        """A host that was left behind alone has nobody to number its messages: they leave in the next view."""
+        """Deliver a broadcast. If the sender's coordinator has left the view, nobody orders it, so it waits for the next view."""
         view, _ = self.view[sender]
         if self.view[view.id.coordinator][0].id != view.id:
             self.unsent += ((sender, view_seq, payload),)
@@ -64,14 +68,14 @@ class FreezingRig(Rig):
             self.settle()
 
     def manager_hangs(self, name: str) -> None:
-        """The cluster layer tells everybody, and goes on itself."""
+        """Notify all members that this host's manager is absent. The host's engine keeps running."""
         gone = self.host(name).id
         view, _ = self.view[gone]
         for member in view.members:
             self.step(self.hosts[member], fx.EngineEvent(ClientAbsent(view.id, 0, gone)))
 
     def go_on(self, *, slowly: bool = False) -> None:
-        """`slowly`: what is due is sent before the next event is read."""
+        """Resume the frozen host, and replay its missed events. With `slowly`, it flushes its messages after each event."""
         missed, self.missed, self.frozen = self.missed, (), ""
         for host, event in missed:
             if isinstance(event, fx.NodeInput):
@@ -83,8 +87,8 @@ class FreezingRig(Rig):
 
 
 class FreezingRemoteRig(FreezingRig, RemoteRig):
-    """With a remote host."""
+    """A FreezingRig with a remote host."""
 
 
 class FreezingFencedRig(FreezingRig, FencedRig):
-    """With fencing devices."""
+    """A FreezingRig with fence devices."""

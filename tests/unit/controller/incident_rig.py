@@ -1,4 +1,4 @@
-"""Three nodes in virtual time with the services of a small site, agents that fail as a test says, and the real shell on each."""
+"""Three nodes in virtual time that run a small site's services, with agents that fail on demand and the real crm shell."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.unit.controller.node_rig import Host, Rig
 NODES = ("n1", "n2", "n3")
 ADDRESS = "172.16.0.100"
 HANGS = -1
-"""In place of an exit code."""
+"""A pseudo exit code that makes the agent hang."""
 SERVICES = f"""
 property stonith-enabled=false
 rsc_defaults resource-stickiness=1000
@@ -45,8 +45,11 @@ location report-start report 10: n1
 
 
 class Site(Rig):
-    """`faults` maps (node, resource, action) to an exit code and what the agent prints. `ended` has each resource that was
-    stopped or demoted while it ran; `typed_there` the commands that went to another host by ssh."""
+    """The cluster of a small site, in which tests stage incidents.
+
+    `faults` maps (node, resource, action) to the agent's exit code and output. `ended` lists each resource that was stopped or
+    demoted while it ran. `typed_there` lists the commands that were sent to another host by ssh.
+    """
 
     def __init__(self) -> None:
         self.faults: dict[tuple[str, str, str], tuple[int, str]] = {}
@@ -71,7 +74,7 @@ class Site(Rig):
 
     def touch(self, host: Host, effect: Any) -> None:
         if isinstance(effect, PreparePlans):
-            return  # they only make a failover quicker
+            return  # Precomputed plans only speed up a failover.
         if not isinstance(effect, RunAgent) or effect.argv[-1] == "meta-data":
             super().touch(host, effect)
             return
@@ -92,7 +95,7 @@ class Site(Rig):
         (self.promoted.add if action == "promote" else self.promoted.discard)(instance)
         return 0
 
-    # ---- what happens ------------------------------------------------------------------------------------------------
+    # ---- incidents ---------------------------------------------------------------------------------------------------
 
     def fail(self, resource: str, action: str, rc: int, said: str = "", on: tuple[str, ...] = NODES) -> None:
         self.faults |= {(node, resource, action): (rc, said) for node in on}
@@ -117,7 +120,7 @@ class Site(Rig):
         self._meet()
 
     def stop_manager(self, name: str) -> None:
-        """Its manager answers no more. The host is up, and what it ran keeps running."""
+        """Make the host's manager hang. The host stays up, and its resources keep running."""
         self.hung.add(name)
         self.happen(("absent", self.host(name).id))
         self.run(2)
@@ -126,21 +129,21 @@ class Site(Rig):
         self.install(*(node for node, host in self.hosts.items() if host.is_up))
         self.run(2)
 
-    # ---- what people type --------------------------------------------------------------------------------------------
+    # ---- user commands -----------------------------------------------------------------------------------------------
 
     @property
     def members(self) -> list[str]:
         return [host.name for host in self.hosts.values() if host.is_up and host.name not in self.hung]
 
     def crm(self, node: str, *words: str) -> tuple[bool, int, str]:
-        """Whether it went well, the exit code that a command has of its own, and all that it printed."""
+        """Run a crm command on `node`. Return whether it succeeded, its custom exit code, and all its output."""
         said = io.StringIO()
         output = Output(said, said, is_interactive=False, environment={})
         session = Session(output, RunningCluster(lambda _timeout_s: _Link(self, node)), now_s=lambda: self.now.wall_s)
         return session.run_command_line(words), session.custom_exit_code, said.getvalue()
 
     def type(self, *lines: str) -> None:
-        """On the first node that is up. The rig stands in for ssh."""
+        """Run crm command lines on the first node that is up. The rig simulates the commands that would use ssh."""
         for line in lines:
             match shlex.split(line):
                 case ["crm", "cluster", "start", node] if node in self.hung:
@@ -171,7 +174,7 @@ class Site(Rig):
         return found
 
     def page(self, node: str) -> tuple[str, str]:
-        """The page's headline, and what it says needs attention."""
+        """Return the web page's headline, and the problems that the page lists."""
         cluster = RunningCluster(lambda _timeout_s: _Link(self, node))
         view = build_cluster_view(ViewApiReplies(cluster.status(), cluster.cib(), None, ()), str)
         return view.headline, "\n".join(f"{each.finding.what} ({each.finding.remedy})" for each in view.troubles)

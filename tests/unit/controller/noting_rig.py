@@ -1,6 +1,6 @@
-"""Plays the histories in virtual time: the production nodes (node_rig.py), and the noting agent in memory.
+"""Plays agent call histories in virtual time, on the production nodes (node_rig.py) with an in-memory noting_agent.sh.
 
-Tools are the real ones, in this process; what they would ask a manager's socket they ask the rig.
+The real command line tools run in this process. They send their requests to the rig instead of a manager's socket.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ METADATA = (
 
 
 class NotingRig(Rig):
-    """Two nodes whose only agent is the noting one (noting_agent.sh says what it does)."""
+    """Two nodes whose only agent behaves like noting_agent.sh, which records every call."""
 
     def __init__(self) -> None:
         self.calls: Calls = {}
@@ -69,7 +69,7 @@ class NotingRig(Rig):
                 super().happen(what)
 
     def type(self, line: str, name: str = "n1") -> None:
-        """A command on a host: the tool itself, whose questions this rig answers."""
+        """Run a real tool as if on the host `name`. The rig answers the tool's requests."""
         tool, *words = shlex.split(line)
         rig = self
 
@@ -90,7 +90,7 @@ class NotingRig(Rig):
         assert code == 0, f"{line}: {code}: {printed.getvalue()}"
 
     def answer(self, name: str, verb: str, arguments: dict[str, Any]) -> dict[str, Any]:
-        """A manager's answer, as soon as it is there."""
+        """Send a request to a manager, and advance time until its answer arrives."""
         self.ask(name, verb, wait=False, **arguments)
         answers, number = self.host(name).answers, self.requests
         while number not in answers:
@@ -98,7 +98,7 @@ class NotingRig(Rig):
         return answers[number][0]
 
     def step(self, host: Host, event: fx.NodeInput) -> None:
-        """To decide takes time."""
+        """Deliver an event. A finished plan is delayed by PLAN_US, because scheduling takes time."""
         if isinstance(event, fx.PlanMade):
             self.at(PLAN_US, ("decided", host.id, event))
         else:
@@ -137,7 +137,7 @@ class NotingRig(Rig):
 
 
 def play(history: History) -> Calls:
-    """All that the agents have heard."""
+    """Play a history, and return all calls that the agents received."""
     rig = NotingRig()
     for name, value in (("stonith-enabled", "false"), ("no-quorum-policy", "ignore")):
         rig.type(f"crm_attribute -t crm_config -n {name} -v {value}")

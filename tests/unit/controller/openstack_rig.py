@@ -1,4 +1,4 @@
-"""A simulated cluster on a simulated OpenStackNodeMachine."""
+"""A simulated cluster on a simulated OpenStack cloud."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ IP = "172.16.0.100"
 
 
 class CloudRig(Rig):
-    """The hosts are servers of a cloud, which answers after 50 ms, or never."""
+    """A rig whose hosts are servers in a cloud. The cloud's API answers after 50 ms, or never if `is_hung` is set."""
 
     def __init__(self, count: int = 2) -> None:
         self.cloud = FakeCloud()

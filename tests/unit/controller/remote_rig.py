@@ -1,4 +1,4 @@
-"""The rig with a host beside the cluster on which pacemaker-remoted runs."""
+"""A rig with an additional host outside the cluster that runs pacemaker-remoted."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ WEB_ON_FAR = '<rsc_location id="l" rsc="web" node="far" score="1000"/>'
 
 
 class RemoteRig(Rig):
-    """Lines are named by (host, number): each node numbers its own."""
+    """A rig with one remote host, `far`. Each node numbers its own connections, so `lines` is keyed by (host, number)."""
 
     def __init__(self, count: int = 2) -> None:
         self.far = SimulatedRemoteHost(self.at)
         self.is_reachable = True
-        self.blind: set[str] = set()  # members that do not reach it
+        self.blind: set[str] = set()  # members that cannot reach the remote host
         self.takes_key = True
         self.lines: dict[tuple[str, int], int] = {}
         super().__init__(count)
 
     def touch(self, host: Host, effect: Any) -> None:
-        """Answers for commands on the remote host go back there."""
+        """Perform an effect of the manager, including connections to the remote host and answers to commands run there."""
         match effect:
             case fx.Answer(connection, message) if connection < 0:
                 reply = ManagerRepliedToTool(-connection, message)
@@ -64,7 +64,7 @@ class RemoteRig(Rig):
 
     def open(self, host: Host, line: int, *, only_looks: bool) -> None:
         if not self.is_reachable or host.name in self.blind:
-            return  # it waits for an answer that does not come
+            return  # The connection attempt hangs.
         if not self.far.is_up:
             self.step(host, ConnectionClosed(line, "Connection refused"))
             return
@@ -82,7 +82,7 @@ class RemoteRig(Rig):
             self.step(host, ConnectionDataReceived(line, data))
 
     def hang_up(self, reason: str) -> None:
-        """Every connection to the host ends for the cluster."""
+        """Report to the cluster nodes that all their connections to the remote host have closed."""
         lines, self.lines = self.lines, {}
         for name, line in lines:
             self.step(self.host(name), ConnectionClosed(line, reason))
@@ -96,7 +96,7 @@ class RemoteRig(Rig):
         self.hang_up("its host is silent")
 
     def die(self, name: str) -> None:
-        """A host is gone, and the others agree on a view without it."""
+        """Kill a host, and install a view without it on the others."""
         gone = self.host(name)
         gone.is_up = False
         del self.view[gone.id]
@@ -106,7 +106,7 @@ class RemoteRig(Rig):
 
 
 def with_far(count: int = 2, monitor: bool = True, start_s: int = 20) -> RemoteRig:
-    """A cluster that runs `web` on the remote node."""
+    """Return a cluster that runs `web` on the remote node."""
     rig = RemoteRig(count)
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
     repeated = '<op id="far-m" name="monitor" interval="30s" timeout="30s"/>' if monitor else ""

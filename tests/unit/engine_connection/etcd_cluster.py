@@ -1,4 +1,4 @@
-"""Whole managers on a simulated etcd, in virtual time: the production Node, on the production connection to etcd."""
+"""Whole managers on a simulated etcd in virtual time, with the production Node and the production etcd connection."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ PREFIX = "/standfast/test"
 
 
 class VirtualSelector(selectors.SelectSelector):
-    """Nobody waits: the clock goes on to the next timer."""
+    """A selector that never blocks, and advances the loop's clock to the next timer instead."""
 
     loop: VirtualLoop
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         ready = super().select(0)
         if not ready and timeout:
-            self.loop.now_s += timeout + 1e-6  # past the timer, whatever is rounded
+            self.loop.now_s += timeout + 1e-6  # The extra microsecond passes the timer despite rounding.
         return ready
 
 
@@ -57,7 +57,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def play(story: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    """Run it in virtual time."""
+    """Run the coroutine function `story` in virtual time, and return its result."""
     loop = VirtualLoop()
     try:
         return loop.run_until_complete(story())
@@ -70,7 +70,10 @@ def play(story: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
 
 class Wire:
-    """One manager's way to etcd. `is_cut`: nothing gets through, and nobody says so. `is_over`: its process has ended."""
+    """One manager's connection to one etcd server.
+
+    `is_cut` silently drops all traffic. `is_over` means that the manager's process has ended.
+    """
 
     def __init__(self, etcd: SimulatedEtcd, chance: Random, delay_ms: float, number: int = 1) -> None:
         self.url = f"http://etcd{number}:2379"
@@ -127,7 +130,7 @@ class Wire:
 
 
 class Manager:
-    """One host: what runtime/manager/manager_process.py does, without processes. `running` are the services that run here."""
+    """One host's manager: runtime/manager/manager_process.py without processes. `running` holds the host's running services."""
 
     def __init__(self, cluster: EtcdCluster, node: NodeId, folder: Path) -> None:
         self.cluster, self.id, self.name, self.folder = cluster, node, f"n{node}", folder
@@ -161,7 +164,7 @@ class Manager:
         self._serving = asyncio.create_task(self.line.serve(self._said, lambda why: self.step(fx.EngineLost(why))))
 
     def end(self) -> None:
-        """The host loses power."""
+        """Simulate a power failure of the host."""
         self.is_up = False
         self.running.clear()
         for wire in self.wires:
@@ -249,7 +252,10 @@ class _NoTools(EngineSocketServer):
 
 
 class EtcdCluster:
-    """Managers and an etcd of some servers, so many milliseconds away. `twice`: who started a service that ran elsewhere."""
+    """Several managers and an etcd of `servers` servers, with an average network delay of `delay_ms`.
+
+    `twice` records each start of a service that was already running elsewhere.
+    """
 
     def __init__(self, folder: Path, seed: int = 1, count: int = 3, delay_ms: float = 1, servers: int = 1) -> None:
         self.chance, self.delay_ms, self.count, self.servers = Random(seed), delay_ms, count, servers
@@ -284,7 +290,7 @@ class EtcdCluster:
         return [host.name for host in self.hosts.values() if host.is_up and resource in host.running]
 
     def together(self, *names: str) -> bool:
-        """Whether exactly these take part, with one document."""
+        """Return True if the named hosts (by default all) see exactly each other as present, and have the same CIB."""
         hosts = [self.hosts[name] for name in names or self.hosts]
         ids = tuple(sorted(host.id for host in hosts))
         return all(h.node.controller.managers.present_node_ids == ids and h.node.controller.is_cib_synced for h in hosts) and (
@@ -301,7 +307,7 @@ class EtcdCluster:
         return asyncio.get_running_loop().time() - begun_s
 
     async def serve(self) -> None:
-        """All hosts start, and a service runs."""
+        """Start all hosts, configure a service, and wait until it runs."""
         for host in self.hosts.values():
             host.start()
         await self.until("all take part", self.together)

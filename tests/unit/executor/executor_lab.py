@@ -1,4 +1,4 @@
-"""A conversation with the executor as text: what is asked after `>`, what it does below. A script is its own expectation."""
+"""Runs text scripts against the executor. Lines with `>` are inputs, and the lines below them are the expected effects."""
 
 from __future__ import annotations
 
@@ -48,12 +48,12 @@ def request(
     agent: Agent = DUMMY,
     key: str = "1:2:0:uuid",
 ) -> Request:
-    """A request with everything that a test does not care about."""
+    """Return a request, with defaults for every field that the test does not set."""
     return Request(resource, agent, action, interval_ms, timeout_ms, (), (), key, start_delay_ms, native=native)
 
 
 class Lab:
-    """An executor and the clock. `check` holds after every step."""
+    """An executor with a simulated clock. The executor's `check` runs after every step."""
 
     def __init__(self, parallel_max: int = 4) -> None:
         self.executor = Executor(Settings("n1"), parallel_max)
@@ -66,7 +66,9 @@ class Lab:
         return effects
 
     def talk(self, script: str) -> str:
-        """Play the lines that begin with `>` and write what follows below each; the result equals the script when all is well."""
+        """Run the lines that begin with `>`, and return them with their effects below each. The result should equal the
+        script.
+        """
         written = []
         for line in script.strip().splitlines():
             text = line.strip()

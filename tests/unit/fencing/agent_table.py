@@ -1,4 +1,4 @@
-"""fence_agents.txt: what each agent says of itself, as values and as meta-data."""
+"""Reads fence_agents.txt, which lists what each fence agent declares in its meta-data."""
 
 from __future__ import annotations
 
@@ -9,14 +9,17 @@ TABLE = Path(__file__).with_name("fence_agents.txt")
 
 
 class Said(NamedTuple):
-    """`actions` are on, off, reboot, status and list, with what else is said of them (`on+automatic`); `names` are those of its
-    parameters that can name the target."""
+    """What one fence agent declares.
+
+    `actions` holds those of on, off, reboot, status and list that it supports, with their flags (`on+automatic`). `names`
+    holds its parameters that can name the target.
+    """
 
     actions: frozenset[str]
     names: frozenset[str]
 
     def metadata(self) -> bytes:
-        """The same as an agent prints it."""
+        """Return this declaration as the meta-data XML that an agent prints."""
         words = [action.split("+") for action in sorted(self.actions)]
         actions = "".join(f'<action name="{name}"{"".join(f""" {more}="1" """ for more in rest)}/>' for name, *rest in words)
         parameters = "".join(f'<parameter name="{name}"/>' for name in sorted(self.names))
@@ -24,7 +27,7 @@ class Said(NamedTuple):
 
 
 def agents() -> dict[str, Said]:
-    """All agents of the table."""
+    """Return the declaration of every agent in the table, by name."""
     found = {}
     for line in TABLE.read_text().splitlines():
         if not line.startswith("#"):

@@ -1,4 +1,4 @@
-"""A wire of lists between Links objects: everything that is sent is recorded, nothing arrives unless the test carries it."""
+"""A fake network between Links objects. Every datagram is recorded, and arrives only if the test delivers it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KEY_2 = AuthKey(bytes(range(1, 129)))
 RING_1 = KeyRing(KEY_1)
 
 Drop = Callable[[int], bool]
-"""Told the number of a datagram, counted from 0 over the life of the lab: whether it is lost."""
+"""Takes a datagram's number, counted from 0 since the lab was created, and returns True if that datagram is lost."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class Lab:
         self.drop: Drop = lambda number: False
 
     def boot(self, node: NodeId, keys: KeyRing = RING_1, cluster_name: str = "test-cluster") -> Links:
-        """Start (or restart) the engine of `node`; each boot draws other random bytes."""
+        """Start or restart the engine of `node`. Each start uses different random bytes."""
         self.boots += 1
         config = LinksConfig(
             local=node,
@@ -64,7 +64,7 @@ class Lab:
         return self.nodes[node]
 
     def flights(self, sender: NodeId, sent: tuple[SendDatagram, ...]) -> list[Flight]:
-        """Put datagrams on the wire; they are recorded, and not yet delivered."""
+        """Record datagrams as sent, and return them without delivering them."""
         found = []
         for datagram in sent:
             receiver = next(n for n, addresses in self.addresses.items() if datagram.address in addresses)
@@ -73,7 +73,7 @@ class Lab:
         return found
 
     def deliver(self, flight: Flight) -> Inbound:
-        """One datagram arrives; what it leads to is noted, replies are not carried."""
+        """Deliver one datagram, and record its results. Replies are returned but not delivered."""
         node = self.nodes[flight.receiver]
         inbound = node.receive(self.now_us, flight.link, flight.source, flight.data)
         node.check()
@@ -83,7 +83,7 @@ class Lab:
         return inbound
 
     def carry(self, sender: NodeId, sent: tuple[SendDatagram, ...]) -> None:
-        """Deliver, and carry the replies to and fro until the wire is quiet; `drop` may lose datagrams."""
+        """Deliver datagrams and all resulting replies until none are left. `drop` decides which are lost."""
         waiting = self.flights(sender, sent)
         number = len(self.recorded) - len(waiting)
         while waiting:
@@ -94,22 +94,22 @@ class Lab:
             assert number < 10_000, "the two never stop talking"
 
     def meet(self, one: NodeId = A, other: NodeId = B) -> None:
-        """A whole handshake."""
+        """Run a complete handshake between two nodes."""
         self.carry(one, self.nodes[one].hello_datagrams(self.now_us, other))
 
     def say(self, sender: NodeId, receiver: NodeId, data: bytes, *, all_links: bool = False) -> list[bytes]:
-        """Send, and give what came out at `receiver` meanwhile."""
+        """Send `data`, and return the messages that arrived at `receiver` as a result."""
         before = len(self.messages)
         self.carry(sender, self.nodes[sender].send(self.now_us, receiver, data, all_links=all_links))
         return [message.data for node, message in self.messages[before:] if node == receiver]
 
     def codes(self, node: NodeId) -> list[str]:
-        """Codes of the reports of `node`, in order."""
+        """Return the codes of the reports from `node`, in order."""
         return [report.code for reporter, report in self.reports if reporter == node]
 
 
 def pair(link_count: int = 1, mtu_bytes: int = 1400, priorities: tuple[int, ...] = ()) -> Lab:
-    """Nodes 1 and 2, started, that have met."""
+    """Return a lab in which nodes 1 and 2 have started and completed their handshake."""
     lab = Lab(link_count, mtu_bytes, priorities)
     lab.boot(A)
     lab.boot(B)
@@ -121,7 +121,11 @@ BOOKKEEPING = frozenset({"_rejections", "handshake_rate", "hello_us", "settled_u
 
 
 def snapshot(value: object, skip: frozenset[str] = BOOKKEEPING) -> object:
-    """Everything that Links believes, as plain values, but what serves complaints and floods. Opaque objects by identity."""
+    """Return the state of a Links object as plain, comparable values.
+
+    Fields in `skip`, which only serve error reports and flood protection, are left out. Opaque objects are represented by
+    their id.
+    """
     if isinstance(value, dict):
         return tuple((snapshot(k), snapshot(v)) for k, v in value.items())
     if isinstance(value, (list, tuple)):

@@ -1,4 +1,4 @@
-"""A reconciler in front of a cloud, with a clock of its own: what the transcripts of this folder are written with."""
+"""A reconciler connected to a fake cloud, in virtual time. The transcripts in this folder use this rig."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ VIP = "172.16.0.100"
 
 @dataclass
 class Rig:
-    """Two nodes in one network. `say` gives an event; `run` lets time pass; `reports` is all that was said."""
+    """Two nodes in one network. `say` delivers an event, `run` advances time, and `reports` collects all log reports."""
 
     cloud: FakeCloud = field(default_factory=FakeCloud)
     nodes: dict[str, str] = field(default_factory=dict)

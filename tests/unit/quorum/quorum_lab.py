@@ -1,4 +1,4 @@
-"""Several resolvers moved through partitions, as corosync-vqsim moves its nodes."""
+"""Moves several VoteQuorum instances between partitions, as corosync-vqsim does with its nodes."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Cluster:
             self.up(node)
 
     def view(self, *partitions: int) -> None:
-        """Every member of these partitions installs its view, from what all said before it."""
+        """Install a new view in each of these partitions, based on the votes that its members announce."""
         for partition in sorted(set(partitions)):
             members = tuple(sorted(node for node in self.nodes if self.partition[node] == partition))
             self.install(members, members)
@@ -54,7 +54,7 @@ class Cluster:
             self.kept[node] = self.nodes[node].persistent_state()
 
     def up(self, node: int, partition: int = 0) -> None:
-        """Start a node; what it remembered is there again."""
+        """Start a node with the state that it had saved."""
         name = NodeId(node)
         self.nodes[name] = VoteQuorum(self.settings, name, self.votes, self.kept.get(name))
         self.partition[name] = partition
@@ -64,47 +64,47 @@ class Cluster:
         self.view(partition)
 
     def down(self, *nodes: int) -> None:
-        """Nodes die."""
+        """Kill these nodes, and install new views in their partitions."""
         touched = [self.partition.pop(NodeId(node)) for node in nodes]
         for node in nodes:
             del self.nodes[NodeId(node)]
         self.view(*touched)
 
     def move(self, nodes: tuple[int, ...], partition: int) -> None:
-        """Nodes find themselves in another partition."""
+        """Move these nodes to another partition."""
         touched = [self.partition[NodeId(node)] for node in nodes]
         self.partition.update({NodeId(node): partition for node in nodes})
         self.view(*touched, partition)
 
     def join(self, into: int, other: int) -> None:
-        """Two partitions see each other."""
+        """Merge the partition `other` into the partition `into`."""
         self.partition.update({node: into for node, partition in self.partition.items() if partition == other})
         self.view(into)
 
     def wait(self, ms: int) -> None:
-        """Time passes."""
+        """Advance time, and run every node's timer."""
         self.now_us += ms * US_PER_MS
         for quorum in self.nodes.values():
             quorum.on_timer(self.now_us)
             quorum.check()
 
     def adjust(self, partition: int, verb: str, node: int, value: int) -> None:
-        """An operator's order reaches every member of a partition."""
+        """Apply an operator's command on every member of a partition."""
         for member, quorum in self.nodes.items():
             if self.partition[member] == partition:
                 quorum.apply_operator_command(verb, NodeId(node), value)
                 quorum.check()
 
     def at(self, node: int) -> Quorum:
-        """What one node says."""
+        """Return the quorum state of one node."""
         return self.nodes[NodeId(node)].current_quorum
 
     def quorate_partitions(self) -> list[int]:
-        """Partitions in which any node is quorate."""
+        """Return the partitions in which any node is quorate."""
         return sorted({self.partition[node] for node, quorum in self.nodes.items() if quorum.current_quorum.quorate})
 
     def shown(self) -> str:
-        """`1+ 2+ | 3-`: partitions by number, node ids, quorate or not."""
+        """Return the partitions as text, such as `1+ 2+ | 3-`. Each node id has + if the node is quorate, otherwise -."""
         partitions: dict[int, list[str]] = {}
         for node in sorted(self.nodes):
             mark = "+" if self.nodes[node].current_quorum.quorate else "-"

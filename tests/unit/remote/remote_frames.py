@@ -1,4 +1,4 @@
-"""Decodes what a session sends to a remote host."""
+"""Loads the bytes of a recorded session with a remote host (recorded_session.txt)."""
 
 from __future__ import annotations
 

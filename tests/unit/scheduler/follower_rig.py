@@ -1,4 +1,4 @@
-"""A document that changes, a follower of it, and the plan from scratch beside the follower's: for the tests of both."""
+"""Changes a CIB step by step, and compares the incremental planner's plan with a plan computed from scratch."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def scratch(cib: Cib, now_s: int = NOW_S) -> Plan:
 
 
 class Cluster:
-    """A document that changes, and a follower of it."""
+    """A CIB, and an IncrementalPlanner (`follower`) that receives each of its changes."""
 
     def __init__(self, root: etree._Element) -> None:
         self.cib = Cib.parse(etree.tostring(root))
@@ -41,7 +41,7 @@ class Cluster:
         assert self.follower.xml() == self.cib.to_compact_xml()
 
     def become(self, root: etree._Element) -> None:
-        """By Pacemaker's diff."""
+        """Change the CIB into `root` by applying a Pacemaker patchset."""
         patchset = make_patchset(self.cib, Cib.parse(etree.tostring(root)))
         if patchset is not None:
             self.change(Operation(OpKind.PATCH, xml=patchset.decode()))
@@ -70,14 +70,14 @@ def lost(node: int) -> Operation:
 
 
 def wander(cluster: Cluster, chance: random.Random) -> None:
-    """One random change of the status or the configuration, by diff."""
+    """Apply one random change to the status or the configuration, as a patchset."""
     root = etree.fromstring(cluster.cib.to_compact_xml())
     change = chance.choice(
         (_state, _entry, _entry_gone, _moved, _failed, _quorum, _meta, _constraint, _operation, _resource_gone)
     )
     change(root, chance)
     root.set("num_updates", str(int(root.get("num_updates", "0")) + 1))
-    with contextlib.suppress(Refused):  # then it is no change
+    with contextlib.suppress(Refused):  # A refused change is simply skipped.
         cluster.become(root)
 
 
@@ -122,14 +122,14 @@ def _entry_gone(root: etree._Element, chance: random.Random) -> None:
 
 
 def _moved(root: etree._Element, chance: random.Random) -> None:
-    """A node's whole history stands in another node's state."""
+    """Move one node's whole operation history into another node's state."""
     lrm, state = _some(root, "status/node_state/lrm", chance), _some(root, "status/node_state", chance)
     if lrm is not None and state is not None:
         state.append(lrm)
 
 
 def _failed(root: etree._Element, chance: random.Random) -> None:
-    """A fail count, or another attribute of a node."""
+    """Set a fail count or another transient attribute on a random node."""
     state, rsc = _some(root, "status/node_state", chance), _some(root, ".//primitive", chance)
     if state is None or rsc is None:
         return
@@ -186,7 +186,7 @@ def _operation(root: etree._Element, chance: random.Random) -> None:
 
 
 def _resource_gone(root: etree._Element, chance: random.Random) -> None:
-    """Its history stays."""
+    """Delete a random resource and its constraints, but keep its operation history."""
     rsc = _some(root, "configuration/resources/*", chance)
     if rsc is not None and len(root.findall("configuration/resources/*")) > 3:
         _drop(rsc)

@@ -1,4 +1,4 @@
-"""A host with systemd, for commands that start and stop services."""
+"""A fake systemd, for testing commands that start and stop services."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from standfast.shell.hosts import node_services
 
 @pytest.fixture
 def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """What was asked of systemctl, a line each. A program of that name writes it down, and says yes."""
+    """Put a fake systemctl that always succeeds on PATH. Return the file in which it logs each call as one line."""
     folder = tmp_path / "programs"
     folder.mkdir()
     asked, program = folder / "asked", folder / "systemctl"

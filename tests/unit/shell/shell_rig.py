@@ -1,7 +1,7 @@
-"""A manager to talk to: a real CIB behind the local API, and resources that start, stop and move at once.
+"""A fake manager for shell tests: a real CIB behind the local API, and resources that start, stop and move instantly.
 
-Where a resource runs follows from target-role, standby, bans and moves, so that the shell sees the effect of what it did.
-`FakeManager.connect` is a link in the process; `serve` puts the same manager behind a Unix socket.
+A resource's location follows from target-role, standby, bans and moves, so that the shell sees the effect of its commands.
+`FakeManager.connect` connects within the process. `serve` puts the same manager behind a Unix socket.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def _providers(agent_type: str) -> tuple[str, ...]:
     return tuple(sorted(provider for _, provider, name in INSTALLED if name == agent_type))
 
 
-# What is installed on the machine that runs the tests is not what they are about.
+# The tests must not depend on which agents are installed on this machine.
 agent_lookup.installed_metadata = _installed
 agent_lookup.installed_providers = _providers
 
@@ -75,7 +75,10 @@ rsc_defaults rsc-options: \\
 
 
 class FakeManager:
-    """Answers requests as api_protocol.py says. `before_apply` runs once before the next change: somebody else's turn."""
+    """Answers requests as api_protocol.py specifies.
+
+    The operations in `before_apply` are applied once before the next change, to simulate a concurrent edit by another user.
+    """
 
     def __init__(self, xml: bytes = EMPTY) -> None:
         self.cib = Cib.parse(xml, "test")
@@ -85,7 +88,7 @@ class FakeManager:
         self.refusals: dict[str, Refused] = {}
         self.secrets: Json = {"is_shared": False, "held": {}, "conflicts": []}
         self.sticks: set[str] = set()
-        self.remarks: list[Json] = []  # what is said beside the answer to a change
+        self.remarks: list[Json] = []  # reports to include in the answer to a change
 
     # ---- the verbs ---------------------------------------------------------------------------------------------------
 
@@ -190,7 +193,7 @@ class FakeManager:
         return any(pair.get("value") == "on" for pair in [*pairs, *self.cib.root.findall(path)])
 
     def is_managed(self, element: etree._Element | None) -> bool:
-        """An orphan (None) has only the whole cluster's word."""
+        """Return True if the resource is managed. For an orphan (None), only the cluster's maintenance-mode counts."""
         options = self.cib.root.iterfind("configuration/crm_config/cluster_property_set/nvpair[@name='maintenance-mode']")
         own = () if element is None else element.iterfind("meta_attributes/nvpair[@name='is-managed']")
         return not any(pair.get("value") == "true" for pair in options) and not any(pair.get("value") == "false" for pair in own)
@@ -229,7 +232,7 @@ class FakeManager:
             resources.append(status)
         for name in [name for name in self.places if name not in self.primitives()]:
             if self.is_managed(None):
-                del self.places[name]  # stopped
+                del self.places[name]  # The orphan is stopped.
             elif self.places[name]:
                 nodes = (self.places[name],)
                 resources.append(ResourceStatus(name, "primitive", nodes=nodes, active=True, orphaned=True, managed=False))
@@ -241,7 +244,7 @@ class FakeManager:
         options = tuple((pair.get("name") or "", pair.get("value") or "") for pair in pairs)
         return ObservedClusterState(known, tuple(resources), (), (), (), options, len(resources), 0, 0)
 
-    # ---- ways to it --------------------------------------------------------------------------------------------------
+    # ---- access for the tests ----------------------------------------------------------------------------------------
 
     def connect(self, timeout_s: float) -> FakeLink:
         return FakeLink(self)
@@ -254,7 +257,7 @@ class FakeManager:
 
 
 class FakeLink:
-    """The manager in the same process; requests and replies go through JSON all the same."""
+    """A connection to the fake manager within the process. Requests and replies still pass through JSON."""
 
     def __init__(self, manager: FakeManager) -> None:
         self.manager = manager
@@ -274,7 +277,7 @@ class FakeLink:
 
 
 class Shell:
-    """A session with captured streams."""
+    """A shell session whose output is captured."""
 
     def __init__(self, manager: FakeManager | None = None, answers: tuple[str, ...] = (), **options: Any) -> None:
         self.manager = manager or FakeManager()
@@ -289,13 +292,13 @@ class Shell:
         return self.answers.pop(0)
 
     def run(self, *words: str) -> tuple[bool, str, str]:
-        """The words of a command line: whether it went well, stdout and stderr of it alone."""
+        """Run one command line. Return whether it succeeded, and its stdout and stderr."""
         self.out.seek(0), self.out.truncate(), self.err.seek(0), self.err.truncate()
         good = self.session.run_command_line(words)
         return good, self.out.getvalue(), self.err.getvalue()
 
     def type(self, *lines: str) -> tuple[bool, str, str]:
-        """Lines at the prompt."""
+        """Type lines at the prompt. Return whether all succeeded, and their stdout and stderr."""
         from standfast.shell.prompt import run_line
 
         self.out.seek(0), self.out.truncate(), self.err.seek(0), self.err.truncate()
@@ -304,7 +307,7 @@ class Shell:
         return good, self.out.getvalue(), self.err.getvalue()
 
     def file(self, text: str, *levels: str, is_strict: bool = False) -> tuple[bool, str, str]:
-        """A file of commands."""
+        """Run `text` as a file of commands. Return whether it succeeded, and its stdout and stderr."""
         from standfast.shell.command_files import run_commands_in_text, run_commands_until_failure
 
         was, self.output.is_interactive = self.output.is_interactive, False
@@ -321,7 +324,7 @@ class Shell:
 
 @contextlib.contextmanager
 def serve(manager: FakeManager, run_dir: Path) -> Iterator[None]:
-    """The manager behind RUN_DIR/manager.sock, one thread for each connection."""
+    """Serve the manager on RUN_DIR/manager.sock, with one thread per connection."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     listener.bind(str(run_dir / "manager.sock"))
     listener.listen()

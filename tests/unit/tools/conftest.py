@@ -1,4 +1,4 @@
-"""A daemon that answers from a table, for the tools to talk to."""
+"""Fake daemons for testing the command line tools. They answer requests from a table."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Answer = Callable[[Json], Json]
 
 
 class FakeDaemon:
-    """Answers verbs with functions, and keeps what it was asked. A verb without an answer is refused, as a real one would."""
+    """Answers each verb with a function from `answers`, and records the requests. It refuses unknown verbs like a real daemon."""
 
     def __init__(self, path: Path) -> None:
         self.answers: dict[str, Answer] = {}
@@ -71,7 +71,7 @@ class FakeDaemon:
 
 @pytest.fixture
 def run_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty run directory, where nobody answers yet."""
+    """Provide an empty run directory, in which no daemon listens yet."""
     monkeypatch.setattr("standfast.client.daemon_connection.RUN_DIR", str(tmp_path))
     return tmp_path
 
@@ -93,7 +93,7 @@ def manager(run_dir: Path) -> Iterator[FakeDaemon]:
 
 
 class CibManager(FakeDaemon):
-    """A fake manager with the real CIB: queries and changes are the CIB room's own, the status is worked out from it."""
+    """A fake manager with a real CIB. Queries and changes use the production code, and the status is computed from the CIB."""
 
     def __init__(self, path: Path, xml: str) -> None:
         self.cib = Cib.parse(xml.encode(), "test")

@@ -1,7 +1,7 @@
-"""What tools of earlier releases answered, for comparison with today's.
+"""Records the output of earlier releases' tools, for comparison with the current code.
 
-released_commands.txt has what is typed, on files and before an engine; under each heading the files are new.
-The code of a release answers it once, and what it said stays:
+released_commands.txt lists the commands, which run on CIB files or against a fake engine. Each heading starts with fresh
+files. A release's output is recorded once, and then kept:
 
     python -m tests.unit.tools.released_sessions a252706 0.1.0
 """
@@ -25,11 +25,11 @@ CONFIGURATIONS = {
 }
 NEWLINE = "\n"
 Call = Callable[[list[str]], tuple[str, int]]
-"""Words of a command -> its stdout and exit code."""
+"""Takes the words of a command, and returns its stdout and exit code."""
 
 
 def sessions() -> dict[str, list[str]]:
-    """Heading -> the lines below it."""
+    """Return the command lines of released_commands.txt by heading."""
     found: dict[str, list[str]] = {}
     for line in (HERE / "released_commands.txt").read_text().splitlines():
         if line.startswith("# "):
@@ -40,7 +40,7 @@ def sessions() -> dict[str, list[str]]:
 
 
 def play(folder: Path, lines: list[str], call: Call) -> dict[str, tuple[str, int]]:
-    """Line -> stdout and exit code of what is typed, one after the other, in `folder` with CIB_file=cib.xml."""
+    """Run the lines in order in `folder` with CIB_file=cib.xml. Return each line's stdout and exit code."""
     _lay_out(folder)
     answers = {}
     for line in lines:
@@ -57,7 +57,7 @@ def _lay_out(folder: Path) -> None:
 
 
 def steady(text: str) -> str:
-    """Without the time of the call and the version of the release."""
+    """Mask timestamps and the release's version, so that runs can be compared."""
     text = re.sub(r"(Last updated: ).*", r"\1...", text)
     text = re.sub(r'(<last_update time|cib-last-written|update-origin)="[^"]*"', r'\1="..."', text)
     text = re.sub(r"(last-granted=|Date:  +)\S.*", r"\1...", text)
@@ -65,7 +65,7 @@ def steady(text: str) -> str:
 
 
 def written(answers: dict[str, tuple[str, int]]) -> str:
-    """The text of a file with answers."""
+    """Format answers as the text that `read` parses."""
     return "".join(
         f"$ {line}\n{text}{'' if text.endswith(NEWLINE) or not text else NEWLINE}= {code}\n"
         for line, (text, code) in answers.items()
@@ -73,7 +73,7 @@ def written(answers: dict[str, tuple[str, int]]) -> str:
 
 
 def read(version: str) -> dict[str, tuple[str, int]]:
-    """Line -> stdout and exit code of a release."""
+    """Return the recorded stdout and exit code of each command line for a release."""
     found = re.findall(
         r"^\$ (.*)\n((?:(?!\$ |= \d+$).*\n)*)= (\d+)$", (HERE / f"released_{version}.txt").read_text(), re.MULTILINE
     )
@@ -81,7 +81,7 @@ def read(version: str) -> dict[str, tuple[str, int]]:
 
 
 def main(commit: str, version: str) -> None:
-    """Record a release."""
+    """Install the release at `commit`, and record its answers under `version`."""
     from tests.live.earlier_release import install
     from tests.unit.tools.conftest import FakeDaemon
     from tests.unit.tools.engine_status_sample import STATUS

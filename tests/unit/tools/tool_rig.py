@@ -10,7 +10,7 @@ from standfast.tools.complete import import_command_module
 
 
 def run(words: list[str], capsys: pytest.CaptureFixture[str]) -> str:
-    """One command; its output in the transcript's form."""
+    """Run one command, and return its output in transcript format: `!` marks stderr, and `=` a non-zero exit code."""
     module = import_command_module(words[0])
     code = module.main(words[1:])
     said = capsys.readouterr()
@@ -20,6 +20,6 @@ def run(words: list[str], capsys: pytest.CaptureFixture[str]) -> str:
 
 @pytest.fixture(autouse=True)
 def utc(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Dates of the transcript are UTC."""
+    """Set the time zone to UTC, which the transcripts' dates use."""
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()

@@ -1,4 +1,4 @@
-"""A page to ask, with the sockets of its cluster in a folder of the test's own."""
+"""Fixtures that serve the web page, with the cluster's sockets in a temporary folder."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def run_dir(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Monkey
 
 @pytest.fixture
 def rig(run_dir: Path) -> Iterator[PageRig]:
-    """Nobody is logged in yet."""
+    """Serve the web page, without logging in."""
     made = PageRig(run_dir, StoredCluster())
     yield made
     made.close()
@@ -31,6 +31,6 @@ def rig(run_dir: Path) -> Iterator[PageRig]:
 
 @pytest.fixture
 def page(rig: PageRig) -> PageRig:
-    """Logged in."""
+    """Serve the web page, and log in."""
     rig.log_in()
     return rig

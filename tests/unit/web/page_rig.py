@@ -1,6 +1,6 @@
-"""A cluster for the page without one: a CIB behind the sockets of the local API, on which the scheduler's plans are carried out.
+"""A fake cluster for the web page: a CIB behind the local API's sockets, to which the scheduler's plans are applied.
 
-`PageRig` serves the page of it on loopback in a thread of its own, as standfast-web does.
+`PageRig` serves the page for that cluster on loopback, as standfast-web does, in a separate thread.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ CIB = """<cib have-quorum="1" dc-uuid="1" crm_feature_set="3.16.1" validate-with
 
 
 class StoredCluster:
-    """The daemons' answers. `denied` are verbs that the access rules keep from the user."""
+    """Answers requests in place of the manager and the engine. `denied` holds the verbs that the ACLs deny the user."""
 
     def __init__(self, cib: str = CIB) -> None:
         self.draft = InMemoryCib(cib.encode())
@@ -112,7 +112,7 @@ class StoredCluster:
         self.engine.send(caller.connection, success(request, status={"cluster_name": "shop", "peers": peers}))
 
     def settle(self) -> None:
-        """What the scheduler wants is done, and those who follow are told."""
+        """Apply the scheduler's plan to the CIB, and notify the event subscribers."""
         root = self.draft.root()
         for _ in range(3):
             root = execute(root, schedule(root, int(time.time())).graph, int(time.time())).cib
@@ -121,12 +121,12 @@ class StoredCluster:
         self.tell("cib")
 
     def change(self, xpath: str, xml: str) -> None:
-        """Somebody adds something to the configuration."""
+        """Add `xml` to the configuration at `xpath`, as another user would."""
         self.draft.call("cib.apply", operations=[{"kind": "create", "xpath": xpath, "xml": xml}])
         self.settle()
 
     def lose(self, node: str) -> None:
-        """A node is gone; the others take over."""
+        """Mark a node as down, and let the others take over."""
         root = self.draft.root()
         state = root.find(f"status/node_state[@uname='{node}']")
         assert state is not None
@@ -143,7 +143,7 @@ class StoredCluster:
 
 
 async def _end_all() -> None:
-    """As asyncio.run does at the end of a program."""
+    """Cancel the remaining tasks and shut down the loop's helpers, as asyncio.run does at the end."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()
@@ -153,7 +153,7 @@ async def _end_all() -> None:
 
 
 class PageRig:
-    """The page of a StoredCluster, on a port of loopback, and a small browser."""
+    """Serves the page of a StoredCluster on a loopback port, and acts as a minimal browser."""
 
     def __init__(self, run_dir: Path, cluster: StoredCluster, certificate: str = "") -> None:
         from standfast.tools.page_server import serve_web_interface
@@ -179,7 +179,7 @@ class PageRig:
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(10)
 
     def call(self, act: Callable[..., None], *arguments: object) -> None:
-        """In the thread of the servers."""
+        """Call `act` in the servers' thread, and wait for it."""
 
         async def work() -> None:
             act(*arguments)
@@ -201,7 +201,7 @@ class PageRig:
         self.cookie = headers["Set-Cookie"].partition(";")[0]
 
     def ask(self, method: str, path: str, /, origin: str = "", **form: str) -> tuple[int, dict[str, str], str]:
-        """One request: status, headers, text."""
+        """Send one HTTP request, and return the response's status, headers and text."""
         connection = http.client.HTTPConnection("localhost", self.port, timeout=20)
         headers = {"Cookie": self.cookie, "Content-Type": "application/x-www-form-urlencoded"}
         connection.request(method, path, urlencode(form) if form else None, headers | ({"Origin": origin} if origin else {}))
@@ -212,5 +212,5 @@ class PageRig:
 
 
 def entry(kind: str, at_us: int, node: str = "node-2", **facts: Any) -> Json:
-    """An entry of the record as the manager gives it."""
+    """Return a history entry as the manager reports it."""
     return {"node": node, "number": at_us, "at_us": at_us, "kind": kind, "facts": facts}
