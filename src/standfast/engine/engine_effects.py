@@ -285,12 +285,14 @@ class AskThirdVote(Struct, frozen=True):
     """Effect: ask the quorum device for its vote, because this node has lost its peer in a two-node cluster.
 
     `view` identifies the current membership. `free_us` is the time by which the lost node will have stopped its services, or
-    None if that is unknown. `nodes` lists all configured nodes.
+    None if that is unknown. `nodes` lists all configured nodes. `peer_acked_us` is when this node sent the latest heartbeat
+    that the peer acknowledged in a shared view, or 0.
     """
 
     free_us: int | None
     view: ViewId
     nodes: tuple[NodeId, ...]
+    peer_acked_us: int
 
 
 class ReleaseThirdVote(Struct, frozen=True):

@@ -94,9 +94,8 @@ class SimulatedQuorumDevice:
         ring = Ring(view.coordinator, view.seq)
         if isinstance(effect, AskThirdVote):
             alone = Membership(ring, (host.id,), effect.nodes)
-            self._deliver_to_client(
-                host.id, host.life, qnetd.PeerLost(alone, effect.free_us, is_serving=self._is_serving(host.id))
-            )
+            loss = qnetd.PeerLost(alone, effect.free_us, self._is_serving(host.id), effect.peer_acked_us)
+            self._deliver_to_client(host.id, host.life, loss)
         else:
             self._deliver_to_client(host.id, host.life, qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes)))
 

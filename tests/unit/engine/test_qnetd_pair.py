@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
+from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import MembershipConfirmed, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
 from standfast.engine.quorum.votequorum import VoteQuorum
@@ -19,8 +20,9 @@ STEP_US = 10 * US_PER_MS
 class Pair:
     """The world, with what a manager on each node knows. `serving` holds the failover IP, as far as the server is told."""
 
-    def __init__(self, seed: int = 7, serving: NodeId | None = None, *, is_old: bool = False) -> None:
-        self.world = CheckedEngines(seed, 2, quorum=QuorumSettings(device_votes=1))
+    def __init__(self, seed: int = 7, serving: NodeId | None = None, *, is_old: bool = False, token_ms: int = 0) -> None:
+        times = EngineTimeouts(token_ms=token_ms, promised_ms=token_ms) if token_ms else None
+        self.world = CheckedEngines(seed, 2, quorum=QuorumSettings(device_votes=1), times=times)
         self.device = self.world.device = SimulatedQuorumDevice(self.world, lambda node: node == serving)
         self.device.server = SimulatedQnetd(is_old=is_old)
         self.quorate = dict.fromkeys((A, B), False)
@@ -91,6 +93,19 @@ def test_survivor_takes_over_about_two_seconds_after_its_peer_loses_power() -> N
         seen = pair.watch(4 * US_PER_S)
         assert all(each[1] for each in seen), "what it runs itself goes on, however late the server notices"
         assert first([each[3] for each in seen]) < 2_300
+
+
+@pytest.mark.parametrize("token_ms", [0, 3_000])
+def test_survivor_keeps_its_resources_if_its_peer_dies_soon_after_qnetd_has_restarted(token_ms: int) -> None:
+    pair = Pair(token_ms=token_ms)
+    pair.device.stop()
+    pair.watch(200 * US_PER_MS)
+    pair.device.start()
+    pair.watch(US_PER_S)
+    pair.world.kill(A, power=True)
+    seen = pair.watch(9 * US_PER_S)
+    assert all(each[1] for each in seen)
+    assert pair.begins(B)
 
 
 @pytest.mark.parametrize("phase_s", range(0, 10, 2))

@@ -442,6 +442,7 @@ class Engine:
             self._step_down.on_acknowledgement(sender.node, heartbeat.echo_us)
         if heartbeat.view == heartbeat.promised == self._membership.view and heartbeat.echo_us <= now_us:
             self._acknowledgements.on_heartbeat(sender.node, heartbeat)
+            self._third_vote.on_heartbeat_acknowledged(heartbeat.echo_us)
             self._renew_membership_lease(now_us)
 
     def _on_gossip(self, now_us: int, sender: Incarnation, gossip: Gossip) -> None:

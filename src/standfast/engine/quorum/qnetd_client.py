@@ -13,9 +13,9 @@ The peer cannot have had an earlier vote if the server learned of the shared vie
 first decision: while the server saw this node in that view, it could not count the peer as alone. In that case (`is_first`)
 only the first lease matters, and this node's resources run without a gap. In all other cases the winner waits for both.
 
-The winner also waits for both if the peer is lost soon after a connection that was opened in the middle of the shared view. A
-node that was frozen still believes in that view when it resumes and reconnects, while the peer has been alone and held the
-vote.
+The winner also waits for both if it connected in the middle of the shared view, and the peer has acknowledged no heartbeat
+since. A node that was frozen still believes in that view when it resumes and reconnects, while the peer has been alone and
+held the vote.
 
 A peer whose vote is still valid extends it if the server votes for it again. So a winner that waits for both leases must keep
 the server's vote for the whole wait. Its vote counts only once the server has answered, on the same connection, a request that
@@ -76,11 +76,13 @@ class PeerLost:
 
     `free_us` is the time until which the peer may still hold resources, or None if the previous view did not include the peer.
     `is_serving` is True if this node holds a failover IP, and so should be preferred.
+    `peer_acked_us` is when this node sent the latest heartbeat that the peer acknowledged in a shared view, or 0.
     """
 
     view: Membership
     free_us: int | None
     is_serving: bool = False
+    peer_acked_us: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,7 +274,7 @@ class QnetdClient:
         # A node that holds a failover IP should win the qnetd vote, unless the operator has chosen another tie-breaker.
         is_serving = event.is_serving and self._identity.tie_breaker == LOWEST_NODE_TIE_BREAKER
         self._serves_until_us = (event.free_us or 0) if is_serving else 0
-        self._is_first = self._peer_never_had_vote(event.free_us)
+        self._is_first = self._peer_never_had_vote(event)
         self._view_acked_us = None
         self._last_vote = Vote.UNDEFINED
         self._retry_delay_us = RECONNECT_DELAY_US_MIN
@@ -282,7 +284,7 @@ class QnetdClient:
         else:
             self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
 
-    def _peer_never_had_vote(self, peer_lease_end_us: int | None) -> bool:
+    def _peer_never_had_vote(self, loss: PeerLost) -> bool:
         """Return True if the lost peer cannot have had the qnetd vote since both nodes last formed a view.
 
         The server does not vote for the peer alone once it knows that both nodes are in one view. The risk is that the peer
@@ -290,16 +292,13 @@ class QnetdClient:
 
         - This node was already connected to the server when the view formed.
         - The server acknowledged the view within PEER_LOSS_DETECTION_US_MIN of its formation.
-        - The view then lasted twice the rest of the peer's lease, and this node would have noticed a loss sooner.
-
-        `peer_lease_end_us` is when the peer's membership lease ends, or None if that is unknown.
+        - The peer was still in the view when it acknowledged a heartbeat that was sent after the server's acknowledgement.
         """
-        if self._view_acked_us is None or peer_lease_end_us is None:
+        if self._view_acked_us is None or loss.free_us is None:
             return False
-        if self._was_connected:
+        if self._was_connected or loss.peer_acked_us > self._view_acked_us:
             return True
-        was_missed_late = self._now_us - self._view_acked_us >= 2 * (peer_lease_end_us - self._now_us)
-        return was_missed_late or self._view_acked_us - self._shared_view_since_us <= PEER_LOSS_DETECTION_US_MIN
+        return self._view_acked_us - self._shared_view_since_us <= PEER_LOSS_DETECTION_US_MIN
 
     @property
     def _heuristics_result(self) -> Heuristics:

@@ -61,6 +61,7 @@ class QuorumDeviceVote:
         self._is_asked = False
         self._has_vote = False
         self._is_peer_present = False
+        self._peer_acked_us = 0
         self._free_us: int | None = None
         self._held_back_until_us: int | None = None
         self._view: ViewId | None = None
@@ -88,6 +89,10 @@ class QuorumDeviceVote:
         self._reason = ""
         self._quorum.set_device_vote(votes=False, reason="")
         self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes))
+
+    def on_heartbeat_acknowledged(self, sent_us: int) -> None:
+        """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
+        self._peer_acked_us = max(self._peer_acked_us, sent_us)
 
     def on_nodelist_changed(self, now_us: int, view: View | None) -> None:
         """Handle a change of the nodelist that leaves the current members unchanged.
@@ -137,7 +142,7 @@ class QuorumDeviceVote:
             self._is_asked = True
             self._answer = _PENDING_ANSWER
             self._held_back_until_us = self._free_us
-            self._output.add_effect(AskThirdVote(self._free_us, self._view, self._quorum.nodes))
+            self._output.add_effect(AskThirdVote(self._free_us, self._view, self._quorum.nodes, self._peer_acked_us))
             if self._held_back_until_us is not None:
                 self._output.defer_client_events()
 

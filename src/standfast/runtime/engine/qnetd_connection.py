@@ -83,7 +83,8 @@ class QnetdConnection:
         event: qnetd.ClientInput
         if isinstance(effect, AskThirdVote):
             is_serving = bool(HeldAddressesFile(self._run_dir).read())
-            event = qnetd.PeerLost(Membership(ring, (self._identity.node,), effect.nodes), effect.free_us, is_serving=is_serving)
+            alone = Membership(ring, (self._identity.node,), effect.nodes)
+            event = qnetd.PeerLost(alone, effect.free_us, is_serving, effect.peer_acked_us)
         else:
             event = qnetd.PeerPresent(Membership(ring, effect.nodes, effect.nodes))
         self._loop.call_soon(self._step_protocol_client, event)
