@@ -46,6 +46,19 @@ def test_dampened_attribute_takes_effect_only_after_its_delay(cib: Manager, monk
     assert len(waited) == 1  # an unchanged value causes no delay
 
 
+@pytest.mark.parametrize("delay", ["0", "0s", "0ms", "0min", "PT0S"])
+def test_attribute_with_a_delay_of_zero_takes_effect_at_once(cib: Manager, monkeypatch: pytest.MonkeyPatch, delay: str) -> None:
+    meanwhile(monkeypatch, lambda seconds: pytest.fail(f"waited {seconds} s"))
+    assert main(["-n", "pingd", "-B", "0", "-d", delay, "-N", "node1"]) == 0
+    assert in_force(cib) == {"node1": "0"}
+
+
+@pytest.mark.parametrize("delay", ["soon", "0days", "P", "Px", "PT-5S", "-5s"])
+def test_attribute_with_an_invalid_delay_is_refused(cib: Manager, delay: str) -> None:
+    assert main(["-n", "pingd", "-B", "0", f"--delay={delay}", "-N", "node1"]) == 64
+    assert in_force(cib) == {"node1": "100"}
+
+
 def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: Manager) -> None:
     assert main(["-n", "pingd", "-U", "5", "-N", ""]) == 105
     assert in_force(cib) == {"node1": "100"}
