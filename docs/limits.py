@@ -46,6 +46,7 @@ LIMITS = {
     "nesting of a request": f"{request_fields.NESTING_MAX} levels",
     "name in a request": f"{request_fields.FIELD_CHARS_MAX:,} characters",
     "number in a request's XML": f"{request_fields.CONSECUTIVE_DIGITS_MAX:,} digits",
+    "attributes of one element in a request's XML": str(request_fields.ATTRIBUTES_PER_ELEMENT_MAX),
     "facts of a history entry": format_size(request_fields.HISTORY_ENTRY_BYTES_MAX),
     "form on the web page, URL-encoded": format_size(page_routes.BODY_BYTES_MAX),
     "URL and headers of a request to the web page": format_size(page_routes.HEAD_BYTES_MAX),

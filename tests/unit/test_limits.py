@@ -119,6 +119,11 @@ def nested_list(depth: int) -> list:
     return [nested_list(depth - 1)] if depth else []
 
 
+def node_state_with_attributes(count: int) -> str:
+    spellings = (' a{}="1"', "\na{} = '>'", '\ta{}="\'"')
+    return "<node_state" + "".join(spellings[number % 3].format(number) for number in range(count)) + "/>"
+
+
 CASES: dict[str, list[Callable[[], object]]] = {
     "CIB, or any other XML file, after decompression": [
         lambda: crm_verify.main(["-x", endless_file()]),
@@ -176,6 +181,10 @@ CASES: dict[str, list[Callable[[], object]]] = {
     "nesting of a request": [lambda: check_request("status", id=nested_list(20))],
     "name in a request": [lambda: check_request("resource.cleanup", resource="a" * 2000)],
     "number in a request's XML": [lambda: check_request("plan", xml="9" * 5000)],
+    "attributes of one element in a request's XML": [
+        lambda: check_request("cib.apply", operations=[{"kind": "modify", "xml": node_state_with_attributes(257)}]),
+        lambda: check_request("plan", xml=CIB.format(node_state_with_attributes(256) * 100 + node_state_with_attributes(80_000))),
+    ],
     "facts of a history entry": [lambda: check_request("history.add", facts={"reason": "a" * 70_000})],
     "form on the web page, URL-encoded": [lambda: send_to_web_page("/configure", "text=" + "a" * 9000)],
     "URL and headers of a request to the web page": [
@@ -217,6 +226,12 @@ def spellings(limit: str) -> list[str]:
 
 def test_every_documented_limit_has_a_test_case() -> None:
     assert CASES.keys() == LIMITS.keys()
+
+
+def test_only_an_element_past_the_attribute_limit_is_refused() -> None:
+    check_request("cib.apply", operations=[{"kind": "modify", "xml": CIB.format(node_state_with_attributes(256) * 2)}])
+    with pytest.raises(Refused, match="at most 256 attributes"):
+        check_request("cib.apply", operations=[{"kind": "modify", "xml": CIB.format(node_state_with_attributes(257))}])
 
 
 @pytest.mark.slow

@@ -28,6 +28,13 @@ CONSECUTIVE_DIGITS_MAX = 4000
 Python raises an error if it has to convert a number of more than 4,300 digits.
 """
 _TOO_MANY_DIGITS_PATTERN = re.compile(rf"(?<!\d)\d{{{CONSECUTIVE_DIGITS_MAX + 1}}}")
+ATTRIBUTES_PER_ELEMENT_MAX = 256
+"""The most attributes that one element in a request's XML may have. No element of the CIB's schema has nearly as many.
+
+The time to merge an element into the CIB grows with the square of this number, and the manager of every node spends that time.
+"""
+_XML_ATTRIBUTE_REGEX = r"""\s++[^\s<>=]++\s*+=\s*+(?:"[^"<]*+"|'[^'<]*+')"""
+_TOO_MANY_ATTRIBUTES_PATTERN = re.compile(rf"<[^\s<>]++(?:{_XML_ATTRIBUTE_REGEX}){{{ATTRIBUTES_PER_ELEMENT_MAX + 1}}}", re.ASCII)
 
 
 class FieldKind(NamedTuple):
@@ -42,7 +49,9 @@ def _is_valid_name(value: object) -> bool:
 
 
 def _is_valid_document_text(value: object) -> bool:
-    return value is None or (isinstance(value, str) and _TOO_MANY_DIGITS_PATTERN.search(value) is None)
+    if not isinstance(value, str):
+        return value is None
+    return not _TOO_MANY_DIGITS_PATTERN.search(value) and not _TOO_MANY_ATTRIBUTES_PATTERN.search(value)
 
 
 def _is_whole_number(value: object, highest: int) -> bool:
@@ -70,19 +79,21 @@ def _is_valid_history_entry(value: object) -> bool:
 
 
 _NAME_LIMITS_TEXT = f"at most {FIELD_CHARS_MAX} characters, without control characters"
-_DIGITS_LIMIT_TEXT = f"at most {CONSECUTIVE_DIGITS_MAX} digits in a row"
+_DOCUMENT_LIMITS_TEXT = (
+    f"at most {CONSECUTIVE_DIGITS_MAX} digits in a row and at most {ATTRIBUTES_PER_ELEMENT_MAX} attributes in an XML element"
+)
 NAME = FieldKind(_is_valid_name, f"a string of {_NAME_LIMITS_TEXT}")
-DOCUMENT_FIELD = FieldKind(_is_valid_document_text, f"a string with {_DIGITS_LIMIT_TEXT}")
+DOCUMENT_FIELD = FieldKind(_is_valid_document_text, f"a string with {_DOCUMENT_LIMITS_TEXT}")
 """A field that holds a whole document, such as XML. The document's parser enforces the other limits."""
 FLAG_FIELD = FieldKind(lambda _value: True, "true or false")
 """The type of a boolean request field. No value is rejected, because anything other than true is read as false."""
 COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**32 - 1), f"a whole number from 0 to {2**32 - 1}")
 LARGE_COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**62), f"a whole number from 0 to {2**62}")
 SECONDS = FieldKind(lambda value: isinstance(value, int | float), "a number")
-WORDS = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DIGITS_LIMIT_TEXT}")
+WORDS = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DOCUMENT_LIMITS_TEXT}")
 CIB_OPERATIONS_FIELD = FieldKind(
     _is_valid_cib_operation_list,
-    f"a list of objects whose scope and xpath have {_NAME_LIMITS_TEXT}, and whose xml has {_DIGITS_LIMIT_TEXT}",
+    f"a list of objects whose scope and xpath have {_NAME_LIMITS_TEXT}, and whose xml has {_DOCUMENT_LIMITS_TEXT}",
 )
 HISTORY_ENTRY_FIELD = FieldKind(_is_valid_history_entry, f"an object of at most {HISTORY_ENTRY_BYTES_MAX} bytes")
 
