@@ -530,9 +530,8 @@ class JournalConfirmations:
                 return Refused(_saved_by_no_node_error([self._managers.name(node) for node in without]))
             return None
         if is_late or (self._replica.is_synced and len(members) - len(away) < self._replica.managers_needed):
-            return {
-                "reports": [_report_to_json(_saved_by_too_few_nodes_warning([self._managers.name(node) for node in lacking]))]
-            }
+            names = [self._managers.name(node) for node in lacking]
+            return {"reports": [_report_to_json(_saved_by_too_few_nodes_warning(names)) | {"nodes": names}]}
         return None
 
     @property

@@ -149,13 +149,13 @@ class SimulatedPeople:
 
     def _nodes_that_saved(self, answer: Json, node: NodeId) -> tuple[NodeId, ...]:
         """Return `node`, unless its answer warns that it has not saved the change. Return the members that have, otherwise."""
-        warnings = [report["what"] for report in answer.get("reports", ()) if report["code"] == "cib.unconfirmed"]
-        words = " ".join(warnings).replace(",", " ").split()
-        if f"n{node}" not in words:
+        warnings = [report for report in answer.get("reports", ()) if report["code"] == "cib.unconfirmed"]
+        unconfirmed = {name for report in warnings for name in report["nodes"]}
+        if f"n{node}" not in unconfirmed:
             return (node,)
         manager = self.world.machines[node].node
         members = () if manager is None else manager.controller.managers.members
-        return tuple(member for member in members if f"n{member}" not in words)
+        return tuple(member for member in members if f"n{member}" not in unconfirmed)
 
     def lost(self, root: etree._Element, nodes: Collection[NodeId]) -> list[str]:
         """What was answered with success on these nodes, and is neither in the configuration nor told to have given way."""

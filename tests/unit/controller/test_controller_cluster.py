@@ -374,6 +374,7 @@ def test_node_with_a_full_disk_keeps_running_and_reports_the_failure() -> None:
     answer = rig.configure("n1", "constraints", PREFER_N2)
     rig.run(1)
     assert (answer["ok"], [each["code"] for each in answer["reports"]]) == (True, ["cib.unconfirmed"]), answer
+    assert answer["reports"][0]["nodes"] == ["n1"]
     assert rig.where() == {"vip": "n2"}, "the change is applied"
     assert rig.host("n1").stopped is None
     assert rig.ask("n1", "status")["without_journal"] == {"n1": "No space left on device"}
