@@ -71,7 +71,7 @@ class Second(Oracle):
         return self.answer
 
 
-def test_difference_blamed_on_an_old_pacemaker_fails_if_a_newer_pacemaker_also_differs() -> None:
+def test_mismatch_blamed_on_an_old_pacemaker_is_an_error_if_a_newer_one_also_disagrees() -> None:
     root = draw_cluster(1)
     ours = ask_ours(root)
     other = Answer({**ours.parts, "scores": ours.parts["scores"][1:]})
@@ -83,7 +83,7 @@ def test_difference_blamed_on_an_old_pacemaker_fails_if_a_newer_pacemaker_also_d
     assert confirm(root, by_words, Second(other)) is by_words
 
 
-def test_pacemakers_answer_is_cached_and_not_computed_again(tmp_path: Path) -> None:
+def test_crm_simulate_result_is_cached_and_not_computed_again(tmp_path: Path) -> None:
     if shutil.which("crm_simulate") is None:
         pytest.skip("crm_simulate is not installed (apt-get install pacemaker-cli-utils)")
     root = draw_cluster(3)
@@ -136,7 +136,7 @@ def test_random_clusters_conform_to_pacemakers_schema() -> None:
         assert schema.validate(root), f"seed {seed}: {schema.error_log}"
 
 
-def test_shrinking_a_cluster_keeps_only_the_elements_that_cause_the_failure() -> None:
+def test_shrinker_keeps_only_the_cib_elements_that_cause_the_failure() -> None:
     root = next(r for r in map(draw_cluster, range(100)) if r.find(".//rsc_order") is not None)
     small = shrink(root, lambda candidate: candidate.find(".//rsc_order") is not None)
     assert len(small.findall(".//rsc_order")) == 1

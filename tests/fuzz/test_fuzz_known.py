@@ -47,7 +47,7 @@ def planted(one: object) -> Guard:
 
 
 @pytest.mark.slow
-def test_fuzz_guard_detects_planted_faults_such_as_slow_and_hanging_targets() -> None:
+def test_fuzzer_detects_targets_that_crash_hang_run_slowly_or_use_too_much_memory() -> None:
     def spin(data: bytes) -> None:
         while data:
             pass

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(200)]
 
 
 @pytest.mark.slow
-def test_hosts_are_added_on_two_links_and_removed_with_one_command_each() -> None:
+def test_one_command_adds_or_removes_hosts_in_a_cluster_with_two_links() -> None:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab(["node-1", "node-2", "node-3"], links=2) as lab, reachable_by_ssh(lab):

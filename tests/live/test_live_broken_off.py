@@ -69,7 +69,7 @@ def make_bare(host: Host) -> None:
 
 
 @pytest.mark.slow
-def test_init_rename_and_join_succeed_when_repeated_after_an_interruption() -> None:
+def test_interrupted_cluster_init_rename_or_join_succeeds_when_run_again() -> None:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab([f"node-{number}" for number in range(1, 2 + len(JOIN))]) as lab:

@@ -21,7 +21,7 @@ def serve(host: Host) -> None:
 
 
 @pytest.mark.slow
-def test_failover_ip_moves_when_its_hosts_health_check_fails_but_not_when_all_hosts_fail_it(cluster: Rig) -> None:
+def test_failed_health_check_moves_the_ip_unless_the_check_fails_on_every_host(cluster: Rig) -> None:
     hosts = list(cluster.lab.hosts.values())
     for host in hosts:
         serve(host)

@@ -83,7 +83,7 @@ def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, 
 
 
 @pytest.mark.thorough
-def test_file_system_without_a_free_block_stays_mounted_and_is_reported(cluster: Rig, disk: str) -> None:
+def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(cluster: Rig, disk: str) -> None:
     """No host has written to it before, so that its check finds no room for a file of its own."""
     hosts = list(cluster.lab.hosts.values())
     filled = f"mkdir -p {DATA}; mount {disk} {DATA}; dd if=/dev/zero of={DATA}/log bs=1k; umount {DATA}"

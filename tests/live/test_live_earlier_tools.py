@@ -96,7 +96,7 @@ def test_xml_output_keeps_every_element_and_attribute_of_the_first_release(earli
     assert {(element.tag, name) for element in old.iter() for name in (*element.keys(), "")} <= there
 
 
-def test_first_release_shell_can_administer_the_current_daemons(cluster: Rig, earlier: Host) -> None:
+def test_crm_shell_of_the_first_release_can_administer_the_current_daemons(cluster: Rig, earlier: Host) -> None:
     other = next(name for name in cluster.lab.hosts if name != earlier.name)
     for line in WORK:
         said = type_with(earlier, earlier.path, line.format(other=other, name=earlier.name))

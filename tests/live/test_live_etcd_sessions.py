@@ -151,7 +151,7 @@ async def second_answer(node: EtcdClient, watch: Json) -> Json:
     return answers[-1]
 
 
-def test_etcd_session_survives_compaction_of_foreign_keys_and_a_restart(etcd: Etcd, tmp_path: Path) -> None:
+def test_etcd_session_survives_an_etcd_restart_after_unrelated_keys_were_compacted(etcd: Etcd, tmp_path: Path) -> None:
     said: list[ClientEvent] = []
     lost: list[str] = []
     reports: list[Report] = []

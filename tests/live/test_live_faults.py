@@ -96,7 +96,7 @@ def test_cable_cut_fails_over_and_reconnecting_causes_no_second_outage(cluster: 
 
 @pytest.mark.timed
 @pytest.mark.thorough
-def test_silent_partition_fails_over_and_leaves_one_holder_after_healing(cluster: Rig) -> None:
+def test_address_fails_over_in_a_partition_without_carrier_loss_and_ends_with_one_holder(cluster: Rig) -> None:
     """The link stays up: nothing but silence tells. With no-quorum-policy=ignore both sides go on, each for its own clients; when
     the switch forwards again, one of them must give way within moments."""
     lost, _ = active(cluster)
@@ -126,7 +126,7 @@ def test_isolated_host_without_quorum_releases_the_address(cluster: Rig) -> None
 
 @pytest.mark.timed
 @pytest.mark.slow
-def test_frozen_holder_fails_over_without_two_holders_even_after_thawing(cluster: Rig) -> None:
+def test_address_fails_over_from_a_frozen_host_and_never_has_two_holders(cluster: Rig) -> None:
     frozen, other = active(cluster)
     start_s = time.monotonic()
     frozen.signal_all(signal.SIGSTOP)
@@ -142,7 +142,7 @@ def test_frozen_holder_fails_over_without_two_holders_even_after_thawing(cluster
 
 @pytest.mark.timed
 @pytest.mark.thorough
-def test_deleted_interface_fails_the_address_over_and_is_logged(cluster: Rig) -> None:
+def test_address_fails_over_when_its_interface_is_deleted(cluster: Rig) -> None:
     lost, _ = active(cluster)
     start_s = time.monotonic()
     lost.run(["ip", "link", "del", "eth0"])
@@ -300,7 +300,7 @@ def test_invalid_config_or_key_file_stops_the_node_with_an_explanation(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mend", repeats(["file", "address"], quick=1))
-def test_nodes_whose_ip_is_not_in_the_nodelist_start_once_the_file_or_the_ip_is_fixed(rig: Rig, mend: str) -> None:
+def test_nodes_missing_from_the_nodelist_start_once_corosync_conf_or_their_ip_is_fixed(rig: Rig, mend: str) -> None:
     hosts = list(rig.lab.hosts.values())
     for host in hosts:
         host.write(CONF_PATH, COROSYNC_CONF.replace("ring0_addr: 172.16.0.", "ring0_addr: 172.16.9.").encode())

@@ -82,7 +82,7 @@ def test_both_addresses_of_a_gateway_move_when_its_inner_network_fails(lab, grou
     wait_until("both addresses have moved", lambda: lab.holders() == lab.holders(OUTER_IP) == [standby.name], 15, 0.2)
 
 
-def test_unmanaged_address_stays_up_when_the_cable_is_pulled_or_all_daemons_freeze_or_die(lab):
+def test_unmanaged_address_survives_a_pulled_cable_and_frozen_or_killed_daemons(lab):
     stack, holder, standby = start(lab, ADDRESS)
     holder.type("crm configure property maintenance-mode=true")
     wait_until("the lease is off", lambda: "dynamic" not in holder.type(f"ip -o address show to {VIP}"), 30)
@@ -104,7 +104,7 @@ def test_unmanaged_address_stays_up_when_the_cable_is_pulled_or_all_daemons_free
 
 
 @pytest.mark.parametrize("is_client_first", [True, False])
-def test_cut_off_standby_never_announces_the_ip_whether_or_not_a_client_has_used_it_before(lab, is_client_first):
+def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_client_first):
     """The holder's first announcements are over by then, and it shares its neighbours with each of them."""
     stack, holder, standby = start(lab, ADDRESS)
     time.sleep(12)
@@ -126,7 +126,7 @@ def test_cut_off_standby_never_announces_the_ip_whether_or_not_a_client_has_used
     assert (lab.holders(), watch.lost_s(holder.name, since_s)) == ([holder.name], None)
 
 
-def test_editing_a_group_leaves_the_connections_of_its_addresses_open(lab):
+def test_address_restart_caused_by_a_group_edit_resets_no_client_connections(lab):
     with ServingPair(lab) as pair:
         pair.start()
         clients = pair.connect(VIP, 10)
@@ -140,7 +140,7 @@ def test_editing_a_group_leaves_the_connections_of_its_addresses_open(lab):
         assert clients.reset_count == 0
 
 
-def test_standby_takes_over_when_the_switch_returns_from_a_power_cut_that_also_killed_the_holder(lab):
+def test_standby_takes_over_from_a_dead_holder_once_the_switch_is_powered_on_again(lab):
     """The survivor's carrier returns, and the client's answer shows that the switch forwards."""
     stack, holder, standby = start(lab, f"{ADDRESS}{SERVICE}group g service vip\n")
     wait_until("the client is served", lambda: ping(lab), 30)

@@ -44,7 +44,7 @@ def are_up(host: Host) -> bool:
     return "GuestOnline: [ b-0 b-1 ]" in (said := host.type("crm_mon -1")) and said.count("(ocf:test:File):\t Started") == 2
 
 
-def test_bundle_containers_start_recover_from_a_kill_and_are_removed(rig: Rig) -> None:
+def test_bundle_containers_restart_after_a_kill_and_are_removed_with_the_bundle(rig: Rig) -> None:
     first, second = rig.lab.hosts.values()
     first.type("cibadmin --create --scope resources --xml-pipe", stdin=BUNDLE)
     wait_until("both replicas run", lambda: are_up(first), 120, 1)

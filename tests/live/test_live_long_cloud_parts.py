@@ -118,7 +118,7 @@ def test_simulated_cloud_and_real_ovn_offer_the_same_dhcp_address_to_the_vip_hol
     assert list(offered) == rig.cloud.offered(rig.nodes["a"]) == [OWN if knows_dhcp else VIP]
 
 
-def test_ovn_stops_answering_arp_for_the_vip_once_the_cloud_permits_updating_the_vip_port(ovn: Central) -> None:
+def test_ovn_stops_answering_arp_for_the_vip_once_its_port_security_may_be_changed(ovn: Central) -> None:
     rig = Rig()
     rig.cloud.driver, rig.cloud.forbidden = "ovn", ("port_security_enabled",)
     for port in rig.nodes.values():

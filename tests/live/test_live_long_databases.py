@@ -48,7 +48,7 @@ def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
         assert cluster.writer.lost() == []
 
 
-def test_postgresql_runs_on_both_hosts_again_after_a_clean_stop_by_the_cluster_or_by_hand() -> None:
+def test_postgresql_recovers_on_both_hosts_after_a_resource_restart_or_a_manual_stop() -> None:
     """By the cluster, and by somebody who has forgotten it: the agent's lock file would keep the former primary down."""
     database = DATABASES["postgresql"]
     if why := database.missing():
@@ -61,7 +61,7 @@ def test_postgresql_runs_on_both_hosts_again_after_a_clean_stop_by_the_cluster_o
         assert cluster.writer.lost() == []
 
 
-def test_redis_primary_killed_while_its_replica_starts_recovers_before_that_start_times_out() -> None:
+def test_killed_redis_primary_recovers_without_waiting_for_the_replica_start_timeout() -> None:
     """The agent ends the replica's start when this has the data of the primary, which has died: that would take its timeout."""
     database = DATABASES["redis"]
     if why := database.missing():

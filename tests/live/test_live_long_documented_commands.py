@@ -159,7 +159,7 @@ def test_migration_check_accepts_a_running_pacemaker_cluster() -> None:
 
 
 @pytest.mark.skipif(bool(keepalived_pairs.missing()), reason=keepalived_pairs.missing())
-def test_imported_keepalived_files_keep_the_address_on_its_host() -> None:
+def test_address_stays_on_its_host_when_migrating_with_an_imported_keepalived_conf() -> None:
     with keepalived_pairs.Pair(["lb1", "lb2"]) as pair:
         first, second = pair.hosts
         for host in pair.hosts:

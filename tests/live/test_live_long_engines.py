@@ -171,7 +171,7 @@ def test_rolling_restart_of_the_engine_daemons_moves_nothing(hosts: EngineHosts)
 
 
 @pytest.mark.timed
-def test_host_without_its_engine_daemon_stops_its_service_before_the_takeover(hosts: EngineHosts) -> None:
+def test_host_that_loses_corosync_or_etcd_stops_its_service_before_the_takeover(hosts: EngineHosts) -> None:
     only(hosts, "corosync", "etcd")
     before = hosts.settle()
     _, runner = before
@@ -240,7 +240,7 @@ def fill(store: Host, value_bytes: int, put: str) -> None:
     store.type(f"{blob}; for i in $(seq 1 300); do {command} | grep -q exceeded && exit; done; exit 1")
 
 
-def test_failover_compacts_a_full_etcd_if_it_holds_only_standfast_keys(hosts: EngineHosts) -> None:
+def test_etcd_filled_by_standfast_keys_is_compacted_so_that_a_failover_succeeds(hosts: EngineHosts) -> None:
     only(hosts, ETCD)
     holder, _ = hosts.settle()
     hosts.fault(holder)

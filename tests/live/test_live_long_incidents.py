@@ -225,5 +225,5 @@ def test_hung_manager_is_diagnosed_and_fixed_by_the_printed_remedy(lab: Lab, typ
 
 @pytest.mark.parametrize("incident", INCIDENTS[2:], ids=lambda incident: incident.name)
 @pytest.mark.parametrize("lab", ["IPv6"], indirect=True)
-def test_incident_over_ipv6_is_diagnosed_and_fixed_by_the_printed_remedy(lab: Lab, incident: Incident) -> None:
+def test_doctor_diagnoses_an_incident_in_an_ipv6_cluster_and_its_remedy_fixes_it(lab: Lab, incident: Incident) -> None:
     test_doctor_diagnoses_an_incident_and_its_printed_remedy_fixes_it(lab, incident)

@@ -91,7 +91,7 @@ def cut(lab: Lab, stack: PlayStack, name: str, number: int) -> None:
         host.type("crm_resource --wait")
 
 
-def test_memory_descriptors_and_files_do_not_grow_in_a_long_running_cluster() -> None:
+def test_long_running_cluster_leaks_no_memory_file_descriptors_or_files() -> None:
     with Lab(["one", "two"]) as lab:
         stack, hosts = PlayStack(lab), list(lab.hosts.values())
         stack.prepare()

@@ -464,7 +464,7 @@ def follow_advice(play: Play) -> None:
 
 
 @pytest.mark.parametrize("name", NETWORKS)
-def test_one_host_serves_the_failover_ip_on_each_kind_of_network_and_health_names_the_kind(name: str) -> None:
+def test_exactly_one_host_serves_the_failover_ip_on_each_kind_of_network(name: str) -> None:
     network = NETWORKS[name]
     with playing(network, is_standfast=True) as play:
         assert play.outcome(20) == "served"
@@ -487,7 +487,7 @@ def test_one_host_serves_the_failover_ip_on_each_kind_of_network_and_health_name
 
 
 @pytest.mark.parametrize("name", NETWORKS)
-def test_keepalived_succeeds_or_fails_as_expected_on_each_kind_of_network(name: str) -> None:
+def test_keepalived_baseline_has_the_recorded_outcome_on_each_kind_of_network(name: str) -> None:
     network = NETWORKS[name]
     if reason := Keepalived.missing():
         pytest.skip(reason)

@@ -98,7 +98,7 @@ def test_database_accepts_writes_as_soon_as_patroni_has_elected_a_leader() -> No
 
 
 @pytest.mark.skipif(not patroni.VIP_MANAGER, reason="vip-manager not found: apt-get install vip-manager")
-def test_patroni_fault_scenarios_can_be_measured_with_vip_manager() -> None:
+def test_vip_manager_baseline_yields_an_outage_time_for_each_patroni_fault() -> None:
     """For the table in docs/databases.md."""
     with patroni.VipManagerPair() as pair:
         story = Story(pair)

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.live, pytest.mark.thorough]
 
 
 @pytest.mark.timeout(3600)
-def test_command_output_matches_the_last_release_or_the_original_tool_except_for_listed_differences(tmp_path: Path) -> None:
+def test_command_output_has_no_unexplained_differences_from_the_last_release(tmp_path: Path) -> None:
     if not all(shutil.which(command, path=compare_release.ORIGINALS) for command in ("crm", "cibadmin", "corosync")):
         pytest.skip("the originals are not installed: crmsh, pacemaker-cli-utils, corosync")
     found = compare_release.differences(compare_release.lines(), tmp_path)

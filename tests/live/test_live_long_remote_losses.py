@@ -127,7 +127,7 @@ def lost(far: Far, first: Host, fault: Callable[[], None], within_s: float) -> f
 
 
 @pytest.mark.parametrize("far", DAEMONS, indirect=True)
-def test_service_leaves_a_lost_remote_node_without_fencing_and_returns_later(far: Far) -> None:
+def test_without_fencing_a_service_fails_over_from_a_lost_remote_node_and_back(far: Far) -> None:
     first = configure(far)
     frozen_s = lost(far, first, far.freeze, 90)
     assert "no answer" in first.type("crm_mon -1")

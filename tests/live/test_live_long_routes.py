@@ -75,7 +75,7 @@ def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pu
         assert stack.lab.holders() == [second.name]
 
 
-def test_routes_deleted_with_an_expired_address_are_restored_after_the_node_restarts(stack: Standfast) -> None:
+def test_routes_lost_when_the_address_lease_expired_are_restored_after_a_node_restart(stack: Standfast) -> None:
     holder, _ = grouped(stack, SOURCE, "default")
     time.sleep(1)
     holder.signal_all(signal.SIGSTOP)
@@ -89,7 +89,7 @@ def test_routes_deleted_with_an_expired_address_are_restored_after_the_node_rest
     assert has_own_routes(holder)
 
 
-def test_routes_return_when_a_deleted_failover_ip_is_restored_and_go_when_it_is_released(stack: Standfast) -> None:
+def test_routes_are_restored_together_with_a_failover_ip_that_was_deleted_by_hand(stack: Standfast) -> None:
     holder, _ = grouped(stack, ROUTE, "10.9.0.0/16")
     for _ in range(2):
         holder.type(f"ip addr del {VIP}/32 dev eth0")
@@ -184,7 +184,7 @@ def test_standby_booted_with_a_read_only_disk_reports_it_and_joins_after_the_rep
     wait_until("both are online", stack.is_settled, 30, 0.5)
 
 
-def test_one_host_holds_the_ip_after_rejoining_if_partitioned_hosts_put_each_other_in_standby(stack: Standfast) -> None:
+def test_ip_has_one_holder_after_a_split_in_which_both_nodes_put_each_other_in_standby(stack: Standfast) -> None:
     holder, standby = pair(stack)
     stack.lab.part()
     for here, there in ((holder, standby), (standby, holder)):

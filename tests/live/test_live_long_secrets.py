@@ -29,7 +29,7 @@ def wait_for_pair(host):
     host.type("crm_resource --wait")
 
 
-def test_secret_reaches_a_node_that_joins_or_returns_and_doctor_reports_its_loss(lab):
+def test_cib_secrets_are_copied_to_a_node_that_joins_or_rejoins(lab):
     one, two = lab.hosts.values()
     token = one.type("crm cluster init --vip 172.16.0.100/24 --yes").split()[-1]
     one.type("crm configure primitive db ocf:pacemaker:Dummy op monitor interval=60s")

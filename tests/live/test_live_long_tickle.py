@@ -100,7 +100,7 @@ def test_connections_forwarded_by_dnat_are_reset_after_a_failover(pair):
         each.wait_for_resets()
 
 
-def test_ipv4_connections_of_clients_on_the_node_that_takes_over_are_reset(pair):
+def test_failover_resets_ipv4_connections_of_clients_running_on_the_new_holder(pair):
     pair.start()
     clients = pair.connect(VIP, 5, space=pair.second)
     pair.wait_until_known(pair.second, {VIP: 5})
@@ -138,7 +138,7 @@ def test_connections_are_reset_after_a_failover_on_each_external_engine(engine):
         clients.wait_for_resets()
 
 
-def test_standby_neither_learns_nor_resets_connections_if_tickle_connections_is_false(pair):
+def test_failover_resets_no_connections_if_the_tickle_connections_parameter_is_false(pair):
     pair.start(parameters="tickle_connections=false")
     clients = pair.connect(VIP, 10)
     time.sleep(4 * SCAN_INTERVAL_S)
