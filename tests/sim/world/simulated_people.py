@@ -1,6 +1,6 @@
-"""People: who configure the cluster, mark its configuration, move and stand by, and now and then make a mistake.
+"""Simulated administrators, who configure the cluster, make traceable changes, move resources and put nodes into standby.
 
-Owns: the texts of their requests, and what was acknowledged to them. Does not own: when they act (choose_faults.py, transcripts).
+Owns: their requests, and the record of which were acknowledged. Does not own: when they act (choose_faults.py, transcripts).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ Json = dict[str, Any]
 
 @dataclass(slots=True)
 class Mark:
-    """One change that a person made: `view` is the view it was acknowledged in, None while it was not."""
+    """A uniquely named change that an administrator made on `node`, so that the checks can look for it later."""
 
     name: str
     node: NodeId
@@ -48,7 +48,7 @@ class Mark:
 
 @dataclass(slots=True)
 class SimulatedPeople:
-    """See the module."""
+    """Sends administrators' requests to the managers, and records which changes were acknowledged."""
 
     world: CheckedCluster
     policy: str
@@ -58,7 +58,7 @@ class SimulatedPeople:
     marks: dict[str, Mark] = field(default_factory=dict)
     contested: dict[str, Mark] = field(default_factory=dict)
     scored: dict[NodeId, object] = field(default_factory=dict)
-    """Managers whose host has an attribute of its own, as an agent sets it there."""
+    """For each node, the manager that was running when `mark` set the node's transient attribute."""
     maintained: dict[str, None] = field(default_factory=dict)
     """Everything that was ever put into maintenance."""
     is_configured: bool = False
@@ -76,7 +76,7 @@ class SimulatedPeople:
         return self.resources.partition("+")[0]
 
     def configure(self, among: tuple[NodeId, ...] = ()) -> None:
-        """The first configuration, at any node that accepts it, or any `among` these; again until it is accepted."""
+        """Load the first configuration through any node, or through one of `among`. Retry until it is accepted."""
         self._try(self._operations(), among, TRIES_MAX)
 
     def _try(self, operations: list[Json], among: tuple[NodeId, ...], left: int) -> None:
@@ -95,17 +95,17 @@ class SimulatedPeople:
         self.world.at(AGAIN_US, lambda: self._try(operations, among, left - 1))
 
     def apply(self, node: NodeId, operations: list[Json], answered: Callable[[Json], None]) -> None:
-        """A change of the CIB."""
+        """Send a CIB change to the node's manager, and pass the answer to `answered`."""
         self.world.machines[node].ask(answered, "cib.apply", {"operations": operations, "client": "people"})
 
     def add_resources(self, node: NodeId, count: int) -> None:
-        """`crm configure load update` of many services."""
+        """Add `count` Dummy services in one change, like `crm configure load update`."""
         xml = '<primitive id="d{0}" class="ocf" provider="heartbeat" type="Dummy"/>'
         operations = [{"kind": "create", "scope": "resources", "xml": xml.format(n)} for n in range(1, count + 1)]
         self.apply(node, operations, lambda answer: self.heard(f"{count} resources", answer))
 
     def mark(self, node: NodeId) -> None:
-        """A small change that can be found again, and an agent on that host says what it thinks of it."""
+        """Add a uniquely named cluster property, and set a transient attribute of the node as an agent would."""
         if len(self.marks) >= MARKS_MAX:
             return
         mark = Mark(f"mark-{len(self.marks) + 1}", node)
@@ -126,7 +126,7 @@ class SimulatedPeople:
         self.apply(node, [_modify("crm_config", properties("marks", {mark.name: "1"})), _modify("status", score)], answered)
 
     def contest(self, node: NodeId) -> None:
-        """A value that others change too: who changes it reads it, and adds a number of his own, if nobody was faster."""
+        """Append a unique number to a value that other nodes change too. The write fails if the value has changed meanwhile."""
         manager = self.world.machines[node].node
         if manager is None or len(self.contested) >= MARKS_MAX:
             return
@@ -158,7 +158,7 @@ class SimulatedPeople:
         return tuple(member for member in members if f"n{member}" not in unconfirmed)
 
     def lost(self, root: etree._Element, nodes: Collection[NodeId]) -> list[str]:
-        """What was answered with success on these nodes, and is neither in the configuration nor told to have given way."""
+        """Return the changes acknowledged on `nodes` that are neither in the configuration nor recorded as a merge conflict."""
         there = {str(pair.get("name")) for pair in root.iterfind(".//cluster_property_set[@id='marks']/nvpair")}
         values = [value_contested(root), *(conflict.lost for conflict in merge_conflicts.read_conflict_records(root))]
         there |= {f"#{number}" for value in values for number in value.split("#")}
@@ -167,7 +167,7 @@ class SimulatedPeople:
         return [mark.name for mark in kept if mark.name not in there]
 
     def attribute(self, node: NodeId, target: NodeId, name: str, value: str) -> None:
-        """A node's attribute: standby, maintenance."""
+        """Set an attribute of the node `target`, such as standby or maintenance."""
         xml = (
             f'<node id="{target}" uname="n{target}"><instance_attributes id="nodes-{target}">'
             f'<nvpair id="nodes-{target}-{name}" name="{name}" value="{value}"/></instance_attributes></node>'
@@ -189,21 +189,21 @@ class SimulatedPeople:
             self.apply(node, [{"kind": "modify", "scope": "resources", "xml": xml}], partial(self.heard, "maintenance"))
 
     def set_property(self, node: NodeId, name: str, value: str, answered: Callable[[Json], None]) -> None:
-        """`crm configure property name=value`."""
+        """Simulate `crm configure property name=value`."""
         self.apply(node, [_modify("crm_config", properties("cib-bootstrap-options", {name: value}))], answered)
 
     def move(self, node: NodeId, target: NodeId) -> None:
-        """`crm resource move vip nX`."""
+        """Simulate `crm resource move vip nX`."""
         xml = f'<rsc_location id="cli-prefer-{VIP}" rsc="{VIP}" role="Started" node="n{target}" score="INFINITY"/>'
         self.apply(node, [_modify("constraints", xml)], lambda answer: self.heard("move", answer))
 
     def clear(self, node: NodeId) -> None:
-        """`crm resource clear vip`."""
+        """Simulate `crm resource clear vip`."""
         kind = {"kind": "delete", "scope": "constraints", "xml": f'<rsc_location id="cli-prefer-{VIP}"/>'}
         self.apply(node, [kind], lambda answer: self.heard("clear", answer))
 
     def role(self, node: NodeId, resource: str, role: str) -> None:
-        """`crm resource start|stop`."""
+        """Simulate `crm resource start|stop`."""
         xml = (
             f'<primitive id="{resource}"><meta_attributes id="{resource}-meta">'
             f'<nvpair id="{resource}-role" name="target-role" value="{role}"/></meta_attributes></primitive>'
@@ -211,15 +211,15 @@ class SimulatedPeople:
         self.apply(node, [_modify("resources", xml)], lambda answer: self.heard(f"{role} {resource}", answer))
 
     def cleanup(self, node: NodeId) -> None:
-        """`crm resource cleanup`."""
+        """Simulate `crm resource cleanup`."""
         self.world.machines[node].ask(lambda answer: self.heard("cleanup", answer), "resource.cleanup", {})
 
     def rest(self, node: NodeId, timeout_s: int) -> None:
-        """`crm_resource --wait`."""
+        """Simulate `crm_resource --wait`."""
         self.world.machines[node].ask(lambda answer: self.heard("wait", answer), "wait", {"timeout_s": timeout_s})
 
     def score(self, node: NodeId, resource: str) -> None:
-        """An agent on that host writes another score than before: by a little, as replication goes on."""
+        """Write a slightly different promotion score, as a database agent does while replication progresses."""
         self.scores += 1
         fit = PRIMARY_SCORE if self.world.machines[node].agents.promoted.get(resource) else REPLICA_SCORE
         score = set_attribute_xml(
@@ -248,7 +248,7 @@ class SimulatedPeople:
 
 
 def value_contested(root: etree._Element) -> str:
-    """What `contest` has changed, "" before the first time."""
+    """Return the value that `contest` changes, or "" before its first change."""
     return next((str(pair.get("value")) for pair in root.iterfind(f".//nvpair[@id='{CONTESTED}']")), "")
 
 
@@ -257,7 +257,7 @@ def _modify(scope: str, xml: str) -> Json:
 
 
 def properties(set_id: str, values: dict[str, str]) -> str:
-    """A set of properties."""
+    """Return the XML of a cluster property set."""
     pairs = "".join(f'<nvpair id="{set_id}-{k}" name="{k}" value="{v}"/>' for k, v in values.items())
     return f'<cluster_property_set id="{set_id}">{pairs}</cluster_property_set>'
 
@@ -277,7 +277,7 @@ DELAYS = {
     "base": '<nvpair id="switch-delay" name="pcmk_delay_base" value="n1:3s;n2:0s"/>',
     "max": '<nvpair id="switch-delay" name="pcmk_delay_max" value="4s"/>',
 }
-"""Delays before fencing: the first node is fenced later, so it wins a race; or both wait for a random time."""
+"""The XML of each fencing delay. `base` delays fencing n1, so that n1 wins a race. `max` delays both nodes at random."""
 _DATABASE = (
     '<clone id="db-clone"><meta_attributes id="db-clone-m"><nvpair id="db-clone-p" name="promotable" value="true"/>'
     '<nvpair id="db-clone-n" name="notify" value="true"/></meta_attributes>'
