@@ -168,3 +168,23 @@ def test_last_of_two_nodes_keeps_quorum_across_an_engine_restart(daemons: tuple[
     time.sleep(AFTER_S)
     assert rig.watch.lost_s(holder.name, since_s) is None
     assert "partition with quorum" in holder.type("crm_mon -1")
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("daemons", [Units], indirect=True, ids=["units"])
+def test_stopping_manager_exits_only_after_the_unit_of_its_engine(daemons: tuple[Rig, Daemons]) -> None:
+    """Otherwise an immediate `systemctl start` finds the engine's unit still active, and the node ends up without an engine."""
+    rig, stack = daemons
+    host = rig.lab.hosts[rig.settle()]
+    host.signal_all(signal.SIGSTOP, "sf-engine-start")
+    host.signal_all(signal.SIGTERM, "sf-manager")
+    wait_until("the engine has left", lambda: not host.named("sf-engine"), 30)
+    time.sleep(1)
+    assert host.named("sf-manager")
+
+    host.signal_all(signal.SIGCONT)
+    wait_until("the manager has exited", lambda: not host.named("sf-manager"), 30)
+    assert not host.named("sf-engine-start")
+    for daemon in ("engine", "manager"):
+        stack.start(host, daemon, -15)
+    wait_until("all nodes online", stack.is_settled, 60)

@@ -349,7 +349,7 @@ def _start_keeper(paths: NodePaths) -> None:
 
 def _run_manager(startup: StartupConfig) -> int:
     """Run the manager, which handles the CIB, scheduling, resources and the local API, until it is stopped."""
-    from standfast.runtime.manager.engine_connection import attach_while_manager_loads
+    from standfast.runtime.manager.engine_connection import EngineConnection, attach_while_manager_loads
 
     place = attach_while_manager_loads(startup.paths.run_dir) if supervisor.has_restart_marker(startup.paths.run_dir) else None
     from standfast.processes.manager import ManagerEventRouter
@@ -397,6 +397,8 @@ def _run_manager(startup: StartupConfig) -> int:
     last = asyncio.run(serve())
     if last.exit_code == 0:
         local_host.remove_node_started_marker(startup.paths.run_dir)
+    if isinstance(cluster_layer, EngineConnection):
+        cluster_layer.wait_for_engine_unit_to_end()
     log.close()
     if place is not None:
         place.close()

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import fcntl
 import os
+import select
 import signal
 import socket
 import struct
@@ -21,12 +22,15 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Report, Severity, warning
 from standfast.engine import engine_protocols
-from standfast.engine.engine_contract import Attach, ClientRequest, Congested
+from standfast.engine.engine_contract import Attach, ClientRequest, Congested, Leave
 from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES, ConfirmedMembership
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 
 ENGINE_SOCKET_NAME = "ring.sock"
 ENGINE_RECONNECT_DELAY_S = 0.05
+
+ENGINE_EXIT_TIMEOUT_S = 5.0
+"""How long a stopping manager waits for the engine's unit to end. An engine that does not hang leaves within 0.5 s."""
 
 
 def attach_while_manager_loads(run_dir: Path) -> socket.socket | None:
@@ -55,6 +59,7 @@ class EngineConnection:
         self._path = run_dir / ENGINE_SOCKET_NAME
         self._tell = on_report
         self._writer: asyncio.StreamWriter | None = None
+        self._leaving_supervisor_pidfd: int | None = None
 
     async def serve(self, said: EventCallback, lost: DisconnectCallback) -> None:
         told = False
@@ -87,11 +92,43 @@ class EngineConnection:
             lost(reason)
 
     def say(self, request: ClientRequest) -> None:
-        if self._writer is not None:
-            self._writer.write(engine_protocols.encode_request(request))
+        if self._writer is None:
+            return
+        if isinstance(request, Leave) and self._leaving_supervisor_pidfd is None:
+            self._leaving_supervisor_pidfd = _open_engine_supervisor_pidfd(self._writer)
+        self._writer.write(engine_protocols.encode_request(request))
 
     async def close(self) -> None:
         """Do nothing, because the engine process still receives the requests already sent after the manager has exited."""
+
+    def wait_for_engine_unit_to_end(self) -> None:
+        """Block until the engine's own supervisor has exited, if this manager has asked the engine to leave the cluster.
+
+        `systemctl stop standfast` returns when the manager exits. If the engine's unit were still active then, an immediate
+        `systemctl start` would skip that unit, and the next manager would wait for an engine forever.
+        """
+        pidfd, self._leaving_supervisor_pidfd = self._leaving_supervisor_pidfd, None
+        if pidfd is None:
+            return
+        has_exited = bool(select.select([pidfd], [], [], ENGINE_EXIT_TIMEOUT_S)[0])
+        os.close(pidfd)
+        if not has_exited:
+            what = f"the engine has not exited {ENGINE_EXIT_TIMEOUT_S:g} s after it was asked to leave the cluster"
+            remedy = "before you start this node again, run: systemctl stop standfast-engine"
+            self._tell(warning("manager.engine-still-runs", what, "", remedy))
+
+
+def _open_engine_supervisor_pidfd(writer: asyncio.StreamWriter) -> int | None:
+    """Return a pidfd of the `standfast engine --supervised` process whose engine is at the other end of `writer`.
+
+    Return None if the engine has another parent. For example, `standfast node` outlives both the engine and the manager.
+    """
+    with contextlib.suppress(OSError):  # The engine may have just exited.
+        # The parent's pid is the second field after the process name, which is in parentheses (proc_pid_stat(5)).
+        parent_pid = int(Path(f"/proc/{peer_pid(writer)}/stat").read_text().rpartition(")")[2].split()[1])
+        if Path(f"/proc/{parent_pid}/comm").read_bytes() == b"sf-engine-start\n":
+            return os.pidfd_open(parent_pid)
+    return None
 
 
 async def follow_membership_confirmations(

@@ -58,7 +58,14 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         self.machines[host.id].keeper.engine_started()
 
     def engine_ended(self, host: EngineHost) -> None:
-        self.machines[host.id].engine_ended()
+        machine = self.machines[host.id]
+        machine.engine_ended()
+        if machine.starts_again and not machine.is_running:
+            self.at(0, lambda: self.boot(host.id) if machine.starts_again else None)
+
+    def leave(self, node: NodeId) -> None:
+        self.machines[node].is_engine_leaving = self.hosts[node].is_up
+        super().leave(node)
 
     def deliver_to_manager(self, host: EngineHost, event: ClientEvent) -> None:
         self.machines[host.id].on_engine_event(event)
@@ -124,10 +131,16 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
     # ---- hosts ------------------------------------------------------------------------------------------------------
 
     def boot(self, node: NodeId) -> None:
-        """Simulate `systemctl start standfast`, powering the host on first if necessary."""
+        """Simulate `systemctl start standfast`, powering the host on first if necessary.
+
+        A start waits for a stop that is in progress. The stop is complete only when the engine has left the cluster and exited.
+        """
         host, machine = self.hosts[node], self.machines[node]
         if machine.is_frozen:  # A frozen host cannot run commands, so retry later.
             self.at(500 * US_PER_MS, lambda: self.boot(node))
+            return
+        if machine.is_engine_leaving:
+            machine.starts_again = True
             return
         host.is_powered = True
         machine.is_wanted = True

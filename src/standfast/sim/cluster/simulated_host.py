@@ -311,6 +311,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.node: ManagerEventRouter | None = None
         self.refusal = ""
         self.is_wanted = self.is_stopping = self.starts_again = False
+        self.is_engine_leaving = False
         self.wall_us = self.frozen_us = 0
         self.thawed_us = DISTANT_PAST_TIMESTAMP_US
         self._storing = self._connections = 0
@@ -324,7 +325,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def start(self) -> None:
         """Start the manager from the journal on its disk. It exits with a configuration error if the journal is unreadable."""
-        if self.is_running or not self.host.is_powered:
+        if self.is_running or self.is_engine_leaving or not self.host.is_powered:
             return
         self.life += 1
         try:
@@ -362,6 +363,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             asker({"ok": False, "closed": True})
 
     def engine_ended(self) -> None:
+        self.is_engine_leaving = False
         if self.is_running:
             self.deliver_soon(fx.EngineLost("the engine closed it"))
             self._schedule(RETRY_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=True))
@@ -455,6 +457,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     def _send_message(self, effect: fx.ToEngine | fx.Answer) -> None:
         if isinstance(effect, fx.ToEngine):
             if self.host.is_attached:
+                self.is_engine_leaving |= isinstance(effect.request, Leave)
                 self.world.at(IPC_LATENCY_US, partial(self._send_request_to_engine, self.host.life, effect.request))
         elif (asker := self._reply_callbacks.get(effect.connection)) is not None:
             if effect.message.get("end", True):
