@@ -5,8 +5,8 @@ first waits briefly for the managers of the other members.
 
 The planning loop is a state machine that only this module drives. Its inputs are new plans, operation results, fencing results
 and reports that the cloud is ready. Its outputs are plan requests, commands to nodes and CIB changes, which this module
-carries out. Fencing (fencing_actions.py) and delayed starts (lost_host_start_delay.py, openstack_start_gate.py) report back
-with Feedback values.
+carries out. Fencing (fencing_actions.py) and delayed starts (lost_host_start_delay.py, late_member_start_delay.py,
+openstack_start_gate.py) report back with Feedback values.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from standfast.controller import (
     status_records,
 )
 from standfast.controller.fencing_actions import FencingActions
+from standfast.controller.late_member_start_delay import LateMemberStartGate
 from standfast.controller.lost_host_start_delay import LostHostStartGate
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.openstack_start_gate import CloudStartGate
@@ -75,6 +76,7 @@ class CoordinatorRole:
         self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
         self.cloud_wait = CloudStartGate(self._coordinator, out)
         self._stop_wait = LostHostStartGate(self._coordinator, managers, out)
+        self._late_member_wait = LateMemberStartGate(self._coordinator, managers, replica, out)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._logged_cycles: tuple[str, ...] = ()
 
@@ -95,6 +97,9 @@ class CoordinatorRole:
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start, present.came_with)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
+        if self._managers.is_coordinator:
+            # The current plan treats the sender as offline, so it may start services that run there.
+            self.on_cluster_changed(f"the manager of {present.name} has joined")
         self.on_present_managers_changed()
 
     def on_present_managers_changed(self) -> None:
@@ -307,11 +312,15 @@ class CoordinatorRole:
             self._stop_wait.set_link_forwarding(is_forwarding=event.is_forwarding)
 
     def release_delayed_starts(self) -> None:
-        """Execute the resource starts that were delayed for the cloud or for a lost host, if their wait is over.
+        """Execute the resource starts that were delayed for the cloud, a lost host or a late member, if their wait is over.
 
         The controller calls this method after it has handled an event.
         """
-        while feedback := (*self.cloud_wait.release_due_starts(self._replica.cib.root), *self._stop_wait.release_due_starts()):
+        while feedback := (
+            *self.cloud_wait.release_due_starts(self._replica.cib.root),
+            *self._stop_wait.release_due_starts(),
+            *self._late_member_wait.release_due_starts(),
+        ):
             self._feed_back_to_planning_loop(feedback)
 
     def on_timer(self, timer: str) -> None:
@@ -350,6 +359,7 @@ class CoordinatorRole:
         """
         self._settled_waiters.clear()
         self._stop_wait.on_view_installed(stopping_until_us)
+        self.fencing.on_view_installed()
 
     def _notify_idle_waiters(self) -> None:
         if self._managers.is_coordinator and self._coordinator.is_cluster_idle:
@@ -370,7 +380,11 @@ class CoordinatorRole:
                     self.scheduler.request_plan(number, keep=True)
                 case planning_loop.ExecuteAction(action):
                     root = self._replica.cib.root
-                    if self.cloud_wait.delay_start_if_needed(root, effect) or self._stop_wait.delay_if_needed(root, effect):
+                    if (
+                        self.cloud_wait.delay_start_if_needed(root, effect)
+                        or self._stop_wait.delay_if_needed(root, effect)
+                        or self._late_member_wait.delay_if_needed(effect)
+                    ):
                         self._coordinator.suspend_action_deadline(action.id)
                     else:
                         self._execute_action(effect)

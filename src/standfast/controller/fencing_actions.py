@@ -37,7 +37,7 @@ from standfast.controller.manager_messages import (
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Requester
 from standfast.controller.planning_loop import Feedback, FencingFailed, PlanAgain
-from standfast.controller.present_managers import FencingGracePeriod, PresentManagers
+from standfast.controller.present_managers import MEMBER_ANNOUNCE_TIMEOUT_US, FencingGracePeriod, PresentManagers
 from standfast.engine.engine_contract import LostNodes
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
@@ -49,12 +49,6 @@ STARTUP_FENCING_DELAY_US = 20_000_000
 """How long after startup the cluster waits before it fences a node that has never joined (Pacemaker's dc-deadtime).
 
 Such a node may still be starting.
-"""
-MEMBER_ANNOUNCE_TIMEOUT_US = 10_000_000
-"""How long fencing is delayed for a cluster member whose manager process has not yet announced itself to the others.
-
-The time counts from when the members agreed on a common CIB. A manager must save that CIB before it announces itself, and a
-disk may stall for seconds.
 """
 
 GRAPH, CLIENT = "graph", "client"
@@ -138,6 +132,18 @@ class FencingActions:
     def on_job_assigned(self, command: RunFencing) -> None:
         self._requests.ordered.on_assigned(self._managers.name(command.target), command.job)
 
+    def on_view_installed(self) -> None:
+        """Cancel this node's fencing jobs against the nodes that have just joined, unless a device is already acting.
+
+        Choosing a coordinator can take seconds, and a job's delay or retry pause may end before that. The coordinator assigns
+        a job again if the fencing is still needed.
+        """
+        view = self._managers.view
+        joined = [] if view is None else [self._managers.name(node) for node in view.joined]
+        for job in self.local_fencing_jobs:
+            if job.target in joined and job.action != "on":
+                self._out.add(fencing_effects.CancelUnstartedFencingJob(job.id, f"{job.target} came back before it was fenced"))
+
     def on_became_coordinator(self) -> tuple[Feedback, ...]:
         """Take charge of fencing as the new coordinator.
 
@@ -146,7 +152,8 @@ class FencingActions:
         self._drop_unstarted_jobs()
         self._mark_abandoned_fencing_failed()
         self._broadcast_history()
-        self._step_fencing_requests(fencing_effects.FencingExecutorsChanged(self._present_node_names()))
+        late_members = tuple(map(self._managers.name, self._late_members()))
+        self._step_fencing_requests(fencing_effects.FencingExecutorsChanged(self._present_node_names(), late_members))
         return self._take_planning_feedback()
 
     def resend_to_new_coordinator(self) -> None:
@@ -211,9 +218,8 @@ class FencingActions:
                 f"it is not fenced before {STARTUP_FENCING_DELAY_US // 10**6} s"
             )
             return (FencingFailed(action.id, reason, again=False),)
-        late = {str(node) for node in self._managers.unannounced_members if node not in self._replica.members_without_manager}
-        if action.node_id in late and self._out.now.us < (report_by_us := self._managers.since_us + MEMBER_ANNOUNCE_TIMEOUT_US):
-            self._out.add(SetTimer(report_by_us, "fence-late"))
+        if action.node_id in map(str, self._late_members()):
+            self._out.add(SetTimer(self._managers.announce_deadline_us, "fence-late"))
             timeout_s = MEMBER_ANNOUNCE_TIMEOUT_US // 10**6
             reason = f"{action.node} is slow to report, perhaps because of its disk: it has {timeout_s} s for that"
             return (FencingFailed(action.id, reason, again=False),)
@@ -505,6 +511,9 @@ class FencingActions:
                 if (value := meta.get(f"CRM_meta_{name.replace('-', '_')}")) is not None:
                     values[f"#{name}"] = value
         return tuple(status_records.set_transient_attribute(key, target, name, value) for name, value in values.items())
+
+    def _late_members(self) -> tuple[NodeId, ...]:
+        return self._managers.late_members(self._out.now.us, self._replica.members_without_manager)
 
     def _present_node_names(self) -> tuple[str, ...]:
         return tuple(self._managers.name(node) for node in self._managers.present_node_ids)

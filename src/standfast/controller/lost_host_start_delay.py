@@ -123,7 +123,7 @@ class LostHostStartGate:
         is_early = self._out.now.us < self.until_us and not self._would_lost_hosts_keep_services(root)
         if (
             not (is_early or self._is_isolated_or_rejoining)
-            or not _is_service_start_or_promote(start.action)
+            or not is_service_start_or_promote(start.action)
             or not self._missing_host_may_be_up(root)
         ):
             return False
@@ -163,7 +163,7 @@ class LostHostStartGate:
         return any(cib_queries.expected_node_state(root, node) == "member" for node in missing)
 
 
-def _is_service_start_or_promote(action: Action) -> bool:
+def is_service_start_or_promote(action: Action) -> bool:
     """Return True if the action starts or promotes an ordinary service, not a failover IP or a fencing device.
 
     Fencing devices are never delayed, because they are needed at once and may run on any node.

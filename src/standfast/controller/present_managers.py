@@ -23,6 +23,13 @@ CLOCK_JUMP_THRESHOLD_S = 5
 
 CLOCK_REPORT_INTERVAL_US = 86_400 * US_PER_S
 
+MEMBER_ANNOUNCE_TIMEOUT_US = 10 * US_PER_S
+"""How long fencing and service starts wait for a cluster member whose manager process has not yet announced itself.
+
+The time counts from when the members agreed on a common CIB. A manager must save that CIB before it announces itself, and a
+disk may stall for seconds.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class LocalNodeIdentity:
@@ -264,6 +271,21 @@ class PresentManagers:
     def unannounced_members(self) -> tuple[NodeId, ...]:
         """Return the members whose managers have not announced themselves since the last membership change."""
         return tuple(n for n in self.members if n not in self._present)
+
+    @property
+    def announce_deadline_us(self) -> int:
+        """Return the time until which the cluster waits for the managers of its members to announce themselves."""
+        return self.since_us + MEMBER_ANNOUNCE_TIMEOUT_US
+
+    def late_members(self, now_us: int, members_without_manager: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+        """Return the members whose managers have not announced themselves, but still have time to do so.
+
+        A manager that is known to be down, or that was fenced, is not waited for.
+        """
+        if now_us >= self.announce_deadline_us:
+            return ()
+        running = [node for node in self.unannounced_members if node not in members_without_manager]
+        return tuple(node for node in running if not self.is_fenced(node))
 
     @property
     def members_required_to_save_change(self) -> int:

@@ -183,6 +183,7 @@ class _ActiveJob:
     - `check_action` is the agent action that checks whether the device can fence the target: `list`, `status`, or "" if none.
     - `listed` is the target's port as the device spells it, because some agents are case-sensitive.
     - `last_failure` says why the previous attempt failed. It becomes the job's result if the cluster refuses a retry.
+    - `may_retry` is False if the job was cancelled while an attempt was running.
     """
 
     job: Job
@@ -198,6 +199,7 @@ class _ActiveJob:
     check_action: str = ""
     listed: str = ""
     last_failure: str = ""
+    may_retry: bool = True
     killed: bool = False
 
 
@@ -240,11 +242,7 @@ class FencingJobRunner:
                 self._accept_job(job)
             case CancelUnstartedFencingJob(name, reason):
                 for work in [w for w in self._works.values() if name in ("", w.job.id)]:
-                    # Cancel the job only if the device has not begun to act.
-                    # Interrupting a device's action would leave the target in an unknown state.
-                    if work.stage in CANCELLABLE_STAGES or (work.stage is FencingJobStage.ASK and not work.tries):
-                        self._terminate_agent(work)
-                        self._finish_job(work, ok=False, reason=reason, recalled=True)
+                    self._cancel_further_attempts(work, reason)
             case FencingApproved(name) | FencingDenied(name):
                 self._on_fencing_approval_reply(self._works.get(name), event)
             case AgentExited():
@@ -280,6 +278,22 @@ class FencingJobRunner:
             return
         delay = self._delay_ms(job)
         self._works[job.id] = _ActiveJob(job, self._now_us + (job.timeout_ms + delay) * 1000, action=job.action)
+
+    def _cancel_further_attempts(self, active_job: _ActiveJob, reason: str) -> None:
+        """Make sure that the job begins no further attempt to fence its target.
+
+        A running attempt and its verification continue, because an interruption would leave the target in an unknown state.
+        """
+        is_waiting = active_job.stage in (FencingJobStage.ASK, FencingJobStage.PAUSE)
+        if active_job.stage in CANCELLABLE_STAGES or (is_waiting and not active_job.tries):
+            self._terminate_agent(active_job)
+            self._finish_job(active_job, ok=False, reason=reason, recalled=True)
+        elif active_job.action == "on":
+            return  # Keep retrying, because powering a node on cannot take it down.
+        elif is_waiting and not active_job.proofs:
+            self._finish_job(active_job, ok=False, reason=active_job.last_failure)
+        else:
+            active_job.may_retry = False
 
     def _start_queued_jobs(self) -> None:
         busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
@@ -462,7 +476,7 @@ class FencingJobRunner:
             return
         reason = _agent_failure_reason(event)
         spent = self._now_us - active_job.stage_began_us
-        may_retry = event.rc is not None and spent < active_job.job.timeout_ms * 700
+        may_retry = active_job.may_retry and event.rc is not None and spent < active_job.job.timeout_ms * 700
         if may_retry and active_job.tries < fencing_devices.attempts_max(active_job.job.parameters, active_job.action):
             what = f"{active_job.job.device} failed to {active_job.action} {active_job.job.target}; retrying"
             self._out.append(LogReport(warning("fencing.retry", what, reason)))

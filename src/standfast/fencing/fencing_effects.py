@@ -117,10 +117,12 @@ class FencingJobReported:
 class FencingExecutorsChanged:
     """The set of nodes that can run fencing jobs has changed.
 
-    Unfinished jobs are sent again, because their messages may have been lost in the membership change.
+    Unfinished jobs are sent again, because their messages may have been lost in the membership change. `late_members`
+    cannot run jobs yet. They are in the cluster, and still have time to announce their managers.
     """
 
     present: tuple[str, ...]
+    late_members: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +148,7 @@ class RunFencingJob:
 
 @dataclass(frozen=True, slots=True)
 class CancelUnstartedFencingJob:
-    """The coordinator asks this node to cancel a job that has not acted on its target yet. An empty `job` means all jobs."""
+    """A request to cancel the attempts of a job that have not begun yet, including retries. An empty `job` means all jobs."""
 
     job: str
     reason: str

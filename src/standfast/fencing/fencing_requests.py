@@ -10,7 +10,7 @@ regains access when it rejoins (unfencing).
 If the scheduler asked to fence a lost node, and that node rejoins before any device has acted, the request is cancelled.
 Fencing would otherwise take down a node that has just come up. Cancelling is safe, because the requesters learn that no
 fencing took place. A new plan fences the node if that is still necessary, for example after a failed stop. An action that a
-device has begun is never interrupted, and an administrator's request is never cancelled.
+device has begun is never interrupted, but it is not retried if it fails. An administrator's request is never cancelled.
 """
 
 from __future__ import annotations
@@ -99,6 +99,7 @@ class Requests:
         self._entropy = entropy
         self._present: tuple[str, ...] = ()
         self._returning: tuple[str, ...] = ()
+        self._late_members: tuple[str, ...] = ()
         self._requests: dict[str, _FencingRequestState] = {}
         self._count = 0
         self._now_us = 0
@@ -111,7 +112,8 @@ class Requests:
                 self._on_request(event)
             case FencingJobReported(node, ran):
                 self._on_job_result(node, ran)
-            case FencingExecutorsChanged(present):
+            case FencingExecutorsChanged(present, late_members):
+                self._late_members = late_members
                 self._on_executor_nodes_changed(present)
             case NodesRejoining(self._returning):
                 for request in list(self._requests.values()):
@@ -256,7 +258,7 @@ class Requests:
 
     def _cancel_if_target_returned(self, request: _FencingRequestState) -> None:
         """Cancel the fencing job of `request` if the lost target node has come back before any device has acted on it."""
-        if request.want.target not in (*self._present, *self._returning):
+        if request.want.target not in (*self._present, *self._returning, *self._late_members):
             request.was_away = True
             request.is_cancelling = False
         elif request.was_away and request.may_lapse and request.step == 0 and request.job is not None:

@@ -289,6 +289,23 @@ def test_node_rejoining_at_any_point_of_its_fencing_is_fenced_at_most_once(momen
     assert not rig.node(name, "n2")["unclean"]
 
 
+@pytest.mark.parametrize("name", ["n1", "n3"])
+@pytest.mark.parametrize("agent_takes_us", [5_000, 800_000], ids=["between-attempts", "during-the-attempt"])
+def test_failed_fence_action_is_not_retried_after_the_node_has_rejoined(name: str, agent_takes_us: int) -> None:
+    """Found by simulation seed 9501433."""
+    rig = fenced(3)
+    rig.replies["reboot"] = (1, b"")
+    rig.works_us = agent_takes_us
+    rig.install(*(host.id for host in rig.hosts.values() if host.name != name))
+    rig.run(0.5)
+    rig.replies["reboot"] = (0, b"")
+    rig.install(1, 2, 3)
+    rig.run(20)
+    assert [line.partition(" ")[2] for line in rig.asked if "reboot" in line] == [f"reboot {name}"]
+    assert rig.fencings("n2") == [(name, "reboot", "failed", "")]
+    assert rig.host(name).is_up
+
+
 def test_a_node_that_boots_and_is_lost_again_while_its_fencing_is_under_way_is_fenced_again() -> None:
     """A successful fencing counts only for the incarnation that it was requested for."""
     rig = fenced(3)

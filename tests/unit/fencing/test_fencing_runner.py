@@ -252,6 +252,27 @@ def test_job_cannot_be_cancelled_once_the_fence_action_has_started(hangs: str) -
     assert [ran.recalled for ran in bench.ran] == [False]
 
 
+def test_job_cancelled_while_it_waits_for_approval_of_a_retry_reports_the_first_failure() -> None:
+    bench = Bench("off", off=(1, b""))
+    bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
+    bench.feed(RunFencingJob(job()))
+    bench.feed(FencingApproved("j1"))
+    bench.run(until_s=5)
+    bench.feed(CancelUnstartedFencingJob("j1", "back"))
+    bench.feed(FencingApproved("j1"))
+    assert bench.asked == ["metadata", "off"]
+    assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
+
+
+def test_job_cancelled_between_status_checks_still_verifies_that_the_target_is_off() -> None:
+    bench = Bench("on", "off", "status", status=(0, b""))
+    bench.feed(RunFencingJob(job()))
+    bench.feed(CancelUnstartedFencingJob("j1", "back"))
+    bench.says["status"] = (2, b"")
+    bench.run()
+    assert bench.ran == [FencingJobResult("j1", ok=True)]
+
+
 def test_cancelling_all_jobs_cancels_those_that_have_not_begun_to_fence() -> None:
     bench = Bench("on", "off", off=None)
     bench.feed(RunFencingJob(job()))

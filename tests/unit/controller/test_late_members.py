@@ -1,0 +1,99 @@
+"""Tests of a member whose manager announces itself late, because its disk stalls while it saves the agreed CIB."""
+
+from __future__ import annotations
+
+from unittest import mock
+
+import pytest
+
+from standfast.controller.node_effects import Store
+from tests.unit.controller.fencing_rig import device, fenced
+from tests.unit.controller.node_rig import DUMMY, Host, Rig, options
+
+
+def install_view_while_disk_stalls(rig: Rig, name: str, *members: int) -> None:
+    """The disk of the host `name` stalls as soon as the members have agreed on a CIB."""
+    slow, touch = rig.host(name), rig.touch
+
+    def stalls_when_agreed(host: Host, effect: object) -> None:
+        controller = slow.node.controller
+        view = controller.managers.view
+        if view is not None and view.id.seq == rig.seq and controller.is_cib_synced and not slow.is_slow:
+            slow.is_slow = True
+            touch(slow, Store(b"", rewrite=False))
+        touch(host, effect)
+
+    with mock.patch.object(rig, "touch", stalls_when_agreed):
+        rig.install(*members)
+
+
+def cluster_without_fencing(holder: str) -> Rig:
+    rig = Rig(3)
+    rig.configure_all(
+        "n1",
+        ("crm_config", options(stonith_enabled="false"), "modify"),
+        ("resources", DUMMY, "create"),
+        ("constraints", f'<rsc_location id="l" rsc="dummy" node="{holder}" score="100"/>', "create"),
+    )
+    rig.run(1)
+    assert rig.where()["dummy"] == holder
+    rig.ran.clear()
+    return rig
+
+
+def starts_and_stops(rig: Rig) -> list[str]:
+    return [line for line in rig.ran if line.endswith(("start", "stop"))]
+
+
+@pytest.mark.parametrize(("holder", "stalled_s"), [("n1", 2), ("n3", 9)])
+def test_service_of_a_late_member_does_not_start_elsewhere(holder: str, stalled_s: int) -> None:
+    """Found by simulation seed 9501639."""
+    rig = cluster_without_fencing(holder)
+    install_view_while_disk_stalls(rig, holder, 1, 2, 3)
+    rig.run(stalled_s)
+    rig.disk_done(holder)
+    rig.run(12)
+    assert starts_and_stops(rig) == []
+    assert rig.where()["dummy"] == holder
+
+
+def test_service_starts_elsewhere_if_the_late_member_stays_silent_for_ten_seconds() -> None:
+    rig = cluster_without_fencing("n3")
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(9.6)  # Installing the view has taken 0.3 s.
+    assert starts_and_stops(rig) == []
+    rig.run(0.2)
+    assert starts_and_stops(rig) == ["n1 Dummy start"]
+
+
+def test_service_of_a_lost_node_starts_as_soon_as_the_late_member_has_announced_itself() -> None:
+    rig = cluster_without_fencing("n3")
+    rig.host("n3").is_up = False
+    install_view_while_disk_stalls(rig, "n2", 1, 2)
+    rig.run(3)
+    rig.disk_done("n2")
+    rig.run(0.2)
+    assert starts_and_stops(rig) == ["n1 Dummy start"]
+
+
+@pytest.mark.parametrize("delay", ["2s", "5s"])
+def test_delayed_fencing_is_cancelled_if_its_target_rejoins_but_announces_itself_late(delay: str) -> None:
+    """The shorter delay ends before a coordinator is chosen, and the longer one afterwards."""
+    rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base=delay))
+    rig.install(1, 2)
+    rig.run(1)
+    assert rig.fencings("n1") == [("n3", "reboot", "pending", "")]
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(8)
+    rig.disk_done("n3")
+    rig.run(12)
+    assert [line for line in rig.asked if "reboot" in line] == []
+
+
+def test_rejoined_member_is_fenced_if_it_never_announces_itself() -> None:
+    rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base="2s"))
+    rig.install(1, 2)
+    rig.run(1)
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(13)
+    assert [line.partition(" ")[2] for line in rig.asked if "reboot" in line] == ["reboot n3"]
