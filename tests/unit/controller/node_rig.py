@@ -1,7 +1,7 @@
-"""Several nodes on an ideal cluster layer: one order, views by script, agents by script, a clock that obeys.
+"""Several nodes on an ideal cluster layer. Messages have one order, and the test controls views, agents and the clock.
 
-The hosts are the simulator's (standfast.sim.cluster): its processes, journal, scheduler, kernel and L2 segment perform the
-effects. Here they have no engine, and their processor, disk and scheduler take no time.
+The hosts come from the simulator (standfast.sim.cluster), whose processes, journal, scheduler, kernel and L2 segment perform
+the effects. Here the hosts have no engine, and their CPU, disk and scheduler take no time.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ from tests.sim.world.checked_host import CheckedScheduler, PlanCheck
 SECOND = 1_000_000
 LEASE_US = 1_500_000
 CONNECT_US = 100
-"""By then manager and keeper of a host have found each other."""
+"""Enough time for a host's manager and address keeper to connect to each other."""
 CLIENT = ip.Neighbour("172.16.0.200", bytes.fromhex("0200000000c1"), 1)
 
 
@@ -60,7 +60,7 @@ class QuickDisk(SimulatedDisk):
 
 
 class Keeper(SimulatedKeeper):
-    """Its events and effects pass through `Rig.keep` and `Rig.touch_network`, where a test can step in."""
+    """An address keeper whose events and effects pass through `Rig.keep` and `Rig.touch_network`, so tests can intercept them."""
 
     _manager: Host
 
@@ -72,7 +72,7 @@ class Keeper(SimulatedKeeper):
 
 
 class Host(SimulatedHost):
-    """Its events and effects pass through `Rig.step` and `Rig.touch`. It records what it has said to people."""
+    """A host whose events and effects pass through `Rig.step` and `Rig.touch`. It records its log messages and answers."""
 
     node: ManagerEventRouter
 
@@ -82,7 +82,7 @@ class Host(SimulatedHost):
         self.processor.per_mille = 10**9
         self.membership = MembershipSummary()
         self.is_up = True
-        self.is_slow = False  # what is stored is not on the disk before `disk_done`
+        self.is_slow = False  # writes do not reach the disk until `disk_done`
         self.is_node_started = False
         self.answers: dict[int, list[dict[str, Any]]] = {}
         self.told: list[str] = []
@@ -142,11 +142,11 @@ class Host(SimulatedHost):
             super()._on_journal_write_done()
 
     def _retry_failed_disk(self) -> None:
-        """A disk stays broken until `Rig.mend_disk`."""
+        """Do not retry, because a disk stays broken until `Rig.mend_disk`."""
 
 
 class Segment(NetworkSegment):
-    """Every kernel knows one client. Nobody hears the silent hosts of the rig."""
+    """A network segment on which every kernel knows one client, and the hosts in `Rig.silent` are cut off."""
 
     _world: Rig  # type: ignore[assignment]
 
@@ -158,10 +158,10 @@ class Segment(NetworkSegment):
 
 
 class Rig:
-    """A cluster of `count` nodes named n1, n2, ... All start at once, with one view of all."""
+    """A cluster of `count` nodes named n1, n2, ... They all start at once, in one common view."""
 
     def __init__(self, count: int = 2, **levels: int) -> None:
-        """`levels`: what the release of a node knows (n2=2), the newest where nothing is said."""
+        """Start the cluster. `levels` sets a node's highest protocol level (n2=2); the default is the newest."""
         self.levels = levels
         self.now_us = self.confirmed_us = 100 * SECOND
         self.wall_s = 1_800_000_000
@@ -175,7 +175,7 @@ class Rig:
         self.running: set[tuple[str, str]] = set()  # (host, resource)
         self.hang: set[tuple[str, str]] = set()
         self.ran: list[str] = []
-        self.silent: set[str] = set()  # hosts that nobody hears, though their links are up
+        self.silent: set[str] = set()  # hosts that are cut off although their links are up
         self.seed, self.wall_us, self.entropy = 1, self.wall_s * SECOND, SeededRandom(1, "entropy").bytes
         self.plans = PlanCheck(every=1)
         self._kernels: dict[NodeId, SimulatedKernel] = {}
@@ -196,12 +196,12 @@ class Rig:
         return host
 
     def begin(self, host: Host) -> None:
-        """The host is plugged in, in place of an earlier one."""
+        """Connect the host to the network segment, replacing any earlier host with the same id."""
         self._kernels[host.id] = host.kernel
         self.run(CONNECT_US / SECOND)
 
     def restart_manager(self, name: str, *, is_node_started: bool = True) -> Host:
-        """The manager dies and comes back; the address keeper keeps what it has, the engine its view."""
+        """Kill and restart the manager. The address keeper keeps its addresses, and the engine keeps its view."""
         host = self.host(name)
         host.disk.pending_writes.clear()
         host.end()
@@ -217,7 +217,7 @@ class Rig:
         return next(h for h in self.hosts.values() if h.name == name)
 
     def install(self, *members: int, level: int = NEWEST_PROTOCOL_LEVEL, wait: bool = True) -> None:
-        """These nodes agree on a view."""
+        """Install a new view of `members` on each of them."""
         self.seq += 1
         ids = tuple(NodeId(m) for m in sorted(members))
         for member in ids:
@@ -237,7 +237,7 @@ class Rig:
         quorate = len(members) >= needed
         return Quorum(quorate, len(members), needed, len(self.hosts), f"{len(members)} of {len(self.hosts)} votes")
 
-    # ---- the world, as the simulator's hosts and segment ask for it --------------------------------------------------
+    # ---- the world interface that the simulator's hosts and segment use ----------------------------------------------
 
     def name_of(self, node: NodeId) -> str:
         return f"n{node}"
@@ -252,7 +252,7 @@ class Rig:
         return 0
 
     def manager_ended(self, node: NodeId, *, is_restart: bool) -> None:
-        """There is no engine that would notice."""
+        """Do nothing, because the rig has no engine to notify."""
 
     def _hears(self, node: NodeId, event: ip.IpInput) -> None:
         host = self.hosts[node]
@@ -270,7 +270,7 @@ class Rig:
         heapq.heappush(self.heap, (self.now_us + delay_us, self.tie, what))
 
     def settle(self) -> None:
-        """Everything that happens at this instant, and within the next 300 ms."""
+        """Process all events of the next 300 ms."""
         self.run(0.3)
 
     def run(self, seconds: float) -> None:
@@ -279,7 +279,7 @@ class Rig:
             confirmation_us = self.confirmed_us + SECOND // 2
             upcoming = min(self.heap[0][0], confirmation_us) if self.heap else confirmation_us
             if upcoming > end_us:
-                self.now_us = max(self.now_us, end_us)  # what happened may have taken longer
+                self.now_us = max(self.now_us, end_us)  # An event may have advanced the clock beyond end_us.
                 return
             self.now_us = max(self.now_us, upcoming)
             if self.heap and self.heap[0][0] <= upcoming:
@@ -289,7 +289,7 @@ class Rig:
         raise AssertionError("the rig does not come to rest")
 
     def next(self) -> None:
-        """The first thing in the heap: a function of the simulator's, or a tuple that a test can look into."""
+        """Process the earliest queued event: a callback from the simulator, or a tuple that tests can inspect."""
         what = heapq.heappop(self.heap)[2]
         what() if callable(what) else self.happen(what)
 
@@ -300,7 +300,7 @@ class Rig:
             if host.is_up and member in view.members:
                 self.say(host, MembershipConfirmed(self.now_us + LEASE_US))
 
-    # ---- what the world does -------------------------------------------------------------------------------------
+    # ---- events and effects --------------------------------------------------------------------------------------
 
     def happen(self, what: Any) -> None:
         match what:
@@ -328,7 +328,7 @@ class Rig:
         self.at(200, ("cast", sender, self.view[sender][0].id.seq if sender in self.view else 0, payload))
 
     def deliver(self, sender: NodeId, view_seq: int, payload: bytes) -> None:
-        """To everybody in the sender's view of now: a message sent before a view change arrives after it."""
+        """Deliver a broadcast in the sender's current view. A message sent before a view change thus arrives after it."""
         if sender not in self.view:
             return
         view, _ = self.view[sender]
@@ -349,17 +349,17 @@ class Rig:
             self.look()
 
     def step_agent(self, host_id: NodeId, event: AgentExited) -> None:
-        """An agent's process has ended."""
+        """Notify the host's manager that an agent has exited."""
         self.step(self.hosts[host_id], event)
 
     def say(self, host: Host, event: ClientEvent) -> None:
-        """The cluster layer tells keeper and manager."""
+        """Deliver an engine event to the host's address keeper and manager."""
         if host.membership.on_event(event):
             self.keep(host, host.membership.current)
         self.step(host, fx.EngineEvent(event))
 
     def keep(self, host: Host, event: KeeperInput | NetworkChange) -> None:
-        """Something happens to the host's address keeper."""
+        """Deliver an event to the host's address keeper."""
         if host.is_up and host.keeper.keeper is not None and self.hosts[host.id] is host:
             SimulatedKeeper.handle_or_queue_event(host.keeper, event)
             host.keeper.keeper.check(self.now_us)
@@ -379,14 +379,14 @@ class Rig:
         self.step(host, fx.DiskRecovered())
 
     def disk_done(self, name: str) -> None:
-        """The slow disk has written everything; what waited for it is said."""
+        """Complete all pending writes of a slow disk, which releases the messages that waited for them."""
         host = self.host(name)
         host.is_slow = False
         for _ in list(host.disk.pending_writes):
             host._on_journal_write_done()
 
     def touch_network(self, host: Host, effect: KeeperEffect) -> None:
-        """An effect of the keeper. `ran` notes each address that comes or goes."""
+        """Perform an effect of the address keeper, and record each added or removed address in `ran`."""
         if isinstance(effect, ip.PutAddress) and effect.ip not in host.addresses:
             self.ran.append(f"{host.name} + {effect.ip}")
         elif isinstance(effect, ip.DropAddress) and effect.ip in host.addresses:
@@ -394,7 +394,7 @@ class Rig:
         SimulatedKeeper._perform_one(host.keeper, effect)
 
     def touch(self, host: Host, effect: Any) -> None:
-        """An effect of the manager. Agents answer as the test says; the simulator's host does the rest."""
+        """Perform an effect of the manager. Agents answer as the test has set up; the simulated host handles the rest."""
         match effect:
             case fx.Stop():
                 host.stopped = effect
@@ -422,12 +422,12 @@ class Rig:
             case _:
                 SimulatedHost._perform_one(host, effect)
 
-    # ---- what people do ------------------------------------------------------------------------------------------
+    # ---- user requests -------------------------------------------------------------------------------------------
 
     def ask(
         self, name: str, verb: str, *, uid: int = 0, by: tuple[str, ...] = (), wait: bool = True, **arguments: Any
     ) -> dict[str, Any]:
-        """A tool's request; returns its (first) answer. `by` are the names of the user and of his groups."""
+        """Send a tool's request, and return its first answer. `by` is the user's name followed by the user's groups."""
         self.requests += 1
         number, host = self.requests, self.host(name)
         self.step(host, fx.ClientRequested(number, uid, uid, {"id": number, "verb": verb, **arguments}, "".join(by[:1]), by[1:]))
@@ -440,12 +440,12 @@ class Rig:
         return self.configure_all(name, (scope, xml, kind))
 
     def configure_all(self, name: str, *changes: tuple[str, str, str]) -> dict[str, Any]:
-        """Several (scope, XML, kind of change) at once."""
+        """Apply several changes in one request. Each is (scope, XML, kind of change)."""
         given = [{"kind": kind, "scope": scope, "xml": xml, "allow_create": True} for scope, xml, kind in changes]
         return self.ask(name, "cib.apply", operations=given)
 
     def where(self, name: str = "n1") -> dict[str, str]:
-        """Each resource's place as `status` tells it on that node."""
+        """Return each resource's nodes, or its role if it runs nowhere, as `status` reports on the node `name`."""
         answer = self.ask(name, "status")
         return {r["id"]: ",".join(r["nodes"]) or r["role"] for r in answer["situation"]["resources"]}
 
@@ -472,13 +472,13 @@ def options(**values: str) -> str:
 
 
 def undocumented(answer: dict[str, Any]) -> list[str]:
-    """What an event has beside the fields that the local API names."""
+    """Return the fields of an event that the local API does not document."""
     event = answer.get("event", {"kind": "hello"})
     return sorted(event.keys() - {"kind", *FIELDS_BY_EVENT_KIND[event["kind"]]})
 
 
 def served(count: int = 2, policy: str = "ignore") -> Rig:
-    """A cluster that serves the failover IP on n1."""
+    """Return a cluster that serves the failover IP on n1."""
     rig = Rig(count)
     sticky = '<meta_attributes id="rsc-options"><nvpair id="s" name="resource-stickiness" value="1000"/></meta_attributes>'
     rig.configure_all(
