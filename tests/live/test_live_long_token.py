@@ -133,7 +133,7 @@ def test_host_is_fenced_only_if_its_silence_exceeds_the_token_timeout(disk: Shar
     assert judge(disk.lines()) == Verdict()
 
 
-def test_service_stops_before_it_starts_elsewhere_if_only_corosync_is_stopped_on_its_node() -> None:
+def test_service_never_runs_twice_when_corosync_is_terminated_on_its_node() -> None:
     if missing := OnCorosync.missing():
         pytest.skip(missing)
     with shared_disk(3, "fence_power", ThreeOnCorosync) as disk:

@@ -123,7 +123,7 @@ def test_failure_prediction_names_exactly_the_services_that_stay_down_after_a_ho
     assert unserved_after_power_cut(hosts, services) == names
 
 
-def test_readiness_warns_if_an_address_would_fail_over_to_a_host_with_a_broken_server(hosts: VerdictCluster) -> None:
+def test_readiness_report_warns_if_the_service_behind_a_failover_ip_is_broken_on_the_standby(hosts: VerdictCluster) -> None:
     table = cases.ADDRESS_MOVES_TO_NO_SERVER
     services = [CONTROL, *(case.service for case in table)]
     names = {case.service.name for case in table}
@@ -136,7 +136,7 @@ def test_readiness_warns_if_an_address_would_fail_over_to_a_host_with_a_broken_s
     assert unserved_after_power_cut(hosts, services) == names
 
 
-def test_takeover_is_reported_as_uncertain_if_the_standbys_setup_differs_from_the_active_nodes(hosts: VerdictCluster) -> None:
+def test_takeover_is_reported_as_unproven_if_the_standby_is_set_up_differently(hosts: VerdictCluster) -> None:
     table = cases.SERVERS_MAY_FAIL
     services = [CONTROL, *(case.service for case in table)]
     start_healthy(hosts, services)

@@ -65,7 +65,7 @@ def test_healthy_database_gets_no_warning_and_loses_no_row_in_a_failover(name: s
         assert cluster.writer.lost() == []
 
 
-def test_redis_replica_that_is_cut_off_from_its_primary_loses_data() -> None:
+def test_failover_to_a_disconnected_redis_replica_loses_data_as_predicted() -> None:
     with healthy("redis") as cluster:
         primary = cluster.primary()
         (replica,) = set(cluster.lab.hosts) - {primary}

@@ -81,7 +81,7 @@ def test_half_upgraded_pair_accepts_config_changes_and_a_new_host(pair: Pair) ->
     wait_until("the new host takes part", lambda: online(one) == online(three) == ["one", "three", "two"], 60, 0.2)
 
 
-def test_node_on_the_oldest_release_starts_no_services_while_its_upgraded_peer_runs(pair: Pair, tmp_path: Path) -> None:
+def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_peer(pair: Pair, tmp_path: Path) -> None:
     """It knows no levels, and each of these two may go on alone."""
     pair.upgrade(pair.one)
     pair.upgrade(pair.two)

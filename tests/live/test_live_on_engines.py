@@ -22,7 +22,7 @@ def on(engine: str) -> EngineHosts:
 
 
 @pytest.mark.timed
-def test_loss_of_an_idle_host_moves_nothing_on_corosync() -> None:
+def test_losing_an_idle_host_moves_no_resource_when_corosync_is_the_engine() -> None:
     with on("corosync") as hosts:
         before = hosts.settle()
         hosts.fault()

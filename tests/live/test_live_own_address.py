@@ -36,7 +36,7 @@ def lab() -> Iterator[Lab]:
         yield made
 
 
-def test_duplicate_of_the_nodes_ip_is_reported_only_if_its_host_runs_a_cluster_engine(lab: Lab) -> None:
+def test_host_that_duplicates_a_node_ip_is_reported_only_if_it_runs_a_cluster_engine(lab: Lab) -> None:
     host, other = lab.hosts["a"], lab.others["b"]
     assert host.type(ASK) == "['']\n", "nobody has it"
 

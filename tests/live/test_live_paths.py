@@ -104,7 +104,7 @@ BETA = b"172.16.0.20 beta.example.test beta\n"
 
 
 @pytest.mark.slow
-def test_cluster_forms_with_names_that_resolve_late_or_to_loopback(make: Callable[..., Lab]) -> None:
+def test_cluster_forms_even_if_node_names_resolve_late_or_to_a_loopback_address(make: Callable[..., Lab]) -> None:
     """The name server boots later than the hosts; and Debian's installer has written 127.0.1.1."""
     lab = make("alpha", "beta")
     for host in lab.hosts.values():

@@ -115,7 +115,7 @@ def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_commands_on_the_client_are_killed_when_the_practice_cluster_ends(tmp_path: Path) -> None:
+def test_ending_the_practice_cluster_kills_commands_running_on_its_client_host(tmp_path: Path) -> None:
     player = Player(tmp_path / "play")
     command = [sys.executable, "-m", "standfast.tools.play", "on", "client", "sleep 60; true"]
     with subprocess.Popen(command, env=player.environment) as typed:

@@ -37,7 +37,7 @@ def delivered_by(cluster: RecordedCluster, names: list[str], payloads: set[bytes
     return all(payloads <= set(cluster.clients[name].life.delivered()) for name in names)
 
 
-def test_all_nodes_deliver_messages_in_the_same_order_and_learn_that_all_have_them(opened: RecordedCluster) -> None:
+def test_messages_are_delivered_in_one_order_and_confirmed_as_received_by_all_nodes(opened: RecordedCluster) -> None:
     for n in range(20):
         for name, client in opened.clients.items():
             client.say(f"{name} says {n}")
@@ -66,7 +66,7 @@ def _confirmed_with_others_us(life: Life) -> int:
     return furthest_us
 
 
-def test_isolated_nodes_membership_lease_is_not_renewed_while_the_others_continue(opened: RecordedCluster) -> None:
+def test_isolated_node_loses_its_membership_lease_while_the_majority_keeps_working(opened: RecordedCluster) -> None:
     cut = opened.clients["n3"]
     opened.wait("a confirmation", lambda: cut.life.confirmed_until_us > 0)
     life = cut.life
@@ -96,7 +96,7 @@ def test_clean_leave_is_noticed_at_once_and_the_node_can_rejoin(opened: Recorded
     opened.wait("delivered", lambda: delivered_by(opened, opened.names, {b"after"}))
 
 
-def test_killed_client_is_reported_absent_or_removed_and_can_rejoin(opened: RecordedCluster) -> None:
+def test_killed_client_of_the_membership_engine_is_noticed_and_can_rejoin(opened: RecordedCluster) -> None:
     views = len([e for _, e in opened.clients["n1"].life.events if isinstance(e, ViewInstalled)])
     opened.clients.pop("n3").kill()
     if opened.history.promises.tells_absence:

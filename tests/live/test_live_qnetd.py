@@ -89,7 +89,7 @@ def test_holder_keeps_the_address_in_a_partition_with_qnetd(parted: Parted) -> N
 
 @pytest.mark.timed
 @pytest.mark.thorough
-def test_standby_takes_over_from_a_silent_holder_with_qnetd(parted: Parted) -> None:
+def test_qnetd_lets_the_standby_take_over_when_the_address_holder_goes_silent(parted: Parted) -> None:
     took_s = []
     for _ in range(3):
         holder = parted.settle()
@@ -145,7 +145,7 @@ def test_slow_qnetd_still_gives_its_vote_to_the_node_that_holds_the_address(part
 
 
 @pytest.mark.thorough
-def test_without_qnetd_connected_hosts_keep_the_address_but_partitioned_hosts_release_it(parted: Parted) -> None:
+def test_while_qnetd_is_down_the_address_stays_up_until_the_hosts_are_partitioned(parted: Parted) -> None:
     holder = parted.settle()
     start_s = parted.fault_s()
     parted.stack.stop_server()

@@ -48,7 +48,7 @@ def remote() -> Iterator[tuple[Lab, Host]]:
 
 
 @pytest.mark.timeout(400)
-def test_remote_nodes_service_keeps_running_through_migration_from_pacemaker_and_back(remote: tuple[Lab, Host]) -> None:
+def test_service_on_a_remote_node_survives_migration_from_pacemaker_and_back(remote: tuple[Lab, Host]) -> None:
     lab, far = remote
     first = lab.hosts[NAMES[0]]
     began = far.type("stat -c '%i %z' /run/Dummy-web.state")

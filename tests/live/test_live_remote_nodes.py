@@ -54,7 +54,7 @@ def began(far: Host) -> str:
 
 @pytest.mark.timed
 @pytest.mark.thorough
-def test_service_on_a_remote_node_survives_loss_of_remoted_of_a_cluster_node_and_of_the_network(remote: tuple[Rig, Host]) -> None:
+def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remote: tuple[Rig, Host]) -> None:
     rig, far = remote
     names = list(rig.lab.hosts)
     since = began(far)

@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.live, pytest.mark.slow]
 
 
 @pytest.mark.thorough
-def test_idle_clients_are_reset_after_a_crash_over_ipv4_and_ipv6(rig):
+def test_idle_ipv4_and_ipv6_tcp_connections_are_reset_after_the_address_holder_crashes(rig):
     with ServingPair(rig.lab) as pair:
         pair.start((VIP, VIP6))
         clients = [pair.connect(VIP, 20), pair.connect(VIP6, 30)]

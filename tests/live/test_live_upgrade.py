@@ -137,7 +137,7 @@ def cluster(release: str) -> Iterator[Upgrade]:
 
 
 @pytest.mark.timed
-def test_address_stays_served_in_a_rolling_upgrade_that_always_upgrades_its_current_holder(cluster: Upgrade) -> None:
+def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_holder(cluster: Upgrade) -> None:
     for turn in range(3):
         host = cluster.holder()
         cluster.stop(host)

@@ -35,7 +35,7 @@ class OurHosts(SbdHosts):
 
 @pytest.mark.timed
 @pytest.mark.skipif(bool(missing()), reason=missing() or "all is there")
-def test_frozen_host_is_fenced_and_losing_only_the_sbd_disk_resets_no_host() -> None:
+def test_sbd_resets_a_frozen_host_but_not_hosts_that_lose_only_the_sbd_disk() -> None:
     with sbd_hosts(DEVICE, OurHosts) as disk:
         lost = disk.writer()
         other = next(name for name in disk.lab.hosts if name != lost)
@@ -64,7 +64,7 @@ def test_frozen_host_is_fenced_and_losing_only_the_sbd_disk_resets_no_host() -> 
 
 
 @pytest.mark.timed
-def test_without_a_disk_only_the_host_that_is_cut_off_is_reset() -> None:
+def test_diskless_sbd_resets_only_the_isolated_host() -> None:
     names = ["test-node-1", "test-node-2", "test-node-3"]
     with Lab(names) as lab:
         stack = ThreeHosts(lab)

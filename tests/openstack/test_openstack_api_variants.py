@@ -140,7 +140,7 @@ def test_documented_keystone_access_rules_permit_moving_a_floating_ip(cloud: Ope
         network.delete_ip(floating)
 
 
-def test_keystone_access_rule_does_not_match_a_path_behind_a_url_prefix(tmp_path: Path) -> None:
+def test_keystone_access_rule_for_a_plain_path_fails_if_the_api_url_has_a_prefix(tmp_path: Path) -> None:
     """That is why the manual's paths begin with `/**`."""
     rules = [{"service": "network", "method": "GET", "path": "/v2.0/ports"}]
     for paths, status in ((PATHS["plain"], 200), (PATHS["prefix"], 401)):

@@ -91,7 +91,7 @@ class OneMore(Standfast):
             host.write(engine_clusters.CONF_PATH, conf.encode())
 
 
-def test_ports_follow_added_changed_and_removed_nodes_and_resources(cloud: OpenStackLab, tmp_path: Path) -> None:
+def test_neutron_ports_are_updated_when_nodes_or_resources_change(cloud: OpenStackLab, tmp_path: Path) -> None:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     base = int(os.environ["OPENSTACK_BASE_PORT"])

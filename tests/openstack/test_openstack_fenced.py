@@ -57,7 +57,7 @@ def test_allowed_address_pair_is_removed_from_a_lost_nodes_port_and_restored_whe
     assert node_b(cloud).description == before
 
 
-def test_lost_nodes_port_is_disabled_until_it_returns_if_its_address_pair_covers_the_subnet(cloud: OpenStackLab) -> None:
+def test_fencing_disables_the_whole_port_if_an_allowed_address_pair_covers_the_subnet(cloud: OpenStackLab) -> None:
     memory = CloudCache()
     cloud.set_pairs(node_b(cloud), "172.16.0.0/24")
     go(cloud.owner, wanted(cloud), memory)

@@ -100,7 +100,7 @@ def test_doctor_reports_an_unmanaged_address_that_neutron_blocks(cloud: OpenStac
     assert findings(cloud, cloud.desired(HA), here)["openstack.dropped"] == "crm openstack allow 172.16.0.77"
 
 
-def test_doctor_mentions_a_nodes_floating_ip_once_and_not_for_ipv6_addresses(cloud: OpenStackLab) -> None:
+def test_doctor_reports_a_floating_ip_on_a_node_port_only_once(cloud: OpenStackLab) -> None:
     port = cloud.ports()["node-a"]
     outside = cloud.owner.call(neutron_api.list_neutron_collection("networks", ("router:external", "true")))["networks"][0]["id"]
     body: Json = {"floatingip": {"floating_network_id": outside, "port_id": port.id}}

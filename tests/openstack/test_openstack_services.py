@@ -91,7 +91,7 @@ def test_two_clusters_share_ports_without_touching_each_others_addresses(cloud: 
     assert [trouble.report.code for trouble in taken.troubles] == ["openstack.used"]
 
 
-def test_openstack_command_for_one_address_leaves_the_other_addresses_unchanged(cloud: OpenStackLab) -> None:
+def test_allowing_or_revoking_one_address_leaves_the_other_addresses_unchanged(cloud: OpenStackLab) -> None:
     second = DesiredAddress("172.16.0.120", "second")
     go(cloud.owner, cloud.desired(HA, second))
     for command in (
@@ -123,7 +123,7 @@ def test_deleting_an_ip_resource_removes_its_address_pairs_even_if_its_port_was_
         cloud.owner.call(neutron_api.delete_port(made))
 
 
-def test_read_only_user_gets_the_denying_policy_name_and_another_projects_user_writes_nothing(cloud: OpenStackLab) -> None:
+def test_users_without_write_permission_cannot_change_neutron_ports(cloud: OpenStackLab) -> None:
     refused = go(Session("lab-reader"), cloud.desired(HA))
     assert [trouble.report.code for trouble in refused.troubles] == ["openstack.forbidden"]
     assert "create_port:fixed_ips:ip_address" in refused.troubles[0].report.why
@@ -183,7 +183,7 @@ def test_exclusive_mode_moves_the_fixed_ip_so_that_only_one_port_owns_it(cloud: 
     assert cloud.vip() is not None
 
 
-def test_exclusive_mode_removes_a_deleted_resources_address_after_a_coordinator_change(cloud: OpenStackLab) -> None:
+def test_new_coordinator_removes_the_fixed_ip_of_a_deleted_resource_in_exclusive_mode(cloud: OpenStackLab) -> None:
     memory = CloudCache()
     for _ in range(3):
         go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip", holder="node-b"), mode=AddressAllowMode.EXCLUSIVE), memory)

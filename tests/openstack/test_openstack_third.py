@@ -103,7 +103,7 @@ def network(own_network: OpenStackLab) -> str:
     return next(iter(own_network.ports().values())).network
 
 
-def test_each_of_thirty_lock_races_has_exactly_one_winner(own_network: OpenStackLab, network: str) -> None:
+def test_exactly_one_node_wins_each_race_for_the_neutron_lock_port(own_network: OpenStackLab, network: str) -> None:
     cloud = own_network
     drop_locks(cloud, network)
     lock = LockSettings("lab-owner", network, LOCK_IP, HOLD_MS)

@@ -85,7 +85,7 @@ def plug_into_ovn(lab: Lab, ports: dict[str, Port], ends: contextlib.ExitStack) 
         hypervisor.start(Path(os.environ["OPENSTACK_OVN"]), f"192.0.2.{number}", ports[guest.name].id)
 
 
-def test_failover_ip_is_reachable_after_setting_openstack_cloud_and_after_a_failover(rig: Rig) -> None:
+def test_openstack_cloud_property_makes_the_failover_ip_reachable_on_either_node(rig: Rig) -> None:
     one, two = rig.lab.hosts.values()
     rig.stack.boot()
     rig.stack.configure()
@@ -139,7 +139,7 @@ def test_holder_on_an_isolated_hypervisor_releases_the_address_when_pings_go_una
 
 
 @NEEDS_OVN
-def test_survivor_keeps_the_address_if_its_clients_do_not_answer_pings(rig: Rig) -> None:
+def test_last_running_node_keeps_the_address_even_if_its_clients_ignore_pings(rig: Rig) -> None:
     holder, standby = pair_with_a_witness(rig)
     start_s = time.monotonic()
     rig.lab.client.run(["sh", "-c", "echo 1 > /proc/sys/net/ipv4/icmp_echo_ignore_all"])

@@ -76,7 +76,7 @@ def test_each_simulated_cloud_api_fault_gives_the_expected_http_status_and_write
     assert asker.neutron.allows(ONE, ADDRESS) == is_written
 
 
-def test_simulated_conflict_fault_rejects_some_cloud_writes_but_no_reads() -> None:
+def test_simulated_api_conflicts_fail_some_cloud_writes_but_no_reads() -> None:
     asker = Asker()
     asker.neutron.api_fault = ApiFault.CONFLICTS
     assert {asker.asks(asker.writes(ADDRESS))[0] for _ in range(20)} == {200, 409, 412}

@@ -63,7 +63,7 @@ def test_simulated_cluster_keeps_its_invariants_under_random_faults(seed: int) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", repeats((180, 179, 81, 332, 249, 457), quick=2))
-def test_changes_made_on_this_release_survive_in_a_mixed_version_cluster(seed: int) -> None:
+def test_config_changes_made_on_an_upgraded_node_survive_in_a_mixed_version_cluster(seed: int) -> None:
     """179: restarted before it met the others. 180: the other one was upgraded meanwhile. 332: typed as the cable broke."""
     outcome = ClusterRun(choose_plan(seed)).play()
     assert outcome.plan.settings.mixed
@@ -207,7 +207,7 @@ def test_fault_plan_round_trips_through_its_text_format() -> None:
         assert read(plan.text()) == plan
 
 
-def test_majority_partition_that_a_fault_plan_expects_to_recover_is_the_only_one_of_its_size() -> None:
+def test_generated_fault_plan_leaves_at_most_one_largest_majority_partition() -> None:
     """In 20135 two nodes that were cut off from the rest heard the same third one: three heard each other on both sides."""
     for plan in map(choose_plan, (20135, *range(300))):
         away = {int(verb.split()[1]) for verb in plan.broken if not verb.startswith("cut")}
@@ -279,7 +279,7 @@ def test_timeline_page_shows_nodes_faults_and_the_address_holder() -> None:
     assert 'fill="#2e8b57"' in page, "somebody has the address"
 
 
-def test_checker_detects_a_timer_in_the_past_and_two_configurations_in_one_epoch() -> None:
+def test_invariant_checker_rejects_past_timer_deadlines_and_reused_cib_epochs() -> None:
     world = ClusterRun(choose_plan(2)).world
     host = world.machines[NodeId(1)]
     world.invariants.armed(host, SetTimer(7, "node"), 7)

@@ -23,7 +23,7 @@ def test_service_never_runs_twice_for_any_timing_of_a_recurring_fault_on_three_n
     assert min(counts) > 3, "each fault must show timeouts to branch at"
 
 
-def test_resumed_exhaustive_search_skips_only_branches_that_passed_with_the_same_scope(tmp_path) -> None:
+def test_resumed_search_skips_only_branches_that_already_passed_with_the_same_settings(tmp_path) -> None:
     path = tmp_path / "tally"
     held, failed = (((READY_MS, move),) for move in faults_of(1, 3)[:2])
     tally = Tally(path, 3, SHORT)
