@@ -8,6 +8,7 @@ import pytest
 
 from standfast.base.report import Refused, error
 from standfast.host import sbd_command
+from standfast.host.sbd_host import CLUSTERLABS_WATCHER, STANDFAST_WATCHER
 from standfast.shell.hosts import all_nodes, cluster_members, node_services, sbd_setup
 from standfast.shell.levels import cluster as level_cluster
 from standfast.shell.levels import corosync as level_corosync
@@ -55,12 +56,14 @@ class Hosts:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.members, self.expected_votes = 2, 2
         self.device: Json | None = None
+        self.watcher = STANDFAST_WATCHER
         self.settings = folder / "sbd"
         self.settings.write_text("SBD_DEVICE=/dev/lost\n")
         self.stopped: list[object] = []
         monkeypatch.setattr("standfast.host.sbd_host.SBD_SETTINGS_FILES", (str(self.settings),))
         monkeypatch.setattr(sbd_command, "read_header", self.read_header)
         monkeypatch.setattr(sbd_setup, "is_watcher_running", lambda: True)
+        monkeypatch.setattr(sbd_setup, "running_watcher_name", lambda _pid_file: self.watcher)
         monkeypatch.setattr(sbd_setup, "engine_status", self.status)
         monkeypatch.setattr(node_services, "has_systemd", lambda: True)
         monkeypatch.setattr(level_cluster, "control_systemd_unit", lambda *call: self.stopped.append(call))
@@ -119,3 +122,37 @@ def test_cluster_stop_does_not_warn_if_enough_disks_or_a_majority_remain(
     hosts.members, hosts.expected_votes, hosts.device = members, expected_votes, {"vote": vote} if vote else None
     assert ("will be reset" in Shell().run("cluster", "stop")[2]) is is_reset
     assert "will be reset" not in Shell().run("cluster", "stop", "--all")[2]
+
+
+@pytest.mark.parametrize(
+    ("members", "vote", "words", "reset"),
+    [(3, "", "stop", ""), (2, "", "stop", "n2"), (3, "", "stop n1 n3", "n2"), (2, "ACK", "stop", ""), (1, "", "stop", "")],
+)
+def test_cluster_stop_with_diskless_sbd_warns_only_if_the_other_hosts_lose_their_majority(
+    hosts: Hosts, members: int, vote: str, words: str, reset: str
+) -> None:
+    hosts.settings.write_text("")
+    hosts.members, hosts.expected_votes, hosts.device = members, 3, {"vote": vote} if vote else None
+    good, _, err = Shell(answers=("n",)).run("cluster", *words.split())
+    assert (good, bool(hosts.stopped)) == (not reset, not reset)
+    if reset:
+        assert f"WARNING: {reset} will be reset: SBD has no disk" in err
+        assert "crm cluster stop --all" in err
+
+
+@pytest.mark.parametrize(
+    ("settings", "watcher", "engine"),
+    [
+        ("SBD_PACEMAKER=no\n", STANDFAST_WATCHER, "embedded"),
+        ("", CLUSTERLABS_WATCHER, "embedded"),
+        ("", STANDFAST_WATCHER, "corosync"),
+    ],
+)
+def test_cluster_stop_does_not_warn_if_diskless_sbd_ignores_the_majority(
+    hosts: Hosts, conf: Path, settings: str, watcher: str, engine: str
+) -> None:
+    hosts.settings.write_text(settings)
+    hosts.watcher, hosts.expected_votes = watcher, 3
+    conf.write_text(f"{conf.read_text()}standfast {{\nengine: {engine}\n}}\n")
+    good, _, err = Shell(answers=("n",)).run("cluster", "stop")
+    assert (good, "will be reset" in err) == (True, False)

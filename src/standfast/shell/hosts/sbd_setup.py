@@ -42,12 +42,18 @@ from standfast.compat.sbd_times import (
     watchdog_fencing_errors,
     watchdog_timeout_s,
 )
-from standfast.config.service_defaults import SBD_DISKS_MAX, parse_environment_file, set_variable
+from standfast.config.service_defaults import SBD_DISKS_MAX, SbdSettings, parse_environment_file, set_variable
 from standfast.crm_language import configuration_edit
 from standfast.crm_language.configuration import Configuration
 from standfast.host import sbd_command
 from standfast.host.sbd_disk import is_in_use
-from standfast.host.sbd_host import CLUSTERLABS_WATCHER, STANDFAST_WATCHER, is_watcher_running, read_settings
+from standfast.host.sbd_host import (
+    CLUSTERLABS_WATCHER,
+    STANDFAST_WATCHER,
+    is_watcher_running,
+    read_settings,
+    running_watcher_name,
+)
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing.configuration_attributes import (
     INSTANCE_ATTRIBUTES_TAG,
@@ -59,7 +65,7 @@ from standfast.shell.editing.configuration_attributes import (
 )
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.hosts.other_nodes import NodeResult, chosen_nodes, run_command_on_nodes
-from standfast.shell.levels.corosync import has_third_vote
+from standfast.shell.levels.corosync import has_third_vote, read_cluster_config
 from standfast.shell.running_cluster import RunningCluster
 
 SBD_FENCE_DEVICE_ID = "stonith-sbd"
@@ -246,8 +252,8 @@ def delete_sbd_fence_devices(session: CommandContext, edit: EditState) -> None:
 def sbd_self_fencing_warning(leaving_nodes: Sequence[str]) -> Report | None:
     """Return a warning if stopping `leaving_nodes` (by default this node) would make SBD reset the remaining nodes.
 
-    SBD resets a node that can neither read its disks nor see a majority of the votes (sbd/watcher.py). For SBD, one node of
-    two is no majority, even if Corosync's `two_node` option gives it quorum.
+    SBD resets a node that can neither read its disks nor see a majority of the votes (sbd/watcher.py). Without disks, the
+    majority alone decides. For SBD, one node of two is no majority, even if Corosync's `two_node` option gives it quorum.
     """
     status = engine_status()
     if not status or not is_watcher_running():
@@ -259,16 +265,33 @@ def sbd_self_fencing_warning(leaving_nodes: Sequence[str]) -> Report | None:
     votes = sum(peer["votes"] for peer in staying) + is_qdevice_voting(status)
     if len(staying) in (0, len(members)) or 2 * votes > status["quorum"]["expected_votes"]:
         return None
+    names = " and ".join(peer["name"] or f"node {peer['node']}" for peer in staying)
     try:
-        disks = sbd_command.read_disks(read_settings().devices)
+        settings = read_settings()
+        if not settings.devices:
+            return _diskless_reset_warning(names, settings)
+        disks = sbd_command.read_disks(settings.devices)
     except Refused:
-        return None  # If the disks cannot be checked, give no warning, so that the nodes can still be stopped.
+        return None  # If the setup cannot be checked, give no warning, so that the nodes can still be stopped.
     lost = [disk.path for disk in disks if disk.fault]
     if 2 * len(lost) <= len(disks):
         return None
-    names = " and ".join(peer["name"] or f"node {peer['node']}" for peer in staying)
     why = f"SBD cannot read {' and '.join(lost)}, and without its disk a host is reset as soon as it has no majority"
     remedy = "first replace the disk (docs/sbd.md); crm cluster health sbd must report OK"
+    return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
+
+
+def _diskless_reset_warning(names: str, settings: SbdSettings) -> Report | None:
+    """Return a warning that diskless SBD will reset the hosts `names`, which are about to lose their majority.
+
+    Return None if the watcher does not follow the majority. Only Standfast's watcher does, and only with the embedded engine.
+    """
+    if not settings.asks_cluster or running_watcher_name(settings.pid_file) != STANDFAST_WATCHER:
+        return None
+    if read_cluster_config().own.engine != "embedded":
+        return None
+    why = "SBD has no disk, so a host is reset as soon as it has no majority"
+    remedy = "start the offline nodes or stop fewer; to stop the whole cluster: crm cluster stop --all"
     return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
 
 
