@@ -1,4 +1,4 @@
-"""Delays resource starts until OpenStackNodeMachine is ready, and sends the desired address assignments to the openstack package.
+"""Delays resource starts until OpenStack is ready, and sends the desired address assignments to the openstack package.
 
 A delayed start belongs to the running transition and counts as in progress. If the plan changes, the start is withdrawn.
 """
@@ -38,7 +38,7 @@ from standfast.scheduler.plan_result import Action
 
 START_DELAY_US_MAX = 60 * US_PER_S
 SLOW_START_LOG_AFTER_US = 10 * US_PER_S
-"""After a start has waited this long for OpenStackNodeMachine, the reason is logged as an error."""
+"""After a start has waited this long for OpenStack, the reason is logged as an error."""
 SLOW_START_LOG_INTERVAL_US = 600 * US_PER_S
 
 
@@ -50,7 +50,7 @@ class _DelayedStart:
 
 
 class _OpenstackStartBlocker(Enum):
-    """The condition in OpenStackNodeMachine that keeps a failover IP from starting."""
+    """The condition in OpenStack that keeps a failover IP from starting."""
 
     NOT_ON_PORT = auto()
     NOT_BLOCKED = auto()
@@ -59,7 +59,7 @@ class _OpenstackStartBlocker(Enum):
 
 @dataclass(frozen=True, slots=True)
 class _StartDelayReason:
-    """The reason why the start of the failover IP `address` must wait for OpenStackNodeMachine.
+    """The reason why the start of the failover IP `address` must wait for OpenStack.
 
     Depending on `code`, `subject` names the node that is to start the IP, the lost nodes, or whoever else uses the address.
     """
@@ -69,7 +69,7 @@ class _StartDelayReason:
     subject: str
 
     def __str__(self) -> str:
-        """Return the end of the sentence "It waits until OpenStackNodeMachine ..."."""
+        """Return the end of the sentence "It waits until OpenStack ..."."""
         match self.code:
             case _OpenstackStartBlocker.NOT_ON_PORT:
                 return f"shows {self.address} as an address of {self.subject}'s port"
@@ -80,17 +80,22 @@ class _StartDelayReason:
 
 
 class CloudStartGate:
-    """Delays the start of a failover IP until OpenStackNodeMachine is ready for it. The condition depends on the mode:
+    """Delays the start of a failover IP until OpenStack is ready for it. The condition depends on the mode:
 
         mode fenced      the address is blocked at the ports of all lost nodes
         mode exclusive   the address is a fixed IP of the starting node's port
         any mode         nothing else in the cloud uses the address
 
-    There is no bypass. While the OpenStackNodeMachine API is unreachable the address stays down, which is the purpose of
+    There is no bypass. While the OpenStack API is unreachable the address stays down, which is the purpose of
     these modes. After START_DELAY_US_MAX the start is withdrawn with an error, and a new plan is requested once the cloud
     confirms. A node does not count as lost if a device fenced it, if it left cleanly, or after `crm node clearstate`.
 
-    Invariant (`check`): each delayed start is stored under its action id, so the size of a transition limits their number.
+    Limits: a start stays queued only while its action is in progress, so the queue holds at most the failover IP starts of
+    one transition. A waiting time outlives its transition, but is kept for only one node per address. The waiting time of an
+    address that is no longer configured is dropped when the next transition has to wait.
+
+    Invariants (`check`): each delayed start is stored under its action id. Each address has at most one waiting time, and
+    the time of a log message is kept only with a waiting time.
     """
 
     def __init__(self, coordinator: Coordinator, out: OutgoingMessages) -> None:
@@ -106,7 +111,7 @@ class CloudStartGate:
         self._needs_replan = False
 
     def on_cloud_report(self, event: BlockedPorts | AddressOwners | AddressesInUseElsewhere) -> None:
-        """Store OpenStackNodeMachine's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
+        """Store OpenStack's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
         if isinstance(event, AddressesInUseElsewhere):
             self._used_elsewhere = dict(event.addresses)
             return
@@ -118,14 +123,14 @@ class CloudStartGate:
 
     @property
     def starts_awaiting_openstack(self) -> tuple[tuple[str, str], ...]:
-        """Return (failover IP, node) for each start that is delayed until OpenStackNodeMachine lets that node use the address.
+        """Return (failover IP, node) for each start that is delayed until OpenStack lets that node use the address.
 
         A start whose action timed out or was aborted meanwhile is still included.
         """
         return tuple(sorted(self._since_us))
 
     def delay_start_if_needed(self, root: Element, start: ExecuteAction) -> bool:
-        """Hold back the start of a failover IP if OpenStackNodeMachine is not ready for it, and return True in that case.
+        """Hold back the start of a failover IP if OpenStack is not ready for it, and return True in that case.
 
         The start stays queued until `release_due_starts` releases or withdraws it.
         """
@@ -141,7 +146,7 @@ class CloudStartGate:
         if wanted:
             self._record_waiting_address(root, action, waits_for)
         else:
-            # OpenStackNodeMachine cannot confirm an invalid address. The start still waits, because an agent might accept
+            # OpenStack cannot confirm an invalid address. The start still waits, because an agent might accept
             # the value.
             what = f"{action.resource} is not started: its parameter ip is not an IP address"
             remedy = f"crm resource param {quoted(action.resource)} set ip ADDRESS"
@@ -155,16 +160,29 @@ class CloudStartGate:
     def _record_waiting_address(self, root: Element, action: Action, waits_for: _StartDelayReason) -> None:
         """Record since when the action's node has waited for the address, and log the beginning of the wait."""
         wanted = waits_for.address
+        if not self._held:  # Read the configuration only for the first of a transition's starts.
+            self._forget_deleted_addresses(root, keep=wanted)
         for other_address, other_node in list(self._since_us):
             if other_address == wanted and other_node != action.node:
-                del self._since_us[other_address, other_node]
+                self._forget_waiting_time(other_address, other_node)
         if (wanted, action.node) not in self._since_us:
             self._since_us[wanted, action.node] = self._out.now.us
             what = f"{action.resource} waits until OpenStack {waits_for}"
             self._out.log(notice("openstack.held", what, f"openstack-mode is {cib_queries.openstack_mode(root)}"))
 
+    def _forget_deleted_addresses(self, root: Element, keep: str) -> None:
+        """Forget the waiting times of the addresses that no resource has any more, except that of the address `keep`."""
+        configured = {each.address for each in wanted_addresses.configured_addresses(root, [])}
+        for address, node in list(self._since_us):
+            if address != keep and address not in configured:
+                self._forget_waiting_time(address, node)
+
+    def _forget_waiting_time(self, address: str, node: str) -> None:
+        del self._since_us[address, node]
+        self._logged_at_us.pop((address, node), None)
+
     def release_due_starts(self, root: Element) -> tuple[Feedback, ...]:
-        """Release the starts that OpenStackNodeMachine is ready for, and withdraw those that timed out or whose
+        """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose
         transition was aborted."""
         if not (self._held or self._since_us or self._blocked_addresses or self._owned or self._used_elsewhere):
             return ()
@@ -192,9 +210,11 @@ class CloudStartGate:
 
     def check(self) -> None:
         assert all(key == held.start.action.id for key, held in self._held.items())
+        assert len({address for address, _ in self._since_us}) == len(self._since_us)
+        assert self._logged_at_us.keys() <= self._since_us.keys()
 
     def _reason_start_must_wait(self, root: Element, wanted: str, node: str) -> _StartDelayReason | None:
-        """Return why the address cannot start on the node yet, or None if OpenStackNodeMachine is ready."""
+        """Return why the address cannot start on the node yet, or None if OpenStack is ready."""
         mode = cib_queries.openstack_mode(root)
         if mode == "exclusive" and (wanted, node) not in self._owned:
             return _StartDelayReason(_OpenstackStartBlocker.NOT_ON_PORT, wanted, node)
@@ -208,10 +228,10 @@ class CloudStartGate:
         return None
 
     def _drop_outdated_state(self, root: Element) -> None:
-        """Forget the stored OpenStackNodeMachine reports and waiting times that no longer apply.
+        """Forget the stored OpenStack reports and waiting times that no longer apply.
 
         A blocked port no longer matters once its node has returned. Which port owns an address matters only if openstack-mode
-        is exclusive. A start's waiting time is forgotten once OpenStackNodeMachine is ready for that start.
+        is exclusive. A start's waiting time is forgotten once OpenStack is ready for that start.
         """
         mode = cib_queries.openstack_mode(root)
         gone = lost_node_names(root) if mode == "fenced" else frozenset()
@@ -219,8 +239,7 @@ class CloudStartGate:
         if mode != "exclusive":
             self._owned = frozenset()
         for wanted, node in [pair for pair in self._since_us if not self._reason_start_must_wait(root, *pair)]:
-            del self._since_us[wanted, node]
-            self._logged_at_us.pop((wanted, node), None)
+            self._forget_waiting_time(wanted, node)
 
     def _log_slow_start(self, root: Element, delayed_start: _DelayedStart) -> None:
         key = (delayed_start.address, delayed_start.start.action.node)
@@ -269,13 +288,13 @@ Starting = tuple[tuple[str, str], ...]
 
 CLUSTER_ID_CHARS = 8
 CLUSTER_ID_RETRY_US = 5 * US_PER_S
-"""How long to wait before writing the cluster's OpenStackNodeMachine id to the CIB again, in case a membership change lost
+"""How long to wait before writing the cluster's OpenStack id to the CIB again, in case a membership change lost
 the first write.
 """
 
 
 class DesiredCloudStateTracker:
-    """Tells the code that updates OpenStackNodeMachine which node should have which failover IP, whenever that changes.
+    """Tells the code that updates OpenStack which node should have which failover IP, whenever that changes.
 
     If the cluster property `openstack-cloud` is not set, this class costs only one property lookup per configuration change.
     """
@@ -292,11 +311,11 @@ class DesiredCloudStateTracker:
     def refresh(
         self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
     ) -> tuple[CloudConfigured, ...]:
-        """Return a `CloudConfigured` event if what the cluster needs from OpenStackNodeMachine has changed since the last call.
+        """Return a `CloudConfigured` event if what the cluster needs from OpenStack has changed since the last call.
 
-        If the CIB has no id for this cluster in OpenStackNodeMachine yet, the callback `propose` is used to write one.
+        If the CIB has no id for this cluster in OpenStack yet, the callback `propose` is used to write one.
         `starting` lists
-        (failover IP, node) for each start that waits for OpenStackNodeMachine.
+        (failover IP, node) for each start that waits for OpenStack.
         """
         if (
             self._config_without_cloud is not None

@@ -121,3 +121,18 @@ def test_every_start_that_waits_for_openstack_is_logged_and_withdrawn_after_the_
     feedback = gate.release_due_starts(root)
 
     assert [type(each) for each in feedback] == [DelayedStartCancelled] * count
+
+
+def test_starts_of_ended_transitions_and_deleted_addresses_do_not_accumulate() -> None:
+    out = output()
+    gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: False), out)
+    kept = """<resources><primitive id="kept" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="a">
+    <nvpair id="ip" name="ip" value="192.0.2.0"/></instance_attributes></primitive></resources>"""
+    root = etree.fromstring(CIB.format("member").replace("<resources/>", kept))
+    for number in range(50):
+        action = start(number, "n1", FAILOVER_IP, f"192.0.2.{number}").action
+        assert gate.delay_start_if_needed(root, SimpleNamespace(key=number, action=action))
+        assert gate.release_due_starts(root) == ()
+        gate.check()
+
+    assert gate.starts_awaiting_openstack == (("192.0.2.0", "n1"), ("192.0.2.49", "n1"))
