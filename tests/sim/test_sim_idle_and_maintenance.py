@@ -111,3 +111,22 @@ def test_simulator_reports_an_invariant_violation_if_a_node_ignores_a_shutdown_c
     monkeypatch.setattr(LocalNode, "_leave_cluster", lambda _self: None)
     with pytest.raises(InvariantViolated, match=r"S21: .*shutdown"):
         played("cluster nodes=3", "at 4s stop 2", "safety 9s")
+
+
+def test_monitor_failure_that_pacemaker_recorded_is_dropped_when_the_node_joins() -> None:
+    player = with_ignored_monitor_failure(failures=1)
+    player.commands.do("maintenance 1 cluster true")
+    assert not is_monitored(player)
+    entry = "//node_state[@id='1']//lrm_rsc_op[@id='svc_last_failure_0']"
+    operation = {"kind": "modify", "xpath": entry, "xml": '<lrm_rsc_op crm-debug-origin="do_update_resource"/>'}
+    player.world.people.apply(ONE, [operation], lambda _answer: None)
+    player.world.run(US_PER_S)
+    foreign = "//lrm_rsc_op[@crm-debug-origin='do_update_resource']"
+    assert player.world.machines[ONE].node.controller.cib.root.xpath(foreign)
+
+    player.commands.do("kill-manager 1")
+    player.world.run(5 * US_PER_S)
+    player.commands.do("maintenance 1 cluster false")
+
+    assert is_monitored(player)
+    assert not player.world.machines[ONE].node.controller.cib.root.xpath(foreign)

@@ -195,3 +195,14 @@ def test_just_started_node_with_most_votes_is_quorate_but_claims_no_earlier_quor
     assert quorum.current_quorum.quorate
 
     assert quorum.on_view_promised(1, (NodeId(1),)) == Handover(0, 0)
+
+
+def test_raising_votes_while_the_last_man_standing_window_ends_leaves_one_quorate_partition() -> None:
+    cluster = cluster_of(9, LAST_MAN)
+    cluster.move((6, 7, 8, 9), 1)
+    # The window ends on nodes 1 to 3 before the command arrives, and on nodes 4 and 5 afterwards.
+    for node in (1, 2, 3):
+        cluster.nodes[NodeId(node)].on_timer(cluster.now_us + WINDOW_MS * 1000)
+    cluster.adjust(0, "votes", 1, 2)
+    cluster.move((4, 5), 1)
+    assert cluster.shown() == "1+ 2+ 3+ | 4- 5- 6- 7- 8- 9-"

@@ -408,6 +408,8 @@ class VoteQuorum:
                 self._local_node.expected_votes = max(self._local_node.expected_votes, self._highest_expected)
             self._recalculate(may_decrease=True)
         elif verb == "votes":
+            # As in Corosync, last_man_standing stays on until the next view, even if the node gets several votes.
+            # The window may already have ended on another member, and the quorum history must allow for its lower quorum.
             self._nodes[node].votes = value
             self._recalculate(may_decrease=True)
         else:

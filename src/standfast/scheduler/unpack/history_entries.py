@@ -151,7 +151,8 @@ class ResourceHistory:
         """Return True if `entry` is the last failure of a recurring operation that has been cancelled since.
 
         Standfast keeps a separate entry for each recurring operation from its request until its cancellation. Not every
-        Pacemaker release does, so a failure that another program recorded counts as an operation that still recurs.
+        Pacemaker release does, so a failure that another program recorded counts as an operation that still recurs. That
+        matches Pacemaker's scheduler, and concerns only CIB files: a node replaces its whole history when it joins a cluster.
         """
         if entry.origin != CRM_DEBUG_ORIGIN or not entry.interval_ms or not entry.id.endswith("_last_failure_0"):
             return False
