@@ -21,8 +21,7 @@ pytestmark = [
 LOST_SYN_S = 1.0
 """A client whose first packet meets no host, while the address moves, sends the next one so much later."""
 BEHIND_S = 0.9 + LOST_SYN_S
-"""How long after Patroni's choice writes come back: its leader is asked every 0.5 s, and the address moves, on a
-busy host."""
+"""How long after Patroni's choice writes come back: its leader is asked every 0.5 s, and the address moves, on a busy host."""
 HICCUP_S, OUTAGE_S = 8, 30
 """How long etcd is away. Patroni bears 10 s (retry_timeout)."""
 

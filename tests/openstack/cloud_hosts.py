@@ -1,4 +1,4 @@
-"""Makes a host of the lab look like an OpenStackNodeMachine server."""
+"""Makes a host of the lab look like an OpenStack server."""
 
 from __future__ import annotations
 

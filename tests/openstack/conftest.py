@@ -1,6 +1,6 @@
 """Fixtures for the real Keystone, Neutron and Nova that `./run test --openstack` starts.
 
-Without these services the tests are skipped. Each pytest-xdist worker uses its own OpenStackNodeMachine project.
+Without these services the tests are skipped. Each pytest-xdist worker uses its own OpenStack project.
 """
 
 from __future__ import annotations

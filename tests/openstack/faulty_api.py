@@ -1,5 +1,4 @@
-"""A proxy that injects faults in front of one OpenStackNodeMachine service. It records every request, even if it
-does not answer."""
+"""A proxy that injects faults in front of one OpenStack service. It records every request, even if it does not answer."""
 
 from __future__ import annotations
 

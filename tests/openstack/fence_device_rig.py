@@ -1,4 +1,4 @@
-"""Calls of fence_openstack against the servers of the OpenStackNodeMachine lab."""
+"""Calls of fence_openstack against the servers of the OpenStack lab."""
 
 from __future__ import annotations
 

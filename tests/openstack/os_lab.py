@@ -1,4 +1,4 @@
-"""Access to the OpenStackNodeMachine services for tests: recorded API calls from this process, and the `openstack` CLI."""
+"""Access to the OpenStack services for tests: recorded API calls from this process, and the `openstack` CLI."""
 
 from __future__ import annotations
 

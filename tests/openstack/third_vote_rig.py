@@ -1,4 +1,4 @@
-"""The configuration of the third vote on OpenStackNodeMachine, and the cleanup of its locks."""
+"""The configuration of the third vote on OpenStack, and the cleanup of its locks."""
 
 from __future__ import annotations
 

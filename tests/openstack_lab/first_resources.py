@@ -1,5 +1,4 @@
-"""Creates the initial resources of the OpenStackNodeMachine lab: users, the service catalogue, networks, and two
-servers in each project."""
+"""Creates the initial resources of the OpenStack lab: users, the service catalogue, networks, and two servers in each project."""
 
 from __future__ import annotations
 

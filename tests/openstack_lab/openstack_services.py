@@ -1,4 +1,4 @@
-"""Runs the upstream WSGI applications of the OpenStackNodeMachine services in threaded HTTP servers on loopback.
+"""Runs the upstream WSGI applications of the OpenStack services in threaded HTTP servers on loopback.
 
     python openstack_services.py keystone|neutron PORT
     python openstack_services.py nova PORT PLACEMENT-PORT IMAGE-PORT

@@ -1,5 +1,4 @@
-"""Starts and kills the OpenStackNodeMachine services. Each run gets a new configuration and a copy of the first
-run's databases."""
+"""Starts and kills the OpenStack services. Each run gets a new configuration and a copy of the first run's databases."""
 
 from __future__ import annotations
 

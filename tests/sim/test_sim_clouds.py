@@ -1,4 +1,4 @@
-"""Tests the simulated OpenStackNodeMachine API: its injected faults, and the invariants that are checked against it."""
+"""Tests the simulated OpenStack API: its injected faults, and the invariants that are checked against it."""
 
 from __future__ import annotations
 

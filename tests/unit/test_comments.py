@@ -19,7 +19,7 @@ OTHERS = {
     "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "api/etcdserverpb", "neutron/api/api_common.py",
     "nova/virt/netutils.py", "room/file.py", *dir(builtins),
 }  # fmt: skip
-"""Python's, systemd's, the browsers', etcd's, OpenStackNodeMachine's."""
+"""Python's, systemd's, the browsers', etcd's, OpenStack's."""
 
 COMMENT = re.compile(r"(?:^|(?<=\s))#\s.*$", re.MULTILINE)
 FILE = re.compile(r"(?<![\w/.$-])(?:[\w-]+/)*[\w-]+\.(?:py|md)\b")

@@ -1,4 +1,4 @@
-"""A blocking client for the child process that sends Standfast's OpenStackNodeMachine API requests (the cloud worker).
+"""A blocking client for the child process that sends Standfast's OpenStack API requests (the cloud worker).
 
 Requests are sent in batches. The child process lives for the duration of one command.
 """
@@ -25,17 +25,17 @@ from standfast.openstack.openstack_effects import (
 )
 
 WORKER_STARTUP_MARGIN_S = 5.0
-"""Extra time on top of each call's timeout, because the worker must first import the OpenStackNodeMachine libraries."""
+"""Extra time on top of each call's timeout, because the worker must first import the OpenStack libraries."""
 
 
 class CloudWorker:
-    """The child process that sends Standfast's OpenStackNodeMachine API requests.
+    """The child process that sends Standfast's OpenStack API requests.
 
     This class is not thread-safe. Every batch of requests has a deadline.
     """
 
     def __init__(self, cloud: str) -> None:
-        """Start the child process at once, so that it is ready when the first OpenStackNodeMachine API request is made."""
+        """Start the child process at once, so that it is ready when the first OpenStack API request is made."""
         self.calls = 0
         self._cloud = cloud
         self._buffer = b""
@@ -44,7 +44,7 @@ class CloudWorker:
         )
 
     def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
-        """Send a batch of OpenStackNodeMachine API requests concurrently, and return the replies in the same order.
+        """Send a batch of OpenStack API requests concurrently, and return the replies in the same order.
 
         An unanswered request gets a timeout reply.
         """

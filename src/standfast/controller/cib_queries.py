@@ -117,7 +117,7 @@ def may_start_resources_without_quorum(root: Element) -> bool:
 
 
 def openstack_mode(root: Element) -> str:
-    """Return the OpenStackNodeMachine mode ("pairs", "exclusive" or "fenced"), or "" if no cloud is configured."""
+    """Return the OpenStack mode ("pairs", "exclusive" or "fenced"), or "" if no cloud is configured."""
     if not cluster_option(root, wanted_addresses.CLOUD, "").strip():
         return ""
     return wanted_addresses.configured_openstack_mode(root, []).value

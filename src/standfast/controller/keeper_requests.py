@@ -73,7 +73,7 @@ class KeeperRequests:
             case AddressMoved(_, node):
                 if node != self._controller.identity.name:
                     return
-                # OpenStackNodeMachine has just allowed the address on this node, and dropped earlier gratuitous ARPs. So
+                # OpenStack has just allowed the address on this node, and dropped earlier gratuitous ARPs. So
                 # send them again.
                 request = AnnounceAgain()
         yield ToKeeper(request)

@@ -62,7 +62,7 @@ class PreparedTakeover:
         is kept, or the peer and quorum are both lost. Only the first is remembered. It is right with two_node, and with
         no-quorum-policy=ignore. With other settings, no takeover is prepared.
 
-        On OpenStackNodeMachine nothing is remembered, because the start of a failover IP may have to wait for the cloud.
+        On OpenStack nothing is remembered, because the start of a failover IP may have to wait for the cloud.
         """
         view = self._managers.view
         cib = self._replica.cib

@@ -405,7 +405,7 @@ class _FaultSimulator:
         self, scheduler_input: SchedulerInput, fencings: Sequence[Mapping[str, Any]], evidence: TakeoverEvidence | None
     ) -> None:
         self._evidence = evidence
-        # On OpenStackNodeMachine no outage duration is estimated, because the time to move a failover IP there is unknown.
+        # On OpenStack no outage duration is estimated, because the time to move a failover IP there is unknown.
         self._is_in_cloud = scheduler_input.root.find("configuration/crm_config//nvpair[@name='openstack-cloud']") is not None
         self._question = replace(scheduler_input, root=simulate_until_settled(scheduler_input, scheduler_input.root)[1])
         self.cluster = self._question.unpack()

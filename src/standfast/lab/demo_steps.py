@@ -1,6 +1,6 @@
 """The steps of `standfast demo`, which sets up a cluster as an administrator would, and then injects one fault after another.
 
-The OpenStackNodeMachine demo starts with a failover IP that Neutron blocks, until `crm openstack allow` is run.
+The OpenStack demo starts with a failover IP that Neutron blocks, until `crm openstack allow` is run.
 """
 
 from __future__ import annotations
@@ -260,7 +260,7 @@ class Demonstration:
 DEAD_S = 3.0
 """How long the demo waits while Neutron blocks the failover IP, to show that the client gets no replies."""
 AFTER_S = 5.0
-"""How long the demo watches for OpenStackNodeMachine API calls after a failover.
+"""How long the demo watches for OpenStack API calls after a failover.
 
 A new coordinator node first checks the Neutron ports after three seconds, and this time is long enough to include that check.
 """
@@ -269,8 +269,7 @@ FOREIGN = "10.9.0.0/16"
 
 
 class OpenStackDemonstration(Demonstration):
-    """One run of the OpenStackNodeMachine demo, on a test cluster whose hosts are registered as servers in an
-    OpenStackNodeMachine project."""
+    """One run of the OpenStack demo, on a test cluster whose hosts are registered as servers in an OpenStack project."""
 
     name = "openstack"
 

@@ -1,4 +1,4 @@
-"""Registers the lab's hosts as servers of an OpenStackNodeMachine project, with real records in Nova and Neutron, and
+"""Registers the lab's hosts as servers of an OpenStack project, with real records in Nova and Neutron, and
 removes them afterwards.
 
 Run as `python -m standfast.lab.openstack_servers CLOUD SWITCH-PID INTERFACE=PORT-ID ...`, it enforces port security on the
@@ -34,7 +34,7 @@ RULES_S = 20.0
 
 
 class Project:
-    """The OpenStackNodeMachine servers and ports that represent the lab's hosts.
+    """The OpenStack servers and ports that represent the lab's hosts.
 
     Use `with Project(lab) as project:`. Leaving the block deletes the servers and ports, and stops the helper processes.
     """
@@ -97,8 +97,7 @@ class Project:
             self.relay.open(host)
 
     def plug(self) -> None:
-        """Set the hosts up for OpenStackNodeMachine with `enrol`, and start enforcing Neutron's port security on the
-        lab's switch."""
+        """Set the hosts up for OpenStack with `enrol`, and start enforcing Neutron's port security on the lab's switch."""
         self.enrol()
         pairs = [f"{self._switch_interface_name(host)}={self._ids[host.name]}" for host in self._lab.hosts.values()]
         argv = [sys.executable, "-m", "standfast.lab.openstack_servers", CLOUD, str(self._lab.switch.pid), *pairs]

@@ -1,4 +1,4 @@
-"""Configures OpenStackNodeMachine so that failover IPs work: allowed address pairs, and a port that reserves each address.
+"""Configures OpenStack so that failover IPs work: allowed address pairs, and a port that reserves each address.
 
     wanted_addresses.py     reads the desired state from the CIB
     neutron_api.py          builds API requests, and parses and classifies the responses

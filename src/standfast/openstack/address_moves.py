@@ -1,4 +1,4 @@
-"""Moves OpenStackNodeMachine floating IPs when a failover IP moves, and blocks failover IPs on the Neutron ports of a lost node.
+"""Moves OpenStack floating IPs when a failover IP moves, and blocks failover IPs on the Neutron ports of a lost node.
 
 Floating IPs. Neutron refuses to remove a fixed address to which a floating IP points (400,
 l3_db.prevent_internal_ip_change_for_fip), and deleting a port detaches its floating IP. So the floating IP is detached before

@@ -213,7 +213,7 @@ def port_not_blocked_error(node: str, port: Port, detail: str) -> Report:
 
 
 def external_removal_warning(node: str, port: Port, removed_ips: tuple[str, ...], count: int) -> Report:
-    """Return the warning that another OpenStackNodeMachine client removed failover IPs from a node's port.
+    """Return the warning that another OpenStack client removed failover IPs from a node's port.
 
     The warning cannot name that client, because Neutron records only the time of a change.
     """
@@ -251,7 +251,7 @@ HTTP_FAULT_REMEDIES = (
     (HttpFault.TLS, "mismatch", _HOST_NAME_REMEDY),
     (HttpFault.TLS, "", "name the certificate of the authority that signed it in clouds.yaml, on each node: cacert: FILE"),
 )
-"""The remedies for failed OpenStackNodeMachine API calls, as rows of (fault, text in the error message, remedy).
+"""The remedies for failed OpenStack API calls, as rows of (fault, text in the error message, remedy).
 
 The first matching row is used. The texts for TLS errors are OpenSSL's.
 """
@@ -259,14 +259,14 @@ FALLBACK_REMEDIES = {
     Service.NETWORK: "openstack port list, with the same credentials, on this node",
     Service.COMPUTE: "openstack server list, with the same credentials, on this node",
 }
-"""The command to suggest for each OpenStackNodeMachine service if a failed call matches no row of HTTP_FAULT_REMEDIES.
+"""The command to suggest for each OpenStack service if a failed call matches no row of HTTP_FAULT_REMEDIES.
 
 Such errors are temporary, or have a cause that only the cloud knows.
 """
 
 
 def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
-    """Return the report that OpenStackNodeMachine gives no usable answer, with a remedy for the specific fault."""
+    """Return the report that OpenStack gives no usable answer, with a remedy for the specific fault."""
     what = "OpenStack gives no usable answer" + (f" since {duration_s} s" if duration_s else "")
     what += ": addresses stay as they are, and are reconciled when it answers again"
     remedy = _remedy_for_http_fault(Service.NETWORK, outcome.fault, outcome.detail)
@@ -284,7 +284,7 @@ def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
 
 
 def failed_read_remedy(service: Service, verdict: ResponseVerdict, reply: Reply) -> str:
-    """Return what to do about one OpenStackNodeMachine API query that failed although the others succeeded."""
+    """Return what to do about one OpenStack API query that failed although the others succeeded."""
     if verdict in (ResponseVerdict.FORBIDDEN, ResponseVerdict.REFUSED):
         return "let the credentials read it; with access rules, the application credential has to list the request"
     return _remedy_for_http_fault(service, reply.fault, reply.detail)

@@ -1,4 +1,4 @@
-"""Fences a server through OpenStackNodeMachine. Each step has a deadline and must be verified, because "accepted" does not
+"""Fences a server through OpenStack. Each step has a deadline and must be verified, because "accepted" does not
 mean "done".
 
     network  disable and mark the server's ports, then read them again: this cuts the guest off within a moment
@@ -41,14 +41,14 @@ _DISABLED_PORT_MARK = re.compile(r" ?\[standfast off\]")
 
 @dataclass(frozen=True, slots=True)
 class SendRequests:
-    """Asks the caller of `fence` to send these HTTP requests to OpenStackNodeMachine concurrently."""
+    """Asks the caller of `fence` to send these HTTP requests to OpenStack concurrently."""
 
     requests: tuple[HttpRequest, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStackNodeMachine again."""
+    """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStack again."""
 
     ms: int
 
@@ -516,7 +516,7 @@ FENCE_AGENT_PARAMETERS = (
 
 @dataclass(frozen=True, slots=True)
 class FenceSettings:
-    """The parsed parameters of the fence agent: the action to perform, and the OpenStackNodeMachine credentials.
+    """The parsed parameters of the fence agent: the action to perform, and the OpenStack credentials.
 
     The credentials come from the clouds.yaml entry `cloud`, from the file `openrc`, or from the keystoneauth parameters in
     `auth`.

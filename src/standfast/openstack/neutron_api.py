@@ -82,7 +82,7 @@ def create_vip_port_request(network: str, ip: str, cluster: str, name: str, desc
 
 
 def _create_port_request(network: str, ip: str, name: str, owner: str, device: str, description: str) -> HttpRequest:
-    """Build a request that creates a disabled port without a server. Octavia, OpenStackNodeMachine's load balancer, reserves
+    """Build a request that creates a disabled port without a server. Octavia, OpenStack's load balancer, reserves
     VIPs that way.
     """
     port: Json = {
@@ -463,7 +463,7 @@ _VERDICT_BY_HTTP_STATUS = {
     429: ResponseVerdict.BUSY,
 }
 API_OUTAGE_VERDICTS = frozenset({ResponseVerdict.REFUSED, ResponseVerdict.BUSY, ResponseVerdict.UNKNOWN})
-"""The kinds of response that mean the OpenStackNodeMachine API is unusable for now. After one of them, all requests back off."""
+"""The kinds of response that mean the OpenStack API is unusable for now. After one of them, all requests back off."""
 
 
 def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:

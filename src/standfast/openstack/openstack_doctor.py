@@ -1,4 +1,4 @@
-"""Diagnoses OpenStackNodeMachine problems from a snapshot of the cloud's state. Each finding has a cause and a command that
+"""Diagnoses OpenStack problems from a snapshot of the cloud's state. Each finding has a cause and a command that
 fixes it.
 
 A finding's `mend` field names the fix that `crm openstack doctor --fix` applies: "allow" (run the reconciler), "rule" (add a
@@ -365,7 +365,7 @@ def _check_server_placement(desired: DesiredState, snapshot: CloudSnapshot) -> I
 
 
 def _unreadable_cloud_data_findings(snapshot: CloudSnapshot) -> Iterator[Finding]:
-    """Yield notices about the cloud data that could not be read from the OpenStackNodeMachine APIs.
+    """Yield notices about the cloud data that could not be read from the OpenStack APIs.
 
     Failures with the same remedy share one notice, so that an unavailable service is reported only once.
     """
@@ -411,7 +411,7 @@ RELEASE_BY_NOVA_MICROVERSION = {
     53: "Pike",
     0: "Ocata or earlier",
 }
-"""Maps the highest Nova API microversion that a cloud offers (the N in 2.N) to its OpenStackNodeMachine release.
+"""Maps the highest Nova API microversion that a cloud offers (the N in 2.N) to its OpenStack release.
 
 Nova is used because Neutron reports no release. The source is Nova's "REST API Version History".
 """

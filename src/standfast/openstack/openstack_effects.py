@@ -1,4 +1,4 @@
-"""The data types that the OpenStackNodeMachine package exchanges with the rest of Standfast.
+"""The data types that the OpenStack package exchanges with the rest of Standfast.
 
 They cover API calls and their results, this host's Neutron ports, and the JSON lines to and from runtime/cloud_worker.py.
 """
@@ -21,7 +21,7 @@ CALL_TIMEOUT_MS = 10_000
 
 
 class Service(StrEnum):
-    """The OpenStackNodeMachine services that Standfast calls, by their names in the service catalogue."""
+    """The OpenStack services that Standfast calls, by their names in the service catalogue."""
 
     NETWORK = "network"
     COMPUTE = "compute"
@@ -29,7 +29,7 @@ class Service(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HttpRequest:
-    """One OpenStackNodeMachine API request.
+    """One OpenStack API request.
 
     `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match: revision_number=N`.
     Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node name, or "" for the local
@@ -85,8 +85,7 @@ Batches = Generator[Batch, tuple[Reply, ...], T]
 
 @dataclass(frozen=True, slots=True)
 class CloudApiReplied:
-    """Event: an OpenStackNodeMachine API call has finished. `owner` and `number` are copied from the `CallCloudApi`
-    that started it."""
+    """Event: an OpenStack API call has finished. `owner` and `number` are copied from the `CallCloudApi` that started it."""
 
     owner: str
     number: int
@@ -176,14 +175,14 @@ class Nic:
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """A host's identity in OpenStackNodeMachine: its server UUID ("" if unknown) and its network cards."""
+    """A host's identity in OpenStack: its server UUID ("" if unknown) and its network cards."""
 
     server: str = ""
     nics: tuple[Nic, ...] = ()
 
 
 def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> Identity:
-    """Work out this host's server UUID and Neutron ports from OpenStackNodeMachine's instance metadata, without an API call.
+    """Work out this host's server UUID and Neutron ports from OpenStack's instance metadata, without an API call.
 
     `cards` lists the (name, MAC) of each network card. `meta_data.json` has the server's `uuid`. `network_data.json` lists
     links with `vif_id` (the port's UUID) and `ethernet_mac_address` (nova/virt/netutils.py).

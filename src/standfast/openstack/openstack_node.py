@@ -1,4 +1,4 @@
-"""Runs one node's OpenStackNodeMachine tasks.
+"""Runs one node's OpenStack tasks.
 
 Every node publishes its cloud identity: its Nova server id and its Neutron ports. The coordinator also runs the reconciler,
 which updates the ports to match the failover IPs.
@@ -32,7 +32,7 @@ IDENTITY_PUBLISH_INTERVAL_US = 10 * US_PER_S
 
 @dataclass(frozen=True, slots=True)
 class CloudConfigured:
-    """Event: the OpenStackNodeMachine settings or failover IPs in the CIB have changed, or this node's role has.
+    """Event: the OpenStack settings or failover IPs in the CIB have changed, or this node's role has.
 
     `desired` is the state that the cloud should have, or None if the cluster property `openstack-cloud` is not set.
     `coordinates` is True if this node, named `local`, is the one that updates the Neutron ports.

@@ -1,4 +1,4 @@
-"""Plans the changes to Neutron ports that let the nodes use their failover IPs in OpenStackNodeMachine. No I/O.
+"""Plans the changes to Neutron ports that let the nodes use their failover IPs in OpenStack. No I/O.
 
 A "pair" is an allowed address pair on a node's port. A "VIP port" is an unbound port that reserves a failover IP. The "holder"
 is the node that runs the failover IP. The "mode" is the value of the cluster property `openstack-mode`.
@@ -99,7 +99,7 @@ def _description_listing_addresses(description: str, addresses: list[str]) -> st
 
 @dataclass(slots=True)
 class ObservedPorts:
-    """The Neutron ports and subnets as they were last read from OpenStackNodeMachine.
+    """The Neutron ports and subnets as they were last read from OpenStack.
 
     - `ports` are the nodes' ports by id, and `of_node` maps each node to its port ids.
     - `vips` maps each configured failover IP to the ports that have it.

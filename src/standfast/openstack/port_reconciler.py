@@ -64,7 +64,7 @@ A port change that failed with such an error is retried only every REFUSED_CHANG
 API_CALL_SPACING_US = US_PER_S
 BACKOFF_INITIAL_US = 2 * US_PER_S
 BACKOFF_MAX_US = 12 * US_PER_S
-"""The longest delay before a failed OpenStackNodeMachine API call is retried.
+"""The longest delay before a failed OpenStack API call is retried.
 
 It equals the normal polling interval. The API's recovery is therefore noticed within a minute, even if one call hangs.
 """
@@ -110,8 +110,7 @@ class Reconciler:
         `seed` randomises the retry delays, so that clusters hit by the same outage do not retry together.
         """
         self.outcome: RoundOutcome | None = None
-        """The result of the last check of the Neutron ports that OpenStackNodeMachine answered, or else of the first
-        failed check."""
+        """The result of the last check of the Neutron ports that OpenStack answered, or else of the first failed check."""
 
         self._desired: DesiredState | None = None
         self._local = ""
@@ -172,7 +171,7 @@ class Reconciler:
         if desired is None or before is None or desired.cloud != before.cloud or desired.cluster != before.cluster:
             lasting = self._outage if desired is not None and before is not None else None
             self._forget_cloud_state()
-            # If the OpenStackNodeMachine API was down before the settings changed, keep the time at which that outage began.
+            # If the OpenStack API was down before the settings changed, keep the time at which that outage began.
             # Backdate the outage's last log message, so that the next failed call is logged at once.
             self._outage = (lasting[0], lasting[0] - OUTAGE_LOG_INTERVAL_US) if lasting else None
 
@@ -227,7 +226,7 @@ class Reconciler:
             self._next_round_us = now_us
 
     def _failover_needs_api_call(self, desired: DesiredState) -> bool:
-        """Return True if moving a failover IP needs an OpenStackNodeMachine API call.
+        """Return True if moving a failover IP needs an OpenStack API call.
 
         That is the case with openstack-mode=exclusive, or with a distributed router (DVR).
         """
@@ -330,7 +329,7 @@ class Reconciler:
             self._waiting.append((self._number, request))
 
     def _report_blocked_ports(self, outcome: RoundOutcome, desired: DesiredState) -> None:
-        """With openstack-mode=fenced, report which ports of lost nodes are blocked, or that OpenStackNodeMachine is unavailable.
+        """With openstack-mode=fenced, report which ports of lost nodes are blocked, or that OpenStack is unavailable.
 
         The report is sent as soon as the result is known, because resource starts wait for it.
         """
@@ -424,7 +423,7 @@ class Reconciler:
         self._outage = (since_us, told_us)
 
     def _report_addresses_used_elsewhere(self, outcome: RoundOutcome) -> None:
-        """Tell the cluster which failover IPs are already used by something else in OpenStackNodeMachine, if that list has
+        """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has
         changed.
 
         An IP is not listed if a cluster node's Neutron port already has it as an allowed address pair.
@@ -469,7 +468,7 @@ def _without_address_holders(desired: DesiredState) -> DesiredState:
 
 
 class CallRateLimiter:
-    """Keeps OpenStackNodeMachine API calls at least API_CALL_SPACING_US apart.
+    """Keeps OpenStack API calls at least API_CALL_SPACING_US apart.
 
     Each call belongs to a group (`lane`), such as the calls for one node. The groups are limited separately.
     """

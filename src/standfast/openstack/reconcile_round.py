@@ -110,7 +110,7 @@ class ReconcileRound:
         if not self.desired.nodes:
             return
         memory, seen = self.memory, self.outcome.seen
-        if self._is_thorough:  # Drop the cached data that other OpenStackNodeMachine users may have changed.
+        if self._is_thorough:  # Drop the cached data that other OpenStack users may have changed.
             memory.server_of_name.clear()
             memory.ports_of_server.clear()
             memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
@@ -242,7 +242,7 @@ class ReconcileRound:
     def _record_ports_with_failover_ips(self, ports: dict[str, Port]) -> None:
         """Record, for each failover IP, which of the Neutron `ports` have that address.
 
-        Also detect the failover IPs that another OpenStackNodeMachine user has removed from a node's port.
+        Also detect the failover IPs that another OpenStack user has removed from a node's port.
         """
         seen, memory = self.outcome.seen, self.memory
         networks = seen.networks
@@ -315,7 +315,7 @@ class ReconcileRound:
     def _run_batches(self, steps: Batches[T]) -> Batches[T]:
         """Run the generator `steps`, sending each batch of HTTP requests that it yields, and return the generator's result.
 
-        Raise _CloudApiOutageError if the OpenStackNodeMachine API is down.
+        Raise _CloudApiOutageError if the OpenStack API is down.
         """
         try:
             batch = next(steps)

@@ -1,4 +1,4 @@
-"""The third vote for two nodes in OpenStackNodeMachine: a node that loses its peer tries to create a Neutron port as a lock.
+"""The third vote for two nodes in OpenStack: a node that loses its peer tries to create a Neutron port as a lock.
 
 The engine reports the loss of the peer, and counts the lock as the quorum device's vote. While both nodes see each other
 nothing depends on Neutron, so an outage cannot stop a healthy pair.
@@ -55,7 +55,7 @@ API_CALL_TIMEOUT_MS_MAX = 3_000
 
 @dataclass(frozen=True, slots=True)
 class LockSettings:
-    """Where in OpenStackNodeMachine the tie-breaker lock (a Neutron port) is created, and how long it lasts without renewal.
+    """Where in OpenStack the tie-breaker lock (a Neutron port) is created, and how long it lasts without renewal.
 
     `cloud` is a name in clouds.yaml, `network` is a network id, and `address` is an unused IP address in that network.
     """

@@ -1,7 +1,7 @@
-"""Reads from the CIB which addresses OpenStackNodeMachine must allow on which nodes' ports, and in which `openstack-mode`.
+"""Reads from the CIB which addresses OpenStack must allow on which nodes' ports, and in which `openstack-mode`.
 
 The addresses are those of all IPaddr2, IPaddr and IPv6addr resources, also inside groups and clones. Stopped resources are
-included, so that starting them later needs no OpenStackNodeMachine API call. The property `openstack-allow` adds further
+included, so that starting them later needs no OpenStack API call. The property `openstack-allow` adds further
 addresses and networks.
 """
 
@@ -38,7 +38,7 @@ class AddressAllowMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class DesiredNode:
-    """A cluster node, with the OpenStackNodeMachine server and network interfaces that it has reported as its own.
+    """A cluster node, with the OpenStack server and network interfaces that it has reported as its own.
 
     `is_fenced` means that the cluster has lost the node, so its Neutron ports must block all addresses.
     """
@@ -69,7 +69,7 @@ class DesiredAddress:
 
 @dataclass(frozen=True, slots=True)
 class DesiredState:
-    """The addresses that OpenStackNodeMachine must allow on the nodes' Neutron ports, and the settings for doing so.
+    """The addresses that OpenStack must allow on the nodes' Neutron ports, and the settings for doing so.
 
     - `cluster` is the label that marks the Neutron ports made by this cluster.
     - `dvr` says whether the cloud has distributed routers: auto, true or false.
@@ -100,11 +100,11 @@ class DesiredState:
 def read_desired_state(
     root: Element, cloud: str = "", *, is_sure: bool = False, starting: tuple[tuple[str, str], ...] = ()
 ) -> DesiredState | None:
-    """Read from a CIB which addresses OpenStackNodeMachine must allow on which nodes.
+    """Read from a CIB which addresses OpenStack must allow on which nodes.
 
     Return None if no cloud is named, either by the argument `cloud` or by the property `openstack-cloud`.
 
-    `starting` lists (address, node) for each failover IP that cannot start until OpenStackNodeMachine allows it. With
+    `starting` lists (address, node) for each failover IP that cannot start until OpenStack allows it. With
     openstack-mode=exclusive, such an address is assigned to the node on which it is starting.
     """
     cloud = cloud or cluster_property(root, CLOUD)

@@ -113,8 +113,7 @@ class NodeSettings:
 
 
 class ManagerEventRouter:
-    """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and
-    OpenStackNodeMachine."""
+    """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and OpenStack."""
 
     def __init__(self, settings: NodeSettings, replica: ReplicatedCib) -> None:
         """Create the manager's parts. `replica` holds the CIB that was recovered from disk."""

@@ -1,4 +1,4 @@
-"""The worker process that calls the OpenStackNodeMachine APIs. It exchanges JSON lines on stdin and stdout.
+"""The worker process that calls the OpenStack APIs. It exchanges JSON lines on stdin and stdout.
 
     > {"id": 1, "cloud": "lab", "service": "network", "method": "GET", "path": "/v2.0/ports", "query": [], "timeout_ms": 10000}
     < {"id": 1, "status": 200, "body": {...}, "fault": null, "detail": "", "retry_after_s": null}
@@ -7,7 +7,7 @@
 
 Calls run in threads, so a hanging call delays no other. The worker exits when stdin closes. It is started, as `python -m
 standfast.runtime.cloud_worker`, only if `openstack-cloud` is set or by `crm openstack`. No other process pays for importing
-the OpenStackNodeMachine libraries. The package openstack/ decides which requests to make.
+the OpenStack libraries. The package openstack/ decides which requests to make.
 
 Credentials come from the usual sources (clouds.yaml, secure.yaml, OS_*) and stay in this process. No reply, error or log line
 contains a header, a value from a file, or the text around a syntax error, because any of these could contain a password.
@@ -53,7 +53,7 @@ ENVIRONMENT_CLOUD_NAME = "envvars"
 """openstacksdk's name for the cloud that the OS_* environment variables describe."""
 
 COMPUTE_MICROVERSION = "2.51"
-"""The Nova API microversion to request (OpenStackNodeMachine Pike).
+"""The Nova API microversion to request (OpenStack Pike).
 
 Fencing reads the events of server actions, and 2.51 is the first version that shows them to non-admin users.
 """
@@ -63,8 +63,7 @@ RESPONSE_BODY_BYTES_MAX = 32 * 1024 * 1024
 
 
 class CloudApiClient:
-    """The API sessions of one OpenStackNodeMachine cloud, shared between threads. Calls never raise: errors are part
-    of the reply."""
+    """The API sessions of one OpenStack cloud, shared between threads. Calls never raise: errors are part of the reply."""
 
     def __init__(self, name: str, explicit: Json | None = None, more: Json | None = None) -> None:
         """Store the cloud's settings. No file is read until the first API call.
@@ -80,8 +79,7 @@ class CloudApiClient:
         self._region: Any = None
 
     def call(self, given: Json) -> Json:
-        """Send one API request to OpenStackNodeMachine and return the reply. Both use the JSON format that the
-        module docstring shows."""
+        """Send one API request to OpenStack and return the reply. Both use the JSON format that the module docstring shows."""
         try:
             adapter = self._adapter(given["service"])
             return fetch_all_pages(lambda each: _reply_from_response(_send_http_request(adapter, each)), given)
@@ -113,7 +111,7 @@ def _load_cloud_region(name: str, cloud_entry: Json | None, overrides: Json) -> 
     import openstack.config
 
     for library in ("openstack", "keystoneauth", "urllib3"):
-        # Silence the OpenStackNodeMachine libraries, because their logs can quote a password from a malformed settings file.
+        # Silence the OpenStack libraries, because their logs can quote a password from a malformed settings file.
         logging.getLogger(library).setLevel(logging.CRITICAL)
     with contextlib.suppress(ImportError):
         import urllib3
@@ -143,7 +141,7 @@ def _load_region_preferring_keystone_v3(config: Any, options: Json) -> Any:
 def _stub_openstack_package() -> None:
     """Speed up startup by putting an empty `openstack` package into sys.modules, unless the real one is already imported.
 
-    This process needs only `openstack.config`. The real package would also import the code for every OpenStackNodeMachine
+    This process needs only `openstack.config`. The real package would also import the code for every OpenStack
     service, which takes 0.12 s of the 0.27 s of CPU time.
     """
     if "openstack" in sys.modules:
@@ -245,7 +243,7 @@ def _fault_reply(fault: HttpFault, detail: str) -> Json:
 
 
 def _reply_from_exception(exception: Exception) -> Json:
-    """Convert an exception from the OpenStackNodeMachine libraries into a reply with the matching HttpFault."""
+    """Convert an exception from the OpenStack libraries into a reply with the matching HttpFault."""
     if isinstance(exception, _SettingsError):
         return _fault_reply(HttpFault.SETTINGS, _shorten_error_message(str(exception)))
     names = [cls.__name__ for cls in type(exception).__mro__]
@@ -314,7 +312,7 @@ CONFIG_FILE_VARIABLE = "OS_CLIENT_CONFIG_FILE"
 
 
 class _SettingsError(Exception):
-    """The cloud or its credentials are missing from this host's OpenStackNodeMachine settings."""
+    """The cloud or its credentials are missing from this host's OpenStack settings."""
 
 
 def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
@@ -344,10 +342,10 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
 
 
 def _unusable_settings_message(settings_source: str, fault: Exception) -> str:
-    """Return the message for unusable OpenStackNodeMachine settings. `settings_source` says where they are, such as an entry
+    """Return the message for unusable OpenStack settings. `settings_source` says where they are, such as an entry
     of clouds.yaml.
 
-    The text of `fault` is quoted only if it comes from the OpenStackNodeMachine libraries, whose messages are meant for users.
+    The text of `fault` is quoted only if it comes from the OpenStack libraries, whose messages are meant for users.
     """
     if type(fault).__module__.partition(".")[0] in ("openstack", "keystoneauth1"):
         return f"{settings_source} cannot be used: {' '.join(str(fault).split())}"
@@ -389,7 +387,7 @@ MetadataDocuments = tuple[bytes, bytes]
 
 
 def read_server_identity(metadata_url: str = "") -> Identity:
-    """Return this host's OpenStackNodeMachine server id and ports. `metadata_url` or STANDFAST_METADATA_URL overrides the
+    """Return this host's OpenStack server id and ports. `metadata_url` or STANDFAST_METADATA_URL overrides the
     metadata service's URL.
     """
     url = metadata_url or os.environ.get("STANDFAST_METADATA_URL", METADATA_SERVICE_URL)

@@ -1,6 +1,6 @@
-"""Non-blocking connections to the cloud worker, the process that calls OpenStackNodeMachine's APIs.
+"""Non-blocking connections to the cloud worker, the process that calls OpenStack's APIs.
 
-The manager has one connection. The engine has another, to use OpenStackNodeMachine as the tie-breaking vote of a two-node
+The manager has one connection. The engine has another, to use OpenStack as the tie-breaking vote of a two-node
 cluster.
 """
 
@@ -39,7 +39,7 @@ Answered = Callable[[CloudApiReplied | CloudIdentityRead], None]
 
 
 class CloudWorkerConnection:
-    """Sends OpenStackNodeMachine API calls to the cloud worker, a child process that is started on demand and stopped when idle.
+    """Sends OpenStack API calls to the cloud worker, a child process that is started on demand and stopped when idle.
 
     A worker that hangs is killed, and the next call starts a new one.
 
@@ -151,7 +151,7 @@ def _failure_reply(effect: CallCloudApi | ReadCloudIdentity, reason: str) -> Clo
 
 
 class NeutronQuorumDevice:
-    """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStackNodeMachine Neutron.
+    """A quorum device that gives a two-node cluster its tie-breaking vote through a lock in OpenStack Neutron.
 
     This class runs the lock's state machine, with its own cloud worker process and timer. Votes are reported from the event
     loop, always after `perform` has returned.

@@ -1,4 +1,4 @@
-"""`fence_openstack` is Standfast's own fence agent for servers in an OpenStackNodeMachine cloud.
+"""`fence_openstack` is Standfast's own fence agent for servers in an OpenStack cloud.
 
 It implements FenceAgentAPI, and takes name=value lines on stdin or command-line options. This module finds the credentials and
 makes the HTTP calls that openstack/fence_server.py requests. It never prints a password.
@@ -24,7 +24,7 @@ from standfast.openstack.openstack_effects import HttpRequest, Reply, parse_work
 OPENRC_BYTES_MAX = 1 << 16
 PASSWORD_SCRIPT_TIMEOUT_S = 20
 PASSWORD_PLACEHOLDER = "$OS_PASSWORD_INPUT"
-"""The text that an openrc file from OpenStackNodeMachine's dashboard (Horizon) has in place of a password.
+"""The text that an openrc file from OpenStack's dashboard (Horizon) has in place of a password.
 
 Such a file prompts for the password when it is sourced.
 """

@@ -1,4 +1,4 @@
-"""Fuzzes the parsing of HTTP responses from an OpenStackNodeMachine service or a proxy.
+"""Fuzzes the parsing of HTTP responses from an OpenStack service or a proxy.
 
 The input's first line is `STATUS RETRY-AFTER`, and the rest is the body. The body also serves as instance metadata.
 """

@@ -1,4 +1,4 @@
-"""In OpenStackNodeMachine mode "exclusive", an address starts only on a node whose port owns it."""
+"""In OpenStack mode "exclusive", an address starts only on a node whose port owns it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""In OpenStackNodeMachine mode "fenced", an address starts only after the cloud has blocked it on the lost node."""
+"""In OpenStack mode "fenced", an address starts only after the cloud has blocked it on the lost node."""
 
 from __future__ import annotations
 

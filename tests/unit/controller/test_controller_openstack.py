@@ -1,5 +1,4 @@
-"""Tests of Nodes on OpenStackNodeMachine: each records its port in the CIB, and the coordinator configures the ports
-in advance."""
+"""Tests of Nodes on OpenStack: each records its port in the CIB, and the coordinator configures the ports in advance."""
 
 from __future__ import annotations
 
@@ -42,7 +41,7 @@ def test_no_openstack_call_is_made_when_no_cloud_is_configured() -> None:
 
 
 def test_failover_with_allowed_address_pairs_makes_no_openstack_call_and_is_not_slower(monkeypatch: pytest.MonkeyPatch) -> None:
-    """OpenStackNodeMachine clusters use no direct handover, so the cluster without a cloud is compared without one too."""
+    """OpenStack clusters use no direct handover, so the cluster without a cloud is compared without one too."""
     monkeypatch.setattr(coordinator_election, "DIRECT_HANDOVER_PROTOCOL_LEVEL", NEWEST_PROTOCOL_LEVEL + 1)
     times = []
     for has_cloud in (False, True):

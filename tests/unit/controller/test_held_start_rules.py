@@ -1,5 +1,4 @@
-"""Single rules of the starts that wait for a lost host or for OpenStackNodeMachine, with stand-ins for the rest of
-the controller."""
+"""Single rules of the starts that wait for a lost host or for OpenStack, with stand-ins for the rest of the controller."""
 
 from copy import deepcopy
 from types import SimpleNamespace

@@ -1,4 +1,4 @@
-"""Tests of starts that wait for OpenStackNodeMachine for reasons that apply in every mode."""
+"""Tests of starts that wait for OpenStack for reasons that apply in every mode."""
 
 from __future__ import annotations
 

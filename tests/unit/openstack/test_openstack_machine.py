@@ -1,4 +1,4 @@
-"""A node's OpenStackNodeMachine room: who it is, what it announces, and what a failover costs."""
+"""A node's OpenStack room: who it is, what it announces, and what a failover costs."""
 
 from __future__ import annotations
 

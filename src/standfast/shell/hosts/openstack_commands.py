@@ -56,7 +56,7 @@ class CloudRequestSender(Protocol):
 
 
 def read_desired_state(cluster: RunningCluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
-    """Return what the running cluster needs to be set up in the OpenStackNodeMachine cloud, and the cluster's CIB.
+    """Return what the running cluster needs to be set up in the OpenStack cloud, and the cluster's CIB.
 
     If no cluster is running, return what the named `nodes` need, and None as the CIB. Raise Refused if no nodes or no cloud
     are named.
@@ -137,7 +137,7 @@ def check_subnet_overlap(
 ) -> list[Report]:
     """Return a warning for each network in `items` that overlaps the cluster nodes' own subnet.
 
-    If OpenStackNodeMachine allowed a node to use such a network, the node could spoof the addresses of other machines in its
+    If OpenStack allowed a node to use such a network, the node could spoof the addresses of other machines in its
     subnet. Raise Refused if the network even contains a cluster node. Nothing is checked if `is_forced` is set, or if all
     items are single addresses.
     """
@@ -228,7 +228,7 @@ def security_rule_creation_report(request: HttpRequest, reply: Reply) -> Report:
 
 
 def open_cloud_worker(cloud: str) -> CloudWorker:
-    """Return a client that sends requests to the named OpenStackNodeMachine cloud. Tests replace this function."""
+    """Return a client that sends requests to the named OpenStack cloud. Tests replace this function."""
     return CloudWorker(cloud)
 
 

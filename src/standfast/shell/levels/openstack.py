@@ -1,4 +1,4 @@
-"""The `crm openstack` commands, which manage the OpenStackNodeMachine network ports for failover IPs.
+"""The `crm openstack` commands, which manage the OpenStack network ports for failover IPs.
 
 They normally read the nodes and the cloud from the CIB. If no cluster is running, the user must pass --nodes and --cloud.
 """
@@ -56,7 +56,7 @@ class OpenStackLevel(Level):
         completes=("resource",),
     )
     def do_allow(self, call: CommandCall) -> bool:
-        """Allow the nodes to use these addresses in OpenStackNodeMachine.
+        """Allow the nodes to use these addresses in OpenStack.
 
         This reserves a port for each address, and adds the address to the allowed address pairs of every node's port. Existing
         ports and pairs are kept.
@@ -91,7 +91,7 @@ class OpenStackLevel(Level):
         destructive=True,
     )
     def do_revoke(self, call: CommandCall) -> bool:
-        """Remove addresses from the allowed address pairs of the nodes' OpenStackNodeMachine ports.
+        """Remove addresses from the allowed address pairs of the nodes' OpenStack ports.
 
         Refuse if a resource uses the address and the property `openstack-cloud` is set, because the cluster would add the
         address again.
@@ -172,7 +172,7 @@ class OpenStackLevel(Level):
     def _with_cluster_id(self, desired: DesiredState, root: Any) -> DesiredState:
         """Return `desired` with the cluster's unique id filled in. If the cluster has no id yet, generate and store one.
 
-        The cluster marks the OpenStackNodeMachine ports that it creates with this id, and never changes a port without it.
+        The cluster marks the OpenStack ports that it creates with this id, and never changes a port without it.
         The cluster's name would not do, because another cluster may have the same name.
         """
         if root is None or wanted_addresses.cluster_property(root, wanted_addresses.ID):
