@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.controller import node_commands
+from standfast.controller.fencing_actions import FencingActions
 from standfast.fencing.device_actions import FencingJobRunner
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
@@ -105,12 +106,16 @@ def freeze_where_it_fences(seed: int, early_ms: int) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "early_ms"), repeats([(1, 2), (2, 1), (3, 4)], quick=1))
-def test_resumed_host_does_not_fence_a_node_that_has_rejoined(seed: int, early_ms: int) -> None:
+def test_resumed_host_does_not_fence_a_node_that_has_rejoined(seed: int, early_ms: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The approval alone must prevent it, because the host may read the new view only after the job is ready to act."""
+    monkeypatch.setattr(FencingActions, "on_view_installed", lambda _: None)
     assert freeze_where_it_fences(seed, early_ms) == 0
 
 
 @pytest.mark.slow
 def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_fencing_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both defences are removed: the approval before each attempt, and the cancellation when the target joins the view."""
+    monkeypatch.setattr(FencingActions, "on_view_installed", lambda _: None)
     monkeypatch.setattr(FencingJobRunner, "_request_approval", FencingJobRunner._run_fencing_action)
     with pytest.raises(InvariantViolated, match="S20"):
         freeze_where_it_fences(1, 2)
