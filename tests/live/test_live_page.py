@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
 import re
 import shlex
 from collections.abc import Iterator
@@ -31,10 +30,12 @@ PICTURES = Path(__file__).parents[2] / "build" / "page"
 SCREEN_MS_MAX = 300
 NAMES = ("test-node-1", "test-node-2")
 WHEN_PAINTED = """(text) => {
+  let onPainted;
+  window.paintedMs = new Promise((resolve) => { onPainted = resolve; });
   const look = () => {
     if (!document.getElementById("services").innerText.includes(text)) return;
     observer.disconnect();
-    requestAnimationFrame(() => { window.paintedMs = Date.now(); });
+    requestAnimationFrame(() => onPainted(Date.now()));
   };
   const observer = new MutationObserver(look);
   observer.observe(document.querySelector("main"), {childList: true, subtree: true});
@@ -150,8 +151,7 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     dark.wait("No connection to this node since")
     player.type("heal")
     player.type("on", "1", "crm cluster wait-for-startup")
-    if os.getloadavg()[0] < 2 * (os.cpu_count() or 1):  # on a busier machine the browser itself waits for a processor
-        assert max(failover_ms, move_ms) < SCREEN_MS_MAX
+    assert max(failover_ms, move_ms) < SCREEN_MS_MAX
 
 
 def test_resource_page_shows_masked_parameters_and_the_log_of_another_node(player: Player, browser: chromium.Chromium) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import pkgutil
 import pwd
 import signal
 import socket
@@ -19,9 +20,10 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from hashlib import sha256
+from importlib import import_module
 from pathlib import Path
 
-from standfast import __version__
+from standfast import __version__, diagnosis, scheduler
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.cli.option_parser import Options, option, parse_options
@@ -63,8 +65,19 @@ def _run_web_server(argv: Sequence[str]) -> int:
     if "help" in options or "version" in options:
         say(HELP if "help" in options else f"standfast-web {__version__}\n")
         return 0
+    import_diagnosis_modules()
     asyncio.run(_serve_until_signal(options))
     return 0
+
+
+def import_diagnosis_modules() -> None:
+    """Import the modules that explain a problem, which are normally loaded on first use.
+
+    Otherwise the web server would load them in the middle of its first failover, and show that failover late.
+    """
+    for package in (diagnosis, scheduler):
+        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+            import_module(module.name)
 
 
 async def _serve_until_signal(options: Options) -> None:

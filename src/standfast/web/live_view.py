@@ -308,13 +308,16 @@ def engine_state_fingerprint(engine: Json | None) -> tuple[object, ...]:
     return (*links, *(fault["code"] for fault in faults_of_absent_nodes(engine).values()), *known.get("wire", {}).values())
 
 
-def refresh_delay_s(took_s: float) -> float:
-    """Return how long to wait before the web page's next refresh: about twice `took_s`, the duration of the last refresh.
+def refresh_delay_s(last_refresh_s: float, previous_refresh_s: float) -> float:
+    """Return how long to wait before the web page's next refresh: twice the shorter duration of the last two refreshes.
 
     Every refresh queries the manager, which must also plan failovers. The wait leaves the manager free for two thirds of the
     time, even in a large cluster.
+
+    A single slow refresh does not lengthen the wait. It usually means that the host is busy with a failover, and the user is
+    waiting to see the result.
     """
-    return min(GATHER_S_MAX, max(GATHER_S, 2 * took_s))
+    return min(GATHER_S_MAX, max(GATHER_S, 2 * min(last_refresh_s, previous_refresh_s)))
 
 
 class LiveView:
@@ -331,7 +334,8 @@ class LiveView:
         self._refreshing: asyncio.Task[None] | None = None
         self._has_events: bool | None = None
         self._links: object = None
-        self._took_s = 0.0
+        self._last_refresh_s = 0.0
+        self._previous_refresh_s = 0.0
         self._view: ClusterView | None = None
         self._sections: Mapping[str, Html] = {}
 
@@ -398,7 +402,8 @@ class LiveView:
             try:
                 self._view = await self._reader.view()
                 self._sections = sections(self._view)
-                self._took_s = time.monotonic() - begun_s
+                self._previous_refresh_s = self._last_refresh_s
+                self._last_refresh_s = time.monotonic() - begun_s
             except Refused as refused:
                 self._sections = {**self._sections, "state": render_manager_down_banner(refused)}
                 is_settled = False
@@ -410,7 +415,7 @@ class LiveView:
             await asyncio.wait_for(self._changed.wait(), pause_s)
         except TimeoutError:
             return False
-        await asyncio.sleep(refresh_delay_s(self._took_s))
+        await asyncio.sleep(refresh_delay_s(self._last_refresh_s, self._previous_refresh_s))
         self._changed.clear()
         return True
 

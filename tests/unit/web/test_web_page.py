@@ -9,6 +9,8 @@ import pwd
 import re
 import socket
 import ssl
+import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -26,12 +28,25 @@ from standfast.base.report import Refused
 from standfast.client import web_page
 from standfast.client.web_page import make_certificate
 from standfast.diagnosis.explain import remedies
+from standfast.web import live_view
 from standfast.web.live_view import SETTLE_S
 from tests.unit.web.page_rig import PageRig, StoredCluster, entry
 
 USER = pwd.getpwuid(os.geteuid()).pw_name
 
 KIB = 1024
+
+PRINT_MODULES_LOADED_BY_A_REFRESH = """
+import json, sys
+from lxml import etree
+from standfast.tools import page_server
+from standfast.web import live_view
+page_server.import_diagnosis_modules()
+status, cib, engine = json.load(sys.stdin)
+before = set(sys.modules)
+live_view.sections(live_view.build_cluster_view(live_view.ViewApiReplies(status, etree.fromstring(cib), engine, ()), str))
+print(*sorted(set(sys.modules) - before))
+"""
 
 
 def words(html: str) -> str:
@@ -80,6 +95,23 @@ def test_status_change_is_pushed_to_a_connected_browser(page: PageRig) -> None:
     news = next(news for news in stream if "node-1 is offline" in news.get("troubles", ""))
     assert "Started on node-2" in words(news["services"])
     assert time.monotonic() - begun_s < 5  # a busy machine; tests/live measures
+
+
+@pytest.mark.slow
+def test_web_server_loads_no_module_to_show_a_lost_node_and_a_stopped_service(page: PageRig) -> None:
+    """Loading the scheduler takes longer than a failover, and would delay the page when the user needs it most."""
+    ban = '<rsc_location id="ban" rsc="ha-vip" node="node-2" score="-INFINITY"/>'
+    page.call(page.cluster.change, "/cib/configuration/constraints", ban)
+    page.call(page.cluster.lose, "node-1")
+    with mock.patch.object(live_view, "build_cluster_view", wraps=live_view.build_cluster_view) as build:
+        page.ask("GET", "/")
+    replies = build.call_args.args[0]
+    stdin = json.dumps([replies.status, etree.tostring(replies.cib, encoding="unicode"), replies.engine])
+
+    command = [sys.executable, "-c", PRINT_MODULES_LOADED_BY_A_REFRESH]
+    loaded = subprocess.run(command, input=stdin, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    assert loaded.split() == []
 
 
 @pytest.mark.slow

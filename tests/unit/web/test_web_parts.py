@@ -83,10 +83,15 @@ def test_oldest_login_ticket_and_oldest_session_are_dropped_when_there_are_too_m
     assert len(dropped) == SESSIONS_MAX + TICKETS_MAX + 2
 
 
-def test_web_page_refreshes_less_often_when_the_last_refresh_took_longer() -> None:
-    assert refresh_delay_s(0.005) == 0.03
-    assert all(refresh_delay_s(took_s) >= 2 * took_s for took_s in (0.1, 0.5, 1.0))
-    assert refresh_delay_s(60) == 2
+def test_web_page_refreshes_less_often_when_its_refreshes_take_longer() -> None:
+    assert refresh_delay_s(0.005, 0.005) == 0.03
+    assert all(refresh_delay_s(took_s, took_s) >= 2 * took_s for took_s in (0.1, 0.5, 1.0))
+    assert refresh_delay_s(60, 60) == 2
+
+
+def test_single_slow_refresh_does_not_delay_the_next_refreshes() -> None:
+    assert refresh_delay_s(0.15, 0.005) == 0.03
+    assert refresh_delay_s(0.005, 0.15) == 0.03
 
 
 @pytest.mark.parametrize("name", ACTIONS)
