@@ -113,7 +113,7 @@ def test_lease_parameter_sets_the_lifetime_of_the_address_in_the_kernel() -> Non
 
 
 def test_health_check_parameters_decide_whether_its_failover_ip_stays_up() -> None:
-    healthy = "check='test -e /run/healthy'"
+    healthy = "check='test -e /run/healthy' timeout=15s"  # One check that times out would keep slow-to-rise down.
     settings = {
         "lenient": healthy,
         "strict": f"{healthy} strict=true",
@@ -137,6 +137,13 @@ def test_health_check_parameters_decide_whether_its_failover_ip_stays_up() -> No
 
             wait_until(f"only {down} and the impatient one are down", is_reached, 30, 0.2)
 
+        def have_checks_succeeded() -> bool:
+            pattern = r'<lrm_rsc_op id="([\w-]+)-check_monitor_\d+"[^>]* rc-code="0"'
+            return set(re.findall(pattern, host.type("cibadmin --query"))) >= set(settings) - {"impatient"}
+
+        # An address may be up before its check has run. The result of a check's start ignores `fall`, and the first monitor
+        # follows the start at once, whatever the interval. Both must still find the file.
+        wait_until("the first monitor of each check has succeeded", have_checks_succeeded, 30, 0.2)
         wait_until_down()
         host.type("rm /run/healthy")
         wait_until_down("strict", "slow-to-rise")
