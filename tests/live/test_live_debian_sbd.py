@@ -29,11 +29,22 @@ def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_el
         wait_until("the watchdog is known", lambda: "have-watchdog=true" in survivor.type("crm configure show"), 20, 0.3)
         assert "stonith:external/sbd" in survivor.type("crm configure show")
 
+        still_clear_s = time.time()
+
+        def has_message() -> bool:
+            """Also record the last time at which the message was certainly not written. A slow read cannot make that later."""
+            nonlocal still_clear_s
+            read_s = time.time()
+            if disk.mailbox(lost) == "reset":
+                return True
+            still_clear_s = read_s
+            return False
+
         disk.lab.hosts[lost].signal_all(signal.SIGSTOP)
-        wait_until("the message is on the disk", lambda: disk.mailbox(lost) == "reset", 20, 0.05)
+        wait_until("the message is on the disk", has_message, 20, 0.05)
         told_s = time.time()
         assert disk.wait_for_writer(MSGWAIT_S + 20, not_on=lost) == other
-        assert disk.lines(told_s)[0].at_s >= told_s + MSGWAIT_S - 0.3
+        assert disk.lines(told_s)[0].at_s >= still_clear_s + MSGWAIT_S
         assert [name for _, name in disk.resets] == [lost]
         assert judge(disk.lines()) == Verdict()
 

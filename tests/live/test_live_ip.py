@@ -62,6 +62,11 @@ class Node:
         link = json.loads(self.ip("-j", "link", "show", "eth0"))
         return str(link[0]["address"])
 
+    def is_link_up(self) -> bool:
+        """Return True if eth0 is operational. The kernel may report a new carrier up to a second late."""
+        link = json.loads(self.ip("-j", "link", "show", "eth0"))
+        return link[0]["operstate"] == "UP"
+
     def addresses(self, ip: str = VIP) -> list[dict[str, Any]]:
         links = json.loads(self.ip("-j", "addr"))
         return [a | {"dev": link["ifname"]} for link in links for a in link["addr_info"] if a["local"] == ip]
@@ -242,6 +247,8 @@ def test_stopping_the_address_resets_the_connections_of_waiting_clients(lab: dic
             assert client.stdout.readline() == "TimeoutError\n", "a connection to the host's own address stays"
 
 
+@pytest.mark.timed
+@pytest.mark.slow
 def test_kernel_removes_the_address_when_a_frozen_nodes_lease_expires(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
@@ -260,6 +267,7 @@ def test_kernel_removes_the_address_when_a_frozen_nodes_lease_expires(lab: dict[
     assert a.addresses() == [], "never put back after a pause"
 
 
+@pytest.mark.timed
 def test_address_deleted_by_hand_is_restored_at_once(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
@@ -277,6 +285,7 @@ def test_address_deleted_by_hand_is_restored_at_once(lab: dict[str, Node]) -> No
     assert len(a.addresses()) == 1
 
 
+@pytest.mark.timed
 def test_address_is_dropped_when_quorum_is_lost(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
@@ -309,6 +318,7 @@ def test_start_fails_if_another_host_already_uses_the_address(lab: dict[str, Nod
     assert not [line for line in a.said if line["kind"] in ("Announce", "PutAddress")]
 
 
+@pytest.mark.timed
 def test_clients_arp_cache_switches_to_the_new_holder_within_50_ms(lab: dict[str, Node]) -> None:
     a, b, c = lab["a"].drive(), lab["b"].drive(), lab["c"]
     assert a.start()["rc"] == 0
@@ -341,9 +351,11 @@ def test_new_holder_waits_until_the_frozen_holders_lease_has_expired(lab: dict[s
     both = 0
     end = time.monotonic() + 6
     while time.monotonic() < end:
-        held = (bool(a.addresses()), bool(b.addresses()))  # a first: seen on a and then on b would be two at once
-        both += all(held)
-        if held == (False, True):
+        # Read the new holder first. In the other order, a correct takeover between the two reads would count as two holders.
+        is_on_b = bool(b.addresses())
+        is_on_a = bool(a.addresses())
+        both += is_on_a and is_on_b
+        if is_on_b and not is_on_a:
             break
     done = b.wait("Done", run=run)
     measured("frozen_takeover_s", round(done["at"] - frozen, 2))
@@ -437,7 +449,9 @@ def test_start_without_network_capabilities_names_the_missing_capability(lab: di
     assert a.addresses() == []
 
 
+@pytest.mark.timed
 def test_lost_interface_is_reported_and_the_address_starts_again_when_it_returns(lab: dict[str, Node]) -> None:
+    """The node must know the routes of a link within 0.3 s after the link is up."""
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
     a.ip("link", "del", "eth0")
@@ -450,12 +464,14 @@ def test_lost_interface_is_reported_and_the_address_starts_again_when_it_returns
     sh("ip", "-n", switch, "link", "set", "pa", "master", "br0", "up")
     a.ip("link", "set", "eth0", "up")
     a.ip("addr", "add", "172.16.77.10/24", "dev", "eth0")
+    until(a.is_link_up)
     time.sleep(0.3)
     assert a.start()["rc"] == 0
     assert len(a.addresses()) == 1
     a.ip("link", "set", "eth0", "down")
     assert "down" in a.wait("Changed")["reason"]
     a.ip("link", "set", "eth0", "up")
+    until(a.is_link_up)
     time.sleep(0.3)
     assert a.start()["rc"] == 0, "the connected route is known again"
 

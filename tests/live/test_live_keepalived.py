@@ -63,7 +63,9 @@ def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> 
         for host in pair.hosts:
             host.type(f"sed -i 's/^ *notify/#&/' {pairs.CONF}")
             os.kill(host.named("keepalived")[0], signal.SIGHUP)
-        time.sleep(2)
+            log = pair.lab.folder / f"{host.name}-keepalived.out"
+            # The VRRP process logs this line, and handles no other signal until it has reloaded.
+            wait_until("keepalived reloads", lambda log=log: "Reloading\n" in log.read_text(), 20, 0.1)
         for host in (backup, holder):
             pair.end_keepalived(host)
         time.sleep(1)

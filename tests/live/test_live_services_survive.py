@@ -53,6 +53,7 @@ def test_running_service_is_not_restarted_when_a_cluster_daemon_restarts(
     assert len(cluster.probe.served_by(since_s)) == 1, "the address stays where it is"
 
 
+@pytest.mark.timed
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", repeats(list(ON_ENGINES), quick=1))
 def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:

@@ -45,12 +45,19 @@ def brought_up(rig: Rig) -> tuple[Host, Host]:
     """corosync-keygen, scp, both files, both nodes: what comes before the first `crm status`."""
     one, two = rig.lab.hosts[ONE], rig.lab.hosts[TWO]
     one.type(f"rm {KEY_PATH}")
-    assert seconds(one, "corosync-keygen") < 3, "it waits for no entropy"
+    one.type("corosync-keygen")
     assert one.type(f"stat -c '%a %s' {KEY_PATH}") == "400 256\n"
     two.write(KEY_PATH, one.read_bytes(KEY_PATH), 0o400)
     assert one.read(CONF_PATH) == two.read(CONF_PATH) == COROSYNC_CONF, "unedited, on both"
     rig.stack.boot()
     return one, two
+
+
+@pytest.mark.timed
+def test_corosync_keygen_does_not_wait_for_entropy(rig: Rig) -> None:
+    one = rig.lab.hosts[ONE]
+    one.type(f"rm {KEY_PATH}")
+    assert seconds(one, "corosync-keygen") < 3
 
 
 def test_typical_crmsh_admin_session_prints_the_expected_output(rig: Rig) -> None:

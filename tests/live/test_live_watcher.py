@@ -160,8 +160,7 @@ def test_missing_watchdog_device_is_armed_once_it_reappears(watched: Watched, di
 def test_frozen_watcher_stops_feeding_the_watchdog_and_leaves_it_armed(watched: Watched, disk: Path) -> None:
     watched.watch(disk, "-P -P")
     watched.host.type("kill -STOP $(cat /run/n1.pid)")
-    time.sleep(3.5)
-    assert watched.watchdog.longest_gap_s() > 3
+    wait_until("the watchdog has not been fed for its timeout", lambda: watched.watchdog.longest_gap_s() > 3, 10, 0.1)
     assert not watched.watchdog.is_disarmed
 
 

@@ -113,7 +113,7 @@ def test_staged_corosync_conf_is_removed_when_another_member_refuses_it(host: Ho
         if not is_late:
             await host.answered()
         host.perform(ReloadEnded(1, is_applied=False, is_asker=False, reports=()))
-        await asyncio.sleep(0.2)
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
 
     asyncio.run(play())
     assert host.events == []

@@ -219,6 +219,7 @@ def test_hung_log_disk_blocks_no_caller_and_the_queue_stays_bounded(tmp_path: Pa
     assert len(lines) - 1 + int(lost[1]) == QUEUED_LINES_MAX + 100
 
 
+@pytest.mark.timed
 @pytest.mark.slow
 def test_a_flood_of_lines_to_a_slow_disk_delays_no_timer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A daemon that renews something every 5 ms, and logs 100 lines each time, to a disk that takes 20 ms for one."""

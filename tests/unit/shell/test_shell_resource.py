@@ -490,6 +490,7 @@ def test_cluster_events_are_formatted_as_progress_lines(event: dict[str, object]
     assert progress_line(event) == line
 
 
+@pytest.mark.timed
 def test_progress_prints_repeated_reminders_for_a_slow_stop() -> None:
     ends, rests, err = threading.Event(), threading.Event(), io.StringIO()
     stop = {"kind": "action", "operation": "stop", "resource": "db", "node": "n1", "interval_ms": 0}
