@@ -24,7 +24,7 @@ def played(*lines: str) -> ClusterRun:
 
 @pytest.mark.parametrize("maintenance_s", [1, 4])
 @pytest.mark.parametrize("target", ["vip", "n1", "cluster"])
-def test_ip_monitor_resumes_after_maintenance_even_if_a_link_loss_once_degraded_the_ip(target: str, maintenance_s: int) -> None:
+def test_ip_monitor_resumes_after_maintenance_despite_an_earlier_degraded_result(target: str, maintenance_s: int) -> None:
     player = played(
         "cluster nodes=2 policy=ignore",
         "at 4s power 2",
@@ -42,14 +42,14 @@ def test_ip_monitor_resumes_after_maintenance_even_if_a_link_loss_once_degraded_
     assert root.find(".//node_state[@id='1']//lrm_rsc_op[@id='vip_monitor_10000'][@rc-code='0']") is not None
 
 
-def test_cluster_is_idle_even_if_a_paused_node_delays_removing_a_stopped_node_from_the_membership() -> None:
+def test_cluster_counts_as_idle_while_a_stopped_node_awaits_removal_from_the_membership() -> None:
     player = played("cluster nodes=3 token_ms=10000", "at 5s pause 3", "at 6s stop 2", "safety 10s")
     root = player.world.machines[ONE].node.controller.cib.root
     assert player.world.machines[NodeId(2)].node is None
     assert root.find("status/node_state[@id='2'][@crmd='online'][@expected='down']") is not None
 
 
-def test_isolated_node_in_maintenance_keeps_its_ip_but_loses_it_in_neutron_in_exclusive_mode() -> None:
+def test_isolated_node_loses_its_ip_in_neutron_exclusive_mode_even_during_maintenance() -> None:
     player = played(
         "cluster seed=5 nodes=3 cloud=exclusive lan=apart",
         "at 15s maintenance 1 cluster true",

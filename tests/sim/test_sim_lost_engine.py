@@ -21,7 +21,7 @@ def watch(cluster: Cluster, seconds: float) -> list[list[NodeId]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["stop", "ignore"])
-def test_manager_without_engine_stops_its_service_before_the_takeover_and_rejoins_later(policy: str) -> None:
+def test_node_whose_engine_died_stops_its_service_before_another_node_starts_it(policy: str) -> None:
     cluster = Cluster(1, QUIET, policy)
     (holder,) = cluster.running()
     cluster.world.kill(holder)

@@ -54,7 +54,7 @@ LOSSES = {
 
 
 @pytest.mark.parametrize("loss", repeats(list(LOSSES), quick=2))
-def test_host_that_lost_the_failover_ip_gets_its_original_routes_back_and_can_take_over_again(loss: str) -> None:
+def test_host_gets_its_original_routes_back_after_losing_the_failover_ip(loss: str) -> None:
     world = served()
     play(world, "source-routes 1", *LOSSES[loss], 12)
     kernel = world.machines[FIRST].kernel
@@ -70,7 +70,7 @@ def test_host_that_lost_the_failover_ip_gets_its_original_routes_back_and_can_ta
     [(2, ("1 2", "2 1")), (3, ("1 2", "1 3", "2 1")), (3, ("1 2", "1 3"))],
     ids=["pair", "minority-too", "minority-alone"],
 )
-def test_one_host_holds_the_address_after_a_split_in_which_each_side_put_the_other_into_standby(
+def test_address_has_one_holder_after_merging_partitions_that_put_each_other_in_standby(
     nodes: int, typed: tuple[str, ...]
 ) -> None:
     world = served(nodes, lan="apart")
@@ -86,7 +86,7 @@ def test_one_host_holds_the_address_after_a_split_in_which_each_side_put_the_oth
 @pytest.mark.slow
 @pytest.mark.parametrize("holder", [1, 2], ids=["lower-mac", "higher-mac"])
 @pytest.mark.parametrize("closed", ["holder", "both"])
-def test_the_address_moves_once_when_firewalls_drop_all_input(holder: int, closed: str) -> None:
+def test_address_moves_only_once_when_a_firewall_drops_all_incoming_packets(holder: int, closed: str) -> None:
     """The holder's kernel still answers ARP, and its keeper still hears the other node's."""
     world, standby = served(lan="apart"), 3 - holder
     play(world, f"move 1 {holder}", 2, "clear 1", 1)

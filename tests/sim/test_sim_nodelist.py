@@ -240,7 +240,7 @@ def test_adding_a_node_is_rejected_while_one_of_two_nodes_is_down() -> None:
     assert world.quorum(1).expected_votes == 1
 
 
-def test_adding_a_node_is_rejected_if_offline_nodes_would_then_cost_quorum() -> None:
+def test_adding_a_node_is_rejected_if_the_online_nodes_would_lose_quorum() -> None:
     world = Listing(4, 1, 2, 3)
     world.kill(NodeId(2))
     world.run(US_PER_S)
@@ -280,7 +280,9 @@ def test_survivors_regain_quorum_when_the_lost_nodes_are_removed(count: int, lef
 @pytest.mark.slow
 @pytest.mark.parametrize("away", [1, 4])
 @pytest.mark.parametrize("conditions", [None, NOISY])
-def test_node_that_missed_a_change_receives_the_newer_file_and_rejoins(away: int, conditions: NetworkConditions | None) -> None:
+def test_node_that_missed_a_nodelist_change_gets_the_new_corosync_conf_and_rejoins(
+    away: int, conditions: NetworkConditions | None
+) -> None:
     world = Listing(11, 1, 2, 3, 4, conditions=conditions)
     world.kill(NodeId(away), power=True)
     world.run(2 * US_PER_S)
@@ -297,7 +299,7 @@ def test_node_that_missed_a_change_receives_the_newer_file_and_rejoins(away: int
     assert all(all(said) for said in world.quorate.values())
 
 
-def test_nodes_returning_with_an_old_file_catch_up_instead_of_forming_a_cluster() -> None:
+def test_nodes_with_an_outdated_corosync_conf_get_the_new_one_when_they_rejoin() -> None:
     world = Listing(12, 1, 2, 3, 4, 5)
     for node in (4, 5):
         world.kill(NodeId(node), power=True)
@@ -321,7 +323,7 @@ def test_nodes_returning_with_an_old_file_catch_up_instead_of_forming_a_cluster(
     assert all(all(world.quorate[NodeId(node)]) for node in (1, 2, 3))
 
 
-def test_concurrent_changes_in_two_partitions_converge_on_one_file() -> None:
+def test_different_config_changes_in_two_partitions_converge_after_the_merge() -> None:
     world = Listing(13, 1, 2)
     world.network.cut(NodeId(1), NodeId(2), 0)
     world.network.cut(NodeId(2), NodeId(1), 0)
@@ -337,7 +339,7 @@ def test_concurrent_changes_in_two_partitions_converge_on_one_file() -> None:
     assert world.members(1) == world.members(2) == (1, 2)
 
 
-def test_corosync_conf_changed_without_quorum_is_replaced_by_the_majoritys_after_the_merge() -> None:
+def test_config_change_made_in_a_minority_partition_is_undone_when_the_partition_heals() -> None:
     world = Listing(16, 1, 2, 3)
     for node in (1, 2):
         world.network.cut(NodeId(node), NodeId(3), 0)
@@ -353,7 +355,7 @@ def test_corosync_conf_changed_without_quorum_is_replaced_by_the_majoritys_after
     assert world.members(1) == (1, 2, 3)
 
 
-def test_change_made_without_quorum_reaches_the_second_node_when_it_starts() -> None:
+def test_config_change_made_without_quorum_reaches_the_second_node_when_it_starts() -> None:
     """As with no-quorum-policy=ignore, and no two_node."""
     world = Listing(19, 1, 2)
     world.rules = lambda _: QuorumSettings()  # type: ignore[method-assign, assignment]
@@ -372,7 +374,7 @@ def test_change_made_without_quorum_reaches_the_second_node_when_it_starts() -> 
     assert world.members(1) == (1, 2)
 
 
-def test_node_restarted_before_a_config_change_is_confirmed_gets_the_change_after_confirmation() -> None:
+def test_node_restarted_while_a_config_change_is_unconfirmed_gets_it_once_confirmed() -> None:
     world = Listing(14, 1, 2, 3)
     world.comment = "on trial"
     world.change(1, 1, 2, 3, confirm_s=20)
@@ -399,14 +401,14 @@ def test_config_change_with_a_confirmation_timeout_is_rejected_while_a_node_is_o
         world.change(1, 1, 2, 3, confirm_s=10)
 
 
-def test_single_node_rejects_adding_a_node_that_would_cost_its_quorum() -> None:
+def test_adding_a_second_node_is_rejected_if_the_first_would_lose_quorum() -> None:
     world = Listing(5, 1)
     world.rules = lambda _: QuorumSettings()  # type: ignore[method-assign, assignment]
     with pytest.raises(Refused, match="would lose its quorum"):
         world.change(1, 1, 2)
 
 
-def test_hand_edited_nodelist_is_applied_live_only_if_one_node_changes() -> None:
+def test_hand_edited_nodelist_is_applied_live_only_if_it_differs_by_one_node() -> None:
     world = Listing(6, 1, 2)
     world.change(1, 1, 2, 3, is_by_hand=True)
     world.run(US_PER_S)
@@ -436,7 +438,7 @@ def test_nodelist_change_is_atomic_when_a_node_crashes_at_any_moment(dies: int) 
     assert seen == {3, 4}
 
 
-def test_changing_a_nodes_address_causes_no_view_change() -> None:
+def test_changing_the_address_of_a_node_causes_no_view_change() -> None:
     world = Listing(8, 1, 2, 3, conditions=NOISY)
     world.move(2, "10.9.0.2", leads_to=2)
     world.change(3, 1, 2, 3)
@@ -449,7 +451,7 @@ def test_changing_a_nodes_address_causes_no_view_change() -> None:
     assert engine.status(world.now_us).peers[1].links == (("10.9.0.2", True),)
 
 
-def test_replaced_host_that_returns_is_rejected_as_an_unknown_source() -> None:
+def test_packets_from_a_host_that_was_replaced_in_the_nodelist_are_rejected() -> None:
     world = Listing(18, 1, 2, 3)
     world.kill(NodeId(3), power=True)
     world.run(2 * US_PER_S)
@@ -494,7 +496,7 @@ def test_adding_a_node_with_a_confirmation_timeout_is_rejected() -> None:
         world.change(1, 1, 2, 3, confirm_s=10)
 
 
-def test_node_can_fetch_the_other_nodes_configuration_files() -> None:
+def test_node_can_fetch_the_corosync_conf_of_each_peer() -> None:
     world = Listing(17, 1, 2, 3)
     world.files[NodeId(3)] = "1,2,3#edited by hand"
     world.give(NodeId(1), FilesWanted(1, (NodeId(2), NodeId(3))))

@@ -83,7 +83,7 @@ def test_standby_takes_the_ip_during_a_short_isolation_only_if_early_takeover_is
 
 
 @pytest.mark.parametrize("settings", [{"nodes": 2, "two_node": True, "fencing": True}, {"nodes": 3}])
-def test_ip_is_added_only_after_its_start_operation_with_fencing_or_with_three_nodes(monkeypatch, settings):
+def test_cluster_with_fencing_or_three_nodes_does_not_add_the_ip_ahead_of_its_start(monkeypatch, settings):
     cluster = Cluster(monkeypatch, **settings)
     cluster.do(f"power {cluster.holder}")
     cluster.run(12)

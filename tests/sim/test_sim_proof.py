@@ -198,7 +198,7 @@ def test_failure_prediction_takes_link_states_and_timeout_from_the_engine_status
     )
 
 
-def test_configuration_change_is_flagged_only_if_it_makes_a_failure_more_harmful() -> None:
+def test_failure_prediction_flags_a_config_change_only_if_it_worsens_a_fault_outcome() -> None:
     pinned = WEB + UNFENCED + "location never web -inf: beta\n"
     assert faults_worsened_by_change(cluster(pinned), cluster(pinned + IP).root, (), lambda: True) == ((), 0)
     worse, _ = faults_worsened_by_change(

@@ -104,7 +104,7 @@ def test_rehearsal_of_two_nodes_reports_the_outcome_of_every_single_fault(
 
 
 @pytest.mark.slow
-def test_rehearsal_with_a_quorum_device_fails_over_without_two_holders(
+def test_rehearsal_with_a_quorum_device_shows_a_failover_without_split_brain(
     files: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     device = "  provider: corosync_votequorum\n  device {\n    model: net\n    net {\n      host: 172.16.0.150\n    }\n  }\n"
@@ -132,7 +132,9 @@ def test_early_takeover_setting_shortens_the_outage_of_a_pair_by_the_time_of_the
     assert early_us <= default_us - 80_000
 
 
-def test_unnamed_node_gets_its_name_from_the_cib_by_node_id(files: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_rehearsal_takes_node_names_from_the_cib_if_corosync_conf_has_none(
+    files: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     Path(files[1]).write_text(NODES + CRM)
     report = found(capsys, "--doubles", "none", "--faults", "leave", *files)
     assert report["nodes"] == list(NAMES)
@@ -218,7 +220,7 @@ def test_documented_rehearsal_example_matches_the_actual_output(files: list[str]
 
 
 @pytest.mark.slow
-def test_rehearsal_notes_a_two_node_fence_race_unless_a_delay_is_set(
+def test_rehearsal_warns_of_a_two_node_fence_race_unless_a_fencing_delay_is_set(
     files: list[str], capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     shots = "primitive shot stonith:fence_x params pcmk_host_check=none{}\nproperty stonith-enabled=true\n"

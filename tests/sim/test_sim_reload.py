@@ -94,7 +94,7 @@ def test_reload_is_aborted_everywhere_and_names_the_node_with_an_invalid_file(as
     assert world.tokens() == {"2500"}
 
 
-def test_reload_error_names_the_node_and_the_key_that_differ() -> None:
+def test_reload_with_mismatched_config_files_reports_the_node_and_the_differing_key() -> None:
     world = Reloading(3)
     world.files[NodeId(2)] = OLD
     world.reload(1)

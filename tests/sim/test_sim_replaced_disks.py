@@ -20,7 +20,7 @@ PLAN = """> cluster seed=1 nodes=2
 """
 
 
-def test_checker_detects_a_lost_change_that_a_member_still_had_after_the_restore() -> None:
+def test_invariant_checker_detects_an_acknowledged_change_lost_after_a_disk_restore() -> None:
     run = ClusterRun(read(PLAN))
     disk = run.world.machines[NodeId(2)].disk
     run.world.at(4_200_000, lambda: setattr(disk, "durable", disk.backup))  # n2 loses the change, and the checker is not told

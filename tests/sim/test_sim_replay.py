@@ -94,7 +94,7 @@ def test_replay_shows_that_fencing_or_a_third_vote_prevents_the_recorded_split_b
     assert text.count("split brain") == 1
 
 
-def test_replay_counts_a_stalled_hosts_address_as_served_until_it_expires() -> None:
+def test_replay_counts_the_address_of_a_stalled_host_as_served_until_its_lifetime_ends() -> None:
     text, (was,) = played(history("node-lost", alone(ONE, 100.38), alone(TWO, 109), served_ms=1600), "")
     assert (was["after"], was["twice"], was["away_us"] < 500_000) == ((ONE,), (), True)
     assert f"the processes of {TWO} stall" in text
@@ -109,7 +109,7 @@ def test_replay_counts_a_service_on_a_stalled_host_as_unavailable() -> None:
     assert web["away_us"] > 1_500_000
 
 
-def test_replay_warns_when_its_outage_is_far_from_the_recorded_one() -> None:
+def test_replay_warns_if_the_simulated_outage_differs_greatly_from_the_recorded_one() -> None:
     text, _ = played(history("node-lost", alone(ONE, 100.38), entry(TWO, 300, "begun"), served_ms=9000), "")
     assert "far from the recorded time" in text
 
@@ -143,7 +143,7 @@ def fenced_history(silent_ms: int, *more: Entry) -> list[Entry]:
     return sorted(found, key=lambda each: each.at_us)
 
 
-def test_replay_of_a_fenced_failover_starts_from_the_placement_before_the_loss() -> None:
+def test_replay_starts_with_resources_where_they_ran_before_the_node_was_fenced() -> None:
     entries = fenced_history(375)
     record = reconstruct_failover(entries, failovers(entries)[-1])
     assert record.places == {"ha-vip": TWO, "web": TWO, "mail": TWO}
@@ -151,7 +151,7 @@ def test_replay_of_a_fenced_failover_starts_from_the_placement_before_the_loss()
 
 
 @pytest.mark.parametrize("silent_ms", [375, 3000])
-def test_replay_of_a_fenced_failover_recognises_a_cut_whatever_the_timeout(silent_ms: int) -> None:
+def test_replay_infers_that_a_fenced_node_was_isolated_regardless_of_the_failure_timeout(silent_ms: int) -> None:
     entries = fenced_history(silent_ms, alone(TWO, 100.01 + silent_ms / 1000))
     fault = reconstruct_failover(entries, failovers(entries)[-1]).fault
     assert fault is not None

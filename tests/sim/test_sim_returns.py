@@ -60,7 +60,7 @@ class Play:
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "off_ms"), repeats([("freeze", 3_000), ("cut", 1_500), ("carrier", 1_500)], quick=1))
 @pytest.mark.parametrize("delay", repeats(["base", ""], quick=1))
-def test_briefly_lost_host_rejoins_five_times_without_being_fenced(kind: str, off_ms: int, delay: str) -> None:
+def test_host_is_not_fenced_for_repeated_brief_outages(kind: str, off_ms: int, delay: str) -> None:
     play = Play(2, fencing=True, delay=delay)
     took_ms = []
     for _ in range(5):
@@ -142,7 +142,7 @@ def test_two_hosts_that_both_lose_carrier_rejoin_without_fencing() -> None:
 
 
 @pytest.mark.slow
-def test_command_is_answered_even_if_its_host_is_isolated_and_frozen_meanwhile() -> None:
+def test_client_gets_an_answer_even_if_its_host_is_isolated_and_frozen_mid_command() -> None:
     """The others may have made the change meanwhile: then it comes a second time when the host is back, and changes nothing."""
     play = Play(3, fencing=False)
     play.do("network delay_us=5000 jitter_us=50 loss=0 duplication=0 corruption=0 lan_loss=0")

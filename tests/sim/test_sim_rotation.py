@@ -73,7 +73,7 @@ def test_key_rotation_in_any_node_order_causes_no_view_change(orders: tuple[tupl
 
 
 @pytest.mark.slow
-def test_half_finished_key_rotation_keeps_the_view_and_names_the_node_without_the_key() -> None:
+def test_node_lacking_the_new_key_during_a_rotation_is_reported_but_stays_a_member() -> None:
     world = Rotating(5)
     world.rekey(NodeId(1), MOVING)
     world.rekey(NodeId(3), MOVING)

@@ -69,7 +69,7 @@ def test_five_percent_packet_loss_with_jitter_causes_no_view_change() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("k", range(0, 60, 3))
-def test_cluster_recovers_when_the_coordinator_loses_power_between_any_two_effects(k: int) -> None:
+def test_cluster_recovers_if_the_coordinator_loses_power_at_any_step_of_a_view_change(k: int) -> None:
     """A coordinator whose power fails after its k-th effect, in the middle of a merge and of messages."""
     world = CheckedEngines(k, 3)
     for node in world.hosts:

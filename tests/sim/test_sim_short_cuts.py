@@ -45,7 +45,7 @@ class Pair:
 @pytest.mark.parametrize("after_ms", repeats([300, 950, 600, 450, 1_000, 1_050, 3_000], quick=2))
 @pytest.mark.parametrize("holder", [1, 2])
 @pytest.mark.parametrize("silenced", [1, 2])
-def test_host_that_clients_could_reach_keeps_the_address_after_a_short_partition(
+def test_host_that_stayed_reachable_in_a_short_partition_holds_the_address_afterwards(
     silenced: int, holder: int, after_ms: int
 ) -> None:
     """Clients have had 0.3 s to find the one that took over; before that the lower MAC may keep it."""
@@ -78,7 +78,7 @@ def test_only_one_host_holds_the_address_after_a_merge_during_a_slow_start(holde
     assert pair.serving() == ([holder], [holder])
 
 
-def test_node_that_released_the_address_does_not_retake_it_when_the_active_node_stalls_briefly() -> None:
+def test_former_holder_does_not_retake_the_address_when_the_new_holder_stalls_briefly() -> None:
     pair = Pair(1, "apart")
     for cut in ("cut 1 2", "lan-cut 1 2"):
         pair.do(cut)
@@ -98,7 +98,7 @@ def test_node_that_released_the_address_does_not_retake_it_when_the_active_node_
 
 
 @pytest.mark.parametrize("is_managed", [True, False])
-def test_standby_removes_a_manually_added_copy_of_the_address_unless_it_is_unmanaged(*, is_managed: bool) -> None:
+def test_standby_removes_a_manually_added_failover_ip_except_in_maintenance_mode(*, is_managed: bool) -> None:
     pair = Pair(2)
     if not is_managed:
         pair.world.people.attribute(NodeId(1), NodeId(1), "maintenance", "true")
@@ -110,7 +110,7 @@ def test_standby_removes_a_manually_added_copy_of_the_address_unless_it_is_unman
     assert pair.serving() == ([2] if is_managed else [1, 2], [2])
 
 
-def test_service_that_fails_because_an_isolated_host_dropped_its_address_is_not_banned_there() -> None:
+def test_service_failure_during_isolation_does_not_ban_the_service_from_that_host() -> None:
     """Like IPsrcaddr, the service would fail on a host that is cut off, because the address is gone there."""
     pair = Pair(2)
     pair.do("isolate 2")

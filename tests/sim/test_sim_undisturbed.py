@@ -52,7 +52,7 @@ def test_paused_address_holder_yields_to_its_successor_when_it_resumes(away: tup
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lan", ["shared", "apart"])
-def test_a_host_takes_over_soon_after_its_link_came_back(lan: str) -> None:
+def test_standby_whose_link_just_came_back_can_take_over_the_address(lan: str) -> None:
     judge = settled(2, lan=lan)
     judge.host_returns(("carrier {} off", "carrier {} on"), 2_500)
     judge.holder_returns(STOOD_STILL[1], STOOD_MS[0])
@@ -69,7 +69,7 @@ def test_host_without_quorum_takes_over_only_with_no_quorum_policy_ignore(policy
     [("restart-engine {} 8000", 7, ""), ("pause {} manager", 36, "resume {}"), ("kill {}", 8, "start {}")],
     ids=["engine", "manager", "all"],
 )
-def test_service_taken_over_during_a_daemon_outage_stays_on_the_new_host_afterwards(goes: str, away_s: int, returns: str) -> None:
+def test_service_does_not_fail_back_when_the_daemons_of_its_former_host_return(goes: str, away_s: int, returns: str) -> None:
     """No address decides it here, and the old copy has run for longer. Twice, so that each host is once the coordinator."""
     world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=SERVICE))
     for node in world.hosts:
@@ -101,7 +101,7 @@ def test_address_is_served_again_after_a_partition_heals(cut: str, nodes: int) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["thaw {}", "thaw {} stood"])
-def test_only_one_of_two_primaries_remains_even_if_agents_keep_changing_scores(end: str) -> None:
+def test_split_brain_ends_with_one_primary_even_if_promotion_scores_keep_changing(end: str) -> None:
     """Each agent writes another score whenever it is called, and takes half a second."""
     world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
     for node in world.hosts:

@@ -52,7 +52,7 @@ def test_holder_on_an_isolated_hypervisor_releases_the_address_before_the_takeov
     assert pair.takeovers == 2
 
 
-def test_isolating_the_standbys_hypervisor_leaves_the_address_only_on_the_active_node() -> None:
+def test_standby_on_an_isolated_hypervisor_does_not_take_the_address() -> None:
     pair = Pair()
     assert pair.holders_after(10, "isolate 2") == [1]
     assert pair.holders_after(5, "rejoin 2") == [1]
@@ -72,7 +72,7 @@ def test_surviving_node_holds_the_address_after_its_peer_loses_power(dead: int, 
 
 
 @pytest.mark.parametrize("dead", [1, 2])
-def test_survivor_that_reaches_no_other_host_brings_the_address_up_when_a_client_sends_to_it(dead: int) -> None:
+def test_seemingly_isolated_survivor_takes_the_address_once_a_client_packet_arrives(dead: int) -> None:
     pair = Pair()
     pair.client_is(is_there=False)
     assert pair.holders_after(10, f"power {dead}") == []

@@ -66,7 +66,7 @@ class Engines(EngineWorld):
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_network_outage_just_under_the_token_timeout_keeps_every_node_a_confirmed_member(nodes: int) -> None:
+def test_network_outage_just_under_the_token_timeout_causes_no_membership_change(nodes: int) -> None:
     world = Engines(nodes, LONG_TOKEN)
     views = world.views
     world.isolate(B)
@@ -87,7 +87,7 @@ def test_silent_node_is_declared_down_at_the_token_timeout_and_fenced_only_after
     assert world.fenceable[A] == (B,)
 
 
-def test_fast_failure_detection_drops_a_node_early_but_allows_fencing_only_after_the_token_timeout() -> None:
+def test_fencing_waits_for_the_token_timeout_even_with_fast_failure_detection() -> None:
     world = Engines(3, EngineTimeouts(token_ms=TOKEN_MS, promised_ms=375))
     world.isolate(B)
     world.run(500 * US_PER_MS)
@@ -115,7 +115,7 @@ def test_mixed_release_cluster_keeps_the_old_timeouts_until_the_last_node_is_upg
 
 
 @pytest.mark.parametrize("has_promised", [False, True])
-def test_heartbeat_extends_the_membership_lease_only_if_its_sender_has_not_agreed_to_a_newer_view(has_promised: bool) -> None:
+def test_heartbeat_from_a_peer_that_accepted_a_newer_view_does_not_extend_the_lease(has_promised: bool) -> None:
     world = Engines(3, EngineTimeouts())
     engine = world.hosts[C].engine
     sender = world.hosts[B].engine._me
@@ -199,7 +199,7 @@ def test_service_never_runs_twice_while_its_host_can_send_only_intermittently(se
     assert len(cluster.running()) == 1
 
 
-def test_invariant_check_detects_a_service_running_twice_if_an_isolated_host_never_stops_it(
+def test_invariant_checker_detects_an_isolated_host_that_never_stops_its_service(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(StepDownTimer, StepDownTimer.on_view_installed.__name__, lambda *_: None)
@@ -217,7 +217,7 @@ def test_service_fails_over_if_its_host_is_isolated_after_a_long_one_way_outage(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("first", "gap_ms"), repeats([(0, 4_700), (1, 4_700), (0, 2_500), (1, 2_500)], 2))
-def test_service_fails_over_if_its_host_loses_its_peers_one_after_the_other(first: int, gap_ms: int) -> None:
+def test_service_fails_over_if_its_host_is_cut_off_from_one_peer_and_then_from_all(first: int, gap_ms: int) -> None:
     cluster = Services(1, LONG_TOKEN)
     cluster.do(f"cut {cluster.holder} -> {cluster.others[first]}")
     cluster.do(f"cut {cluster.others[first]} -> {cluster.holder}")

@@ -90,7 +90,7 @@ def test_each_option_value_has_the_same_effect_as_in_pacemaker(part: int, tmp_pa
 
 
 @pytest.mark.slow
-def test_plan_for_each_option_case_satisfies_the_invariants() -> None:
+def test_plan_satisfies_the_invariants_for_each_tested_option_value() -> None:
     for name, case in cases().items():
         cluster = unpack(etree.fromstring(case.xml()), NOW_S)
         assert invariant_violations(cluster, compute_plan(cluster).graph) == [], name

@@ -86,7 +86,7 @@ def test_each_command_under_test_has_one_recorded_output_from_the_original_tools
 
 
 @pytest.mark.parametrize("prefix", VERSIONS)
-def test_commands_listed_as_differing_from_the_original_tools_still_differ_and_have_a_reason(prefix: str) -> None:
+def test_known_differences_from_the_original_tools_still_exist(prefix: str) -> None:
     answers = ORIGINALS[prefix]
     assert [line for line, ours in DIFFERENT[prefix].items() if any(_same(ours, said[line]) for said in answers)] == []
     assert re.match(r"# \S.*\n", (HERE / f"{prefix}calls_differ.txt").read_text())

@@ -85,7 +85,7 @@ def test_crm_verify_matches_pacemaker_on_the_scheduler_suite() -> None:
     assert wrong == {}
 
 
-def test_cases_listed_as_differing_from_pacemaker_do_not_match_its_crm_verify_output() -> None:
+def test_known_differences_from_pacemaker_crm_verify_still_exist() -> None:
     needless = []
     for name in DIFFERS:
         if name in CASES and name not in ("not-a-cib", "no-xml"):
@@ -95,7 +95,7 @@ def test_cases_listed_as_differing_from_pacemaker_do_not_match_its_crm_verify_ou
     assert needless == []
 
 
-def test_crm_verify_prints_the_message_before_the_line_number(capsys: pytest.CaptureFixture[str]) -> None:
+def test_crm_verify_error_message_ends_with_the_line_number(capsys: pytest.CaptureFixture[str]) -> None:
     assert crm_verify.main(["-V", "-X", CASES["target-role"]]) == 78
     lines = capsys.readouterr().err.splitlines()
     assert lines == ["error: Ignoring 'target-role' for a because 'Running' is not valid [line:5]", "Configuration invalid"]

@@ -75,5 +75,5 @@ def test_remote_check_script_reports_the_failure_reason(tmp_path: Path, check: s
     assert host.run("monitor") == (190, f"the check `{check}` fails: {reason}", "")
 
 
-def test_remote_check_script_refuses_to_start_without_a_check(tmp_path: Path) -> None:
+def test_remote_check_script_fails_to_start_if_no_check_is_configured(tmp_path: Path) -> None:
     assert OnHost(tmp_path).run("start")[0] == 6

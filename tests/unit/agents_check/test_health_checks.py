@@ -86,7 +86,7 @@ def test_health_state_changes_only_after_the_configured_number_of_consecutive_re
     assert [rig.answer("monitor", is_good=good)[0] for good in (True, False, True, True)] == list("0001")
 
 
-def test_http_status_listed_in_elsewhere_marks_the_node_unfit_but_the_monitor_succeeds() -> None:
+def test_http_status_configured_as_run_elsewhere_marks_the_node_unfit_without_a_failure() -> None:
     rig = Rig(elsewhere="503")
     rig.answer("start", is_good=True)
     said = []

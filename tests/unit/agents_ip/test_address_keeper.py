@@ -74,7 +74,7 @@ def test_address_stays_while_the_manager_is_idle_or_disconnected(host: Host) -> 
     assert host.has_address
 
 
-def test_resumed_address_keeper_removes_an_expired_address_on_its_first_event(host: Host) -> None:
+def test_keeper_paused_past_its_lease_removes_the_address_as_soon_as_it_resumes(host: Host) -> None:
     host.now += 60 * S
     host.give(ManagerLost())
     assert not host.has_address
@@ -92,7 +92,7 @@ def test_node_removes_the_address_at_once_if_its_peers_formed_a_membership_witho
     assert not host.has_address
 
 
-def test_address_keeper_counts_lease_renewals_that_happen_shortly_before_the_lease_expires(host: Host) -> None:
+def test_late_lease_renewals_are_counted(host: Host) -> None:
     host.run(10 * S)
     assert host.keeper.late_renewals == 0
     for _ in range(3):
@@ -103,7 +103,7 @@ def test_address_keeper_counts_lease_renewals_that_happen_shortly_before_the_lea
     assert host.keeper.late_renewals == 3
 
 
-def test_single_node_keeps_its_address_without_a_manager_until_a_peer_joins(host: Host) -> None:
+def test_node_whose_manager_is_down_keeps_its_address_only_while_it_is_the_sole_member(host: Host) -> None:
     host.run(60 * S, is_manager_absent=True, member_count=1)
     assert host.has_address
     host.run(350 * MS, member_count=2)
@@ -111,7 +111,7 @@ def test_single_node_keeps_its_address_without_a_manager_until_a_peer_joins(host
 
 
 @pytest.mark.parametrize("goes_on", [False, True])
-def test_address_without_quorum_follows_no_quorum_policy(host: Host, *, goes_on: bool) -> None:
+def test_no_quorum_policy_decides_whether_an_inquorate_node_keeps_its_address(host: Host, *, goes_on: bool) -> None:
     host.give(ip.KeeperClusterSettings(goes_on))
     host.run(3 * S, is_quorate=False)
     assert host.has_address == goes_on

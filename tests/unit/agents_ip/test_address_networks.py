@@ -28,7 +28,7 @@ def test_restored_ip_gets_all_its_routes_back_starting_with_the_connected_route(
     assert list(routes_to_restore(LOST, [VIP], HOST)) == [CONNECTED, DEFAULT, OF_A_RESOURCE]
 
 
-def test_after_failover_ip_removal_only_routes_usable_from_the_hosts_own_address_are_restored() -> None:
+def test_routes_restored_after_removing_a_failover_ip_do_not_use_it_as_their_source() -> None:
     assert list(routes_to_restore(LOST, [], HOST)) == [replace(CONNECTED, source="172.16.0.10"), replace(DEFAULT, source="")]
     assert not list(routes_to_restore([CONNECTED], [], NetworkState())), "the host has no address in that network"
 
@@ -102,7 +102,7 @@ def test_remedy_for_an_address_in_a_vrf_sets_both_nic_and_cidr_netmask() -> None
     assert report.remedy == "crm resource param vip set nic eth0; crm resource param vip set cidr_netmask 24"
 
 
-def test_health_check_reports_many_addresses_on_one_vlan_in_one_line() -> None:
+def test_health_check_gives_one_report_for_all_addresses_on_the_same_vlan() -> None:
     addresses = {f"vip{n}": {"ip": f"172.16.0.{100 + n}"} for n in range(100)}
     assert len(list(network_type_reports(addresses, [link(info_kind="vlan")]))) == 1
 
@@ -137,7 +137,7 @@ print(host_interfaces._commands_to_open_port(5405, ["inbound"], is_v6=False)[:1]
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="loading rules needs root and nft (package nftables)")
 @pytest.mark.parametrize("programs", [("ip", "nft"), ("ip",)])
-def test_the_rules_of_firewalld_are_read_with_or_without_nft(programs: tuple[str, ...], tmp_path: Path) -> None:
+def test_firewalld_rules_are_read_whether_or_not_nft_is_installed(programs: tuple[str, ...], tmp_path: Path) -> None:
     """In a network namespace of its own."""
     for name in programs:
         (tmp_path / name).symlink_to(shutil.which(name) or name)
@@ -155,9 +155,7 @@ def test_the_rules_of_firewalld_are_read_with_or_without_nft(programs: tuple[str
         ({"lvs_ipv6_addrlabel": "false"}, "crm resource param vip set lvs_ipv6_addrlabel true"),
     ],
 )
-def test_slaac_warning_suggests_a_remedy_that_depends_on_the_address_label_setting(
-    parameters: dict[str, str], remedy: str
-) -> None:
+def test_slaac_warning_suggests_enabling_lvs_ipv6_addrlabel_only_when_needed(parameters: dict[str, str], remedy: str) -> None:
     advertised = {**link(), "addr_info": [{"local": "fd00::7", "prefixlen": 64, "mngtmpaddr": True}]}
     (report,) = network_type_reports({"vip": {"ip": "fd00::100", **parameters}}, [advertised])
     assert (report.code, report.remedy) == ("network.slaac", remedy)
