@@ -153,6 +153,7 @@ def test_slow_restart_of_engine_or_keeper_does_not_move_the_address(daemons: tup
             assert (rig.probe.unanswered_s(since_s) or 9) < GAP_S_MAX, case
 
 
+@pytest.mark.timed
 @pytest.mark.thorough
 @pytest.mark.parametrize("daemons", [TwoNode], indirect=True, ids=["two_node"])
 def test_last_of_two_nodes_keeps_quorum_across_an_engine_restart(daemons: tuple[Rig, Daemons]) -> None:
