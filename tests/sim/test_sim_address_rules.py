@@ -146,3 +146,66 @@ def test_tcp_connections_are_reset_only_if_the_failover_ip_leaves_its_host(monke
     cluster.run(2)
     assert cluster.holders() == [cluster.standby]
     assert resets == [ADDRESS]
+
+
+def cut_holder_from_its_peers(cluster):
+    """Block heartbeats and ARP between the holder and its peers. The clients still reach every node."""
+    for peer in set(cluster.world.hosts) - {cluster.holder}:
+        cluster.do(f"cut {cluster.holder} {peer}")
+
+
+@pytest.mark.parametrize("told", [["holder"], ["standby"], ["holder", "standby"]])
+def test_address_has_one_holder_after_a_split_during_which_maintenance_began(told):
+    cluster = Cluster()
+    cut_holder_from_its_peers(cluster)
+    cluster.run(3)
+    for name in told:
+        cluster.do(f"maintenance {getattr(cluster, name)} cluster true")
+    cluster.run(25)
+    assert len(cluster.holders()) == 2
+    cluster.do("mend")
+    cluster.run(2)
+    (winner,) = cluster.holders()
+    cluster.run(10)
+    assert {client.cached for client in cluster.world.segment.clients.values()} == {winner}
+
+    cluster.do(f"power {winner}")
+    cluster.run(5)
+    assert cluster.holders() == [], "nothing moves in maintenance"
+
+
+def test_address_expires_on_a_holder_that_is_cut_off_just_before_it_is_put_into_maintenance():
+    cluster = Cluster(nodes=3)
+    cut_holder_from_its_peers(cluster)
+    cluster.do(f"maintenance {cluster.holder} vip true")
+    cluster.run(4)
+    (successor,) = cluster.holders()
+    assert successor != cluster.holder
+
+
+def test_holder_that_missed_the_end_of_maintenance_shares_the_address_only_until_the_network_is_repaired():
+    cluster = Cluster(nodes=3)
+    cluster.do(f"maintenance {cluster.holder} vip true")
+    cluster.run(1)
+    cut_holder_from_its_peers(cluster)
+    cluster.run(3)
+    cluster.do(f"maintenance {cluster.standby} vip false")
+    cluster.run(10)
+    assert len(cluster.holders()) == 2
+    cluster.do("mend")
+    cluster.run(3)
+    assert len(cluster.holders()) == 1
+
+
+def test_address_that_was_on_two_nodes_in_maintenance_runs_with_its_service_on_one_node_afterwards():
+    cluster = Cluster()
+    cut_holder_from_its_peers(cluster)
+    cluster.run(3)
+    cluster.do(f"maintenance {cluster.holder} cluster true")
+    cluster.run(1)
+    cluster.do("mend")
+    cluster.run(10)
+    cluster.do(f"maintenance {cluster.holder} cluster false")
+    cluster.run(3)
+    assert len(cluster.holders()) == 1
+    assert cluster.running() == cluster.holders()

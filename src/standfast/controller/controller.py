@@ -194,10 +194,12 @@ class Controller:
     def _on_engine_event(self, event: object) -> None:
         match event:
             case Delivered(view, seq, sender, payload):
+                self._node.maintenance_confirmation.on_message_delivered(seq)
                 self._on_message_delivered(view.seq, seq, sender, payload)
             case Stable(view, seq):
                 self._out.answers.on_messages_stable(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_stable(seq)
+                self._node.maintenance_confirmation.on_messages_stable(seq)
                 if self._out.answers.waits_for_journals:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
@@ -234,6 +236,7 @@ class Controller:
 
         self._out.journals.reset()
         self._role.on_view_installed(event.stopping_until_us)
+        self._node.maintenance_confirmation.on_view_installed()
         self._node.drop_unconfirmed_commands()
         # Discard the messages whose CIB change was still unapplied when the membership changed.
         # The CIB that the new members agree on will not contain those changes.

@@ -18,6 +18,39 @@ from standfast.scheduler.plan_result import Action, Plan
 _NO_NODE = NodeId(0)
 
 
+class MaintenanceConfirmation:
+    """Tells whether every member has received the change that made a failover IP unmanaged.
+
+    An unmanaged address never expires. A node that has just been cut off can still apply a change that its peers never get.
+    Those peers take the address over, so it must keep its lease until they are known to have the change.
+
+    All sequence numbers belong to the current view.
+    """
+
+    def __init__(self) -> None:
+        self._delivered_seq = 0
+        self._stable_seq = 0
+        self._awaited_seq = 0
+        self._awaited_addresses: tuple[str, ...] = ()
+
+    def on_view_installed(self) -> None:
+        self._delivered_seq = self._stable_seq = self._awaited_seq = 0
+        self._awaited_addresses = ()
+
+    def on_message_delivered(self, seq: int) -> None:
+        self._delivered_seq = seq
+
+    def on_messages_stable(self, seq: int) -> None:
+        self._stable_seq = max(self._stable_seq, seq)
+
+    def confirm_unmanaged_addresses(self, unmanaged: tuple[str, ...]) -> bool:
+        """Return True if all members have every message that was delivered before `unmanaged` was first passed here."""
+        if unmanaged != self._awaited_addresses:
+            self._awaited_addresses = unmanaged
+            self._awaited_seq = self._delivered_seq
+        return self._stable_seq >= self._awaited_seq
+
+
 def address_keeper_settings(root: Element) -> KeeperClusterSettings:
     """Return the cluster settings that the address keeper (the process that holds the failover IPs) needs.
 

@@ -27,7 +27,7 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import action_requests, cib_queries, node_commands, node_effects, status_records
 from standfast.controller.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
 from standfast.controller.fencing_actions import FencingActions
-from standfast.controller.keeper_policy import address_keeper_settings
+from standfast.controller.keeper_policy import MaintenanceConfirmation, address_keeper_settings
 from standfast.controller.manager_messages import (
     Cancel,
     CancelFencing,
@@ -128,6 +128,7 @@ class LocalNode:
         """
 
         self._keeper_policy = KeeperClusterSettings(is_allowed=False)
+        self.maintenance_confirmation = MaintenanceConfirmation()
         self.ignores_quorum = False
         self._policy_read_from: tuple[Cib, int, bool] | None = None
         self._is_stopping = False
@@ -255,9 +256,21 @@ class LocalNode:
         # Until the CIB is synchronized it may be outdated, so keep the previous unmanaged addresses and groups.
         if not self._replica.is_synced:
             policy = replace(self._keeper_policy, is_allowed=policy.is_allowed)
+        else:
+            policy = self._without_unconfirmed_maintenance(policy)
         if policy != self._keeper_policy:
             self._keeper_policy = policy
             self._out.add(policy)
+
+    def _without_unconfirmed_maintenance(self, policy: KeeperClusterSettings) -> KeeperClusterSettings:
+        """Return `policy` with the previous unmanaged addresses if it adds one that other members may not know of yet."""
+        unmanaged = policy.unmanaged or ()
+        previous = self._keeper_policy.unmanaged
+        is_confirmed = self.maintenance_confirmation.confirm_unmanaged_addresses(unmanaged)
+        if is_confirmed or set(unmanaged) <= set(previous or ()):
+            return policy
+        self._policy_read_from = None  # Try again at the next call.
+        return replace(policy, unmanaged=previous)
 
     def _set_own_attribute_operation(self, key: str, value: str) -> Operation:
         return status_records.set_transient_attribute(self.identity.id, self.identity.name, key, value)

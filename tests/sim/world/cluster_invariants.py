@@ -24,6 +24,7 @@ from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Cib, Version, compact_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
+from standfast.controller.keeper_policy import address_keeper_settings
 from standfast.engine.embedded.engine_settings import STRICT_TOKEN_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
@@ -69,6 +70,7 @@ class Overlap:
     since_us: int
     until_us: int
     apart_us: int = 0
+    has_missed_end_of_maintenance: bool = False
 
 
 @dataclass(slots=True)
@@ -150,6 +152,9 @@ class ClusterInvariants:
         self._deaf_us: dict[tuple[NodeId, NodeId], int] = {}
         self._is_deaf: dict[tuple[NodeId, NodeId], bool] = {}
         self._lossy_us = -FOR_EVER_US
+        self._permanent_since_us: dict[NodeId, int] = {}
+        self._nodes_with_unmanaged_address: set[NodeId] = set()
+        self._maintenance_ended_us: dict[NodeId, int] = {}
         self._known: dict[NodeId, AgreedDocument] = {}
         self._digests: dict[tuple[ViewId, Version], str] = {}
         self._read: dict[tuple[NodeId, int, int], bytes] = {}
@@ -239,9 +244,12 @@ class ClusterInvariants:
             if node in self.by_hand:
                 return FOR_EVER_US
 
-        if alone and is_deaf:
+        # A holder whose address has no lease keeps it while it is cut off. Its peers cannot tell it from a dead host.
+        over.has_missed_end_of_maintenance |= deaf_us > since_us - REMEMBERED_US and self._has_missed_end_of_maintenance(a, b)
+        may_serve_apart = alone or over.has_missed_end_of_maintenance
+        if may_serve_apart and is_deaf:
             return FOR_EVER_US
-        if alone:
+        if may_serve_apart:
             was_apart = deaf_us > since_us - REMEMBERED_US or self._lossy_us >= since_us - US_PER_S
             if was_apart and not self._share_a_view(a, b):
                 over.apart_us = world.now_us  # The view in which one of the two yields is still to come.
@@ -259,6 +267,24 @@ class ClusterInvariants:
             until_us += world.extra_lease_us
         return until_us
 
+    def _has_missed_end_of_maintenance(self, a: NodeId, b: NodeId) -> bool:
+        """Return True if one node's address is still permanent, although maintenance has since ended on the other node.
+
+        The first node may have heard of the maintenance up to a second later than the other one ended it.
+        """
+        for holder, other in ((a, b), (b, a)):
+            since_us = self._permanent_since_us.get(holder)
+            if since_us is not None and self._maintenance_ended_us.get(other, -FOR_EVER_US) >= since_us - US_PER_S:
+                return True
+        return False
+
+    def _record_maintenance(self, node: NodeId, cib: Cib) -> None:
+        if "vip" in (address_keeper_settings(cib.root).unmanaged or ()):
+            self._nodes_with_unmanaged_address.add(node)
+        elif node in self._nodes_with_unmanaged_address:
+            self._nodes_with_unmanaged_address.remove(node)
+            self._maintenance_ended_us[node] = self._world.now_us
+
     def _share_a_view(self, a: NodeId, b: NodeId) -> bool:
         lives = [self._world.checks.lives.get(node) for node in (a, b)]
         views = [life.view.id for life in lives if life is not None and life.view is not None]
@@ -271,6 +297,11 @@ class ClusterInvariants:
         """Record that a node has added or renewed an address. An address that was added by hand now belongs to the node."""
         if address == ADDRESS:
             self.by_hand.pop(machine.id, None)
+            held = machine.kernel.held.get(ADDRESS)
+            if held is not None and held.ends_us is None:
+                self._permanent_since_us[machine.id] = self._world.now_us
+            else:
+                self._permanent_since_us.pop(machine.id, None)
 
     # ---- S13 --------------------------------------------------------------------------------------------------------
 
@@ -385,7 +416,10 @@ class ClusterInvariants:
             version = controller.cib.version
             if version != known.version:
                 self._must(known.version is None or version >= known.version, machine, f"S5: {version} after {known.version}")
-                known.is_new = known.is_new or known.version is None or version.epoch != known.version.epoch
+                is_new_configuration = known.version is None or version.epoch != known.version.epoch
+                if is_new_configuration and self._world.people.maintained:
+                    self._record_maintenance(machine.id, controller.cib)
+                known.is_new = known.is_new or is_new_configuration
                 known.version, known.digest = version, ""
             if known.is_new and not machine.is_storing:
                 known.is_new = False

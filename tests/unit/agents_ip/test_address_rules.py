@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from lxml import etree
 
+from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     AddressGroupsChanged,
@@ -230,8 +231,31 @@ def test_holder_yields_its_address_to_a_probing_peer_only_if_an_ip_in_its_group_
 def unmanaged():
     rig = Rig().started()
     rig.give(UnmanagedResourcesChanged(("vip",)))
+    rig.give(MayHoldAddressesUntil(rig.until))
     rig.confirming = False
     return rig
+
+
+def test_address_keeps_its_lease_if_maintenance_begins_after_the_node_has_lost_quorum():
+    rig = Rig().started()
+    rig.confirming = False
+    rig.give(UnmanagedResourcesChanged(("vip",)))
+    rig.run(5 * S)
+    assert not rig.is_up
+
+
+@pytest.mark.parametrize("is_after_split", [False, True])
+def test_unmanaged_address_is_not_announced_or_defended_unless_a_split_is_recent(is_after_split):
+    rig = unmanaged()
+    if is_after_split:
+        rig.give(MajorityChanged(is_alone=True))
+        rig.give(MajorityChanged(is_alone=False))
+        rig.run(DUPLICATE_SEARCH_AFTER_SPLIT_US)
+    rig.announced.clear()
+    rig.give(NeighbourHeard("eth0", VIP, PEER, "announcement"))
+    rig.run(60 * S)
+    assert rig.is_up
+    assert not rig.announced
 
 
 def test_unmanaged_address_stays_up_after_losing_quorum_and_carrier():

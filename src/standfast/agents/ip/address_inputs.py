@@ -23,7 +23,8 @@ class AddressStepContext:
     """The node-wide facts that each failover IP's state machine needs while it handles one event.
 
     `grace_s` is added to the lifetime that each address gets in the kernel (see MayHoldAddressesUntil). `is_group_cut_off`
-    says whether another address in the given resource's group has lost its network on this node.
+    says whether another address in the given resource's group has lost its network on this node. `is_split_recent` is True
+    while the cluster may be split, and for DUPLICATE_SEARCH_AFTER_SPLIT_US afterwards.
     """
 
     now_us: int
@@ -33,6 +34,7 @@ class AddressStepContext:
     isolation: IsolationCheck
     unmanaged: frozenset[str]
     is_group_cut_off: Callable[[str], bool]
+    is_split_recent: bool
 
     @property
     def is_member(self) -> bool:

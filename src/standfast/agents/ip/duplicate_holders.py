@@ -21,6 +21,9 @@ Once the nodes share a view, the cluster stops one copy (scheduler/duplicates_af
 operation, so the nodes still yield by themselves, but later and in the order that the cluster would choose: first an isolated
 node, then by `HolderPrecedence`, then the higher MAC. The longest delay is 1.4 s. A node that has yielded keeps probing, and
 takes the address back if the cluster stops the other copy.
+
+The same rules apply to an unmanaged address, because maintenance can begin or end on one side of a split. The cluster stops
+neither copy then. They apply only during a split and shortly after it, so that an administrator can move the address by hand.
 """
 
 from __future__ import annotations
@@ -38,6 +41,12 @@ ADDRESS_CONFLICT_DURATION_US_MAX = 2 * US_PER_S
 """How long two hosts' claims to one failover IP count as the same conflict.
 
 A later claim begins a new conflict, and the delay before this node gives up the address starts again.
+"""
+
+DUPLICATE_SEARCH_AFTER_SPLIT_US = 20 * US_PER_S
+"""How long the holder of an unmanaged failover IP looks for a second holder after a split has ended.
+
+The time covers the first burst of gratuitous ARP, which takes 11 s, and leaves time to resolve a conflict that it reveals.
 """
 
 LONG_PROBE_SERIES_US_MIN = US_PER_S

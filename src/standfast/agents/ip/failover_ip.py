@@ -4,6 +4,7 @@
     PROBING, ADDING, HELD -> SUSPENDED -> ADDING                       a node without a majority loses its network, or yields
     STOPPED -> ADDING                                                  a prepared takeover or direct handover, before its start
     HELD <-> UNMANAGED                                                 maintenance
+    UNMANAGED -> SUSPENDED                                             a split has left the address on two nodes
     STOPPED -> ADOPTING -> HELD                                        the keeper was restarted
 
 A node without a majority has no other node to move the address to, and nobody to clear its failures. It therefore suspends the
@@ -309,9 +310,9 @@ class FailoverIp:
             due_us.append(self._probes.due_us)
         elif self._phase in PHASES_WITH_DEADLINE:
             due_us.append(self._deadline_us or None)
-        if self._phase is HELD and self._announcements is not None:
+        if self._phase in HELD | UNMANAGED and self._announcements is not None:
             due_us.append(self._announcements.due_us)
-        if self._phase is HELD and self._dispute is not None:
+        if self._phase in HELD | UNMANAGED and self._dispute is not None:
             due_us.append(self._dispute.recheck_us)
         return min((at_us for at_us in due_us if at_us is not None), default=None)
 
@@ -796,6 +797,7 @@ class FailoverIp:
     # ---- HELD ----
 
     def _on_membership_while_held(self, context: AddressStepContext, _event: MayHoldAddressesUntil) -> None:
+        # The address becomes permanent only in place of a renewal. Without quorum, another node may already be taking it over.
         if self._resource in context.unmanaged:
             self._make_address_permanent(context)
         elif self._unrouted_since_us is not None and context.now_us - self._unrouted_since_us >= MISSING_ROUTE_GRACE_US:
@@ -900,7 +902,11 @@ class FailoverIp:
         partition answers.
         """
         self._on_reachability_result(context, survey)
-        if self._phase is not HELD or survey.interface != self.placement.interface or not survey.answered:
+        if self._phase is HELD:
+            self._probe_for_duplicate_after_survey(context, survey)
+
+    def _probe_for_duplicate_after_survey(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
+        if survey.interface != self.placement.interface or not survey.answered:
             return
         if self._was_isolated(context) or context.isolation.includes_peer_address(survey.answered):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
@@ -916,12 +922,15 @@ class FailoverIp:
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
     def _on_frame_while_held(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
-        is_peer = context.isolation.is_peer_mac(frame.mac)
         if frame.kind in PROBE_FRAME_KINDS and context.isolation.is_split_possible and context.is_group_cut_off(self._resource):
             self._yield_address_to_peer(
                 context, "another address of its group has lost its network here, and another node is taking over"
             )
             return
+        self._check_frame_for_conflict(context, frame)
+
+    def _check_frame_for_conflict(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+        is_peer = context.isolation.is_peer_mac(frame.mac)
         if is_peer and frame.kind in PROBE_FRAME_KINDS:
             self._peer_probes = self._peer_probes.with_probe_received(context.now_us)
         self._examination, verdict = check_for_second_holder(
@@ -993,10 +1002,6 @@ class FailoverIp:
 
     # ---- UNMANAGED ----
 
-    def _on_managed_change_while_held(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
-        if self._resource in context.unmanaged:
-            self._make_address_permanent(context)
-
     def _make_address_permanent(self, context: AddressStepContext) -> None:
         """Give an unmanaged address an unlimited lifetime. The cluster will not start the address on another node, so it must
         not expire on this one.
@@ -1015,7 +1020,20 @@ class FailoverIp:
         self._emit(PersistHeldAddress(self._resource, None))
         self._phase = UNMANAGED
         self._orphan_us = None
-        self._clear_held_state()
+        # Keep the announcements and any open conflict, because a split may have left the address on another node too.
+        self._lease = None
+        self._unrouted_since_us = None
+
+    def _on_timer_unmanaged(self, context: AddressStepContext, event: TimerFired) -> None:
+        if context.is_split_recent:
+            self._on_timer_held(context, event)
+        else:
+            self._clear_held_state()
+
+    def _on_frame_while_unmanaged(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+        """Resolve a conflict that a split may have caused. Any other conflict in maintenance is left to the administrator."""
+        if context.is_split_recent:
+            self._check_frame_for_conflict(context, frame)
 
     def _on_managed_change_while_unmanaged(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
         """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
@@ -1101,8 +1119,20 @@ class FailoverIp:
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
-            self._down_reason = self._address_in_use_reason()
-            self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
+            self._on_suspended_address_in_use(context)
+
+    def _on_suspended_address_in_use(self, context: AddressStepContext) -> None:
+        """Probe again later, unless the split is over and the address is unmanaged.
+
+        An unmanaged address must not move if its holder is lost, because that holder's copy never expires.
+        """
+        reason = self._address_in_use_reason()
+        if self._resource in context.unmanaged and not context.isolation.is_split_possible:
+            self._reset_to_stopped()
+            self._emit(NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+            return
+        self._down_reason = reason
+        self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
 
     def _is_network_usable(self, context: AddressStepContext) -> bool:
         """Return True if the interface can serve the address and is not known to be cut off."""
@@ -1354,11 +1384,15 @@ TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     (HELD,       MajorityChanged,           _Ip._on_split_change_while_held,        PHASE_UNCHANGED),
     (HELD,       KernelRefused,             _Ip._on_kernel_refusal_while_held,      REMOVING),
     (HELD,       AnnounceAgain,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
-    (HELD,       UnmanagedResourcesChanged, _Ip._on_managed_change_while_held,      UNMANAGED),
     (HELD,       LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
     (UNMANAGED,  Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (UNMANAGED,  NetworkChanged,            _Ip._on_network_change_while_unmanaged, STOPPED),
+    (UNMANAGED,  TimerFired,                _Ip._on_timer_unmanaged,                PHASE_UNCHANGED),
+    (UNMANAGED,  NeighbourHeard,            _Ip._on_frame_while_unmanaged,          SUSPENDED),
+    (UNMANAGED,  ReachabilitySurveyDone,    _Ip._probe_for_duplicate_after_survey,  PHASE_UNCHANGED),
+    (UNMANAGED,  MajorityChanged,           _Ip._on_split_change_while_held,        PHASE_UNCHANGED),
+    (UNMANAGED,  AnnounceAgain,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
     (UNMANAGED,  UnmanagedResourcesChanged, _Ip._on_managed_change_while_unmanaged, ADOPTING),
     (UNMANAGED,  LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 

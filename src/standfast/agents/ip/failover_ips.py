@@ -23,6 +23,7 @@ from standfast.agents.ip.address_inputs import (
 )
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
+from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import (
     HELD,
@@ -39,6 +40,7 @@ from standfast.agents.ip.ip_effects import (
     AddressGroupsChanged,
     AdoptAddress,
     Announce,
+    AnnounceAgain,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
     InterfaceAddress,
@@ -104,6 +106,7 @@ class FailoverIps:
         self._now_us = 0
         self._member_until_us = 0
         self._grace_s = 0
+        self._split_recent_until_us = 0
         self._unmanaged: frozenset[str] = frozenset()
         self._groups: tuple[tuple[str, ...], ...] = ()
         self._machines: dict[str, FailoverIp] = {}
@@ -127,6 +130,9 @@ class FailoverIps:
         if isinstance(event, MayHoldAddressesUntil):
             self._member_until_us = max(self._member_until_us, event.until_us)
             self._grace_s = math.ceil(event.grace_us / US_PER_S)
+        # A node in the majority never suspects a split. It learns of one from AnnounceAgain, when the other nodes rejoin.
+        if isinstance(event, AnnounceAgain | MajorityChanged):
+            self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
         self._deliver_to_all(CheckLeaseExpiry())
         self._handovers.drop_expired_incoming_handovers(now_us)
         for stop in self._handovers.pop_overdue_stops(now_us):
@@ -338,6 +344,7 @@ class FailoverIps:
             self._isolation,
             self._unmanaged,
             self._has_group_lost_a_network,
+            is_split_recent=self._isolation.is_split_possible or self._now_us < self._split_recent_until_us,
         )
 
     def _addresses_in_phases(self, phases: Phase) -> list[FailoverIp]:
@@ -347,10 +354,8 @@ class FailoverIps:
         return tuple(machine.ip for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE))
 
     def _interfaces_in_use(self) -> tuple[str, ...]:
-        """Return the Ethernet interfaces on which a managed address is up or may come up."""
-        names = dict.fromkeys(
-            machine.placement.interface for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE & ~UNMANAGED)
-        )
+        """Return the Ethernet interfaces on which an address is up or may come up."""
+        names = dict.fromkeys(machine.placement.interface for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE))
         return tuple(name for name in names if places.is_ethernet(places.find_interface(name, self._network)))
 
     def _has_group_lost_a_network(self, resource: str) -> bool:
