@@ -51,12 +51,12 @@ def test_three_node_cluster_uses_qnetd_only_after_shrinking_to_two() -> None:
         (conf(more="standfast {\n  engine: corosync\n}\n"), "determines quorum itself"),
     ],
 )
-def test_unused_quorum_device_is_accepted_with_a_notice_that_gives_the_reason(config: ClusterConfig, why: str) -> None:
+def test_unusable_quorum_device_gets_no_vote_and_a_notice_says_why(config: ClusterConfig, why: str) -> None:
     assert quorum_settings(config.quorum).device_votes == 0
     assert next(report.why for report in config.notices if report.code == "config.device-unused").endswith(why)
 
 
-def test_quorum_device_with_votes_and_heuristics_settings_gets_a_notice_for_each() -> None:
+def test_votes_and_heuristics_options_of_a_quorum_device_each_produce_a_notice() -> None:
     config = conf(device="    votes: 3\n    heuristics {\n      mode: on\n      exec_ping: /bin/ping -c1 172.16.0.1\n    }\n")
     assert {"config.device-votes", "config.device-heuristics"} <= {report.code for report in config.notices}
 

@@ -47,14 +47,14 @@ def test_a_cluster_on_one_host_may_use_loopback() -> None:
     assert addresses(read(conf(), {"alpha": "127.0.0.1", "beta": "127.0.0.2"})) == ["127.0.0.1", "127.0.0.2"]
 
 
-def test_other_nodes_name_resolving_to_loopback_is_rejected() -> None:
+def test_peer_name_that_resolves_to_loopback_is_rejected() -> None:
     with pytest.raises(
         Refused, match=r"the name alpha of ring0_addr cannot be resolved: on this host it resolves to 127\.0\.1\.1"
     ):
         read(conf(), {"alpha": "127.0.1.1", "beta": BETA}, own=None)
 
 
-def test_unresolvable_node_name_is_only_a_warning_if_the_caller_waits_for_name_resolution() -> None:
+def test_unresolvable_node_name_is_only_a_warning_if_it_may_be_resolved_later() -> None:
     config = read(conf(), {"alpha": ALPHA}, awaits=True)
     assert addresses(config) == [ALPHA, "beta"]
     assert is_host_name("beta")
@@ -63,7 +63,7 @@ def test_unresolvable_node_name_is_only_a_warning_if_the_caller_waits_for_name_r
     assert "the name beta of ring0_addr cannot be resolved" in said.what
 
 
-def test_missing_nodeid_with_an_unresolved_name_is_reported_as_unknown_name() -> None:
+def test_unresolvable_node_name_is_an_error_if_the_node_has_no_nodeid() -> None:
     with pytest.raises(Refused) as refused:
         read(conf(ids=""), {"alpha": ALPHA}, awaits=True)
     assert [report.code for report in refused.value.reports] == ["config.unknown-name"]

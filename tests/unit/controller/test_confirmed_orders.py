@@ -58,7 +58,7 @@ def test_starts_in_one_batch_share_one_membership_confirmation() -> None:
     assert node.performed() == ["db", "web"]
 
 
-def test_sequencer_node_starts_a_resource_only_after_all_members_have_received_its_message() -> None:
+def test_sequencer_node_delays_a_start_until_all_members_received_its_membership_check() -> None:
     node = Node(sequencer=2)
     node.orders.on_own_message_delivered(11, node.order(START))
     node.orders.on_messages_stable(10)
@@ -75,7 +75,7 @@ def test_command_awaiting_confirmation_is_dropped_when_the_membership_changes() 
     assert node.performed() == []
 
 
-def test_stop_of_a_resource_queues_behind_its_unconfirmed_start() -> None:
+def test_stop_queues_behind_a_start_that_awaits_membership_confirmation() -> None:
     node = Node()
     first = node.order(START)
     second = node.order(dataclasses.replace(START, action="stop"))

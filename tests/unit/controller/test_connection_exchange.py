@@ -134,7 +134,7 @@ def test_tcp_connections_are_not_shared_until_all_members_support_protocol_level
     assert pair.take_over() == connections(range(3))
 
 
-def test_controller_finds_no_cib_change_or_event_in_a_connection_list_message():
+def test_connection_list_request_decodes_as_a_manager_message_without_change_or_event():
     message = manager_messages.decode(connection_exchange.encode(ListsRequest(), HOLDER, 1)[1:])
     assert (message.change, message.event) == (b"", None)
 
@@ -179,21 +179,21 @@ def operate(served, action, rc=Rc.OK, resource="vip", **parameters):
 
 
 @pytest.mark.parametrize("action", ["start", "monitor"])
-def test_connections_are_tracked_from_a_successful_operation_until_the_stop(action):
+def test_tcp_connections_are_tracked_from_when_the_ip_is_known_to_be_up_until_it_stops(action):
     served = ServedAddressTracker()
     assert operate(served, action) == ((VIP, True),)
     assert operate(served, "monitor") == ()
     assert operate(served, "stop") == ((VIP, False),)
 
 
-def test_suspended_failover_ip_has_its_connections_tracked_only_once_it_is_back_up():
+def test_tcp_connections_are_tracked_only_while_the_failover_ip_is_not_suspended():
     served = ServedAddressTracker()
     assert operate(served, "start", Rc.DEGRADED) == ()
     assert served.on_answer(NativeResourceChanged("vip", Rc.OK, "")) == ((VIP, True),)
     assert served.on_answer(NativeResourceChanged("vip", Rc.DEGRADED, "")) == ((VIP, False),)
 
 
-def test_connections_are_not_tracked_after_failed_start_or_validate_all_or_with_tickling_off():
+def test_tcp_connections_are_not_tracked_unless_the_ip_started_with_tickling_enabled():
     served = ServedAddressTracker()
     assert operate(served, "start", Rc.UNKNOWN_ERROR) == ()
     assert operate(served, "validate-all") == ()

@@ -74,7 +74,7 @@ def test_restricted_user_is_denied_requests_outside_the_acls(rig: Rig, verb: str
     assert rig.ask("n1", "status")["local_state"] == "active"
 
 
-def test_group_acl_grants_access_and_user_without_acl_cannot_read(rig: Rig) -> None:
+def test_user_has_access_through_a_group_acl_but_none_without_any_acl(rig: Rig) -> None:
     assert rig.ask("n1", "cib.apply", uid=GID, by=("otto", "admins", "haclient"), **change(SECRET.replace("hush", "new")))["ok"]
     assert rig.ask("n1", "cib.query", uid=GID, by=("eve", "haclient"))["exit_code"] == 4
 

@@ -37,7 +37,7 @@ def test_cached_openstack_refresh_returns_the_same_updates_as_an_uncached_one() 
     assert seldom._last is None
 
 
-def test_openstack_settings_are_reread_from_a_replaced_cib_with_the_same_change_count() -> None:
+def test_openstack_settings_cache_detects_a_replaced_cib_with_an_equal_change_counter() -> None:
     looks, without, with_one = clouds(), Cib.empty(), Cib.empty()
     apply(without, Change((NODE,), ORIGIN))
     apply(with_one, Change((cloud("lab"),), ORIGIN))

@@ -61,7 +61,7 @@ def test_moved_address_is_removed_from_the_old_node_before_it_is_added_to_the_ne
     assert rig.where("n2") == {"vip": "n2"}
 
 
-def test_standby_moves_the_address_away_and_going_online_does_not_move_it_back() -> None:
+def test_address_leaves_a_node_put_in_standby_and_does_not_return_when_standby_ends() -> None:
     rig = served()
     rig.configure("n1", "nodes", STANDBY.format(1, "on"))
     assert (rig.holders(), rig.where()) == (["n2"], {"vip": "n2"})
@@ -79,7 +79,7 @@ def test_standby_takes_over_the_address_when_the_active_node_dies() -> None:
     assert rig.ask("n2", "status")["dc"] == "n2"
 
 
-def test_ip_of_a_frozen_node_is_taken_over_only_after_it_expires_on_that_node() -> None:
+def test_ip_of_a_frozen_node_is_taken_over_only_after_its_address_lifetime_expires() -> None:
     rig = served()
     frozen = rig.host("n1")
     frozen.is_up = False
@@ -169,7 +169,7 @@ def test_isolated_node_gives_up_the_ip_and_does_not_take_it_back_after_reconnect
     assert rig.ask("n1", "status")["situation"]["failures"] == []
 
 
-def test_quorate_partition_keeps_the_ip_even_if_no_other_host_on_the_network_answers() -> None:
+def test_quorate_partition_keeps_the_ip_even_if_its_neighbour_probes_would_go_unanswered() -> None:
     rig = Rig(3)
     rig.configure("n1", "crm_config", options(**{"stonith-enabled": "false"}))
     rig.configure("n1", "resources", VIP, "create")
@@ -401,7 +401,7 @@ def test_a_restart_from_disk_keeps_the_configuration() -> None:
     assert fresh.holders() == ["n1"]
 
 
-def test_a_refused_change_is_refused_on_every_node_and_changes_nothing() -> None:
+def test_cib_change_with_malformed_xml_is_refused_and_does_not_alter_the_peer_cib() -> None:
     rig = Rig()
     before = rig.host("n2").node.controller.cib.digest()
     answer = rig.ask("n1", "cib.apply", operations=[{"kind": "modify", "scope": "resources", "xml": "<nonsense"}])
@@ -439,7 +439,7 @@ def test_unprivileged_user_can_read_status_but_cannot_change_the_cib() -> None:
     assert (answer["ok"], answer["exit_code"]) == (False, 4)
 
 
-def test_wait_on_a_non_coordinator_returns_once_the_cluster_is_idle() -> None:
+def test_wait_request_to_a_non_coordinator_is_answered_once_the_cluster_is_idle() -> None:
     rig = served()
     rig.ask(
         "n2",
@@ -576,7 +576,7 @@ def test_second_change_based_on_the_same_configuration_version_is_refused() -> N
     assert "vip" not in rig.where("n2")
 
 
-def test_healthy_node_stays_online_if_a_coordinator_is_elected_before_it_has_joined(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_that_joins_after_the_coordinator_election_is_not_recorded_as_offline(monkeypatch: pytest.MonkeyPatch) -> None:
     """The CIB agreement outlasts the grace period, so the first present manager claims the role while others are still
     joining.
 

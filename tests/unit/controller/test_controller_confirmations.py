@@ -116,7 +116,7 @@ def test_status_request_is_answered_while_a_disk_write_is_pending() -> None:
     assert rig.ask("n1", "cib.query") == {}, "what is read is the base of further changes"
 
 
-def test_change_does_not_wait_for_the_journal_of_an_absent_manager() -> None:
+def test_change_is_acknowledged_at_once_with_a_warning_if_the_peer_manager_is_down() -> None:
     rig = cluster(2)
     rig.host("n2").is_up = False
     rig.at(0, ("absent", NodeId(2)))
@@ -139,7 +139,7 @@ def test_change_is_acknowledged_with_a_warning_if_a_peers_manager_dies_before_sa
     assert warned(answer(rig, "n1", asked)) == ["the change is applied, but n2 did not confirm saving it"]
 
 
-def test_change_is_acknowledged_only_after_all_three_remaining_nodes_of_five_have_saved_it() -> None:
+def test_change_must_be_saved_by_a_majority_of_all_nodes_not_just_of_the_partition() -> None:
     rig = cluster(5)
     rig.install(1, 2, 3)
     rig.run(2)
@@ -162,7 +162,7 @@ def test_sole_survivor_of_two_nodes_acknowledges_a_change_with_a_no_quorum_warni
     assert (answer(rig, "n1", asked)["ok"], warned(answer(rig, "n1", asked))) == (True, [ONE_SIDE])
 
 
-def test_change_pending_across_a_membership_change_is_saved_again_and_acknowledged() -> None:
+def test_unacknowledged_change_is_saved_again_after_a_membership_change() -> None:
     rig = cluster(3)
     rig.host("n2").is_slow = rig.host("n3").is_slow = True
     asked = change(rig, "n1", "moved")

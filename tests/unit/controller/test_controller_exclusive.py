@@ -51,7 +51,7 @@ def test_failover_in_exclusive_mode_moves_port_ownership_before_the_address_star
     assert rig.owners() == ["n2"]
 
 
-def test_planned_move_in_exclusive_mode_waits_until_the_new_port_owns_the_address() -> None:
+def test_planned_move_in_exclusive_mode_waits_until_openstack_has_reassigned_the_ip() -> None:
     rig = up()
     rig.configure("n1", "constraints", '<rsc_location id="l" rsc="vip" node="n2" score="INFINITY"/>')
     assert rig.until(15, "n2") < 10

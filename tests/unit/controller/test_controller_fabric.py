@@ -55,7 +55,7 @@ def test_rejoining_node_unfences_itself_with_a_scsi_device() -> None:
 
 
 @pytest.mark.slow
-def test_fabric_fenced_node_exits_when_it_reconnects_and_resources_elsewhere_keep_running() -> None:
+def test_fabric_fenced_node_exits_on_reconnecting_without_disturbing_any_resource() -> None:
     for name, others in (("n1", (2, 3)), ("n3", (1, 2))):
         rig = fabric()
         rig.configure("n1", "constraints", f'<rsc_location id="l" rsc="dummy" node="{name}" score="INFINITY"/>')
@@ -96,7 +96,7 @@ def test_both_storage_paths_are_fenced_and_unfenced_together() -> None:
     assert acts(rig)[2:] == ["n3 on a3", "n3 on b3"]
 
 
-def test_coordinator_change_between_fencing_two_storage_paths_does_not_unfence_the_first() -> None:
+def test_fenced_storage_path_stays_fenced_if_the_coordinator_changes_mid_fencing() -> None:
     """The coordinator is lost between the two paths, and only the agents' metadata says that the devices unfence."""
     rig = fabric(3, BROCADE, *[device(name, pcmk_host_map=f"n1:{name}1").replace("fence_test", f"fence_{name}") for name in "ab"])
     levels = '<fencing-topology><fencing-level id="f1" index="1" target="n1" devices="a,b"/></fencing-topology>'

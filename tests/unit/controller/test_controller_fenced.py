@@ -25,7 +25,7 @@ def up(count: int = 3, **more: str) -> Watched:
     return rig
 
 
-def test_lost_holder_is_blocked_in_openstack_before_the_address_starts_elsewhere() -> None:
+def test_lost_active_node_is_blocked_in_openstack_before_its_ip_starts_elsewhere() -> None:
     rig = up()
     rig.kill(1)
     assert rig.until(2, "n2") < 1.5

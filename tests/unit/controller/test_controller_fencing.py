@@ -35,7 +35,7 @@ def test_a_lost_node_is_fenced_before_its_service_starts_elsewhere() -> None:
     assert not rig.host("n1").is_up
 
 
-def test_a_lost_node_is_fenced_while_the_device_is_still_starting() -> None:
+def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_starting() -> None:
     """A fence agent may take up to 20 s to start on a busy host."""
     rig = FencedRig()
     rig.configure("n1", "crm_config", options(stonith_enabled="true", no_quorum_policy="ignore"))
@@ -192,7 +192,7 @@ def test_manual_fencing_of_a_member_appears_in_the_history_of_all_nodes() -> Non
     assert rig.fencings("n1") == rig.fencings("n2") == [("n3", "reboot", "success", "n1")]
 
 
-def test_manual_fencing_of_the_coordinator_is_answered_successfully() -> None:
+def test_manual_request_to_fence_the_coordinator_gets_a_success_reply() -> None:
     rig = fenced(3)
     rig.ask("n3", "fence", node="n1", action="reboot")
     rig.install(2, 3)
@@ -240,7 +240,7 @@ def test_joining_node_receives_the_fencing_history() -> None:
     assert rig.node("n1", "n1")["online"]
 
 
-def test_fencing_waits_for_the_devices_pcmk_delay_base() -> None:
+def test_fencing_is_delayed_by_the_pcmk_delay_base_parameter_of_the_device() -> None:
     rig = fenced(2, device(pcmk_host_list="n1 n2", pcmk_delay_base="n1:5s"))
     cut(rig)
     rig.run(3)
@@ -432,7 +432,7 @@ def test_never_seen_node_is_fenced_only_after_the_startup_grace_period() -> None
     assert rig.where("n2")["dummy"] == "n2"
 
 
-def test_have_watchdog_property_follows_the_coordinators_watchdog_and_no_other_nodes() -> None:
+def test_have_watchdog_property_reflects_only_the_watchdog_of_the_coordinator() -> None:
     """As in Pacemaker, the coordinator overwrites any `have-watchdog` value that an administrator or an imported file sets."""
     rig = FencedRig()
     rig.run(1)

@@ -21,7 +21,7 @@ def up(count: int = 2) -> CloudRig:
     return rig
 
 
-def test_setting_openstack_cloud_adds_the_address_to_every_nodes_port() -> None:
+def test_configuring_an_openstack_cloud_allows_the_ip_on_the_port_of_each_node() -> None:
     rig = up()
     rig.run(12)
     assert rig.pairs() == [(IP,), (IP,)]

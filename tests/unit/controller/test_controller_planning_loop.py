@@ -113,7 +113,7 @@ def test_change_during_a_transition_replans_after_running_actions_finish() -> No
     assert out == ["transition 0 aborted: the configuration changed", "controller.transition-aborted", "plan 2?"]
 
 
-def test_replanning_after_an_abort_waits_only_briefly_for_a_fence_device_to_start() -> None:
+def test_starting_fence_device_delays_replanning_after_an_abort_only_briefly() -> None:
     device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
     talk = Talk()
     talk.it.on_became_coordinator(0)
@@ -187,7 +187,7 @@ def test_queued_actions_do_not_time_out_while_their_node_makes_progress() -> Non
     assert words(talk.it.on_timer(talk.now_us + 80 * SECOND))[0] == "controller.action-lost", "its node is silent since"
 
 
-def test_result_from_a_previous_coordinator_triggers_a_new_plan() -> None:
+def test_result_of_an_action_ordered_by_a_previous_coordinator_triggers_a_new_plan() -> None:
     talk = Talk()
     talk.it.on_became_coordinator(0)
     talk.planned(1, plan())
@@ -195,7 +195,7 @@ def test_result_from_a_previous_coordinator_triggers_a_new_plan() -> None:
     assert words(talk.it.on_operation_ended(0, old)) == ["plan 2?"]
 
 
-def test_rate_limited_plan_request_is_sent_after_the_pause() -> None:
+def test_rate_limited_plan_request_is_sent_once_the_rate_limit_allows_it() -> None:
     talk = Talk()
     talk.it.on_became_coordinator(0)
     number = 1
@@ -207,7 +207,7 @@ def test_rate_limited_plan_request_is_sent_after_the_pause() -> None:
     assert words(talk.it.on_timer(3 * SECOND)) == [f"plan {number}?"]
 
 
-def test_coordinator_replans_at_the_plans_recheck_time() -> None:
+def test_coordinator_replans_at_the_recheck_time_given_in_the_plan() -> None:
     talk = Talk()
     talk.it.on_became_coordinator(0)
     out = talk.planned(1, plan(recheck_s=60))
@@ -215,7 +215,7 @@ def test_coordinator_replans_at_the_plans_recheck_time() -> None:
     assert words(talk.it.on_timer(60 * SECOND)) == ["plan 2?"]
 
 
-def test_missing_plan_is_logged_and_requested_again_after_a_minute() -> None:
+def test_failed_planning_is_logged_and_retried_after_a_minute() -> None:
     talk = Talk()
     talk.it.on_became_coordinator(0)
     assert words(talk.planned(1, None)) == ["controller.no-plan"]
@@ -253,7 +253,7 @@ def voided_once() -> tuple[Talk, ExecuteAction]:
     return talk, told
 
 
-def test_transition_paused_by_a_second_score_change_resumes_if_the_new_plan_is_the_same() -> None:
+def test_paused_transition_resumes_if_changed_scores_lead_to_the_same_plan() -> None:
     talk, told = voided_once()
     assert not talk.it.on_cluster_changed(0, "a third", is_status=True), "one question at a time"
     assert not starts(talk.it.on_operation_ended(0, operation_ended(told))), "not before it is known what the scores mean"

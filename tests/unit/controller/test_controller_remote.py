@@ -184,7 +184,7 @@ def test_service_is_recovered_if_the_remote_connection_breaks_before_its_stop_en
 
 
 @pytest.mark.slow
-def test_remote_host_that_returns_while_the_engine_is_down_is_connected_afterwards() -> None:
+def test_remote_host_that_returns_during_an_engine_outage_is_reconnected_after_the_outage() -> None:
     rig = with_far(start_s=8)
     rig.cut_far()
     rig.run(20)
