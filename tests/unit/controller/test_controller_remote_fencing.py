@@ -36,7 +36,7 @@ def with_fenced_far(start_s: int) -> FencedRemoteRig:
     return rig
 
 
-def test_lost_remote_host_is_fenced_once_and_its_service_moves_while_it_boots() -> None:
+def test_lost_remote_host_is_fenced_only_once_even_if_it_boots_slowly() -> None:
     rig = with_fenced_far(start_s=60)
     rig.cut_far()
     rig.run(7)

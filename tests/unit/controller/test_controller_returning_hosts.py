@@ -64,7 +64,7 @@ def test_brief_cable_loss_on_the_standby_does_not_stop_the_active_nodes_services
     assert stops(rig, "n1") == []
 
 
-def test_services_stay_on_the_new_node_when_the_old_nodes_cable_is_reconnected() -> None:
+def test_services_do_not_move_back_when_the_unplugged_node_is_reconnected() -> None:
     rig = grouped()
     cable(rig, "n1", is_in=False)
     rig.silent = {"n1"}
@@ -181,7 +181,7 @@ def test_address_starts_after_a_foreign_host_repeatedly_releases_and_retakes_it(
     assert len(rig.holders()) == 1
 
 
-def test_ban_from_an_address_conflict_is_lifted_once_another_node_has_started_the_address() -> None:
+def test_failures_from_an_ip_conflict_are_cleared_once_the_ip_runs_on_another_node() -> None:
     """Otherwise the node's ban would be lifted only after the holder's death, which would delay the failover by seconds."""
     rig = refused()
     rig.segment.stranger = ""
@@ -205,7 +205,7 @@ def test_resource_cleanup_ends_the_periodic_checks_for_an_address_conflict() -> 
     assert all("awaited-starts" not in host.timers for host in rig.hosts.values())
 
 
-def test_second_copy_started_by_hand_after_a_merge_stops_both_copies_as_in_pacemaker() -> None:
+def test_service_duplicated_by_hand_after_a_partition_healed_is_stopped_on_both_nodes() -> None:
     """Once the merge has settled, a second copy is not caused by the partition, and may have disturbed the first copy."""
     rig = grouped(vip=False)
     apart(rig, (1,), (2,))

@@ -24,7 +24,7 @@ from tests.unit.controller.node_rig import Rig, served
 BY_HAND = Origin("root", "test", "n1", 1_782_000_000)
 
 
-def test_node_address_in_a_message_is_replaced_by_its_name_despite_trailing_punctuation() -> None:
+def test_node_address_followed_by_punctuation_is_replaced_by_the_node_name_in_messages() -> None:
     managers = PresentManagers(NodeId(1), names={NodeId(2): "two"}, engine_names={NodeId(2): "10.0.0.2"})
     said = "start 10.0.0.2: ask 10.0.0.2. Not 10.0.0.20 or 10.0.0.2:5405"
     assert managers.text_with_node_names(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
@@ -49,7 +49,7 @@ def test_failover_uses_the_plan_precomputed_for_the_lost_node(count: int, name: 
     assert len(rig.holders()) == 1
 
 
-def test_lost_nodes_expected_state_stays_member_in_the_cib_when_fencing_is_off() -> None:
+def test_lost_node_keeps_its_expected_attribute_at_member_when_fencing_is_off() -> None:
     """This matches Pacemaker. DRBD's fence-peer handler would take `down` as proof of fencing, and resume writing."""
     rig = served(2)
     fail(rig, "n1")
@@ -152,7 +152,7 @@ def test_scheduler_receives_the_whole_cib_once_and_then_only_changes() -> None:
     assert told.ask() == ["AskPlan"]
 
 
-def test_cib_is_resent_to_the_scheduler_if_replaced_but_not_if_only_its_version_changes() -> None:
+def test_scheduler_gets_the_whole_cib_after_a_replacement_but_not_after_a_version_bump() -> None:
     told = LogReport()
     told.ask()
     higher = Version(0, 9, 0)

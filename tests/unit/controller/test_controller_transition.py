@@ -153,7 +153,7 @@ def graphs(draw: st.DrawFn) -> Graph:
 
 
 @given(graphs(), st.randoms(use_true_random=False), st.integers(0, 12))
-def test_transition_starts_each_action_once_and_ends_for_any_result_order_or_abort(graph, random, abort_after) -> None:  # type: ignore[no-untyped-def]
+def test_transition_always_ends_and_never_starts_an_action_twice(graph, random, abort_after) -> None:  # type: ignore[no-untyped-def]
     run = RunningTransition(graph, 0, "u")
     in_flight = list(run.start_ready_actions())
     fired = [a.id for a in in_flight]
@@ -202,7 +202,7 @@ def test_migration_limit_of_one_runs_migrations_one_at_a_time() -> None:
     assert [a.id for a in run.on_action_succeeded(1)] == [2]
 
 
-def test_node_gets_four_times_its_action_limit_at_once_and_more_when_half_have_finished() -> None:
+def test_actions_are_sent_to_a_node_in_batches_of_up_to_four_times_its_action_limit() -> None:
     run = RunningTransition(crowd(100), 0, "u", TransitionLimits(at_a_time={"n1": 4}))
     assert len(run.start_ready_actions()) == 16
     assert [len(run.on_action_succeeded(n)) for n in range(1, 9)] == [0] * 7 + [8]

@@ -46,7 +46,7 @@ def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_u
     assert wait.delay_if_needed(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy"))) is waits
 
 
-def test_ip_started_on_two_nodes_in_turn_waits_for_openstack_only_on_the_second() -> None:
+def test_newer_start_of_an_ip_replaces_the_older_one_that_waits_for_openstack() -> None:
     wait = CloudStartGate(None, output())
     root = etree.fromstring(CIB.format("member"))
 
@@ -78,7 +78,7 @@ def test_starts_of_two_addresses_on_different_nodes_can_both_wait_for_openstack(
     assert gate.starts_awaiting_openstack == (("192.0.2.100", "n1"), ("192.0.2.101", "n2"))
 
 
-def test_ip_start_waits_for_openstack_to_block_the_port_again_if_a_node_is_lost_twice() -> None:
+def test_ip_start_waits_for_openstack_again_when_the_same_node_is_lost_a_second_time() -> None:
     gate = CloudStartGate(None, output())
     all_online = etree.fromstring(CIB.format("member").replace("exclusive", "fenced"))
     for state in all_online.iter("node_state"):
@@ -107,7 +107,7 @@ def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanne
 
 
 @pytest.mark.parametrize(("count", "ip"), [(1, "192.0.2.300"), (1001, "192.0.2.100")])
-def test_every_start_that_waits_for_openstack_is_logged_and_withdrawn_after_the_timeout(count: int, ip: str) -> None:
+def test_ip_starts_that_wait_for_openstack_are_all_cancelled_after_the_timeout(count: int, ip: str) -> None:
     out, reports = output(), []
     out.log = reports.append
     gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: True, is_transition_aborting=False), out)
@@ -122,7 +122,7 @@ def test_every_start_that_waits_for_openstack_is_logged_and_withdrawn_after_the_
     assert [type(each) for each in feedback] == [DelayedStartCancelled] * count
 
 
-def test_starts_of_ended_transitions_and_deleted_addresses_do_not_accumulate() -> None:
+def test_obsolete_ip_starts_that_wait_for_openstack_do_not_accumulate() -> None:
     out = output()
     gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: False), out)
     kept = """<resources><primitive id="kept" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="a">

@@ -344,7 +344,7 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
 
 
 @pytest.mark.slow
-def test_doctor_reports_each_problem_with_its_remedy_and_the_services_that_the_remedy_interrupts() -> None:
+def test_doctor_says_which_services_a_suggested_fix_would_interrupt() -> None:
     site = Site()
     assert site.crm("n2", "doctor") == (True, 0, "OK: all services are running, and 3 nodes are online\n")
     site.type("crm resource stop mail")
@@ -368,7 +368,7 @@ def test_doctor_reports_each_problem_with_its_remedy_and_the_services_that_the_r
         (("move mail n2", "ban mail n1", "ban mail n3", "ban mail n2"), "n1"),
     ],
 )
-def test_doctor_predicts_the_placement_after_clear_removes_all_move_constraints(typed: tuple[str, ...], node: str) -> None:
+def test_doctor_predicts_where_a_resource_starts_after_crm_resource_clear(typed: tuple[str, ...], node: str) -> None:
     site = Site()
     site.type(*(f"crm resource {words}" for words in typed))
     (problem,) = site.doctor("n1")["problems"]
@@ -397,7 +397,7 @@ def test_doctor_predicts_exactly_which_services_move_back_when_a_node_starts() -
     assert {*site.ended} - {"drbd"} == {*problem["interrupts"]} - {"drbd"} == {"report"}
 
 
-def test_doctor_commands_restore_service_after_a_manager_hangs_with_fencing_on_but_no_device() -> None:
+def test_doctor_suggests_working_fixes_for_a_hung_manager_that_no_device_can_fence() -> None:
     """No node takes over the address that the hung manager's host released, and that running host is not declared dead."""
     site = Site()
     site.define("property stonith-enabled=true")

@@ -103,7 +103,7 @@ def in_memory(host: Host) -> Counter[str]:
 
 @pytest.mark.thorough
 @pytest.mark.timeout(60 * MINUTES)
-def test_memory_files_and_journal_stay_bounded_in_a_long_running_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_and_disk_usage_stay_bounded_in_a_long_running_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal, "COMPACT_BYTES", JOURNAL_BYTES)
     cluster = LivingCluster()
     cluster.live(FULL_AFTER)

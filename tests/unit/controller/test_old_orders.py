@@ -247,7 +247,7 @@ def test_resumed_frozen_host_does_not_run_a_stale_stop_of_a_remote_connection() 
     assert state.find("transient_attributes") is not None
 
 
-def test_resumed_frozen_host_does_not_take_a_failover_ip_that_was_moved_to_it_while_frozen() -> None:
+def test_resumed_frozen_host_does_not_run_a_stale_failover_ip_handover() -> None:
     """A handover skips the probe for duplicate addresses, so a stale one would be especially dangerous."""
     rig = FreezingRig(3)
     rig.configure_all(
@@ -347,7 +347,7 @@ def test_delayed_manual_fencing_request_is_refused_after_the_node_has_rejoined(v
     assert not answer["ok"]
 
 
-def test_manual_down_confirmation_is_ignored_if_the_node_rejoins_at_the_same_time() -> None:
+def test_manual_confirmation_that_a_node_is_down_is_ignored_if_it_rejoins_just_then() -> None:
     """The node rejoins at the moment when the administrator confirms that it is down."""
     rig = with_service_on_n3()
     rig.replies["reboot"] = (1, b"")

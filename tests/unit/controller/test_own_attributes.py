@@ -64,7 +64,7 @@ def test_node_attributes_survive_if_the_network_splits_again_right_after_it_heal
     assert attributes(pair, "n1", 2).items() >= {"pingd": "100", SCORE: "1000"}.items()
 
 
-def test_promotion_score_that_the_primary_set_for_a_lost_replica_is_kept_when_it_rejoins(pair: Rig) -> None:
+def test_rejoining_replica_keeps_the_promotion_score_that_the_primary_set_for_it(pair: Rig) -> None:
     """The primary has marked the lost replica as lacking data."""
     pair.install(1)
     pair.install(2)

@@ -62,7 +62,7 @@ def test_attributes_set_for_a_remote_node_by_its_own_partition_survive_the_merge
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_promoted", [False, True])
-def test_promotion_score_set_by_the_other_partition_applies_only_to_an_unpromoted_remote_node(is_promoted: bool) -> None:
+def test_remote_node_accepts_a_promotion_score_from_another_partition_unless_promoted(is_promoted: bool) -> None:
     """A primary marks a lost replica as lacking data. A former primary wrongly does the same to its successor."""
     rig = with_far(start_s=8)
     said_by_agent(rig, "n1", master_db="1000")

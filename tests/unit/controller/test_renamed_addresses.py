@@ -91,7 +91,7 @@ def test_address_renamed_and_moved_in_one_change_stops_before_it_starts_elsewher
     assert rig.where() == {"new": "n2"}
 
 
-def test_deleting_an_ip_resource_removes_the_ip_even_if_a_stopped_resource_has_the_same_ip() -> None:
+def test_stopped_resource_with_the_same_ip_does_not_keep_a_deleted_ip_up() -> None:
     rig = served()
     stopped = '<meta_attributes id="t"><nvpair id="r" name="target-role" value="Stopped"/></meta_attributes>'
     rig.configure("n1", "resources", NEW.replace("<operations>", f"{stopped}<operations>"), "create")

@@ -146,7 +146,7 @@ def test_option_set_in_a_partition_and_deleted_after_the_merge_stays_deleted_aft
     assert "one" not in values(rig, "n1")
 
 
-def test_config_changes_from_two_partitions_of_the_same_release_are_merged_directly() -> None:
+def test_config_changes_from_two_partitions_are_both_kept_without_a_warning() -> None:
     rig = served()
     rig.install(1)
     rig.install(2)
@@ -174,7 +174,7 @@ def upgrade(rig: Rig, node: NodeId) -> None:
     rig.begin(rig.hosts[node])
 
 
-def test_replaced_configuration_is_logged_once_with_node_names() -> None:
+def test_configuration_discarded_in_a_partition_merge_is_logged_once_with_node_names() -> None:
     rig = Rig(3)
     rig.configure("n1", "resources", VIP, "create")
     rig.install(1)

@@ -169,7 +169,7 @@ def test_secret_and_its_digest_are_never_sent_if_cluster_traffic_is_unencrypted(
     assert two.exchange.current_secrets_by_member() == {1: (KEY,), 2: ()}
 
 
-def test_secret_is_not_sent_forever_to_a_member_that_cannot_store_it(tmp_path):
+def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
     write_secret(one.folder, *KEY, "hush-hush")
     two.is_disk_full = True
@@ -179,7 +179,7 @@ def test_secret_is_not_sent_forever_to_a_member_that_cannot_store_it(tmp_path):
     assert not two.exchange.is_up_to_date(network.now_us)
 
 
-def test_member_with_an_older_release_ignores_secrets_and_delays_their_sync_only_briefly():
+def test_member_with_an_older_release_delays_secret_synchronization_only_briefly():
     payload = encode(Batch((Value(KEY, SecretVersion(1, "x"), b"hush"),)), NodeId(7), 12)
     assert manager_messages.decode(payload[1:]) == manager_messages.ManagerMessage(NodeId(7), 0, 12)
     exchange = SecretExchange(NodeId(1), is_encrypted=True)
@@ -188,7 +188,7 @@ def test_member_with_an_older_release_ignores_secrets_and_delays_their_sync_only
 
 
 @pytest.mark.parametrize("key", [("..", "x"), ("db", "a/b"), ("", "x"), (".versions", "x"), ("db", "x.sign"), ("db", "x\0")])
-def test_secret_whose_name_is_no_plain_file_name_is_rejected(key):
+def test_secret_name_that_is_not_a_plain_file_name_is_rejected(key):
     with pytest.raises(Malformed):
         decode(encode(Batch((Value(SecretKey(*key), SecretVersion(1, "x"), b""),)), NodeId(1), 1))
 

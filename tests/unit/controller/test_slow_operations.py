@@ -65,7 +65,7 @@ def test_resource_ordered_after_a_slow_start_waits_for_that_start(with_slow: Rig
     assert not [ran for ran in with_slow.ran if "After start" in ran]
 
 
-def test_slow_start_is_not_repeated_and_a_wait_request_is_answered_only_after_it_ends(with_slow: Rig) -> None:
+def test_wait_request_is_answered_only_after_a_slow_start_has_ended(with_slow: Rig) -> None:
     rig = with_slow
     recovered_after_s(rig, "dummy")
     rig.run(2)
@@ -137,7 +137,7 @@ def fences_between(graph: Graph) -> bool:
     return any(action.operation == "stonith" for action in graph.actions)
 
 
-def test_new_plan_runs_only_its_fencing_if_it_omits_a_promotion_that_is_still_running() -> None:
+def test_only_fencing_may_run_alongside_a_promotion_that_the_new_plan_omits() -> None:
     agent = ("ocf", "heartbeat", "Dummy")
     start = Action(1, ActionKind.RSC_OP, "start", "", "n1", "1", "b", agent, 0, (), ())
     fencing = Action(2, ActionKind.CRM, "stonith", "", "n3", "3", "", ("", "", ""), 0, (), ())

@@ -61,7 +61,7 @@ def test_controller_and_scheduler_agree_on_whether_a_node_is_in_maintenance(valu
 
 
 @pytest.mark.parametrize(("lifetime", "holder"), [("forever", "n1"), ("reboot", "n2")])
-def test_address_stays_on_a_shut_down_node_only_if_its_maintenance_attribute_is_permanent(lifetime: str, holder: str) -> None:
+def test_ip_stays_on_a_shut_down_node_only_if_node_maintenance_was_set_permanently(lifetime: str, holder: str) -> None:
     rig = served()
     words = ["crm_attribute", "-N", "n1", "-l", lifetime, "-n", "maintenance", "-v", "true"]
     assert rig.ask("n1", "tool.call", words=words)["exit_code"] == 0

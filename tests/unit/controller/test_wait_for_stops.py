@@ -45,7 +45,7 @@ class Setting:
 
 
 @pytest.mark.parametrize("operation", ["start", "promote"])
-def test_service_start_is_delayed_until_the_lost_hosts_stop_deadline(operation: str) -> None:
+def test_service_start_is_delayed_until_the_lost_host_must_have_stopped_its_services(operation: str) -> None:
     setting, held = Setting(), start(operation=operation)
     assert setting.wait.delay_if_needed(cib(), held)
     assert [wake.at_us for wake in setting.woken] == [1000]
@@ -56,7 +56,7 @@ def test_service_start_is_delayed_until_the_lost_hosts_stop_deadline(operation: 
     assert not setting.wait.delay_if_needed(cib(), start())
 
 
-def test_lost_host_delays_no_stop_and_no_start_of_a_failover_ip_or_fence_device() -> None:
+def test_stops_failover_ips_and_fence_devices_do_not_wait_for_a_lost_host() -> None:
     wait = Setting().wait
     assert not wait.delay_if_needed(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
     assert not wait.delay_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))
@@ -64,7 +64,7 @@ def test_lost_host_delays_no_stop_and_no_start_of_a_failover_ip_or_fence_device(
     assert not wait.delay_if_needed(cib(expected="down"), start()), "it was fenced, or has left in order"
 
 
-def test_start_does_not_wait_for_a_lost_host_that_keeps_running_without_quorum() -> None:
+def test_start_is_not_delayed_if_the_quorum_rules_let_the_lost_host_keep_its_services() -> None:
     assert not Setting().wait.delay_if_needed(cib("ignore"), start())
     assert not Setting("2Node", "Quorate").wait.delay_if_needed(cib(), start())
 

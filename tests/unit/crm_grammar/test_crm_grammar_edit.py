@@ -92,7 +92,7 @@ def test_deleting_a_group_or_clone_keeps_its_members_and_their_constraints() -> 
         ("colocation k inf: ( a b )", ""),
     ],
 )
-def test_grouping_members_of_a_resource_set_puts_the_group_into_the_set_only_once(constraint: str, left: str) -> None:
+def test_new_group_appears_only_once_in_a_resource_set_that_listed_its_members(constraint: str, left: str) -> None:
     """A group named twice has its members on two hosts."""
     before = made("".join(f"primitive {name} Dummy\n" for name in "abxy") + constraint)
     after, notices = told(before, "group g a b")
@@ -100,7 +100,7 @@ def test_grouping_members_of_a_resource_set_puts_the_group_into_the_set_only_onc
     assert not [notice for notice in notices if "no longer" in notice]
 
 
-def test_grouping_warns_about_an_ordering_that_is_lost() -> None:
+def test_grouping_resources_warns_if_it_drops_part_of_an_order_constraint() -> None:
     """Nothing comes between the members of a group."""
     before = made("primitive a Dummy\nprimitive b Dummy\nprimitive x Dummy\norder o Mandatory: a x b\n")
     after, notices = told(before, "group g a b")
@@ -187,13 +187,13 @@ def test_fencing_topology_is_shown_the_same_for_any_order_of_its_nodes() -> None
     assert shown(made(text), "type:fencing_topology") == "fencing_topology f"
 
 
-def test_primitive_name_may_be_written_as_id_equals_name() -> None:
+def test_primitive_name_may_be_given_with_an_id_keyword() -> None:
     assert made("primitive id=v Dummy").find("v") is not None
     with pytest.raises(Refused, match="FILE:1:14: primitive: '1v' cannot be an id"):
         parse_text("primitive id=1v Dummy", "FILE")
 
 
-def test_load_update_merges_while_replace_and_push_delete_unlisted_objects() -> None:
+def test_load_keeps_unlisted_objects_in_update_mode_but_not_in_replace_or_push_mode() -> None:
     text = "primitive d Dummy params fake=1\nproperty cib-bootstrap-options: maintenance-mode=true\n"
     updated, _ = told(made(), text)
     assert "fake=1" in shown(updated, "d")
@@ -261,7 +261,7 @@ def test_groups_and_clones_can_swap_members_in_one_edit() -> None:
         assert show(after).count("primitive p") == 4
 
 
-def test_truncated_text_is_loaded_completely_or_refused() -> None:
+def test_loading_truncated_text_never_alters_unrelated_objects() -> None:
     """The text cut after each character: loaded whole or refused, never half."""
     text = "primitive x IPaddr2 params ip=1.2.3.4 op monitor interval=10s\ncolocation k inf: x d\n"
     before = made()
@@ -274,7 +274,7 @@ def test_truncated_text_is_loaded_completely_or_refused() -> None:
         assert set(changed_ids(before, after)) <= {"x", "k"}
 
 
-def test_one_line_definitions_add_to_existing_properties_node_attributes_and_operations() -> None:
+def test_single_configure_command_extends_an_existing_object_instead_of_replacing_it() -> None:
     configuration = made()
     for line in (
         "property maintenance-mode=true",
@@ -309,7 +309,7 @@ def test_ids_are_kept_when_an_object_changes() -> None:
     assert ids == ["v", None, "odd", "weird", "w1", "weird-state"]
 
 
-def test_node_statement_matches_by_name_and_keeps_the_existing_id() -> None:
+def test_redefining_a_node_with_another_id_keeps_its_existing_id() -> None:
     after, notices = told(made(), "node 7: node1 attributes site=a")
     assert shown(after, "node1") == "node 1: node1 \\\n\tattributes site=a"
     assert notices == ["node node1 keeps its id 1"]
@@ -429,7 +429,7 @@ def test_properties_written_by_the_cluster_cause_no_merge_conflict() -> None:
         ),
     ],
 )
-def test_commit_is_merged_with_concurrent_changes_by_the_cluster(before: str, mine: str, theirs: str, after: str) -> None:
+def test_commit_is_merged_with_changes_that_the_cluster_made_meanwhile(before: str, mine: str, theirs: str, after: str) -> None:
     merged = merge(made(before), made(mine), made(theirs))
     assert show(merged) == show(made(after))
     assert show(merge(made(before), made(mine), merged)) == show(merged), "tried again, it is the same"

@@ -126,7 +126,7 @@ def test_token_positions_lie_inside_the_source_text(text: str) -> None:
 
 @pytest.mark.slow
 @given(configurations())
-def test_objects_for_which_show_skips_the_round_trip_check_would_pass_it(before: Configuration) -> None:
+def test_every_object_classified_as_simple_round_trips_as_crm_text(before: Configuration) -> None:
     """The short cut of `show` agrees with the long way."""
     style = FormatContext(nodes=2)
     used = used_ids(before.root)

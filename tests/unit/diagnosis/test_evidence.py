@@ -66,7 +66,7 @@ def test_readiness_test_results_are_ignored_after_the_resources_parameters_chang
     assert proved(question).sentence().startswith("Unproven: ")
 
 
-def test_service_not_installed_on_the_standby_appears_in_status_findings_and_metrics() -> None:
+def test_service_missing_on_the_standby_is_reported_in_status_and_metrics() -> None:
     question = with_reports(cluster(WEB + UNFENCED), beta=BROKEN)
     status = {"quorate": True, "proof": {**proved(question).summary(), "is_current": True}}
     assert status["proof"]["text"] == "If alpha fails, web stays down: it is not installed on beta (crm what-if all)"
@@ -130,7 +130,7 @@ def test_predicted_outage_duration_depends_on_node_action_limit(limit: int, cost
 
 
 @pytest.mark.parametrize(("link", "twice"), [("10.1.0.1", ()), ("10.0.0.1", ("web",))])
-def test_service_is_predicted_to_run_twice_only_if_the_failed_link_carries_its_failover_ip(link: str, twice: tuple) -> None:
+def test_link_failure_is_predicted_to_duplicate_a_service_only_if_its_ip_uses_that_link(link: str, twice: tuple) -> None:
     apart = PartitionsAfterFault(NETWORK, "0", (Partition(("alpha",), True), Partition(("beta",), True)), addresses=(link,))
     proof = proved(cluster(IP + WEB + "group shop ip web\n" + UNFENCED), (*PAIR, apart))
     assert next(loss for loss in proof.losses if loss.kind == NETWORK).resources == twice
@@ -138,7 +138,7 @@ def test_service_is_predicted_to_run_twice_only_if_the_failed_link_carries_its_f
 
 @pytest.mark.parametrize("meta", ["", "meta migration-threshold=1"])
 @pytest.mark.slow
-def test_failure_analysis_does_not_need_more_scheduler_runs_for_more_services(meta: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failure_analysis_of_twenty_services_needs_at_most_five_simulations(meta: str, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "".join(f"primitive s{n} Dummy {meta} op monitor interval=10s\n" for n in range(20))
     question = cluster(text + UNFENCED + "location tied s7 -inf: beta\n")
     runs = []
@@ -161,7 +161,7 @@ def test_outage_is_predicted_if_the_standbys_firewall_closes_the_service_port(co
     assert said.startswith("If alpha fails, web stays down: the firewall of beta closes port 80")
 
 
-def test_missing_agent_is_harmless_if_the_standbys_clone_instance_already_runs() -> None:
+def test_agent_reported_missing_on_the_standby_is_ignored_if_the_clone_runs_there() -> None:
     question = with_reports(cluster(IP + CLONE + UNFENCED), beta=BROKEN)
     assert proved(question).sentence() == "Any one node can fail"
 
@@ -202,9 +202,7 @@ def test_failover_is_reported_as_untested_if_a_database_has_not_reported_its_rep
     ("field", "cause"),
     [("has_default_route", "beta has no default route"), ("forwards", "alpha forwards packets, but beta does not")],
 )
-def test_takeover_is_reported_as_uncertain_if_the_standby_lacks_a_routing_setting_of_the_active_node(
-    field: str, cause: str
-) -> None:
+def test_takeover_is_reported_as_uncertain_if_the_standby_lacks_a_routing_setting(field: str, cause: str) -> None:
     def verdict(holder: bool | None, standby: bool | None) -> str:
         question = cluster(f"{IP}location home ip 100: alpha\n{UNFENCED}")
         return proved(with_reports(question, alpha={"ip": {field: holder}}, beta={"ip": {field: standby}})).sentence()
@@ -221,7 +219,7 @@ def test_differing_user_id_is_reported_only_if_the_service_has_a_shared_file_sys
     assert proved(question).sentence() == (doubt if is_doubt else "Any one node can fail")
 
 
-def test_lost_node_is_not_fenced_while_no_resource_is_managed() -> None:
+def test_failure_analysis_predicts_no_fencing_while_no_resource_is_managed() -> None:
     text = f'{WEB}primitive power stonith:fence_ipmilan params pcmk_host_list="alpha beta"\n'
     question = with_reports(cluster(text))
     attributes = etree.SubElement(next(question.root.iter("node")), "instance_attributes", id="alpha-attributes")
