@@ -129,7 +129,7 @@ def test_file_that_differs_between_nodes_makes_readiness_unproven_unless_ignored
     assert hosts.verdict(lambda: hosts.site.write_text("third"), f"{hosts.web} meta readiness-ignore=*/shop\n") == NEVER_RAN
 
 
-def test_files_are_not_reported_as_different_while_the_nodes_have_different_checksum_keys(hosts: Hosts) -> None:
+def test_file_checksums_made_with_different_keys_are_not_reported_as_a_mismatch(hosts: Hosts) -> None:
     assert hosts.verdict(lambda: hosts.write("key", "another")) == NEVER_RAN
 
 
@@ -287,9 +287,7 @@ def test_outage_is_predicted_if_the_standby_lacks_the_user_of_a_systemd_unit(
 
 
 @pytest.mark.parametrize(("listen", "is_bindable"), [("127.0.0.1", True), ("192.0.2.7", False)])
-def test_listen_address_is_reported_missing_unless_local_or_a_failover_ip_that_starts_first(
-    listen: str, is_bindable: bool
-) -> None:
+def test_listen_address_must_be_local_or_a_failover_ip_that_starts_before_the_service(listen: str, is_bindable: bool) -> None:
     def lacks_address(**addresses: object) -> bool:
         subject = ResourceUnderTest("web", ("ocf", "site", "Web"), {}, **addresses)
         return HostNetwork("beta").test_port(80, listen, subject).lacks_address

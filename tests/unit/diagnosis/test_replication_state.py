@@ -52,7 +52,7 @@ def test_galera_server_is_reported_if_it_is_unsynced_or_needed_for_quorum(record
     assert codes(galera_problems(answer(*recorded), "alpha")) == expected
 
 
-def test_galera_agent_in_two_node_mode_needs_no_quorum() -> None:
+def test_galera_quorum_risk_is_not_reported_if_the_agent_is_in_two_node_mode() -> None:
     assert codes(galera_problems(answer("galera-heavy.txt"), "alpha", has_two_node_mode=True)) == []
 
 
@@ -67,7 +67,7 @@ def test_galera_agent_in_two_node_mode_needs_no_quorum() -> None:
         (("rabbitmq-alone.txt", "0},{running,1},{members,1}", "2},{running,3},{members,3}"), [ENDS]),
     ],
 )
-def test_rabbitmq_node_is_reported_if_it_holds_the_majority_or_the_only_copy(
+def test_rabbitmq_node_is_reported_if_its_loss_would_stop_the_service_or_lose_a_queue(
     recorded: tuple[str, ...], expected: list[str]
 ) -> None:
     assert codes(rabbitmq_problems(answer(*recorded), "alpha")) == expected

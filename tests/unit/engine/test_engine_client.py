@@ -103,7 +103,7 @@ def test_engine_resuming_after_a_pause_waits_until_every_peer_has_answered() -> 
     assert stall.on_probe_reply(B)
 
 
-def test_resumed_engine_waits_the_minimum_timeout_even_if_its_peer_is_reported_lost() -> None:
+def test_engine_resuming_after_a_pause_does_not_give_up_on_a_peer_before_the_timeout() -> None:
     stall = StallRecovery(EngineTimeouts())
     stall.begin_waiting_for_peers(0, 500 * MS, [B])
     assert not stall.on_peers_lost(5 * MS, [B]), "it may have waited in the socket all the time"
@@ -163,7 +163,7 @@ def test_two_node_lease_starts_at_the_latest_heartbeat_that_the_peer_acknowledge
         ((1, 1, 1), 9, 600),  # not quorate at all: everybody
     ],
 )
-def test_membership_lease_in_a_three_node_cluster_needs_heartbeat_acks_from_enough_votes(
+def test_three_node_lease_needs_heartbeat_acks_from_peers_with_enough_votes(
     votes: tuple[int, int, int], needed: int, since_us: int
 ) -> None:
     evidence = HeartbeatAckTracker(A, (A, B, C))

@@ -353,7 +353,7 @@ def lapses(world: World, host: Host, span_ms: int) -> bool:
     return not is_confirmed
 
 
-def test_healthy_hosts_membership_stays_confirmed_while_another_host_dies() -> None:
+def test_membership_lease_of_a_healthy_host_does_not_lapse_when_another_host_dies() -> None:
     world = cluster()
     world.run(3000 * MS)
     world.hosts[C].is_frozen = True
@@ -463,7 +463,7 @@ def test_restarted_manager_does_not_join_an_outdated_membership() -> None:
     world.history.check()
 
 
-def test_joining_manager_is_notified_of_an_already_absent_manager() -> None:
+def test_joining_manager_is_told_which_other_managers_are_already_absent() -> None:
     world = cluster()
     world.hosts[B].stop(CpgChangeReason.PROCESS_DOWN)
     world.run(3000 * MS)
@@ -522,7 +522,7 @@ def test_quorum_loss_applies_immediately_but_quorum_gain_waits_for_the_new_membe
     assert len(told(host, QuorumChanged)) == 1
 
 
-def test_quorum_loss_applies_at_once_but_the_new_membership_waits_for_the_vote_counts() -> None:
+def test_view_change_after_quorum_loss_waits_until_votequorum_reports_the_vote_counts() -> None:
     world = cluster()
     host = world.hosts[A]
     world.part((A,), (B, C))
@@ -538,7 +538,7 @@ def test_quorum_loss_applies_at_once_but_the_new_membership_waits_for_the_vote_c
     assert "1 of 3 votes are here, 2 are needed" in told(host, ViewInstalled)[-1].quorum.reason
 
 
-def test_isolated_membership_is_not_made_quorate_by_a_quorum_report_for_a_later_ring() -> None:
+def test_quorum_report_for_a_later_ring_does_not_make_an_earlier_view_quorate() -> None:
     """A was isolated and stalled. It reads the quorum of the healed ring before it has installed the view in which it was
     alone.
     """
@@ -759,7 +759,7 @@ def test_membership_lease_and_address_lifetime_outlast_a_long_token_timeout(toke
     assert token_ms < 2000 + times.address_grace_ms < token_ms + consensus_ms
 
 
-def test_managers_are_not_declared_absent_because_corosyncs_ring_stalled() -> None:
+def test_stalled_corosync_ring_does_not_make_managers_count_as_absent() -> None:
     world = cluster()
     world.run(3000 * MS)
     world.stands_still = True
@@ -769,7 +769,7 @@ def test_managers_are_not_declared_absent_because_corosyncs_ring_stalled() -> No
     assert [told(host, ClientAbsent) for host in world.hosts.values()] == [[], [], []]
 
 
-def test_peers_give_a_node_that_leaves_the_ring_without_a_token_timeout_time_to_stop_services() -> None:
+def test_node_that_drops_out_of_the_ring_abruptly_is_given_time_to_stop_its_services() -> None:
     world = cluster()
     world.run(600 * MS)
     world.part((A, B), (C,))

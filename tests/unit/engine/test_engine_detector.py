@@ -72,7 +72,7 @@ def test_silent_peer_that_answers_pings_is_tolerated_for_1500_ms() -> None:
     assert answering(d, last_us, last_us + 60_000 * MS) == 1_500
 
 
-def test_peer_that_stops_answering_pings_times_out_from_its_last_ping_reply() -> None:
+def test_peer_timeout_is_counted_from_the_last_ping_reply() -> None:
     d = detector()
     last_us = alive_until(d, 2_000)
     assert 700 <= answering(d, last_us, last_us + 400 * MS) <= 400 + 375
@@ -85,7 +85,7 @@ def test_unsolicited_ping_reply_does_not_extend_the_timeout() -> None:
     assert lost_after(d, last_us) == 375
 
 
-def test_short_token_also_shortens_the_timeout_of_a_silent_peer_that_answers_pings() -> None:
+def test_short_token_timeout_shortens_the_wait_for_a_frozen_peer_that_answers_pings() -> None:
     d = detector(token_ms=400)
     last_us = alive_until(d, 2_000)
     assert answering(d, last_us, last_us + 60_000 * MS) == 600
@@ -126,7 +126,7 @@ def test_peer_timeout_stays_raised_for_an_hour_after_a_stall() -> None:
     assert lost_after(d, now_us) >= 425
 
 
-def test_local_or_peer_stall_raises_the_timeouts_of_all_peers() -> None:
+def test_stall_of_any_one_node_raises_the_timeouts_of_all_peers() -> None:
     other = NodeId(3)
     told: list[Report] = []
     d = FailureDetector(NodeId(1), [P, other], EngineTimeouts(), {P: "p", other: "q"}, told.append)
@@ -144,7 +144,7 @@ def test_local_or_peer_stall_raises_the_timeouts_of_all_peers() -> None:
     assert d.peers[other].timeout_us == EngineTimeouts().heartbeat_us + 2 * (500 * MS - EngineTimeouts().heartbeat_us)
 
 
-def test_stall_beyond_the_maximum_timeout_does_not_slow_down_the_next_detection() -> None:
+def test_peer_timeout_is_not_raised_by_a_stall_longer_than_the_maximum_timeout() -> None:
     d = detector(token_ms=10_000)
     now_us = alive_until(d, 20_000)
     assert lost_after(d, now_us) == 375
@@ -219,7 +219,7 @@ def test_reply_queued_while_the_peer_had_no_carrier_is_not_reported_as_a_stall()
     assert [report.code for report in told[1:]] == ["engine.silence-ended"]
 
 
-def test_token_below_the_minimum_timeout_is_obeyed() -> None:
+def test_token_timeout_shorter_than_the_minimum_peer_timeout_takes_precedence() -> None:
     d = detector(token_ms=120)
     last_us = alive_until(d, 1_000, every_ms=40)
     assert lost_after(d, last_us) == 120
@@ -262,7 +262,7 @@ def test_peer_with_a_closed_udp_port_is_probed_and_counts_as_alive_once_it_repli
     assert lost_after(d, last_us + 11 * MS) == 375, "its own silence counts, whatever was refused before"
 
 
-def test_peer_with_a_closed_port_gets_one_second_to_restart() -> None:
+def test_peer_whose_udp_port_is_closed_gets_one_second_to_restart_its_engine() -> None:
     d = detector()
     last_us = alive_until(d, 1_000)
     d.on_port_closed(last_us + 100 * MS, P)
@@ -270,7 +270,7 @@ def test_peer_with_a_closed_port_gets_one_second_to_restart() -> None:
     assert heard_until_counted(d, last_us + 2_000 * MS, boot=8) == last_us + 2_000 * MS, "no probation: the process was another"
 
 
-def test_time_allowed_for_a_peers_engine_restart_is_capped_by_token_and_the_address_lease() -> None:
+def test_wait_for_a_restarting_peer_is_capped_by_the_token_timeout_and_the_lease() -> None:
     assert EngineTimeouts(token_ms=400).restart_us_max == 400 * MS, "never longer than the user's token"
     assert EngineTimeouts(token_ms=10_000).restart_us_max == 1_000 * MS
     assert EngineTimeouts(lease_ms=1_300).restart_us_max // MS == 790, (
@@ -291,7 +291,7 @@ def test_quickly_restarted_peer_stays_reachable_without_a_gap() -> None:
     assert d.version == version + 1
 
 
-def test_new_boot_id_replaces_the_peers_incarnation_immediately() -> None:
+def test_packet_with_a_new_boot_id_marks_the_peer_as_restarted_at_once() -> None:
     d = detector()
     last_us = alive_until(d, 1_000)
     version = d.version
@@ -384,7 +384,7 @@ def test_peer_behind_a_very_lossy_link_does_not_rejoin() -> None:
     assert not d.hears
 
 
-def test_short_silence_raises_the_timeout_even_if_the_peer_was_declared_down() -> None:
+def test_peer_that_returns_soon_after_being_declared_down_gets_a_longer_timeout() -> None:
     d = detector()
     now_us = alive_until(d, 20_000)
     assert lost_after(d, now_us) == 375
@@ -392,7 +392,7 @@ def test_short_silence_raises_the_timeout_even_if_the_peer_was_declared_down() -
     assert lost_after(d, back_us) == 1_000, "the next one like it is borne"
 
 
-def test_peer_rejoins_at_once_after_a_long_absence_a_restart_or_a_stable_minute() -> None:
+def test_peer_that_is_not_flapping_rejoins_without_delay() -> None:
     d = detector()
     now_us = alive_until(d, 20_000)
     now_us += lost_after(d, now_us) * MS
@@ -429,7 +429,7 @@ def test_flapping_peer_is_logged_with_a_rate_limit() -> None:
 
 
 @pytest.mark.parametrize("floor_ms", [375, 1_000, 3_000])
-def test_silent_peer_gets_few_probes_whatever_the_minimum_timeout(floor_ms: int) -> None:
+def test_silent_peer_is_probed_at_most_24_times_before_it_is_declared_down(floor_ms: int) -> None:
     d = detector(floor_ms=floor_ms, token_ms=4_000, lease_ms=7_000)
     now_us, probes = alive_until(d, 20_000), 0
     while d.hears:

@@ -130,9 +130,7 @@ def test_one_second_pause_neither_changes_the_view_nor_expires_a_lease(nodes: in
 @pytest.mark.slow
 @pytest.mark.parametrize(("age_s", "clock"), [(1, "set back"), (20, "set back"), (2, "kept"), (20, "kept")])
 @pytest.mark.parametrize("restored", [A, B])
-def test_a_host_restored_from_a_snapshot_stays_out_until_the_other_has_taken_over(
-    restored: NodeId, age_s: int, clock: str
-) -> None:
+def test_host_restored_from_a_snapshot_stays_silent_while_its_peer_takes_over(restored: NodeId, age_s: int, clock: str) -> None:
     """The snapshot is the same host in a second simulation with the same seed, stopped at that point."""
     (world, ears), snapshot = settled(2), settled(2)[0].hosts[restored]
     taken_us, host = world.now_us, world.hosts[restored]
@@ -159,7 +157,7 @@ def test_a_host_restored_from_a_snapshot_stays_out_until_the_other_has_taken_ove
     assert [line for line in said if "restored from a snapshot" in line]
 
 
-def test_long_paused_node_has_no_lease_left_when_its_peer_forms_a_new_view() -> None:
+def test_paused_node_is_dropped_from_the_view_only_when_its_lease_is_about_to_expire() -> None:
     for seed in range(1, 9):
         world = CheckedEngines(seed, 2)
         ears = Ears(world)
@@ -221,7 +219,7 @@ def test_crashed_engine_that_does_not_restart_is_dropped_after_a_second() -> Non
 
 @pytest.mark.parametrize("crashed", [A, B, C])
 @pytest.mark.parametrize("count", [2, 3, 4])
-def test_crashed_engine_that_restarts_is_in_the_next_view(crashed: NodeId, count: int) -> None:
+def test_engine_that_restarts_soon_after_a_crash_is_never_dropped_from_the_view(crashed: NodeId, count: int) -> None:
     world, ears = settled(count)
     if crashed not in world.hosts:
         return
@@ -271,7 +269,7 @@ def test_flow_control_signals_congestion_and_clears_it_when_the_queue_drains() -
     assert len(ears.events(Delivered)) == 6_000
 
 
-def test_membership_is_confirmed_every_third_heartbeat_but_not_extended_once_peers_stop_hearing_us() -> None:
+def test_membership_lease_is_renewed_regularly_only_while_peers_hear_this_node() -> None:
     world, ears = settled()
     world.run(10 * US_PER_S)
     confirmations = [at for at, node, _ in ears.events(MembershipConfirmed) if node == A]
@@ -446,14 +444,14 @@ def confirmed_to_manager_us(ears):
     return [at_us for at_us, node, _ in ears.events(MembershipConfirmed) if node == A]
 
 
-def test_idle_manager_gets_every_fourth_membership_confirmation_and_the_address_keeper_gets_all():
+def test_idle_manager_gets_fewer_membership_confirmations_than_the_address_keeper():
     world, ears = pair_with_idle_manager(accepts_fewer_confirmations=True)
     world.run(6 * US_PER_S)
     assert (len(confirmed_to_manager_us(ears)), len(memberships_for_keeper(ears))) == (4, 16)
 
 
 @pytest.mark.parametrize("after_ms", [0, 400, 800, 1200])
-def test_idle_manager_gets_the_next_three_membership_confirmations_after_a_cluster_message(after_ms):
+def test_cluster_message_briefly_restores_the_full_confirmation_rate_for_an_idle_manager(after_ms):
     world, _ = pair_with_idle_manager(accepts_fewer_confirmations=True)
     world.run(after_ms * US_PER_MS)
     world.broadcast(B, b"2/1/1")
@@ -479,7 +477,7 @@ def test_sending_fewer_membership_confirmations_does_not_delay_detecting_a_hung_
 
 
 @pytest.mark.parametrize(("round_trip_ms", "window_ms"), [(1, 18), (4, 18), (6, 0), (20, 0)])
-def test_address_probing_speeds_up_for_a_silent_peer_only_if_the_network_round_trip_allows_it(round_trip_ms, window_ms):
+def test_address_probe_window_for_a_suspect_peer_shrinks_only_on_a_fast_network(round_trip_ms, window_ms):
     """With `token: 36`, a peer is suspect for 18 ms. A reply over a slow network would arrive after the takeover."""
     world, ears = settled(
         conditions=NetworkConditions(delay_us=round_trip_ms * US_PER_MS // 2, jitter_us=0),

@@ -327,7 +327,7 @@ def test_etcd_write_whose_reply_was_lost_is_delivered_exactly_once() -> None:
     assert world.hosts[B].told.delivered() == [payload]
 
 
-def test_message_rejected_by_a_view_change_is_resent_in_the_new_view() -> None:
+def test_message_in_flight_during_a_view_change_is_delivered_once_in_the_new_view() -> None:
     world = cluster()
     world.hosts[A].is_cut = True  # its write waits on the way
     payload = world.hosts[A].say()

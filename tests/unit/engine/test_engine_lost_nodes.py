@@ -60,7 +60,7 @@ class Rig:
         return out
 
 
-def test_a_lost_node_may_be_fenced_when_it_was_silent_for_three_and_a_half_seconds() -> None:
+def test_missing_node_is_declared_lost_after_3500_ms_of_silence() -> None:
     rig = Rig()
     assert rig.told(US_PER_S) == [LostNodes(())], "from the beginning it is clear that somebody says so"
     rig.lose(US_PER_S, P)
@@ -81,7 +81,7 @@ def test_missing_node_that_is_still_heard_gets_time_to_rejoin_before_fencing() -
     assert rig.told(US_PER_S + RETURN_US_MAX) == [LostNodes((P,))]
 
 
-def test_host_reports_isolation_from_carrier_loss_until_its_switch_port_can_forward_again() -> None:
+def test_host_that_lost_its_carrier_reports_isolation_until_its_switch_port_has_settled() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.fault = "eth0 has no carrier"
@@ -118,7 +118,7 @@ def test_host_that_hears_a_peer_does_not_report_isolation() -> None:
     assert rig.told(4 * US_PER_S) == [LostNodes((P,))]
 
 
-def test_peer_is_declared_lost_at_once_after_a_clean_leave_but_later_after_a_local_stall() -> None:
+def test_wait_to_declare_a_peer_lost_is_skipped_by_a_clean_leave_and_extended_by_a_stall() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.watch.on_peer_left(P)
@@ -132,7 +132,7 @@ def test_peer_is_declared_lost_at_once_after_a_clean_leave_but_later_after_a_loc
     assert rig.told(61 * US_PER_S - 1) == []
 
 
-def test_manager_of_an_earlier_release_gets_no_lost_nodes_events() -> None:
+def test_manager_of_an_older_release_is_not_notified_of_lost_nodes() -> None:
     rig = Rig(is_wanted=False)
     rig.lose(US_PER_S, P)
     assert rig.watch.next_deadline_us(rig.peers) is None

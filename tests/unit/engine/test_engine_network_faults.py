@@ -130,7 +130,7 @@ def test_lack_of_quorum_is_an_alarm_only_if_the_policy_stops_services(is_ignored
     )
 
 
-def test_small_and_unusable_path_mtus_are_reported() -> None:
+def test_path_mtu_is_reported_as_narrow_at_1200_bytes_and_as_unusable_at_200() -> None:
     world = World(3)
     world.network.limit_mtu(C, (A,), 0, 1200)
     world.network.limit_mtu(C, (B,), 0, 200)
@@ -212,7 +212,7 @@ def test_killed_node_is_diagnosed_as_a_closed_port_even_after_an_earlier_clean_s
 
 
 @pytest.mark.parametrize("code", ["links.other-key", "links.deaf-peer"])
-def test_wrong_key_or_cut_link_is_diagnosed_when_a_cleanly_stopped_node_restarts(code: str) -> None:
+def test_earlier_clean_stop_of_a_peer_does_not_hide_a_wrong_key_or_a_cut_link(code: str) -> None:
     world = World(2)
     world.leave(B)
     world.run(5 * US_PER_S)

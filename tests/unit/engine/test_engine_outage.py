@@ -107,7 +107,7 @@ def test_long_daemon_outage_yields_a_single_node_membership_without_quorum() -> 
     assert layer.told[-2:] == ["etcd is back", view(200, A, B)]
 
 
-def test_single_node_ring_after_an_outage_is_reported_only_once_the_old_membership_has_expired() -> None:
+def test_single_node_view_after_an_outage_is_withheld_until_the_old_view_expires() -> None:
     layer = Layer()
     layer.lose(4 * SECOND)
     layer.is_connected = True
@@ -117,7 +117,7 @@ def test_single_node_ring_after_an_outage_is_reported_only_once_the_old_membersh
     assert layer.told[-3:-1] == ["it went", view(2, A, quorate=False)]
 
 
-def test_node_dropped_by_its_peers_forms_a_single_node_membership_at_once_unless_it_is_leaving() -> None:
+def test_evicted_node_forms_a_single_node_view_at_once_unless_it_is_leaving() -> None:
     layer = Layer()
     layer.lose(0)
     assert layer.outage.has_single_node_view
@@ -127,7 +127,7 @@ def test_node_dropped_by_its_peers_forms_a_single_node_membership_at_once_unless
     assert (layer.told, layer.asked) == (["it went"], [Leave()])
 
 
-def test_corosync_or_etcd_that_restarts_before_the_membership_expires_gets_extra_time_to_rejoin() -> None:
+def test_membership_is_extended_if_the_cluster_layer_reconnects_before_it_expires() -> None:
     layer = Layer()
     layer.lose(4 * SECOND, 7 * SECOND)
     layer.run(3 * SECOND)

@@ -54,7 +54,7 @@ def test_reload_is_applied_once_all_nodes_agree_and_duplicate_answers_are_ignore
     assert line.deliver(ONE, TWO, yes) is None
 
 
-def test_reload_needs_the_local_nodes_consent_and_only_the_requester_can_cancel_it() -> None:
+def test_peer_cannot_consent_to_a_reload_for_this_node_or_cancel_one_it_did_not_request() -> None:
     line = Line()
     line.rooms[ONE].request(0, DRAFT)
     [(_, ask)] = line.words
