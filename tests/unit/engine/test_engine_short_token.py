@@ -73,7 +73,7 @@ def test_node_that_keeps_stalling_still_detects_a_dead_peer():
     assert ms_until_alone(world, A) <= 3 * 36  # The node runs for a third of the time.
 
 
-def test_answered_ping_still_counts_after_short_stalls_of_this_node():
+def test_short_local_stalls_do_not_make_a_node_forget_that_its_peer_answered_a_ping():
     """The answer decides how long the takeover waits for the peer's services to stop."""
     world = pair()
     world.pause(B)

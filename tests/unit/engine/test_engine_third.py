@@ -146,7 +146,7 @@ def test_after_a_partition_one_node_keeps_quorum_without_a_gap_and_the_other_los
     assert not any(held[loser][100:])
 
 
-def test_node_with_the_neutron_lock_gets_quorum_only_after_its_peers_membership_expires() -> None:
+def test_neutron_lock_holder_gets_quorum_only_after_the_lease_of_its_peer_expires() -> None:
     pair = Pair()
     pair.is_away[A] = True
     pair.cut()
@@ -189,7 +189,7 @@ def test_lone_node_keeps_quorum_during_a_neutron_outage_only_until_its_lock_expi
     assert pair.holds(A)
 
 
-def test_healed_pair_has_quorum_and_releases_the_neutron_lock() -> None:
+def test_neutron_lock_is_released_after_a_partition_heals() -> None:
     pair = Pair()
     pair.cut()
     pair.world.run(10 * US_PER_S)

@@ -54,20 +54,20 @@ def config(totem: str = "", own: str = ""):
         ("token: 2000", "silence_floor_ms: 3000", 3000, 3000),
     ],
 )
-def test_token_and_silence_floor_ms_determine_the_shortest_and_longest_peer_timeout(
+def test_peer_timeout_range_is_derived_from_the_token_and_silence_floor_settings(
     totem: str, own: str, shortest_ms: int, longest_ms: int
 ) -> None:
     times = timeouts_from_config(config(totem, own))
     assert (times.bound_us_min // US_PER_MS, times.learned_us_max // US_PER_MS) == (shortest_ms, longest_ms)
 
 
-def test_default_token_coefficient_keeps_config_hashes_and_timeouts_compatible_with_old_releases() -> None:
+def test_default_token_coefficient_is_compatible_with_peers_on_old_releases() -> None:
     implied, without = config("token: 3000"), config("token: 3000\ntoken_coefficient: 0")
     assert setting_digests(implied, is_whole=True) == setting_digests(without, is_whole=True)
     assert timeouts_from_config(implied).adjusted_for_peer_releases(has_old_peers=True).step_down_us == 3000 * US_PER_MS
 
 
-def test_reload_adds_the_default_token_coefficient_to_the_timeout_unless_it_is_set_to_zero() -> None:
+def test_reload_applies_the_default_token_coefficient_unless_the_config_sets_zero() -> None:
     assert config_after_reload(config(), config("token: 3000")).tolerated_node_silence_ms == 3650
     assert (
         config_after_reload(config("token: 3000"), config("token: 3000\ntoken_coefficient: 0")).tolerated_node_silence_ms == 3000
@@ -94,7 +94,7 @@ def test_timeout_table_in_the_protocol_documentation_matches_the_code() -> None:
     assert [[int(cell) for cell in row.split("|")[2:-1]] for row in rows] == derived
 
 
-def test_config_check_shows_the_timeout_from_a_long_token_and_the_setting_that_shortens_it() -> None:
+def test_config_summary_suggests_the_silence_floor_setting_if_the_token_timeout_is_long() -> None:
     said = summary(config("token: 30000"))
     assert "declared down after 30650 ms\n" in said
     assert "standfast.silence_floor_ms" in said

@@ -115,7 +115,7 @@ def test_membership_proposal_includes_the_reachability_table_if_a_members_copy_d
     assert coordinator.table.encoded in output.drain()[1][B]
 
 
-def test_proposed_membership_is_installed_despite_a_refusal_that_cites_no_newer_membership() -> None:
+def test_refusal_that_names_no_newer_view_does_not_abort_a_proposal() -> None:
     coordinator, output = started(FIRST, SECOND)
     view = coordinator.promised
 
@@ -145,7 +145,7 @@ def test_newly_started_node_forms_its_own_membership_without_waiting_for_a_peer_
     assert node.members == (FIRST,)
 
 
-def test_membership_counter_is_not_written_to_disk_while_enough_numbers_are_reserved_ahead() -> None:
+def test_view_number_is_not_saved_again_while_enough_numbers_are_reserved() -> None:
     node, output = started(FIRST, SECOND, is_heard=False)
 
     node.reserve_view_numbers_ahead(output)
@@ -181,7 +181,7 @@ def test_leaving_node_sends_no_heartbeat_that_would_readmit_it(monkeypatch: pyte
     assert set(sent[sent.index(Leaving) :]) == {Leaving}
 
 
-def test_paused_node_keeps_waiting_for_its_peers_while_one_of_them_may_still_answer() -> None:
+def test_resumed_node_keeps_waiting_for_replies_if_only_one_of_two_peers_is_lost() -> None:
     stall = StallRecovery(EngineTimeouts())
     stall.begin_waiting_for_peers(NOW_US, US_PER_S, [B, C])
     until_us = stall.until_us
@@ -191,14 +191,14 @@ def test_paused_node_keeps_waiting_for_its_peers_while_one_of_them_may_still_ans
     assert stall.until_us == until_us
 
 
-def test_node_that_was_never_paused_does_not_wait_for_its_peers_when_it_loses_one() -> None:
+def test_losing_a_peer_does_not_start_stall_recovery_on_a_node_that_never_paused() -> None:
     stall = StallRecovery(EngineTimeouts())
 
     assert not stall.on_peers_lost(NOW_US, [B])
     assert not stall.is_waiting_for_peers
 
 
-def test_earlier_clean_leave_of_a_node_does_not_skip_the_takeover_delay_when_it_is_lost_later() -> None:
+def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly() -> None:
     peers = {B: Peer(B, EngineTimeouts())}
     peers[B].on_event(NOW_US, PeerEvent.HEARD)
     watch = LostNodeWatch()
@@ -238,7 +238,7 @@ def test_new_view_waits_at_most_one_lease_for_the_quorum_device_vote() -> None:
     assert not vote.is_withholding_view
 
 
-def test_minority_is_advised_to_lower_the_expected_votes_and_not_to_cancel_wait_for_all() -> None:
+def test_node_without_quorum_is_advised_to_lower_the_expected_votes() -> None:
     quorum = VoteQuorum(QuorumSettings(), A, {A: 1, B: 1, C: 1})
     quorum.on_view(NOW_US, (A,), {})
 
@@ -292,7 +292,7 @@ def test_unanswered_proposal_is_replaced_by_one_with_a_higher_id() -> None:
     assert coordinator.promised > first
 
 
-def test_node_whose_outgoing_packets_are_lost_keeps_confirming_its_membership_and_is_not_excluded(
+def test_node_whose_outgoing_packets_are_lost_does_not_consider_itself_excluded(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     world = CheckedEngines(1, 2)
@@ -322,7 +322,7 @@ def test_host_restored_from_a_vm_snapshot_can_be_stopped_while_it_waits_to_rejoi
     assert [effect for effect in engine.step(NOW_US + 1, OperatorCommand("leave", A, 0)) if isinstance(effect, Halt)]
 
 
-def test_member_with_no_messages_to_recover_replies_ready_to_the_coordinators_recover_request() -> None:
+def test_member_that_missed_no_messages_answers_a_recover_request_with_ready() -> None:
     member, output = started(SECOND, FIRST)
     view = ViewId(5, A)
     member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
@@ -333,7 +333,7 @@ def test_member_with_no_messages_to_recover_replies_ready_to_the_coordinators_re
     assert output.drain()[1] == {A: [write_record(Ready(view))]}
 
 
-def test_new_coordinator_fetches_a_missed_message_and_forms_the_membership_on_its_first_try() -> None:
+def test_new_coordinator_that_missed_a_message_forms_a_view_on_its_first_try() -> None:
     world = CheckedEngines(1, 3)
     for node in (A, B, C):
         world.start(node)
@@ -349,7 +349,7 @@ def test_new_coordinator_fetches_a_missed_message_and_forms_the_membership_on_it
     assert world.hosts[B].engine._membership.view == ViewId(old_view.seq + 1, B)
 
 
-def test_node_whose_membership_id_collides_with_a_peers_takes_a_new_id_before_merging() -> None:
+def test_node_takes_a_new_view_id_before_merging_with_a_peer_that_has_the_same_id() -> None:
     node, output = started(FIRST, SECOND, is_heard=False)
     now_us = NOW_US + MEMBERSHIP_SETTLE_DELAY_US
     node.run_timers(now_us, output)
@@ -366,7 +366,7 @@ def test_node_whose_membership_id_collides_with_a_peers_takes_a_new_id_before_me
 
 
 @pytest.mark.parametrize(("value", "code"), [(0, "engine.left"), (KILL_REASON_NODE_REMOVED, "engine.removed")])
-def test_node_killed_by_an_operator_halts_with_a_report_that_says_whether_it_was_removed(value: int, code: str) -> None:
+def test_halt_report_of_a_killed_node_says_whether_it_was_removed_from_the_cluster(value: int, code: str) -> None:
     world = CheckedEngines(1, 2)
     world.start(A)
     world.start(B)

@@ -53,7 +53,7 @@ class Node:
             self.step(TimerFired())
 
 
-def test_expired_qnetd_vote_is_regained_on_reconnection_and_counts_only_after_a_delay() -> None:
+def test_qnetd_vote_regained_after_a_reconnection_takes_effect_only_after_a_delay() -> None:
     node = Node()
     node.step(TOGETHER)
     node.step(qnetd.PeerLost(ALONE, US_PER_S))
@@ -68,7 +68,7 @@ def test_expired_qnetd_vote_is_regained_on_reconnection_and_counts_only_after_a_
     assert node.votes[-1].from_us > 3_100 * US_PER_MS + 2 * US_PER_S
 
 
-def test_qnetd_vote_never_counts_if_the_server_falls_silent_just_before_the_hold_time_ends() -> None:
+def test_qnetd_vote_never_takes_effect_if_the_server_falls_silent_during_the_delay() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(9_500)
@@ -78,14 +78,14 @@ def test_qnetd_vote_never_counts_if_the_server_falls_silent_just_before_the_hold
     assert all(vote.until_us <= vote.from_us for vote in node.votes)
 
 
-def test_qnetd_vote_counts_as_soon_as_the_server_confirms_it_after_the_hold_time() -> None:
+def test_confirmed_qnetd_vote_takes_effect_as_soon_as_its_delay_is_over() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(10_200)
     assert node.votes[-1].from_us <= node.now_us < node.votes[-1].until_us
 
 
-def test_hold_time_before_a_qnetd_vote_counts_restarts_after_a_lost_connection() -> None:
+def test_lost_connection_restarts_the_delay_before_a_qnetd_vote_takes_effect() -> None:
     node = Node(hold_ms=10_000)
     node.step(qnetd.PeerLost(ALONE, None))
     node.wait(5_000)

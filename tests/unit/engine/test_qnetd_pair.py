@@ -147,7 +147,7 @@ def test_fully_isolated_node_stops_before_its_peer_takes_over() -> None:
     assert not any(each[0] for each in seen[200:])
 
 
-def test_node_with_the_qnetd_vote_that_is_cut_off_from_qnetd_stops_before_its_peer_takes_over() -> None:
+def test_vote_holder_cut_off_from_qnetd_stops_before_its_peer_takes_over() -> None:
     pair = Pair()
     pair.part()
     pair.watch(4 * US_PER_S)
@@ -171,7 +171,7 @@ def test_nodes_that_reach_qnetd_in_turns_are_never_both_quorate() -> None:
     assert all(each[0] for each in pair.watch(15 * US_PER_S))
 
 
-def test_without_qnetd_connected_nodes_keep_quorum_and_partitioned_nodes_lose_it() -> None:
+def test_pair_keeps_quorum_during_a_qnetd_outage_until_it_is_partitioned() -> None:
     pair = Pair()
     pair.device.stop()
     assert all(each[0] and each[1] for each in pair.watch(30 * US_PER_S))
@@ -229,7 +229,7 @@ def test_survivor_keeps_serving_despite_high_latency_to_qnetd(phase_ms: int) -> 
     assert all(each[0] for each in pair.watch(5 * US_PER_S))
 
 
-def test_partitioned_node_without_qnetd_loses_quorum_but_keeps_a_valid_membership() -> None:
+def test_partition_during_a_qnetd_outage_ends_quorum_but_not_the_membership_lease() -> None:
     pair = Pair()
     pair.device.stop()
     pair.part()
@@ -239,7 +239,7 @@ def test_partitioned_node_without_qnetd_loses_quorum_but_keeps_a_valid_membershi
         assert pair.confirmation_us[node] > pair.world.now_us, "no-quorum-policy=ignore relies on it"
 
 
-def test_node_that_starts_alone_waits_until_its_peers_vote_must_have_expired() -> None:
+def test_node_that_starts_alone_waits_out_any_qnetd_vote_that_its_peer_may_hold() -> None:
     pair = Pair()
     for node in (A, B):
         pair.world.kill(node, power=True)
@@ -249,7 +249,7 @@ def test_node_that_starts_alone_waits_until_its_peers_vote_must_have_expired() -
     assert 10_000 < first([each[3] for each in pair.watch(13 * US_PER_S)]) < 12_500
 
 
-def test_healed_pair_has_quorum_without_the_device_vote() -> None:
+def test_pair_no_longer_needs_the_qnetd_vote_after_a_partition_heals() -> None:
     pair = Pair()
     pair.part()
     pair.watch(5 * US_PER_S)

@@ -71,7 +71,7 @@ def test_no_service_stops_if_an_old_etcd_release_revokes_some_leases_at_a_leader
 
 
 @pytest.mark.parametrize(("version", "elections", "waits_s"), [("3.4.23", 0, 0), ("3.4.23", 1, 1), ("3.4.31", 1, 0)])
-def test_dead_host_is_removed_with_a_delay_only_if_an_old_etcd_release_has_changed_its_leader(
+def test_dropping_a_dead_host_is_delayed_only_after_a_leader_change_on_an_old_etcd(
     tmp_path: Path, version: str, elections: int, waits_s: int
 ) -> None:
     async def story() -> None:

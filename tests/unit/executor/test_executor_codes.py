@@ -68,7 +68,7 @@ def test_every_exit_code_and_status_has_a_description() -> None:
         (OpStatus.PENDING, 193, 0, False),
     ],
 )
-def test_operation_counts_as_failed_by_its_status_and_expected_exit_code(
+def test_operation_failure_is_decided_by_status_and_expected_exit_code(
     status: OpStatus, rc: int, expected: int, failed: bool
 ) -> None:
     assert lrm_rsc_op.is_failure(status, rc, expected) is failed
@@ -112,7 +112,7 @@ def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: Proces
         (AgentClass.OCF, exited(None, failure="o", fault=ProcessFault.OTHER), Outcome(OpStatus.ERROR, 1, "o")),
     ],
 )
-def test_process_exit_is_converted_to_the_outcome_for_its_agent_class(
+def test_agent_exit_status_is_interpreted_according_to_the_agent_class(
     standard: AgentClass, ended: AgentExited, outcome: Outcome
 ) -> None:
     assert exit_status.outcome_of_exit(standard, "monitor", ended) == outcome

@@ -45,7 +45,7 @@ def test_filesystem_monitor_on_a_full_disk_is_degraded_instead_of_failed(stderr:
     assert ("/srv/data is full" in outcome.reason) == (rc == 190)
 
 
-def test_full_disk_still_fails_starts_read_monitors_and_other_agents() -> None:
+def test_full_disk_is_tolerated_only_in_a_filesystem_write_monitor() -> None:
     stderr = SAID % b"No space left on device"
     others = (
         replace(MONITOR, action="start", interval_ms=0),

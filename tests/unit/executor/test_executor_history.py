@@ -81,7 +81,7 @@ def test_result_creates_history_entries_with_the_expected_ids(ended: Result, ids
     assert all(e.get("exit-reason") == reason for e in entries)
 
 
-def test_reload_is_recorded_as_a_start_or_as_a_failed_monitor() -> None:
+def test_reload_is_recorded_as_a_start_on_success_and_as_a_monitor_on_failure() -> None:
     assert lrm_rsc_op.history_entries_for_result(result("reload-agent"), "n")[0].get("operation_key") == "d_start_0"
     failed = lrm_rsc_op.history_entries_for_result(result("reload", 1, OpStatus.ERROR), "n")[0]
     assert (failed.id, failed.get("operation")) == ("d_last_failure_0", "monitor")
@@ -93,7 +93,7 @@ def test_migration_entry_records_source_and_target() -> None:
     assert (entry.get("migrate_source"), entry.get("migrate_target")) == ("n1", "n2")
 
 
-def test_pending_operation_gets_an_entry_and_cancelled_monitor_loses_its_entry() -> None:
+def test_history_entry_is_created_for_a_pending_monitor_and_deleted_on_cancellation() -> None:
     (entry,) = lrm_rsc_op.pending_history_entries(result("monitor", interval_ms=10_000).request, "n1", 5)
     shown = [entry.get(name) for name in ("id", "call-id", "rc-code", "op-status", "transition-magic")]
     assert shown == ["d_monitor_10000", "-1", "193", "-1", f"-1:193;2:-1:0:{UUID}"]
@@ -103,7 +103,7 @@ def test_pending_operation_gets_an_entry_and_cancelled_monitor_loses_its_entry()
     assert lrm_rsc_op.cancelled_entry_id(result()) is None
 
 
-def test_successful_monitor_deletes_the_last_failure_entry_only_for_the_health_check_agent() -> None:
+def test_only_a_successful_health_check_monitor_deletes_its_last_failure_entry() -> None:
     good, bad = result("monitor", 0, OpStatus.DONE, 2000), result("monitor", 190, OpStatus.DONE, 2000)
     check = Agent(AgentClass.OCF, "standfast", "check")
     ended = [

@@ -42,7 +42,7 @@ def test_load_threshold_of_zero_disables_throttling() -> None:
     assert judged(99.0, threshold=0.0).current_limit(LOAD_EVALUATION_INTERVAL_US) == 4
 
 
-def test_action_limit_follows_the_load_every_30_seconds_and_ignores_a_stale_reading() -> None:
+def test_load_reading_for_the_action_limit_is_kept_for_30_seconds_and_ignored_once_stale() -> None:
     limit = judged(9.0)
     limit.update_load(LOAD_EVALUATION_INTERVAL_US + 29 * US_PER_S, 0.1)
     assert limit.current_limit(LOAD_EVALUATION_INTERVAL_US + 29 * US_PER_S) == 1

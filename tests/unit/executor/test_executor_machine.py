@@ -570,7 +570,7 @@ def test_full_queue_refuses_a_start_but_accepts_a_stop() -> None:
     assert len(cancelled) == QUEUED_PER_RESOURCE_MAX
 
 
-def test_first_result_has_the_configured_first_call_id_and_its_start_and_end_times() -> None:
+def test_operation_result_carries_its_call_id_and_its_start_and_end_times() -> None:
     executor = Executor(Settings("n1"), 1, first_call_id=41)
     executor.step(0, WALL_S, request("d", "monitor", 10_000))
     (first,) = [e for e in executor.step(5_000_000, WALL_S + 5, AgentExited(1, 0, b"", b"")) if isinstance(e, Result)]
@@ -660,7 +660,7 @@ def test_overdue_timer_is_set_to_the_current_time_instead_of_the_past() -> None:
     assert not any(isinstance(e, Result) for e in effects), "the answer of b may be here already, behind this timer"
 
 
-def test_monitor_that_finds_a_resource_demoted_after_a_pre_demote_notification_is_ignored_once() -> None:
+def test_first_monitor_to_find_a_resource_demoted_after_a_pre_demote_notify_is_ignored() -> None:
     """MariaDB's agent ends writes as soon as it hears of it. If nobody demotes it, that is a failure the next time."""
     lab = Lab()
     told = (("notify_operation", "demote"), ("notify_type", "pre"))

@@ -41,7 +41,7 @@ def names(configuration: FencingConfiguration, target: str, action: str = "reboo
     return [[(d.id, a) for d, a in chain] for chain in fencing_topology.fencing_alternatives(configuration, target, action)]
 
 
-def test_devices_are_ordered_by_priority_then_by_static_host_list() -> None:
+def test_devices_are_ordered_by_priority_and_then_those_with_a_host_list_come_first() -> None:
     asked, sure = device("asked"), device("sure", pcmk_host_list="n1")
     first, other = device("first", pcmk_host_map="n1:7", priority="5"), device("other", pcmk_host_list="n9")
     configuration = FencingConfiguration((asked, sure, first, other))

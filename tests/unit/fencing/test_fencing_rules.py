@@ -38,7 +38,7 @@ def test_fencing_level_for_node1_does_not_apply_to_node10() -> None:
     assert fencing_topology.fencing_levels_for_target(configuration, "node10") == ()
 
 
-def test_delays_per_node_may_be_written_with_equals_signs() -> None:
+def test_pcmk_delay_base_map_accepts_equals_signs_as_separators() -> None:
     assert fencing_delay.delay_ms((("pcmk_delay_base", "n1=5s;n2=0"),), "n1", 0) == 5_000
 
 
@@ -51,7 +51,7 @@ def test_failed_fencing_is_not_logged_as_done() -> None:
     assert "fencing.done" not in [effect.report.code for effect in effects if isinstance(effect, LogReport)]
 
 
-def test_successful_job_of_the_only_device_completes_the_fencing() -> None:
+def test_fencing_with_a_single_device_is_complete_once_its_job_succeeds() -> None:
     requests, job = requested()
     assert not requests.is_completed_by_job(job.id, "off")
 

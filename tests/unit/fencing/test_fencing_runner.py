@@ -96,7 +96,7 @@ def test_off_action_is_verified_with_a_status_check() -> None:
     assert bench.ran == [FencingJobResult("j1", ok=True)]
 
 
-def test_reboot_only_powers_off_if_the_fence_agent_has_no_reboot_action() -> None:
+def test_reboot_falls_back_to_off_if_the_fence_agent_has_no_reboot_action() -> None:
     """What it cuts off may still be running: stonith_device_execute in fenced_commands.c."""
     bench = Bench("on", "off", "status", status=(2, b""))
     bench.feed(RunFencingJob(job("reboot")))
@@ -201,7 +201,7 @@ def test_each_fencing_job_gets_one_result_and_succeeds_only_if_the_fence_agent_s
         assert done, "success without an agent that said so"
 
 
-def test_fencing_history_is_bounded_and_finished_records_stay_finished() -> None:
+def test_fencing_history_keeps_only_the_newest_records_and_never_reopens_a_finished_one() -> None:
     history = FencingHistory()
     for number in itertools.count():
         if number > FENCING_RECORDS_MAX + 20:
@@ -252,7 +252,7 @@ def test_job_cannot_be_cancelled_once_the_fence_action_has_started(hangs: str) -
     assert [ran.recalled for ran in bench.ran] == [False]
 
 
-def test_job_cancelled_while_it_waits_for_approval_of_a_retry_reports_the_first_failure() -> None:
+def test_job_cancelled_before_its_retry_reports_the_failure_of_the_first_attempt() -> None:
     bench = Bench("off", off=(1, b""))
     bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
     bench.feed(RunFencingJob(job()))
@@ -314,7 +314,7 @@ def test_failed_job_reports_the_fence_agents_error_if_permission_to_retry_is_den
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
 
 
-def test_job_is_cancelled_with_the_reason_if_permission_to_fence_is_denied_at_first() -> None:
+def test_job_whose_first_attempt_is_denied_approval_is_cancelled_without_fencing() -> None:
     bench = Bench("off")
     bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
     bench.feed(RunFencingJob(job()))
@@ -332,7 +332,7 @@ def test_job_is_cancelled_with_the_reason_if_permission_to_fence_is_denied_at_fi
         ("dynamic-list", ("off",), (2, b""), False),
     ],
 )
-def test_host_check_result_is_read_according_to_the_action_that_ran(
+def test_host_check_interprets_the_result_of_whichever_of_list_or_status_it_ran(
     check: str, actions: tuple[str, ...], listed: tuple[int, bytes], can_fence: bool
 ) -> None:
     bench = Bench(*actions, list=listed, status=(2, b""))
@@ -342,7 +342,7 @@ def test_host_check_result_is_read_according_to_the_action_that_ran(
 
 
 @pytest.mark.parametrize(("check", "question"), [("status", "its status"), ("dynamic-list", "its host list")])
-def test_host_check_timeout_names_the_action_that_ran(check: str, question: str) -> None:
+def test_host_check_timeout_reason_says_whether_list_or_status_timed_out(check: str, question: str) -> None:
     bench = Bench("off", "list", "status", list=None, status=None)
     bench.feed(RunFencingJob(job(pcmk_host_check=check)))
     bench.run()

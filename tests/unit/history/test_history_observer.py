@@ -152,7 +152,7 @@ def test_outage_of_a_planned_move_is_measured_from_the_stop_request() -> None:
     assert node.said[0].facts["phases"] == [["released", 9.0], ["served", 2.0]]
 
 
-def test_live_migration_records_no_outage_and_does_not_lengthen_a_later_one() -> None:
+def test_live_migration_adds_no_downtime_to_the_history() -> None:
     """A virtual machine, or the connection to a remote node."""
     for here in ("a", "b"):
         node = Watched(here, "a", "b")
@@ -214,7 +214,7 @@ def test_restart_caused_by_a_failing_health_check_is_recorded_with_that_check_as
     assert node.sentences[-1] == f"vip (172.16.0.100) was stopped on a {because}"
 
 
-def test_failure_entry_includes_agent_output_and_the_outage_ends_at_restart() -> None:
+def test_failure_and_restart_are_recorded_with_the_agent_output_and_the_downtime() -> None:
     node = Watched("a", "a", "b")
     node.observer.on_agent_failed("db", "monitor", "starting check\nFATAL: no space left on device\nocf-exit-reason:no answer\n")
     node.ended(1000, "a", "monitor", "db", rc=1, interval_ms=10_000, reason="no answer")
@@ -286,7 +286,7 @@ def test_starting_a_clone_instance_is_not_a_failover() -> None:
     assert failovers(node.said) == ()
 
 
-def test_start_after_a_partition_heals_is_not_reported_as_the_end_of_an_earlier_outage() -> None:
+def test_start_after_a_partition_heals_is_recorded_without_downtime() -> None:
     node = Watched("a", "a", "b")
     node.ended(1000, "a", "monitor", rc=7, interval_ms=10_000, reason="no carrier")
     node.view(1300, ("a",), left=("b",))
@@ -317,7 +317,7 @@ def test_fencing_event_is_recorded_by_only_one_of_the_surviving_nodes() -> None:
     )
 
 
-def test_repeated_error_is_recorded_once_a_minute_and_notices_are_skipped() -> None:
+def test_repeated_error_is_recorded_at_most_once_a_minute() -> None:
     observer = HistoryObserver("a")
     count = [len(observer.on_report(at_us, error("ip.conflict", f"claimed {at_us} times"))) for at_us in range(100)]
     assert sum(count) == 1
@@ -344,7 +344,7 @@ def test_failover_can_be_looked_up_with_its_timeline_and_downtime() -> None:
     assert round(item.availability_percent, 2) == 99.0
 
 
-def test_history_shows_a_membership_change_seen_by_two_nodes_once_and_reports_a_manager_crash() -> None:
+def test_history_listing_merges_duplicate_views_and_points_out_a_manager_crash() -> None:
     view = {"members": ["22", "c"], "joined": [], "left": ["a"], "quorate": True, "reason": ""}
     entries = (
         Entry("b", 1, 0, "begun", {"release": "1", "id": "22"}),
