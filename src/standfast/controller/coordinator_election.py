@@ -34,6 +34,7 @@ from standfast.controller import (
     planning_loop,
     status_records,
 )
+from standfast.controller.duplicate_search import ResourcesUnmanagedAtMerge, large_clock_offsets_s
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.late_member_start_delay import LateMemberStartGate
 from standfast.controller.lost_host_start_delay import LostHostStartGate
@@ -489,6 +490,7 @@ class SchedulerRequests:
         self._replica = replica
         self._out = out
         self._sent_version: Version | None = None
+        self._unmanaged_at_merge = ResourcesUnmanagedAtMerge()
         self._is_retrying = False
 
     def request_plan(self, request_number: int, *, keep: bool, only_situation: bool = False) -> None:
@@ -500,10 +502,13 @@ class SchedulerRequests:
         self._send_cib_if_outdated()
         managers = self._managers
         came_with = None
-        if keep and managers.is_merging:
+        offsets_s = None
+        if keep and self._unmanaged_at_merge.update_before_plan(self._replica.cib, is_merging=managers.is_merging):
+            managers.is_merging = True
             came_with = dict(managers.partition_sizes)
+            offsets_s = large_clock_offsets_s(managers, self._out.now)
         now_s = self._out.now.wall_s
-        self._out.add(AskPlan(request_number, now_s, None, keep, only_situation, came_with))
+        self._out.add(AskPlan(request_number, now_s, None, keep, only_situation, came_with, clock_offsets_s=offsets_s))
 
     def on_reply(self, answer: PlanMade) -> PlanMade | None:
         """Check the scheduler's reply to a plan request, and return it if it is usable.

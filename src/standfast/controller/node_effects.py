@@ -230,6 +230,8 @@ class AskPlan(Struct, frozen=True):
       (scheduler/duplicates_after_split_brain.py).
     - `after_change` is one of the changes in the last PreparePlans. It requests only the starts of failover IPs that would
       follow that change at once. The answer is empty if the plan has not been precomputed.
+    - `clock_offsets_s` accompanies `came_with`. It lists the nodes whose wall clocks differ from this node's, and how many
+      seconds each is ahead.
     """
 
     number: int
@@ -239,6 +241,7 @@ class AskPlan(Struct, frozen=True):
     only_situation: bool = False
     came_with: dict[str, int] | None = None
     after_change: bytes = b""
+    clock_offsets_s: dict[str, int] | None = None
 
 
 class Stop(Struct, frozen=True):

@@ -15,7 +15,7 @@ primary only on a notification or a start. It would replicate from nobody and st
 All colocated resources keep their copy on the same node. The winner is the node from the larger partition, then the node that
 runs more of these resources, and then the node that has run them longer. A node on which one of their failover IPs is
 suspended comes last, because it serves no clients. That rule never chooses between two promoted instances, because the node
-that serves now may have the older data.
+that serves now may have the older data. A copy that is still starting, or already stopping, does not count as running.
 
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
 """
@@ -25,6 +25,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from dataclasses import replace
+from types import MappingProxyType
 
 from lxml import etree
 
@@ -37,7 +38,7 @@ from standfast.scheduler.plan import schedule, set_variant_methods, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan, dependent_action_ids
 from standfast.scheduler.suspended_addresses import is_address_suspended_on
 from standfast.scheduler.transition_graph import reachable_from
-from standfast.scheduler.unpack.history_entries import HistoryEntry
+from standfast.scheduler.unpack.history_entries import PENDING, HistoryEntry
 
 FENCING_OPTION_NAMES = ("stonith-enabled", "fencing-enabled")
 
@@ -45,6 +46,26 @@ SINGLE_NODE_RESOURCE_TYPES = (Variant.PRIMITIVE, Variant.GROUP)
 
 OPERATIONS_ALLOWED_WHILE_STOPPING = frozenset({"stop", "demote", "notify"})
 """The only operations, besides probes, that a plan for stopping duplicates may contain."""
+
+FUTURE_TIMESTAMP_TOLERANCE_S = 10
+"""How far in the future an operation's time may lie because small offsets between the nodes' clocks are not corrected."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeClocks:
+    """The coordinator's time, and how many seconds each node's wall clock is ahead of it. A node that is not listed agrees."""
+
+    now_s: int
+    offsets_s: Mapping[str, int]
+
+    def operation_time_s(self, node: Node, entry: HistoryEntry) -> int:
+        """Return the time of an operation on `node` by the coordinator's clock.
+
+        A time in the future shows that the node's clock was set back after the operation. Such an operation counts as the
+        oldest, and its time is 0.
+        """
+        time_s = entry.last_change_s - self.offsets_s.get(node.name, 0)
+        return 0 if time_s > self.now_s + FUTURE_TIMESTAMP_TOLERANCE_S else time_s
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,16 +88,21 @@ class DuplicatesToStop:
 
 
 def plan_stopping_duplicates(
-    cib: etree._Element, now_s: int, utc_offset_s: int, partition_sizes: Mapping[str, int], *, connects: bool = True
+    cib: etree._Element,
+    now_s: int,
+    utc_offset_s: int,
+    partition_sizes: Mapping[str, int],
+    clock_offsets_s: Mapping[str, int] = MappingProxyType({}),
+    *,
+    connects: bool = True,
 ) -> Plan | None:
     """Return the plan that stops the duplicate resources on one node, or None if there are none.
 
     `partition_sizes` maps each node to the size of its partition before the merge. It is 0 for a node that was stalled or just
-    started.
+    started. `clock_offsets_s` maps a node to the number of seconds by which its wall clock is ahead of `now_s`.
     """
-    surplus = find_duplicates_to_stop(
-        unpack(cib, now_s, connects=connects, utc_offset_s=utc_offset_s, tells=False), partition_sizes
-    )
+    cluster = unpack(cib, now_s, connects=connects, utc_offset_s=utc_offset_s, tells=False)
+    surplus = find_duplicates_to_stop(cluster, partition_sizes, NodeClocks(now_s, clock_offsets_s))
     if surplus is None:
         return None
     plan = schedule(_cib_with_only_losing_node(cib, surplus), now_s, utc_offset_s, connects=connects)
@@ -89,7 +115,7 @@ def plan_stopping_duplicates(
     return replace(plan.without_explanations(), graph=graph, notices=(said,), changes=(), is_first_part=True)
 
 
-def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int]) -> DuplicatesToStop | None:
+def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int], clocks: NodeClocks) -> DuplicatesToStop | None:
     """Return the duplicate resources to stop on one node, or None. Other nodes may have further duplicates."""
     set_variant_methods(cluster)
     unpack_constraints(cluster)
@@ -100,7 +126,7 @@ def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int]
         ):
             continue
         nodes = {node: None for rsc in twice for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
-        kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partition_sizes))
+        kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partition_sizes, clocks))
         too_many = others[-1]
         surplus = [
             rsc
@@ -108,7 +134,7 @@ def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int]
             if too_many in {node for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
         ]
         return _duplicates_to_stop(cluster, surplus, too_many, kept)
-    return _find_demoted_old_primary(cluster)
+    return _find_demoted_old_primary(cluster, clocks)
 
 
 def _duplicates_to_stop(cluster: Cluster, resources: list[Resource], losing_node: Node, surviving_node: Node) -> DuplicatesToStop:
@@ -124,7 +150,7 @@ def _duplicates_to_stop(cluster: Cluster, resources: list[Resource], losing_node
     return DuplicatesToStop(tuple(rsc.id for rsc in resources), losing_node.name, surviving_node.name, copies, elsewhere)
 
 
-def _find_demoted_old_primary(cluster: Cluster) -> DuplicatesToStop | None:
+def _find_demoted_old_primary(cluster: Cluster, clocks: NodeClocks) -> DuplicatesToStop | None:
     """Find a clone instance that was demoted as the second primary after a split brain, but has not been stopped yet.
 
     The stop can get lost because the agent updates its promotion score during the demote, which aborts the transition. Such an
@@ -134,33 +160,50 @@ def _find_demoted_old_primary(cluster: Cluster) -> DuplicatesToStop | None:
         if rsc.removed or not _is_single_primary_clone(rsc) or not rsc.managed or "multiple-active" in rsc.meta:
             continue
         for kept in _nodes_running_resource(rsc):
-            since_s = max((last.last_change_s for last in _last_operations(cluster, rsc, kept)), default=0)
             for node in (node for child in rsc.children for node in child.active_nodes if node.online and node is not kept):
-                if any(last.task == "demote" and last.last_change_s > since_s for last in _last_operations(cluster, rsc, node)):
+                if _was_demoted_after_promotion(cluster, rsc, node, kept, clocks):
                     return _duplicates_to_stop(cluster, [rsc], node, kept)
     return None
 
 
-def _last_operations(cluster: Cluster, clone: Resource, node: Node) -> list[HistoryEntry]:
-    """Return the last non-recurring operation on `node` of each primitive in the clone."""
-    names = {one.history_id or one.id for child in clone.children for one in child.children or (child,)}
+def _was_demoted_after_promotion(cluster: Cluster, clone: Resource, replica: Node, primary: Node, clocks: NodeClocks) -> bool:
+    """Return True if the clone was demoted on `replica` after it was promoted on `primary`.
+
+    If one coordinator requested both operations, its transition numbers give their order. Otherwise the clocks must decide.
+    """
+
+    def is_later(demotion: HistoryEntry, promotion: HistoryEntry) -> bool:
+        if demotion.transition and promotion.transition and demotion.transition[0] == promotion.transition[0]:
+            return demotion.transition > promotion.transition
+        return clocks.operation_time_s(replica, demotion) > clocks.operation_time_s(primary, promotion)
+
+    demotions = [last for last in _last_operations(cluster, clone, replica) if last.task == "demote"]
+    promotions = _last_operations(cluster, clone, primary)
+    return any(all(is_later(demotion, promotion) for promotion in promotions) for demotion in demotions)
+
+
+def _last_operations(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:
+    """Return the last non-recurring operation on `node` of a primitive, or of each primitive in a clone."""
+    names = {one.history_id or one.id for child in rsc.children or (rsc,) for one in child.children or (child,)}
     return [entry for name in names for entry in cluster.history.get((node.name, name), ()) if entry.id == f"{name}_last_0"]
 
 
 def _surviving_copy_sort_key(
-    cluster: Cluster, resources: list[Resource], node: Node, partition_sizes: Mapping[str, int]
+    cluster: Cluster, resources: list[Resource], node: Node, partition_sizes: Mapping[str, int], clocks: NodeClocks
 ) -> tuple[bool, int, int, int, str]:
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
-    running = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
-    since_s = [
-        entry.last_change_s
-        for one in running
-        for entry in cluster.history.get((node.name, one.history_id or one.id), ())
-        if not entry.interval_ms
-    ]
+    active = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
+    # The age of a promoted instance is ignored, because it does not show which instance has the newer data.
+    last_operations = {one: [] if one.promotable else _last_operations(cluster, one, node) for one in active}
+    running = [one for one in active if not any(map(_is_pending_start_or_stop, last_operations[one]))]
+    since_s = [clocks.operation_time_s(node, last) for one in running for last in last_operations[one]]
     has_primary = any(rsc.promotable for rsc in resources)
-    is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in running)
+    is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in active)
     return is_suspended, -partition_sizes.get(node.name, 1), -len(running), min(since_s, default=0), node.id
+
+
+def _is_pending_start_or_stop(entry: HistoryEntry) -> bool:
+    return entry.status == PENDING and entry.task in ("start", "stop")
 
 
 def _sets_of_colocated_resources(cluster: Cluster) -> list[list[Resource]]:

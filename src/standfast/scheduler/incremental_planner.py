@@ -219,7 +219,13 @@ class IncrementalPlanner:
         return self._compute_plan(now_s, utc_offset_s, connects=connects)
 
     def plan_stop_of_duplicate_resources(
-        self, now_s: int, utc_offset_s: int, partition_sizes: Mapping[str, int], *, connects: bool = True
+        self,
+        now_s: int,
+        utc_offset_s: int,
+        partition_sizes: Mapping[str, int],
+        clock_offsets_s: Mapping[str, int],
+        *,
+        connects: bool = True,
     ) -> Plan | None:
         """Return a plan that stops the extra copies of resources that run on several nodes after a split brain has healed.
 
@@ -227,7 +233,7 @@ class IncrementalPlanner:
         """
         if self._cib is None:
             return None
-        return plan_stopping_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, connects=connects)
+        return plan_stopping_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, clock_offsets_s, connects=connects)
 
     def observed_status(self, now_s: int, utc_offset_s: int = 0, *, connects: bool = True) -> ObservedClusterState | None:
         """Return the cluster status according to the planner's copy of the CIB, or None if no CIB is loaded."""

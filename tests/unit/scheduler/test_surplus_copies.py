@@ -17,8 +17,8 @@ def dummy(name: str, meta: str = "") -> str:
     return f'<primitive id="{name}" class="ocf" provider="pacemaker" type="Dummy">{meta}{OPS.format(name)}</primitive>'
 
 
-def ran(name: str, since_s: int, rc: int = 0, *, task: str = "start") -> str:
-    key, task = f"1:1:0:{'0' * 8}", task if rc == 0 else "monitor"
+def ran(name: str, since_s: int, rc: int = 0, *, task: str = "start", transition: str = "1:0:dc") -> str:
+    key, task = f"1:{transition}", task if rc == 0 else "monitor"
     return (
         f'<lrm_resource id="{name}" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="{name}_last_0" '
         f'operation_key="{name}_{task}_0" operation="{task}" transition-key="{key}" transition-magic="0:{rc};{key}" '
@@ -36,13 +36,24 @@ def plan(
     promoted: str = "",
     demoted_on: str = "",
     suspended: tuple[str, str] | None = None,
+    starting_on: str = "",
+    failed_on: str = "",
+    transitions: dict[str, int] | None = None,
+    clock_offsets_s: dict[str, int] | None = None,
 ) -> Plan | None:
-    """`runs`: since when what runs on which node."""
+    """Return the plan for a cluster in which `runs` says since when each resource runs on each node.
+
+    Each node was its own coordinator, unless `transitions` gives the transition number of one coordinator for each node.
+    """
     names = [element.get("id") or "" for element in etree.fromstring(f"<r>{resources}</r>").iter("primitive")]
     states = ""
     for number, (node, here) in enumerate(runs.items(), 1):
         last = {promoted: "demote" if node == demoted_on else "promote"}
-        history = "".join(ran(one, here.get(one, 1), 0 if one in here else 7, task=last.get(one, "start")) for one in names)
+        transition = f"{transitions[node]}:0:dc" if transitions else f"1:0:{node}"
+        history = "".join(
+            ran(one, here.get(one, 1), 0 if one in here else 7, task=last.get(one, "start"), transition=transition)
+            for one in names
+        )
         states += (
             f'<node_state id="{number}" uname="{node}" in_ccm="true" crmd="online" join="member" expected="member">'
             f'<lrm id="{number}"><lrm_resources>{history}</lrm_resources></lrm></node_state>'
@@ -56,8 +67,13 @@ def plan(
         resource, node = suspended
         entry = cib.find(f"status/node_state[@uname='{node}']//lrm_rsc_op[@id='{resource}_last_0']")
         entry.attrib.update({"rc-code": "190", "exit-reason": f"{address_suspended_reason('10.0.0.9')}: no carrier"})
+    for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op"):
+        entry.attrib.update({"op-status": "-1", "rc-code": "193", "call-id": "-1"})
+    for entry in cib.findall(f"status/node_state[@uname='{failed_on}']//lrm_rsc_op"):
+        failure = {"id": entry.get("id").replace("last", "last_failure"), "rc-code": "1", "call-id": "0", "last-rc-change": "2"}
+        entry.addprevious(etree.Element("lrm_rsc_op", {**entry.attrib, **failure}))
     before = etree.tostring(cib)
-    made = plan_stopping_duplicates(cib, NOW_S, 0, came_with or {})
+    made = plan_stopping_duplicates(cib, NOW_S, 0, came_with or {}, clock_offsets_s or {})
     assert etree.tostring(cib) == before
     return made
 
@@ -103,6 +119,24 @@ def test_node_with_a_suspended_address_loses_even_against_a_node_that_has_just_s
     assert stops(made) == ["a_stop_0 n1"]
 
 
+def test_running_copy_wins_against_a_start_that_is_still_in_progress() -> None:
+    assert stops(plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, starting_on="n1")) == ["a_stop_0 n1"]
+
+
+def test_old_failure_does_not_make_a_copy_count_as_older() -> None:
+    assert stops(plan(dummy("a"), {"n1": {"a": 9}, "n2": {"a": 5}}, failed_on="n1")) == ["a_stop_0 n1"]
+
+
+def test_older_copy_wins_even_if_the_other_nodes_clock_is_behind() -> None:
+    runs = {"n1": {"a": NOW_S - 3_601}, "n2": {"a": NOW_S - 60}}
+    assert stops(plan(dummy("a"), runs, clock_offsets_s={"n1": -3_600})) == ["a_stop_0 n1"]
+
+
+def test_copy_that_started_before_its_nodes_clock_was_set_back_counts_as_older() -> None:
+    runs = {"n1": {"a": NOW_S - 1}, "n2": {"a": NOW_S - 60}}
+    assert stops(plan(dummy("a"), runs, clock_offsets_s={"n2": -3_600})) == ["a_stop_0 n1"]
+
+
 def test_node_running_more_of_the_colocated_resources_keeps_the_duplicate() -> None:
     """Only the second node runs both resources, so it wins although its copy is newer."""
     made = plan(dummy("a") + dummy("b"), {"n1": {"b": 5}, "n2": {"a": 9, "b": 9}}, constraints=WITH)
@@ -128,7 +162,9 @@ def test_surplus_copy_of_a_resource_is_stopped_without_fencing() -> None:
     assert stops(made) == ["a_stop_0 n2"]
 
 
-def both_promoted(came_with: dict[str, int], *, demoted_on: str = "", demoted_s: int = 5) -> Plan | None:
+def both_promoted(
+    came_with: dict[str, int], *, demoted_on: str = "", demoted_s: int = 5, transitions: dict[str, int] | None = None
+) -> Plan | None:
     """A database that both sides promoted, and its address, which the second node has."""
     stateful = dummy("db").replace("Dummy", "Stateful")
     meta = '<meta_attributes id="dm"><nvpair id="dm-p" name="promotable" value="true"/></meta_attributes>'
@@ -138,7 +174,15 @@ def both_promoted(came_with: dict[str, int], *, demoted_on: str = "", demoted_s:
     )
     resources = f'<clone id="ha">{meta}{stateful}</clone>{dummy("ip")}'
     runs = {"n1": {"db": demoted_s}, "n2": {"db": 5, "ip": 9}}
-    return plan(resources, runs, constraints=constraints, came_with=came_with, promoted="db", demoted_on=demoted_on)
+    return plan(
+        resources,
+        runs,
+        constraints=constraints,
+        came_with=came_with,
+        promoted="db",
+        demoted_on=demoted_on,
+        transitions=transitions,
+    )
 
 
 def test_of_two_promoted_instances_the_one_with_the_failover_ip_stays_promoted() -> None:
@@ -156,3 +200,8 @@ def test_demoted_duplicate_primary_is_still_stopped_after_replanning() -> None:
     """
     assert stops(both_promoted({}, demoted_on="n1", demoted_s=6)) == ["db_stop_0 n1"]
     assert both_promoted({}, demoted_on="n1", demoted_s=4) is None
+
+
+def test_transition_numbers_rather_than_clocks_show_whether_a_demotion_followed_the_promotion() -> None:
+    assert both_promoted({}, demoted_on="n1", demoted_s=6, transitions={"n1": 3, "n2": 3}) is None
+    assert stops(both_promoted({}, demoted_on="n1", demoted_s=4, transitions={"n1": 4, "n2": 3})) == ["db_stop_0 n1"]

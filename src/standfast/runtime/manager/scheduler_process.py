@@ -400,7 +400,9 @@ class _SchedulerWorker:
                 cib = etree.fromstring(request.xml, self._parser)
                 return PlanMade(number, schedule(cib, now_s, offset_s))
             if request.came_with is not None:
-                first = self._follower.plan_stop_of_duplicate_resources(now_s, offset_s, request.came_with)
+                first = self._follower.plan_stop_of_duplicate_resources(
+                    now_s, offset_s, request.came_with, request.clock_offsets_s or {}
+                )
                 if first is not None:
                     return PlanMade(number, first)
             # A plan that will be executed (`keep`) needs no scores and reasons, which only serve to explain a plan.

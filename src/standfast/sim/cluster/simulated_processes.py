@@ -246,10 +246,10 @@ class SimulatedScheduler:
             return fx.PlanMade(request.number, None, address_starts=() if prepared is None else prepared.address_starts)
         if request.xml is not None:
             return fx.PlanMade(request.number, schedule(etree.fromstring(request.xml), request.wall_s))
-        if request.came_with is not None and (
-            first := self.cib_replica.plan_stop_of_duplicate_resources(request.wall_s, 0, request.came_with)
-        ):
-            return fx.PlanMade(request.number, first)
+        if request.came_with is not None:
+            offsets_s = request.clock_offsets_s or {}
+            if first := self.cib_replica.plan_stop_of_duplicate_resources(request.wall_s, 0, request.came_with, offsets_s):
+                return fx.PlanMade(request.number, first)
         plan = self._plan(request)
         return fx.PlanMade(request.number, plan, lost=plan is None)
 

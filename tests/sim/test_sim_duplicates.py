@@ -1,0 +1,67 @@
+"""Tests which copy of a resource keeps running after a split brain, if clocks differ or the cluster is in maintenance."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.ids import US_PER_S, NodeId
+from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
+from tests.sim.world.faulty_agents import DATABASE
+from tests.sim.world.simulated_people import SERVICE
+
+pytestmark = pytest.mark.slow
+
+
+class Pair:
+    """Two nodes that both run `resource` while they are apart. `holder` runs it first, or is its first primary."""
+
+    def __init__(self, resource: str) -> None:
+        self.resource = resource
+        self.world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=resource))
+        self._commands = FaultCommands(self.world)
+        for node in self.world.hosts:
+            self.world.boot(node)
+        self.world.at(US_PER_S, self.world.people.configure)
+        self.world.run(8 * US_PER_S)
+        (self.holder,) = self.active_nodes()
+        (self.other,) = set(self.world.hosts) - {self.holder}
+
+    def do(self, command: str, then_s: int) -> None:
+        self._commands.do(command.format(holder=self.holder, other=self.other))
+        self.world.run(then_s * US_PER_S)
+
+    def active_nodes(self) -> list[NodeId]:
+        agents = {node: machine.agents for node, machine in self.world.machines.items()}
+        if self.resource == DATABASE:
+            return [node for node in agents if agents[node].promoted.get(DATABASE)]
+        return [node for node in agents if agents[node].running.get(self.resource)]
+
+    def starts(self) -> dict[NodeId, int]:
+        return {node: machine.agents.starts.get(self.resource, 0) for node, machine in self.world.machines.items()}
+
+
+@pytest.mark.parametrize("clock", ["wall {other} -3600", "wall {holder} -3600"])
+def test_older_copy_keeps_running_after_a_split_even_if_a_clock_is_wrong(clock: str) -> None:
+    pair = Pair(SERVICE)
+    pair.do(clock, 1)
+    pair.do("isolate {other}", 3)
+    assert len(pair.active_nodes()) == 2
+    pair.do("rejoin {other}", 3)
+    assert pair.active_nodes() == [pair.holder]
+
+
+@pytest.mark.parametrize(("resource", "target"), [(SERVICE, "cluster"), (SERVICE, "n{other}"), (DATABASE, "cluster")])
+def test_only_one_copy_stops_when_maintenance_ends_after_a_split(resource: str, target: str) -> None:
+    pair = Pair(resource)
+    pair.do("isolate {other}", 3)
+    pair.do(f"maintenance {{holder}} {target} true", 1)
+    pair.do("rejoin {other}", 3)
+    assert len(pair.active_nodes()) == 2
+    expected = pair.starts()
+    expected[pair.other] += resource == DATABASE  # The second primary must restart as a replica.
+    pair.do(f"maintenance {{holder}} {target} false", 2)
+    assert pair.active_nodes() == [pair.holder]
+    assert pair.starts() == expected
+    pair.do("restart-engine {holder} 275", 2)
+    assert pair.starts() == expected
