@@ -48,7 +48,7 @@ def test_start_keeps_waiting_for_the_kernel_when_a_timer_of_another_address_fire
     assert rig.done[start].rc == Rc.OK
 
 
-def test_repeated_start_of_a_deleted_address_succeeds_only_once_the_kernel_reports_it_again():
+def test_start_of_an_externally_deleted_ip_succeeds_only_once_the_ip_is_up_again():
     rig = Rig().started()
     rig.delete()
 
@@ -73,7 +73,7 @@ def test_start_on_an_interface_without_a_mac_sends_no_probes(handover):
     assert not any("ask" in line for line in rig.log)
 
 
-def test_without_confirmed_membership_a_leftover_ip_passes_a_probe_but_fails_a_monitor():
+def test_leftover_ip_without_membership_is_running_for_a_probe_but_not_for_a_monitor():
     rig = Rig(confirming=False)
     rig.up["eth0", VIP, 32] = None
     rig.run(10 * MS)
@@ -82,7 +82,7 @@ def test_without_confirmed_membership_a_leftover_ip_passes_a_probe_but_fails_a_m
     assert rig.done[rig.operate("monitor")].rc == Rc.NOT_RUNNING
 
 
-def test_monitor_reports_not_running_if_the_ip_reappears_after_it_was_revoked():
+def test_monitor_reports_not_running_if_an_ip_removed_on_quorum_loss_reappears():
     rig = Rig().started()
     rig.give(AddressesRevoked("no quorum"))
     rig.run(S)

@@ -56,7 +56,7 @@ def test_ban_for_an_address_conflict_is_lifted_when_the_other_host_stops_answeri
 
 
 @pytest.mark.parametrize("done", [NativeOperationDone(8, 0, ""), NativeOperationDone(8, 1, "Operation not permitted")])
-def test_rechecks_of_a_failed_ip_start_end_once_a_new_start_succeeds_or_fails_permanently(done: NativeOperationDone) -> None:
+def test_rechecks_of_a_failed_ip_start_stop_after_a_success_or_a_permanent_failure(done: NativeOperationDone) -> None:
     starts = FailedStartRechecks()
     starts.on_start_result(0, START, NO_NETWORK)
     (question,) = starts.take_due_checks(5 * US_PER_S)

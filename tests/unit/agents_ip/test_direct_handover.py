@@ -54,14 +54,14 @@ def test_node_that_loses_the_address_during_a_handover_sends_no_release_signal()
     assert rig.signals == []
 
 
-def test_start_during_a_pending_handover_leaves_the_ip_up_and_sends_no_release_signal():
+def test_start_on_the_old_node_cancels_a_pending_handover_and_leaves_the_ip_up():
     rig = stopping_holder()
     run = rig.operate("start")
     rig.run(S)
     assert (rig.is_up, rig.done[run].rc, rig.signals) == (True, 0, [])
 
 
-def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it_and_its_start_then_succeeds():
+def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it():
     rig = waiting_successor()
     rig.run(12 * MS)
     rig.give(HandoverSignalHeard(READY))
@@ -84,7 +84,7 @@ def test_new_node_removes_a_handed_over_ip_if_no_start_operation_follows():
 
 
 @pytest.mark.parametrize("obstacle", ["timeout", "stall", "maintenance", "exclusion"])
-def test_new_node_does_not_take_the_ip_after_a_timeout_a_stall_maintenance_or_exclusion(obstacle):
+def test_new_node_ignores_the_release_signal_once_the_handover_is_no_longer_safe(obstacle):
     rig = waiting_successor()
     match obstacle:
         case "timeout":

@@ -35,7 +35,7 @@ def test_ip_holder_that_never_lost_its_network_sends_no_arp_probe_when_its_peer_
     assert rig.log == []
 
 
-def test_delay_before_giving_up_a_duplicate_ip_restarts_if_peer_announcements_are_far_apart():
+def test_peer_announcements_far_apart_do_not_make_the_holder_give_up_its_ip():
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
     rig.run(ADDRESS_CONFLICT_DURATION_US_MAX)
@@ -49,7 +49,7 @@ def test_delay_before_giving_up_a_duplicate_ip_restarts_if_peer_announcements_ar
 
 
 @pytest.mark.parametrize("is_announcing", [True, False])
-def test_node_takes_back_an_ip_from_an_unpingable_peer_only_after_the_peer_stops_announcing_it(is_announcing):
+def test_node_takes_back_an_ip_only_after_the_peer_stops_announcing_it(is_announcing):
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
     rig.run(RELEASE_DELAY_IF_NOT_ISOLATED_US)
@@ -66,7 +66,7 @@ def test_node_takes_back_an_ip_from_an_unpingable_peer_only_after_the_peer_stops
 
 
 @pytest.mark.parametrize(("kind", "yields"), [("announcement", True), ("request", False)])
-def test_ip_holder_probed_for_long_by_a_peer_gives_up_the_ip_on_its_announcement_not_its_request(kind, yields):
+def test_holder_gives_up_its_ip_if_a_peer_announces_it_after_a_long_series_of_probes(kind, yields):
     rig = holder_in_a_split()
     for _ in range(6):
         rig.give(NeighbourHeard("eth0", VIP, LOWER_MAC, "probe"))

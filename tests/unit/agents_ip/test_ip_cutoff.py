@@ -114,7 +114,7 @@ def test_silence_of_a_newly_added_peer_does_not_suspend_the_address(is_told: boo
     assert rig.is_up == is_told
 
 
-def test_survivor_suspends_the_address_if_it_is_cut_off_later() -> None:
+def test_node_that_outlived_its_peer_suspends_its_ip_if_it_then_loses_the_network() -> None:
     rig = holding()
     del rig.living[PEERS[0]]
     rig.give(MajorityChanged(is_alone=True))
@@ -124,7 +124,7 @@ def test_survivor_suspends_the_address_if_it_is_cut_off_later() -> None:
     assert not rig.is_up
 
 
-def test_address_is_suspended_if_a_client_first_seen_during_a_split_goes_silent() -> None:
+def test_ip_is_suspended_if_the_only_client_appears_during_a_split_and_then_goes_silent() -> None:
     """The kernel knew only the peer; a client is heard while the node is alone, and then everything falls silent."""
     rig = holding(client=False)
     rig.living = {"172.16.0.201": CLIENT}
@@ -139,7 +139,7 @@ def test_address_is_suspended_if_a_client_first_seen_during_a_split_goes_silent(
 @pytest.mark.parametrize(
     "known", [Neighbour("172.16.0.200", CLIENT, 601), Neighbour("172.16.0.120", PEER, 0), Neighbour(VIP, CLIENT, 0)]
 )
-def test_silence_of_stale_neighbours_peers_or_failover_ips_does_not_suspend_the_address(known: Neighbour) -> None:
+def test_ip_is_not_suspended_if_the_only_silent_neighbours_are_not_recent_clients(known: Neighbour) -> None:
     """Somebody of long ago, another address of the dead peer, and the failover IP itself."""
     rig = holding()
     rig.known, rig.living = (PEER_SEEN, known), {}
@@ -193,7 +193,7 @@ def test_suspended_address_stays_down_while_the_peer_holds_it() -> None:
 
 
 @pytest.mark.parametrize("last_confirmation_ms", range(4_000, 9_000, 500))
-def test_suspended_address_resumes_after_membership_expires_during_a_pause(last_confirmation_ms: int) -> None:
+def test_suspended_ip_is_restored_when_an_expired_membership_is_confirmed_again(last_confirmation_ms: int) -> None:
     """The other half answers for longer than any lease lives: a rest; when that is over there may be no evidence to ask with."""
     rig = cut_off()
     rig.cut, rig.stranger_until = False, rig.now + 60 * S
@@ -241,7 +241,7 @@ def test_suspended_address_is_reported_stopped_five_seconds_after_the_split_ends
     assert rig.done[run] == NativeOperationDone(run, 0, "")
 
 
-def test_isolated_holder_yields_when_the_peer_answers_again() -> None:
+def test_isolated_node_gives_up_its_ip_when_it_reaches_a_peer_that_also_holds_it() -> None:
     """A standby was cut off: nobody but the dead or distant peer was ever seen, so it holds. The cut heals."""
     rig = holding(client=False)
     rig.cut, rig.stranger, rig.stranger_until = True, PEER, 60 * S
@@ -277,7 +277,7 @@ def isolated_holder(mac: bytes) -> Rig:
     return rig
 
 
-def test_isolated_sole_holder_keeps_the_address_when_the_split_ends() -> None:
+def test_isolated_node_keeps_its_ip_after_the_split_if_no_other_node_has_it() -> None:
     rig = isolated_holder(PEER)
     rig.announced.clear()
     rig.give(MajorityChanged(is_alone=False))
@@ -301,7 +301,7 @@ def test_isolated_holder_gives_up_the_address_after_a_split_if_the_other_holder_
 
 
 @pytest.mark.parametrize(("other_ms", "kept"), [(300, True), (60_000, False)])
-def test_after_a_split_the_lower_mac_keeps_the_address_only_if_the_other_holder_soon_drops_it(other_ms: int, kept: bool) -> None:
+def test_lower_mac_node_gives_up_a_duplicate_ip_that_the_peer_still_holds_after_a_split(other_ms: int, kept: bool) -> None:
     rig = isolated_holder(PEER)
     rig.stranger_until = rig.now + other_ms * MS
     rig.give(MajorityChanged(is_alone=False))
@@ -343,7 +343,7 @@ def test_address_is_announced_at_once_when_the_interface_mac_changes() -> None:
     assert len(rig.announced) == 3
 
 
-def test_isolated_sole_holder_keeps_the_address_when_a_client_appears() -> None:
+def test_node_without_a_majority_keeps_its_ip_when_the_first_client_appears() -> None:
     rig = holding(client=False)
     rig.living = {}
     rig.give(MajorityChanged(is_alone=True))
@@ -356,7 +356,7 @@ def test_isolated_sole_holder_keeps_the_address_when_a_client_appears() -> None:
 
 
 @pytest.mark.parametrize(("mac", "kept"), [(PEER, True), (bytes.fromhex("010000000002"), False)])
-def test_lower_mac_keeps_the_address_if_clients_reached_both_holders(mac: bytes, kept: bool) -> None:
+def test_node_with_the_lower_mac_keeps_a_duplicate_ip_if_clients_reached_both_nodes(mac: bytes, kept: bool) -> None:
     rig = holding()
     rig.known = (Neighbour(PEERS[0], mac, 0), CLIENT_SEEN)
     rig.stranger, rig.stranger_until, rig.is_keeper = mac, 60 * S, True
@@ -419,7 +419,7 @@ def test_suspended_address_stays_down_until_the_switch_port_forwards() -> None:
     assert rig.is_up
 
 
-def test_start_without_carrier_on_an_isolated_node_suspends_the_address_until_the_link_returns() -> None:
+def test_ip_started_without_carrier_on_an_isolated_node_comes_up_when_the_link_returns() -> None:
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
@@ -473,7 +473,7 @@ def test_address_starts_once_a_host_answers_on_a_link_that_just_came_up() -> Non
     assert rig.is_up
 
 
-def test_address_on_a_new_link_starts_after_35_seconds_if_no_host_ever_answers() -> None:
+def test_ip_comes_up_35_seconds_after_its_link_does_if_no_host_ever_answers() -> None:
     rig = plugged_in()
     rig.living = {}
     rig.operate("start")
@@ -507,7 +507,7 @@ def test_link_that_just_came_up_is_probed_until_a_host_answers(peer: str) -> Non
     assert rig.is_up
 
 
-def test_reachability_probes_on_a_silent_link_end_after_the_settling_time() -> None:
+def test_reachability_probes_on_a_link_that_just_came_up_stop_if_no_host_ever_answers() -> None:
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
@@ -516,7 +516,7 @@ def test_reachability_probes_on_a_silent_link_end_after_the_settling_time() -> N
     assert not rig.surveys
 
 
-def test_container_veth_link_gets_no_reachability_probes() -> None:
+def test_no_reachability_probes_are_sent_on_a_link_with_only_a_link_local_address() -> None:
     isolation = IsolationCheck(PEERS)
     link, own = Interface("veth0", 7, OWN, is_up=True, carrier=True), InterfaceAddress("veth0", "fe80::1", 64, "", None)
     plugged = NetworkState((link,), (own,), ())
@@ -543,7 +543,7 @@ def test_reachability_probe_interrupted_by_a_carrier_loss_is_repeated() -> None:
     isolation.check()
 
 
-def test_takeover_is_not_delayed_on_a_link_that_has_not_just_come_up() -> None:
+def test_takeover_is_not_delayed_on_a_link_that_was_already_up() -> None:
     rig = Rig()
     rig.run(10 * MS)
     rig.give(MajorityChanged(is_alone=True))
@@ -552,7 +552,7 @@ def test_takeover_is_not_delayed_on_a_link_that_has_not_just_come_up() -> None:
     assert rig.is_up
 
 
-def test_carrier_loss_fails_the_address_while_the_node_has_a_majority() -> None:
+def test_carrier_loss_on_a_node_with_a_majority_reports_the_ip_as_not_running() -> None:
     rig = holding()
     rig.set_link(carrier=False)
     assert [c.rc for c in rig.changed] == [7]
@@ -597,7 +597,7 @@ def test_address_with_an_explicit_nic_stays_up_without_a_connected_route() -> No
     assert rig.is_up
 
 
-def test_start_on_an_isolated_node_is_suspended() -> None:
+def test_start_on_an_isolated_node_reports_degraded_and_can_be_stopped() -> None:
     rig = cut_off()
     run = rig.operate("start")
     assert rig.done[run].rc == 190
@@ -628,7 +628,7 @@ AT_MS = [0, 1, 20, 500, 999, 1000, 1001, 1002, 1290, 1310, 1400, 3000]
 
 @pytest.mark.parametrize("how", sorted(INTERRUPTIONS))
 @pytest.mark.parametrize("after_ms", AT_MS)
-def test_isolated_node_handles_an_interruption_at_any_point_of_suspending_its_address(how: str, after_ms: int) -> None:
+def test_isolated_node_drops_its_ip_despite_other_events_unless_the_split_ends_in_time(how: str, after_ms: int) -> None:
     rig = holding()
     rig.cut = True
     rig.give(MajorityChanged(is_alone=True))
@@ -649,7 +649,7 @@ def test_isolated_node_handles_an_interruption_at_any_point_of_suspending_its_ad
 @pytest.mark.slow
 @pytest.mark.parametrize("how", sorted(INTERRUPTIONS))
 @pytest.mark.parametrize("after_ms", [0, 1, 150, 299, 300, 301, 320, 340, 361, 381, 382, 500, 1500])
-def test_reconnected_node_handles_an_interruption_at_any_point_of_restoring_its_address(how: str, after_ms: int) -> None:
+def test_events_during_the_restore_of_a_suspended_ip_leave_it_up_only_if_that_is_safe(how: str, after_ms: int) -> None:
     rig = cut_off()
     rig.cut = False
     rig.run(after_ms * MS)
@@ -694,7 +694,7 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
     )
 
 
-def test_reachability_result_from_an_earlier_split_is_ignored() -> None:
+def test_reachability_result_that_arrives_after_the_split_has_ended_is_ignored() -> None:
     isolation = IsolationCheck()
     isolation.on_split_possibility_changed(0, is_alone=True)
     isolation.take_due_surveys(0, ("eth0",), NetworkState())
@@ -704,7 +704,7 @@ def test_reachability_result_from_an_earlier_split_is_ignored() -> None:
     assert isolation.result("eth0") is ReachabilityResult.UNKNOWN
 
 
-def test_parameters_of_a_suspended_address_stay_stored() -> None:
+def test_suspending_an_ip_does_not_delete_its_stored_parameters() -> None:
     rig = cut_off()
     assert rig.remembered == {"vip": SEED}
 
@@ -724,7 +724,7 @@ def test_isolated_node_restores_its_address_once_its_membership_lease_is_renewed
     assert rig.is_up
 
 
-def test_address_is_removed_and_reported_stopped_if_a_majority_nodes_membership_lease_expires() -> None:
+def test_node_with_a_majority_reports_its_ip_stopped_when_its_membership_lease_expires() -> None:
     rig = holding()
     rig.confirming = False
     rig.run(3 * S)

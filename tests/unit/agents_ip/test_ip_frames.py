@@ -136,7 +136,7 @@ def test_arp_filter_passes_all_frames_if_too_many_addresses_are_watched() -> Non
     assert run_filter(arp_filter(many), arp_probe(MAC, "1.1.1.1"))
 
 
-def test_the_nd_filter_passes_solicitations_and_advertisements() -> None:
+def test_neighbour_discovery_filter_passes_only_solicitations_and_advertisements() -> None:
     assert run_filter(nd_filter(), nd_duplicate_address_probe(MAC, "fd00::1"))
     assert run_filter(nd_filter(), nd_advertisement(MAC, "fd00::1"))
     other = bytearray(nd_advertisement(MAC, "fd00::1"))
@@ -189,7 +189,7 @@ def test_netlink_cache_tracks_link_messages_but_ignores_bridge_port_messages() -
     assert picture.has_stale_routes, "IPv4 routes go without a word"
 
 
-def test_netlink_cache_reports_deleted_addresses_but_not_renewed_ones() -> None:
+def test_netlink_cache_counts_a_deleted_address_as_a_change_but_not_a_renewed_one() -> None:
     picture = KernelNetworkCache()
     put = as_told(netlink_messages.build_add_address_request(PUT, 7, 1), netlink_messages.NEWADDR)
     drop = as_told(
@@ -257,7 +257,7 @@ def test_arp_and_ndp_requests_to_neighbours_have_the_expected_bytes() -> None:
     assert frame[78:] == b"\x01\x01" + MAC, "our own link-layer address, for the answer"
 
 
-def test_own_arp_request_reflected_as_a_reply_is_recognised_by_its_padding() -> None:
+def test_arp_reply_made_by_a_switch_is_recognised_by_the_padding_copied_from_the_request() -> None:
     reply = bytearray(arp_request(MAC, "172.16.0.10", "172.16.0.1"))
     reply[21] = 2
     assert is_arp_reply_made_by_switch(bytes(reply))
@@ -282,7 +282,7 @@ def test_packet_filter_passes_only_echo_replies_and_packets_to_failover_ips() ->
         assert run_filter(failover_ip_traffic_filter(served, 6), frame) == (ip in served)
 
 
-def test_sender_ip_is_parsed_from_arp_and_ndp_frames_except_probes() -> None:
+def test_sender_ip_is_parsed_from_arp_and_ndp_frames_and_is_none_for_a_probe() -> None:
     reply = bytearray(arp_request(MAC, "172.16.0.10", "172.16.0.1"))
     reply[21] = 2
     assert parse_sender_ip(bytes(reply)) == ("172.16.0.10", True)

@@ -47,7 +47,7 @@ def test_gratuitous_arp_is_sent_at_growing_intervals_and_then_every_fifteen_seco
     assert [(at - first) // MS for at in rig.announced] == [0, 50, 150, 400, 1100, 2500, 5000, 11000, 11200, 11400, 26400, 41400]
 
 
-def test_monitor_sends_as_many_gratuitous_arps_as_arp_count_refresh_says() -> None:
+def test_monitor_sends_the_configured_number_of_gratuitous_arps() -> None:
     rig = Rig().started()
     rig.run(13 * S)
     before = len(rig.announced)
@@ -57,7 +57,7 @@ def test_monitor_sends_as_many_gratuitous_arps_as_arp_count_refresh_says() -> No
     assert len(rig.announced) - before == 5
 
 
-def test_gratuitous_arp_is_repeated_from_the_start_after_a_partition_heals() -> None:
+def test_gratuitous_arp_series_restarts_after_a_partition_heals() -> None:
     rig = Rig().started()
     rig.run(30 * S)
     before, begin = len(rig.announced), rig.now
@@ -99,7 +99,7 @@ def test_address_stays_up_until_a_stop_removes_it_from_every_interface() -> None
     assert sum("drop" in line for line in rig.log) == 3
 
 
-def test_stop_removes_an_address_that_was_never_started() -> None:
+def test_stop_removes_an_ip_that_was_added_outside_the_cluster() -> None:
     rig = Rig()
     rig.up[("eth0", VIP, 24)] = None
     rig.run(10 * MS)
@@ -109,7 +109,7 @@ def test_stop_removes_an_address_that_was_never_started() -> None:
     assert not rig.is_up
 
 
-def test_stop_of_an_absent_address_succeeds_with_a_reason_and_resets_no_connections() -> None:
+def test_stop_of_an_absent_ip_succeeds_without_resetting_connections() -> None:
     rig = Rig()
     rig.run(10 * MS)
     run = rig.operate("stop")
@@ -147,7 +147,7 @@ def test_monitor_and_probe_report_running_only_between_start_and_stop() -> None:
     assert rig.done[rig.operate("monitor")].rc == 7
 
 
-def test_ipv6_address_starts_with_the_prefix_of_its_network() -> None:
+def test_ipv6_address_without_cidr_netmask_gets_the_prefix_length_of_its_network() -> None:
     rig = Rig()
     rig.run(10 * MS)
     run = rig.operate("start", (("ip", "FD00:0::100"),))
@@ -235,7 +235,7 @@ def test_start_fails_without_announcing_if_a_foreign_host_has_the_address() -> N
     assert not any("put" in line for line in rig.log)
 
 
-def test_start_succeeds_if_only_a_switch_still_answers_arp_for_the_dead_previous_holder() -> None:
+def test_start_succeeds_if_arp_replies_for_the_ip_come_only_from_a_switch() -> None:
     """EVPN with ARP suppression: who asks the host itself gets no answer."""
     rig = Rig()
     rig.run(10 * MS)
@@ -247,7 +247,7 @@ def test_start_succeeds_if_only_a_switch_still_answers_arp_for_the_dead_previous
 
 
 @pytest.mark.parametrize(("says", "rc"), [(PEER, 0), (FOREIGN, 1)])
-def test_start_waits_one_address_lifetime_if_arp_replies_may_come_from_a_switch_not_the_holder(says: bytes, rc: int) -> None:
+def test_start_waits_for_the_peers_ip_to_expire_if_arp_replies_may_come_from_a_switch(says: bytes, rc: int) -> None:
     """OVN before 24.09. Another node that lets every lease end and sends no echo is dead; a stranger may just refuse ICMP."""
     rig = Rig()
     rig.known = (Neighbour(PEERS[0], PEER, 0),)
@@ -274,7 +274,7 @@ def test_proxy_arp_gateway_does_not_count_as_a_holder() -> None:
         assert rig.done[run].rc == rc
 
 
-def test_start_is_blocked_if_a_host_that_was_silent_during_probing_announces_the_address() -> None:
+def test_start_is_blocked_if_another_node_announces_the_ip_after_not_answering_probes() -> None:
     rig = Rig()
     rig.run(10 * MS)
     rig.switch_until = 1000 * S
@@ -285,7 +285,7 @@ def test_start_is_blocked_if_a_host_that_was_silent_during_probing_announces_the
     assert run not in rig.done, "it was silent when it was asked, and has the address now"
 
 
-def test_failover_ip_is_removed_and_added_again_if_the_hosts_own_address_became_secondary() -> None:
+def test_failover_ip_is_re_added_if_it_has_become_the_primary_address_of_the_interface() -> None:
     """`netplan apply` and `networkctl reconfigure` take it away for a moment, and the failover IP becomes the first."""
     rig = Rig().started((("ip", VIP), ("cidr_netmask", "24")))
     rig.is_reconfigured = True
@@ -339,7 +339,7 @@ def test_address_probing_starts_over_if_the_process_is_paused_in_the_middle(aske
     assert not rig.is_up
 
 
-def test_host_with_constantly_late_timers_eventually_takes_the_address() -> None:
+def test_start_eventually_adds_the_ip_even_if_every_timer_fires_late() -> None:
     rig = Rig()
     rig.confirmation(60 * S)
     rig.run(10 * MS)
@@ -363,7 +363,7 @@ def test_start_is_blocked_by_a_host_that_answers_only_one_arp_probe_in_eight() -
     assert rig.done[run].rc == 0, "and seven more in a row have no answer: it has gone"
 
 
-def test_monitor_reports_another_hosts_mac_for_as_long_as_that_host_claims_the_address() -> None:
+def test_monitor_reports_a_conflicting_mac_only_while_that_host_claims_the_ip() -> None:
     rig = Rig()
     rig.stranger_until = 200 * S
     rig.run(10 * MS)
@@ -377,7 +377,7 @@ def test_monitor_reports_another_hosts_mac_for_as_long_as_that_host_claims_the_a
     assert (said[-1], rig.is_up) == ("", True)
 
 
-def test_foreign_claim_is_answered_once_and_reported_as_a_conflict_if_it_persists() -> None:
+def test_holder_defends_its_ip_once_and_reports_a_conflict_if_a_host_keeps_claiming_it() -> None:
     rig = Rig().started()
     rig.run(12 * S)
     before = len(rig.announced)
@@ -419,7 +419,7 @@ def test_expired_address_is_not_added_again_after_a_freeze_longer_than_its_lifet
     assert "this node was paused for" in rig.changed[0].reason
 
 
-def test_address_that_expired_during_a_long_pause_is_not_restored_by_a_new_membership_confirmation() -> None:
+def test_ip_that_expired_during_a_process_freeze_stays_down_when_membership_is_renewed() -> None:
     """The worst order: the evidence is renewed before anything else is noticed."""
     rig = Rig().started()
     rig.now += 10 * S
@@ -474,7 +474,7 @@ def test_unmanaged_address_stays_up_after_its_node_leaves_the_cluster() -> None:
     assert None not in rig.up.values()
 
 
-def test_managed_address_is_removed_when_its_node_leaves() -> None:
+def test_ip_of_a_managed_resource_is_removed_when_the_node_leaves_the_cluster() -> None:
     rig = Rig().started()
     rig.give(LeaveAddressesUp(("other",)))
     rig.give(AddressesRevoked("this node leaves the cluster"))
@@ -492,7 +492,7 @@ def test_deleted_address_is_restored_at_once() -> None:
     assert rig.is_up
 
 
-def test_address_survives_netplan_apply_every_second() -> None:
+def test_ip_is_restored_without_a_failure_even_if_netplan_deletes_it_every_second() -> None:
     rig = Rig().started()
     for _ in range(20):
         for _ in range(4):
@@ -530,7 +530,7 @@ def test_link_failure_removes_the_address_and_is_reported_at_once(more: dict[str
     assert not rig.is_up
 
 
-def test_check_link_status_false_ignores_carrier_loss() -> None:
+def test_ip_stays_up_on_carrier_loss_if_check_link_status_is_false() -> None:
     rig = Rig().started((*SEED, ("check_link_status", "false")))
     rig.set_link(carrier=False)
     rig.run(5 * S)
@@ -610,7 +610,7 @@ def test_second_resource_with_the_same_address_fails_to_start() -> None:
     assert "vip" in rig.done[99].reason
 
 
-def test_stop_of_a_second_resource_leaves_the_shared_address_up() -> None:
+def test_stop_leaves_the_ip_up_if_another_resource_with_the_same_ip_holds_it() -> None:
     rig = Rig().started()
     for run, action in enumerate(("monitor", "stop", "monitor"), 90):
         rig.give(RunIpOperation(run, "other", action, SEED, 20_000, namesakes=("vip",)))
@@ -633,7 +633,7 @@ def test_address_of_a_deleted_resource_is_taken_over_by_a_new_resource_with_the_
     assert rig.is_up == (action != "stop")
 
 
-def test_address_passed_to_a_renamed_resource_is_removed_if_no_start_follows() -> None:
+def test_ip_kept_up_for_a_renamed_resource_is_removed_if_that_resource_never_starts() -> None:
     rig = Rig().started()
     rig.give(RunIpOperation(99, "vip", "stop", SEED, 20_000, namesakes=("new",), heir="new"))
     rig.run(5 * S)
@@ -662,7 +662,7 @@ def test_restarted_daemon_takes_charge_of_its_failover_ip_without_an_outage() ->
     assert rig.is_up
 
 
-def test_restarted_daemon_does_not_bring_back_a_failover_ip_that_has_just_expired() -> None:
+def test_restarted_daemon_does_not_add_back_an_ip_whose_lifetime_has_just_expired() -> None:
     """The kernel ended the lease, and the confirmation is heard before netlink's word of it."""
     rig = Rig().started()
     rig.confirming = False
@@ -684,7 +684,7 @@ def test_adopted_address_is_removed_without_a_confirmed_membership() -> None:
     assert not rig.remembered
 
 
-def test_adopted_address_is_removed_if_the_cluster_does_not_ask_for_it() -> None:
+def test_ip_adopted_after_a_daemon_restart_is_removed_if_no_operation_claims_it() -> None:
     rig = Rig().started()
     rig = reborn(rig)
     rig.run(130 * S)

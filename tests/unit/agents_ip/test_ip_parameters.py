@@ -182,7 +182,7 @@ def test_ip_interface_and_prefix_length_are_chosen_from_the_parameters_and_the_r
         ("ip=172.16.0.100", False),
     ],
 )
-def test_detects_when_renewing_an_ipv6_address_would_shorten_the_life_of_a_shared_route(text: str, shares: bool) -> None:
+def test_ipv6_renewal_that_would_shorten_the_lifetime_of_a_shared_route_is_detected(text: str, shares: bool) -> None:
     wanted = parse(given_with(text))
     assert renewal_would_shorten_shared_route(wanted, choose_address_placement(wanted, STATE), STATE) is shares
 
@@ -214,7 +214,7 @@ def test_default_route_does_not_select_an_interface() -> None:
         choose_address_placement(parse((("ip", "1.2.3.4"),)), state)
 
 
-def test_link_fault_message_names_a_missing_interface_and_is_empty_for_a_healthy_one() -> None:
+def test_interface_is_reported_as_unusable_once_it_disappears() -> None:
     wanted = parse((("ip", "172.16.0.100"),))
     place = choose_address_placement(wanted, STATE)
     assert interface_unusable_reason(place, wanted, STATE) == ""

@@ -35,13 +35,13 @@ def test_failover_ips_are_revoked_only_once_if_loss_of_membership_is_reported_re
     assert len([event for event in passed_on if isinstance(event, ip.AddressesRevoked)]) == 1
 
 
-def test_new_peer_addresses_are_passed_on_to_the_failover_ips_after_a_nodelist_change(passed_on: list[object]) -> None:
+def test_keeper_forwards_changed_peer_addresses_to_the_ip_state_machine(passed_on: list[object]) -> None:
     AddressKeeper((), ()).step(1, ConfirmedMembership(peers=("192.0.2.2",)))
 
     assert ip.PeersChanged(("192.0.2.2",)) in passed_on
 
 
-def test_manager_disconnect_does_not_cancel_a_finished_operation(passed_on: list[object]) -> None:
+def test_manager_disconnect_sends_no_cancellation_for_an_operation_that_has_finished(passed_on: list[object]) -> None:
     keeper = AddressKeeper((), ())
     keeper.step(1, ip.ManagerConnected(is_new=True))
     keeper.step(2, ip.RunIpOperation(7, "vip", "monitor", (), 20_000, handover=False, probe=False))
@@ -77,7 +77,7 @@ def test_manager_is_asked_to_prepare_a_takeover_only_in_a_two_node_cluster(
     assert any(isinstance(effect, ip.TakeoverExpected) for effect in effects) is is_asked
 
 
-def test_list_of_unmanaged_addresses_is_updated_only_when_the_manager_sends_one(passed_on: list[object]) -> None:
+def test_settings_without_a_list_of_unmanaged_resources_leave_the_old_list_in_force(passed_on: list[object]) -> None:
     keeper = AddressKeeper((), ())
 
     keeper.step(1, ip.KeeperClusterSettings(is_allowed=False, unmanaged=("vip",)))

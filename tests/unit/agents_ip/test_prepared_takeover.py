@@ -70,7 +70,7 @@ def test_address_is_not_added_ahead_of_its_start_unless_arp_probes_show_it_free(
     "event",
     [NeighbourHeard("eth0", VIP, PEER, "probe"), UnmanagedResourcesChanged(("vip",)), AddressesRevoked("this node stalled")],
 )
-def test_ip_is_not_taken_over_early_after_a_peers_arp_probe_or_if_it_is_unmanaged_or_revoked(event):
+def test_ip_is_not_added_ahead_of_its_start_if_contested_unmanaged_or_revoked(event):
     rig = suspecting()
     rig.give(event)
     declare_down(rig)
@@ -97,7 +97,7 @@ def test_address_added_ahead_of_its_start_is_removed_if_no_start_follows(unmanag
     assert (rig.changed, rig.remembered) == ([], {})
 
 
-def test_address_added_ahead_of_its_start_is_removed_if_the_node_leaves_in_maintenance():
+def test_ip_added_ahead_of_its_start_is_not_left_up_when_the_node_leaves_the_cluster():
     rig = suspecting()
     declare_down(rig)
     rig.run(10 * MS)

@@ -134,7 +134,9 @@ class Kept:
 
 @pytest.mark.parametrize("frozen", [False, True])
 @pytest.mark.parametrize("dataclass", [ours, theirs], ids=["standfast", "standard"])
-def test_field_with_init_false_gets_its_default_and_is_no_argument(dataclass: Callable[..., Any], frozen: bool) -> None:
+def test_field_with_init_false_gets_its_default_and_is_not_a_constructor_parameter(
+    dataclass: Callable[..., Any], frozen: bool
+) -> None:
     @dataclass(slots=True, frozen=frozen)
     class Tally:
         count: int = dataclasses.field(default=3, init=False)

@@ -43,7 +43,7 @@ def test_failing_check_without_an_exit_reason_is_still_reported() -> None:
     assert failing_checks_by_node(root, "web") == {"node-1": "the check `killall -0 haproxy` does not succeed on node-1"}
 
 
-def test_exit_reason_of_a_failed_health_check_is_recognized_and_shown_with_the_node_name() -> None:
+def test_failed_health_check_is_described_with_its_command_node_and_exit_code() -> None:
     reason = exit_reasons.parse(exit_reasons.health_check_failure_reason("curl -f http://x/", "exit code 7"))
     assert reason.codes == (ReasonCode.CHECK_FAILED,)
     assert exit_reasons.describe_check_failure(reason, "b") == "the check `curl -f http://x/` fails on b: exit code 7"

@@ -100,7 +100,7 @@ TEMPLATED = etree.fromstring(
 )
 
 
-def test_all_code_that_reads_a_primitives_parameters_includes_those_of_its_template() -> None:
+def test_parameters_inherited_from_a_template_are_seen_by_every_reader_of_the_cib() -> None:
     assert failover_ips_by_resource(TEMPLATED) == {"vip": "172.16.0.100"}
     assert resource_facts_of(TEMPLATED, "vip").address == "172.16.0.100"
     assert [(item.address, item.nic) for item in configured_addresses(TEMPLATED, [])] == [("172.16.0.100", "eth1")]

@@ -42,7 +42,7 @@ PLACES = [
 
 
 @pytest.mark.parametrize(("name", "value"), SETTINGS)
-def test_planted_secret_appears_in_no_summary_and_no_report(name, value):
+def test_secret_in_a_cib_is_masked_in_change_summaries_and_reports(name, value):
     pair = etree.tostring(etree.Element("nvpair", id="p", name=name, value=value)).decode()
     outputs = [ConflictRecord("1", f"r {name}", value, value + "x", "n", "").one_line_description()]
     for xml in (place.format(pair) for place in PLACES):
@@ -130,5 +130,5 @@ def test_saved_copy_of_a_cib_is_private_if_it_holds_a_secret(name, value, tmp_pa
         ("secrets-status", "PRI", "PRI"),
     ],
 )
-def test_secret_node_attribute_is_masked_but_not_one_that_only_contains_a_resource_name(name, value, shown):
+def test_node_attribute_is_masked_if_secret_but_not_if_named_after_a_resource(name, value, shown):
     assert masked_node_attribute(name, value) == shown

@@ -252,7 +252,7 @@ def test_right_and_wrong_guesses_of_a_hidden_value_get_the_same_answer() -> None
     assert answers("hush") == answers("wrong")
 
 
-def test_delete_is_a_no_op_if_its_xpath_starts_to_match_only_after_the_acl_check() -> None:
+def test_delete_spares_an_element_that_its_xpath_matches_only_after_the_acl_check() -> None:
     cib = cib_with(READ_ALL)
     late = Operation(OpKind.DELETE, xpath="/cib[@num_updates='3']/configuration/constraints/rsc_location")
     operations = permitted_operations(cib, Change((late,), ORIGIN), ANNA)
@@ -301,7 +301,7 @@ OPERATOR = (HIDE_PASSWORD, ("write", "//nvpair[@name='target-role']"), ("write",
         ((("write", "/cib"), HIDE_PASSWORD), "configure modgroup g add vip", "//group/primitive[3][@id='vip']"),
     ],
 )
-def test_crm_makes_an_allowed_change_although_parts_are_hidden(
+def test_crm_applies_a_permitted_change_for_a_user_who_cannot_read_the_whole_cib(
     permissions: tuple, command: str, result: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "cib.xml"

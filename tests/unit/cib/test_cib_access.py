@@ -38,7 +38,7 @@ def test_option_lookup_prefers_the_set_with_the_highest_precedence() -> None:
     assert attribute_value(ROOT, "op_defaults", "a") is None
 
 
-def test_lookup_finds_objects_nodes_and_node_states() -> None:
+def test_objects_are_found_by_id_and_node_states_by_id_or_name() -> None:
     found = find_by_id(ROOT, "p")
     assert found is not None
     assert found.tag == "primitive"

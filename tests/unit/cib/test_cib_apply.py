@@ -166,7 +166,7 @@ def test_invalid_operation_is_refused_with_its_exit_code_and_reason(
     assert words in str(said)
 
 
-def test_batch_is_rolled_back_whichever_operation_fails() -> None:
+def test_batch_is_rolled_back_completely_if_any_operation_fails() -> None:
     good = [
         Operation(OpKind.CREATE, "resources", xml=DUMMY),
         Operation(OpKind.CREATE, "tags", xml='<tag id="t"><obj_ref id="p"/></tag>'),
@@ -201,7 +201,7 @@ def test_modify_increments_values_and_adds_missing_children() -> None:
     assert query(cib, expression="//nvpair").count("<nvpair") == 2
 
 
-def test_replacing_the_cib_keeps_the_status_and_increments_the_epoch_of_the_replacement() -> None:
+def test_replaced_cib_keeps_its_status_and_gets_the_supplied_epoch_plus_one() -> None:
     cib = Cib.empty()
     do(cib, OpKind.MODIFY, "status", '<node_state id="1" uname="n1"/>', allow_create=True)
     do(cib, OpKind.MODIFY, "", '<cib have-quorum="1"/>')
