@@ -84,7 +84,7 @@ def test_change_too_large_for_one_message_is_refused() -> None:
         encode_change(CHANGE) + b"\0",
     ],
 )  # fmt: skip
-def test_decoding_an_invalid_change_raises_malformed(data: bytes) -> None:
+def test_invalid_encoded_change_is_rejected_as_malformed(data: bytes) -> None:
     with pytest.raises(Malformed):
         decode_change(data)
 
@@ -103,7 +103,7 @@ def replaced(**fields: object) -> bytes:
         encode_message(SnapshotPart(1, "d" * 64, 0, 0, b"")),
     ],
 )  # fmt: skip
-def test_decoding_an_invalid_message_raises_malformed(data: bytes) -> None:
+def test_invalid_replication_message_is_rejected_as_malformed(data: bytes) -> None:
     with pytest.raises(Malformed):
         decode_message(data)
 
@@ -113,7 +113,7 @@ def test_decoding_an_invalid_message_raises_malformed(data: bytes) -> None:
     st.binary(max_size=80)
     | st.builds(lambda at, junk: encode_message(HELLO)[:at] + junk, st.integers(0, 90), st.binary(max_size=9))
 )
-def test_decoding_random_bytes_raises_only_malformed(data: bytes) -> None:
+def test_random_bytes_are_decoded_or_rejected_as_malformed(data: bytes) -> None:
     for read in (decode_change, decode_message):
         try:
             read(data)

@@ -147,7 +147,7 @@ def test_patchset_without_versions_increments_the_epoch() -> None:
     assert str(apply(cib, Change((Operation(OpKind.PATCH, xml=xml),), Origin(now_s=0))).after) == "0.2.0"
 
 
-def test_patchset_without_versions_applies_after_the_status_has_changed() -> None:
+def test_patchset_without_cib_versions_still_applies_after_a_status_change() -> None:
     """`pcs resource move` creates two patchsets up front, and applies the second after the resource has moved."""
     cib = cib_of(BEFORE)
     result = dict(cib.root.attrib)

@@ -43,7 +43,7 @@ def refusal(data: bytes) -> str:
     return str(caught.value)
 
 
-def test_old_file_without_a_status_section_is_completed_when_parsed() -> None:
+def test_parsing_an_old_cib_file_adds_the_missing_status_section_and_num_updates() -> None:
     cib = Cib.parse(FILE)
     cib.check()
     assert cib.version == Version(0, 7, 0)
@@ -143,7 +143,7 @@ def test_document_with_nested_xml_entity_expansion_is_refused() -> None:
     refusal(b'<!DOCTYPE c [<!ENTITY a "' + b"x" * 1000 + b'"><!ENTITY b "' + b"&a;" * 1000 + b'">]><cib a="&b;&b;"/>')
 
 
-def test_version_counter_at_its_maximum_carries_into_the_next_counter() -> None:
+def test_num_updates_overflows_into_epoch_and_epoch_into_admin_epoch() -> None:
     assert Version(1, VERSION_COUNTER_MAX, 5).next_after_config_change() == Version(2, 0, 0)
     assert Version(1, 2, VERSION_COUNTER_MAX).next_after_status_change() == Version(1, 3, 0)
     assert Version(0, 10, 0) > Version(0, 9, 99)

@@ -29,7 +29,7 @@ def file_of(*epochs: int) -> tuple[bytes, list[int]]:
     return data, ends
 
 
-def test_the_newest_record_is_recovered() -> None:
+def test_recovery_of_an_intact_journal_returns_its_newest_record() -> None:
     data, _ = file_of(1, 2, 3)
     found = recover_newest_record(data)
     assert found is not None
@@ -49,7 +49,7 @@ def test_journal_truncated_at_any_byte_recovers_its_last_complete_record() -> No
         assert [report.code for report in found.reports] == (["cib.journal-cut"] if found.lost_bytes else [])
 
 
-def test_journal_whose_last_record_ends_in_zeroed_blocks_recovers_the_previous_record() -> None:
+def test_recovery_uses_the_previous_record_if_the_end_of_the_journal_is_zeroed() -> None:
     data, ends = file_of(1, 2, 3)
     for cut in range(ends[1], len(data)):
         found = recover_newest_record(data[:cut] + b"\0" * (len(data) - cut))
@@ -57,7 +57,7 @@ def test_journal_whose_last_record_ends_in_zeroed_blocks_recovers_the_previous_r
         assert found.cib.version.epoch == (2 if data[cut:] != b"\0" * (len(data) - cut) else 3)
 
 
-def test_corruption_in_the_middle_is_reported_and_loses_nothing() -> None:
+def test_corrupt_older_record_is_reported_and_the_newest_record_is_still_recovered() -> None:
     data, ends = file_of(1, 2, 3)
     for at in range(ends[1]):
         found = recover_newest_record(data[:at] + bytes([data[at] ^ 0x40]) + data[at + 1 :])
@@ -76,7 +76,7 @@ def test_journal_without_an_intact_record_is_refused(data: bytes) -> None:
     assert "move it aside" in str(caught.value)
 
 
-def test_journal_with_elements_of_a_newer_release_is_accepted() -> None:
+def test_journal_with_unknown_xml_elements_from_a_newer_release_is_accepted() -> None:
     xml = document(5).replace(b"<nodes/>", b'<nodes/><wormholes id="w"/>')
     found = recover_newest_record(encode_record(1, JournalPayload(0, xml)))
     assert found is not None
@@ -85,7 +85,7 @@ def test_journal_with_elements_of_a_newer_release_is_accepted() -> None:
 
 @settings(max_examples=examples(200), deadline=None)
 @given(st.binary(max_size=60), st.integers(0, 400), st.integers(0, 400))
-def test_randomly_corrupted_journal_raises_only_refused(noise: bytes, start: int, end: int) -> None:
+def test_randomly_corrupted_journal_is_recovered_or_refused_without_a_crash(noise: bytes, start: int, end: int) -> None:
     data, _ = file_of(1, 2)
     try:
         found = recover_newest_record(data[:start] + noise + data[end:])
@@ -94,7 +94,7 @@ def test_randomly_corrupted_journal_raises_only_refused(noise: bytes, start: int
     assert found is None or found.cib.version.epoch in (1, 2)
 
 
-def test_journal_is_created_then_appended_to_and_rewritten_when_too_large(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_journal_is_appended_to_until_it_is_too_large_and_is_then_compacted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal, "COMPACT_BYTES", 2000)
     plan, disk, kinds = JournalWritePlanner(None), b"", ""
     for epoch in range(1, 30):

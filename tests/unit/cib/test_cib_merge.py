@@ -145,7 +145,7 @@ def test_merge_keeps_independent_changes_of_both_sides() -> None:
     assert found.conflicts == ()
 
 
-def test_merge_keeps_the_first_cibs_value_in_a_conflict_and_the_other_can_be_restored() -> None:
+def test_merge_conflict_keeps_the_preferred_value_and_lets_the_other_be_restored() -> None:
     found = merged(services(a="1"), services(a="2"), services(a="3"))
     assert sentences(found.cib) == ["a fake: 2 is in force, 3 was set on n2"]
     assert b'value="2"' in things(found.cib.configuration)["a"]
@@ -174,7 +174,7 @@ def databases(*states: str, third: str = "", connected_by: int = 0) -> Cib:
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_merge_takes_a_nodes_attributes_from_the_partition_that_the_node_was_in(order: int) -> None:
+def test_merge_takes_the_attributes_of_each_node_from_the_partition_it_was_in(order: int) -> None:
     """The PostgreSQL agent marks every lost host as outdated. If both marks were kept, neither host could be promoted."""
     past = Past().extended_with_change(BEFORE, b"<configuration/>")
     text = compact_xml(databases("LATEST", "SYNC", third="SYNC").configuration)
@@ -189,7 +189,7 @@ def test_merge_takes_a_nodes_attributes_from_the_partition_that_the_node_was_in(
     assert (values, found.conflicts) == (["DISCONNECT", "LATEST", "ASYNC"], ())
 
 
-def test_merge_conflict_can_be_dismissed() -> None:
+def test_dismissing_a_merge_conflict_deletes_only_its_record() -> None:
     found = merged(services(a="1", b="1"), services(a="2", b="2"), services(a="3", b="3"))
     assert len(sentences(found.cib)) == 2
     for left in (1, 0):
@@ -222,7 +222,7 @@ def test_merge_applies_group_member_additions_and_removals_of_both_sides() -> No
     assert found.conflicts == ()
 
 
-def test_resource_grouped_on_one_side_and_changed_on_the_other_gets_both_changes() -> None:
+def test_merge_keeps_both_changes_if_one_side_groups_a_resource_and_the_other_edits_it() -> None:
     here = services(a="1", b="1")
     here.groups["g"] = ["a", "b"]
     found = merged(services(a="1", b="1"), here, services(a="1", b="2"))
@@ -230,7 +230,7 @@ def test_resource_grouped_on_one_side_and_changed_on_the_other_gets_both_changes
     assert b'value="2"' in things(found.cib.configuration)["b"]
 
 
-def test_merge_keeps_the_first_cibs_order_if_both_cibs_reordered_a_group() -> None:
+def test_group_reordered_on_both_sides_keeps_the_order_of_the_preferred_cib() -> None:
     base, here, there = (services(a="1", b="1", c="1") for _ in range(3))
     base.groups["g"], here.groups["g"], there.groups["g"] = ["a", "b", "c"], ["b", "a", "c"], ["c", "b", "a"]
     found = merged(base, here, there)
@@ -239,7 +239,7 @@ def test_merge_keeps_the_first_cibs_order_if_both_cibs_reordered_a_group() -> No
     assert members(taken(found.cib, 0), "g") == ["c", "b", "a"]
 
 
-def test_merge_keeps_the_first_cibs_group_if_each_cib_put_a_resource_in_another_group() -> None:
+def test_resource_put_in_a_different_group_on_each_side_stays_in_the_preferred_one() -> None:
     base, here, there = (services(a="1", b="1", c="1") for _ in range(3))
     here.groups["g"], there.groups["h"] = ["a", "b"], ["b", "c"]
     found = merged(base, here, there)
@@ -248,7 +248,7 @@ def test_merge_keeps_the_first_cibs_group_if_each_cib_put_a_resource_in_another_
     assert (members(after, "g"), members(after, "h")) == (["a"], ["b", "c"])
 
 
-def test_same_new_id_for_different_kinds_of_object_is_a_conflict() -> None:
+def test_merge_reports_a_conflict_if_both_sides_add_different_object_types_with_one_id() -> None:
     here, there = services(a="1"), services(a="1", x="1")
     here.places["x"] = ("a", 5)
     found = merged(services(a="1"), here, there)
@@ -282,7 +282,7 @@ def closed(*, standby: int = 0, banned: int = 0) -> Cib:
     ],
     ids=["standby", "ban", "both"],
 )
-def test_merge_keeps_one_host_usable_if_each_partition_banned_the_others_host(here: Cib, there: Cib, told: str) -> None:
+def test_merge_keeps_one_host_usable_if_two_partitions_banned_each_other(here: Cib, there: Cib, told: str) -> None:
     found = merge_sources(apart(closed(), here, there))
     (sentence,) = sentences(found.cib)
     assert told in sentence
@@ -295,7 +295,7 @@ def test_merge_keeps_one_host_usable_if_each_partition_banned_the_others_host(he
     [(closed(standby=1), False), (closed(banned=1), False), (closed(standby=2), True), (closed(banned=2), True)],
     ids=["standby", "ban", "own-standby", "own-ban"],
 )
-def test_minority_can_ban_its_own_host_but_not_a_host_of_the_majority(wish: Cib, *, stands: bool) -> None:
+def test_merge_keeps_a_ban_from_the_minority_partition_only_if_it_bans_a_minority_host(wish: Cib, *, stands: bool) -> None:
     unchanged = Past((BEFORE,))
     found = merge_sources(
         [MergeSource(closed(), unchanged, "n1"), MergeSource(wish, Past((BEFORE, THERE)), "n2", frozenset(["n1"]))]
@@ -328,7 +328,7 @@ def test_conflicts_beyond_the_limit_are_combined_into_one_record() -> None:
     assert b'value="2"' in things(after.configuration)[names[0]]
 
 
-def test_cib_merge_keeps_only_the_first_cib_if_there_is_no_common_ancestor() -> None:
+def test_merge_without_a_common_ancestor_keeps_only_the_preferred_cib() -> None:
     found = merge_sources(
         [MergeSource(services(a="1").cib(), Past((HERE,)), "n1"), MergeSource(services(b="1").cib(), Past((THERE,)), "n2")]
     )
@@ -347,7 +347,7 @@ def edited(model: Model, chance: random.Random, side: str) -> Model:
 
 
 @pytest.mark.slow
-def test_merge_rules_version_1_produce_the_same_bytes_as_release_0_3_0() -> None:
+def test_merge_with_version_1_rules_is_byte_identical_to_release_0_3_0() -> None:
     """Each member merges by itself, and nothing compares the results. The digest was computed with commit 982d6828."""
     places = [closed(standby=standby, banned=banned) for standby in range(3) for banned in range(3)]
     cases = [(closed(), here, there) for here, there in itertools.product(places, places)]

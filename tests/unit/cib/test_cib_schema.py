@@ -54,7 +54,7 @@ def told(before: str, after: str) -> list[str]:
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_all_element_definitions_of_each_schema_version_parse_and_refer_to_known_elements(version: str) -> None:
+def test_each_schema_version_loads_and_refers_only_to_elements_that_it_defines(version: str) -> None:
     """Definitions are normally parsed on first use, so this test parses all of them."""
     table = grammar_for_version(version)
     needed = {child for name in table.names() for child in table.definition(name).children().values()}
@@ -109,7 +109,7 @@ def test_validity_depends_on_the_schema_version_as_in_pacemaker() -> None:
     assert version_from_schema_name("pacemaker-1.1") is None
 
 
-def test_document_that_names_no_schema_is_validated_against_one_that_fits() -> None:
+def test_cib_without_a_schema_name_is_validated_against_a_matching_schema_version() -> None:
     bare = FILE.replace(' validate-with="pacemaker-3.9"', "")
     Cib.parse(bare.encode())
     assert find_matching_schema_version(etree.fromstring(bare)) == "3.0"
@@ -118,7 +118,7 @@ def test_document_that_names_no_schema_is_validated_against_one_that_fits() -> N
     Cib.parse(ancient.encode())
 
 
-def test_validate_with_none_disables_validation() -> None:
+def test_cib_whose_schema_is_set_to_none_is_not_validated() -> None:
     Cib.parse(FILE.replace("pacemaker-3.9", "none").replace("<primitive", "<primus").replace("</primitive", "</primus").encode())
 
 

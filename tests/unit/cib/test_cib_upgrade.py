@@ -55,7 +55,7 @@ def test_upgrade_renames_moves_or_drops_old_cluster_options() -> None:
     assert pairs(new, "rsc_defaults") == {"resource-stickiness": "100", "migration-threshold": "1"}
 
 
-def test_upgrade_does_not_overwrite_a_resource_default_with_the_old_cluster_option() -> None:
+def test_upgrade_prefers_an_existing_resource_default_to_the_obsolete_cluster_option() -> None:
     old = '<cluster_property_set id="o"><nvpair id="o1" name="is-managed-default" value="true"/></cluster_property_set>'
     there = (
         '<rsc_defaults><meta_attributes id="d"><nvpair id="d1" name="is-managed" value="false"/></meta_attributes></rsc_defaults>'

@@ -143,7 +143,7 @@ def test_changes_from_both_sides_of_a_split_are_merged() -> None:
 
 
 @pytest.mark.parametrize(("announced", "stands"), [({}, False), ({2: 1}, True)], ids=["newest", "beside-0.3.0"])
-def test_merge_undoes_a_standby_set_without_quorum_only_if_all_nodes_support_undoing_it(
+def test_merge_undoes_a_standby_from_the_minority_only_if_all_nodes_support_that_rule(
     announced: dict[int, int], *, stands: bool
 ) -> None:
     world = started(3)
@@ -165,7 +165,7 @@ def test_merge_undoes_a_standby_set_without_quorum_only_if_all_nodes_support_und
     assert [host.kept for host in world.hosts.values()] == [[], [], []]
 
 
-def test_changed_cib_wins_over_an_unchanged_cib_from_a_later_membership() -> None:
+def test_merge_keeps_a_change_even_if_the_unchanged_side_had_quorum_more_recently() -> None:
     """Two nodes with `two_node`: the one that was frozen forms the later view, alone and with quorum."""
     world = started(2)
     world.write(1, "common")
@@ -368,7 +368,7 @@ def test_changes_from_three_partitions_are_merged() -> None:
     assert sorted(world.names(1)) == ["from1", "from2", "from4", "more"]
 
 
-def test_different_merged_cibs_with_the_same_version_are_not_taken_as_identical() -> None:
+def test_cib_sync_tells_apart_two_merge_results_that_have_the_same_version() -> None:
     """One node completes a merge, but its partner's manager dies first. The partner then merges with a third node."""
     world = started(3)
     world.settle_views([[1], [2], [3]])
@@ -441,7 +441,7 @@ def test_repeated_restarts_do_not_make_a_configuration_look_newer() -> None:
     assert world.names(1) == ["real"]
 
 
-def test_num_updates_never_repeats_after_a_restart_because_ranges_are_reserved_on_disk() -> None:
+def test_num_updates_is_never_reused_after_a_restart() -> None:
     world = started(1)
     host = world.hosts[1]
     assert host.machine is not None
@@ -557,7 +557,7 @@ def test_cib_sync_uses_the_next_best_cib_if_the_snapshot_of_the_best_is_corrupt(
     assert str(machine.cib.version) == "0.10.0"
 
 
-def test_replica_raises_if_no_member_can_send_a_valid_document() -> None:
+def test_cib_sync_raises_an_error_if_no_member_can_send_a_valid_cib() -> None:
     machine = in_a_view_of_two()
     machine.step(MessageDelivered(NodeId(2), hello_of(3, "d" * 64)))
     machine.step(MessageDelivered(NodeId(2), SnapshotPart(3, "d" * 64, 1, 2, b"")))
@@ -580,7 +580,7 @@ def test_cib_sync_ignores_messages_from_another_membership_or_sync_attempt() -> 
     assert machine.phase is CibSyncPhase.GATHERING
 
 
-def test_changes_arriving_during_cib_sync_are_queued_in_order_and_refused_if_the_queue_is_full() -> None:
+def test_changes_during_a_cib_sync_are_queued_in_order_until_the_queue_is_full() -> None:
     machine = in_a_view_of_two()
     for number in range(1, QUEUED_CHANGES_MAX + 1):
         assert machine.step(ChangeDelivered(NodeId(2), number, b"")) == ()
@@ -654,5 +654,5 @@ def history(seed: int, count: int, moves: int) -> None:
 
 @settings(max_examples=examples(60), deadline=None)
 @given(st.integers(0, 2**32), st.integers(1, 5))
-def test_random_histories_end_in_agreement_and_lose_no_acknowledged_change(seed: int, count: int) -> None:
+def test_replicas_agree_and_lose_no_acknowledged_change_after_random_faults(seed: int, count: int) -> None:
     history(seed, count, 150)

@@ -81,5 +81,5 @@ sys.late = Late()  # destroyed when Python has forgotten the handlers of signals
 
 @pytest.mark.slow
 @pytest.mark.skipif(not may_have_real_time(), reason="real-time priority is not allowed here")
-def test_command_exits_normally_if_its_real_time_limit_expires_while_it_is_exiting() -> None:
+def test_reaching_the_real_time_cpu_limit_during_exit_does_not_kill_the_command() -> None:
     assert subprocess.run([sys.executable, "-c", LATE], check=False).returncode == 0

@@ -12,7 +12,7 @@ from lxml import etree
 from standfast.shell.hosts.all_nodes import data_disk_faults, state_disk_faults
 
 
-def test_only_a_full_or_read_only_disk_is_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_disk_is_reported_only_if_it_is_full_or_read_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert state_disk_faults(str(tmp_path / "none")) == ()
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=0, f_bavail=256, f_frsize=4096))
     assert state_disk_faults(str(tmp_path)) == ()

@@ -44,7 +44,7 @@ def told(**published: Any) -> list[Event]:
     return list(alert_events(published, CIB, "a"))
 
 
-def test_each_alert_recipient_gets_its_own_agent_call_with_its_own_settings_taking_precedence() -> None:
+def test_alert_agent_is_called_once_per_recipient_with_the_settings_of_that_recipient() -> None:
     one, two, some = agents(CIB)
     assert (one.recipient, one.timeout_ms, one.variables, one.kinds) == (
         "/var/log/one", 15_000, (("debug", "false"),), ("node", "fencing", "resource"),
@@ -53,7 +53,7 @@ def test_each_alert_recipient_gets_its_own_agent_call_with_its_own_settings_taki
     assert (some.recipient, some.kinds, some.attributes) == ("", ("attribute", "node"), ("pingd",))
 
 
-def test_view_change_alerts_report_nodes_as_member_or_lost() -> None:
+def test_membership_change_alerts_report_each_changed_node_as_member_or_lost() -> None:
     events = told(kind="view", members=["a", "c"], joined=["c"], left=["b"])
     assert [(e.facts["node"], e.facts["nodeid"], e.facts["desc"]) for e in events] == [("b", "2", "lost"), ("c", "", "member")]
     environment = agents(CIB)[1].environment(events[0], 1_700_000_000_123_456, 7)

@@ -153,7 +153,7 @@ def test_alerting_rules_pass_their_promtool_tests() -> None:
     assert played.returncode == 0, played.stdout.decode()
 
 
-def test_failover_metric_remains_after_the_resource_moves_back() -> None:
+def test_node_loss_failover_is_still_exported_right_after_the_resource_moves_back() -> None:
     """Both may happen between two scrapes."""
     s = 1_000_000
     there = {"resource": "vip", "from": "a", "cause": "node-lost", "unserved_ms": 430.0}
@@ -184,7 +184,7 @@ def test_metrics_scrape_answers_in_time_even_if_the_manager_hangs(monkeypatch: p
     assert 'ha_cluster_scrape_success{collector="pacemaker"} 0.0' in text
 
 
-def test_exporter_uses_the_manager_socket_if_the_watch_socket_is_forbidden(
+def test_exporter_falls_back_to_the_main_socket_if_it_may_not_use_the_watch_socket(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(exporter, "RUN_DIR", str(tmp_path))
@@ -198,7 +198,7 @@ def test_exporter_uses_the_manager_socket_if_the_watch_socket_is_forbidden(
             assert connection.path == str(tmp_path / "manager.sock")
 
 
-def test_last_change_metric_reports_the_age_of_each_kind_of_change() -> None:
+def test_last_change_metric_gives_separate_ages_for_members_services_and_configuration() -> None:
     s = 1_000_000
     entries = [
         Entry("a", 1, 10 * s, "view", {}),

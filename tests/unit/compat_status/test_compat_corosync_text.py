@@ -160,7 +160,7 @@ def test_cmapctl_shows_the_members() -> None:
     assert "r(0) ip(172.16.0.20)" in cmap_lines(cmap_from_status(plain(WHOLE)))
 
 
-def test_cmap_value_reported_by_the_cluster_layer_overrides_the_computed_one() -> None:
+def test_cmap_value_from_the_engine_overrides_the_value_derived_from_the_status() -> None:
     status = plain(replace(WHOLE, cmap=(("runtime.members.2886729748.join_count", "u32", "7"),)))
     assert cmap_from_status(status)["runtime.members.2886729748.join_count"] == ("u32", "7")
 
@@ -169,7 +169,7 @@ def test_stats_map_lists_the_engine_counters() -> None:
     assert cmap_lines(stats_cmap_keys(plain(WHOLE))) == "stats.datagrams_sent (u64) = 77\nstats.views (u64) = 3\n"
 
 
-def test_corosync_tools_render_a_status_that_has_no_membership_yet() -> None:
+def test_quorumtool_and_cfgtool_print_a_status_before_the_first_membership() -> None:
     status = plain(replace(WHOLE, view=None))
     assert "Nodes:            0\n" in quorum_text(status, "D", MemberTableOptions())
     assert "LINK ID 0" in links_text(status)

@@ -126,7 +126,7 @@ def test_status_xml_escapes_special_characters_in_attribute_values() -> None:
     assert etree.fromstring(xml.encode()).find("node_attributes/node/attribute").get("value") == 'a<b & "c"\n'  # type: ignore[union-attr]
 
 
-def test_started_address_is_marked_suspended_in_the_status_until_it_resumes() -> None:
+def test_status_marks_a_failover_ip_as_suspended_until_it_is_restored() -> None:
     status = small()
     said = {
         "resource": "vip",
@@ -154,7 +154,7 @@ def test_offline_node_that_is_reachable_again_is_shown_with_the_time_until_it_re
     assert "OFFLINE: [ node2 ]\n  * node2 is reachable again: it rejoins in 4 s if nothing breaks" in text
 
 
-def test_status_notes_that_a_lost_node_is_back_and_that_this_host_is_isolated() -> None:
+def test_status_notes_an_isolated_local_host_and_a_returned_peer_separately() -> None:
     status = small()
     status["situation"]["nodes"][1]["calm_from_s"] = NOW_S
     situation = cluster_state_from_json(status["situation"])
@@ -198,7 +198,7 @@ def test_status_warns_about_a_replica_that_receives_no_data() -> None:
     assert [said.partition(":")[0] for said in told["0"]] == ["node2 lacks data of db-clone"]
 
 
-def test_status_note_after_a_two_node_partition_blames_neither_node() -> None:
+def test_status_after_a_two_node_split_says_that_the_nodes_had_lost_each_other() -> None:
     status = small()
     for node in status["situation"]["nodes"]:
         node["calm_from_s"] = NOW_S
@@ -301,7 +301,7 @@ SITUATIONS = st.builds(
 @pytest.mark.slow
 @settings(max_examples=examples(150), deadline=None)
 @given(SITUATIONS, st.sampled_from(sorted(VIEWS)))
-def test_any_status_renders_and_survives_a_json_round_trip(situation: ObservedClusterState, variant: str) -> None:
+def test_arbitrary_status_can_be_rendered_and_survives_a_json_round_trip(situation: ObservedClusterState, variant: str) -> None:
     assert cluster_state_from_json(cluster_state_to_json(situation)) == situation
     status = {**status_of_xml((GOLDENS / "running.xml").read_text(), NOW_S), "situation": cluster_state_to_json(situation)}
     assert render_status_text(status, VIEWS[variant]).endswith("\n")

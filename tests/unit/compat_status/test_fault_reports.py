@@ -37,13 +37,13 @@ def test_no_quorum_warning_names_the_missing_node_instead_of_its_address() -> No
         ("links.address-taken", "it uses this node's address 172.16.0.2", "", "it uses this node's address 172.16.0.2"),
     ],
 )
-def test_fault_report_keeps_an_ip_address_where_the_address_itself_matters(
+def test_fault_report_does_not_replace_an_ip_with_a_node_name_where_the_ip_matters(
     code: str, what: str, remedy: str, expected: str
 ) -> None:
     assert told(code, what, "", remedy) == expected
 
 
-def test_fault_report_keeps_the_address_of_an_unknown_node() -> None:
+def test_fault_report_shows_the_ip_address_of_a_node_whose_name_is_unknown() -> None:
     fault = {"code": "quorum.none", "severity": "warning", "what": "no 172.16.0.20", "why": "", "remedy": "", "lasts_ms": 0}
     assert network_fault_reports({"peers": PEERS, "faults": [fault]}, {})[0].what == "no 172.16.0.20"
 

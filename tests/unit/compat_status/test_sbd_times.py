@@ -33,7 +33,7 @@ def said(root: etree._Element, *disks: SbdDiskTimeouts, settings: SbdSettings = 
 
 
 @pytest.mark.parametrize("device", ["fence_sbd", "external/sbd"])
-def test_timeouts_recommended_by_the_guides_raise_no_report(device: str) -> None:
+def test_commonly_recommended_sbd_timeouts_cause_no_warning(device: str) -> None:
     assert said(cib(device), SbdDiskTimeouts(A, 5, 10)) == []
     assert said(cib(device, options="stonith-timeout=144"), SbdDiskTimeouts(A, 60, 120)) == []  # Azure
 
@@ -50,7 +50,7 @@ def test_stonith_timeout_shorter_than_msgwait_is_reported(option: str) -> None:
     assert (what, remedy) == ("stonith-timeout is too short: 100 s", "crm configure property stonith-timeout=144")
 
 
-def test_sbd_fence_device_that_writes_to_a_disk_that_no_host_watches_is_reported() -> None:
+def test_sbd_fence_device_is_reported_if_no_host_watches_its_disk() -> None:
     """They would count all the same, and the host's services start a second time."""
     ((what, remedy),) = said(cib("external/sbd", f"sbd_device={B}"), SbdDiskTimeouts(B, 5, 10))
     assert (what, remedy) == (f"s writes to {B}, and the hosts read {A}", f"crm cluster init sbd -s {A}")
@@ -60,17 +60,17 @@ def test_sbd_fence_device_that_writes_to_a_disk_that_no_host_watches_is_reported
     assert one_name == ()
 
 
-def test_default_stonith_timeout_is_checked_if_none_is_set() -> None:
+def test_default_stonith_timeout_is_reported_if_it_is_shorter_than_msgwait() -> None:
     assert said(cib(), SbdDiskTimeouts(A, 60, 120))[0][0] == "stonith-timeout is too short: 60 s"
 
 
-def test_device_timeout_overrides_the_cluster_stonith_timeout() -> None:
+def test_sbd_check_uses_pcmk_reboot_timeout_in_preference_to_stonith_timeout() -> None:
     assert said(cib(parameters="pcmk_reboot_timeout=150"), SbdDiskTimeouts(A, 60, 120)) == []
     ((what, remedy),) = said(cib(parameters="pcmk_reboot_timeout=90", options="stonith-timeout=300"), SbdDiskTimeouts(A, 60, 120))
     assert (what, remedy) == ("pcmk_reboot_timeout of s is too short: 90 s", "crm resource param s set pcmk_reboot_timeout 144")
 
 
-def test_unreadable_disk_and_differing_disk_timeouts_are_reported() -> None:
+def test_sbd_check_reports_unreadable_disks_and_disks_whose_timeouts_differ() -> None:
     found = said(
         cib(), SbdDiskTimeouts(A, 5, 10), SbdDiskTimeouts(B, 10, 20), SbdDiskTimeouts("/dev/c", fault="it cannot be read")
     )
@@ -97,7 +97,7 @@ def test_diskless_sbd_reports_a_too_short_stonith_watchdog_timeout(options: str,
     assert (report.severity, report.remedy) == (severity, "crm configure property stonith-watchdog-timeout=10")
 
 
-def test_diskless_sbd_accepts_a_sufficient_automatic_or_zero_stonith_watchdog_timeout() -> None:
+def test_diskless_sbd_accepts_a_stonith_watchdog_timeout_of_10_or_0_or_minus_1() -> None:
     for value in ("10", "-1", "0"):
         assert said(cib("", options=f"stonith-watchdog-timeout={value}"), settings=SbdSettings()) == []
 

@@ -48,7 +48,7 @@ def read(text: str) -> ClusterConfig:
     return parse_config(text.encode(), "corosync.conf", lambda name, _: name)
 
 
-def test_two_node_is_set_exactly_while_the_nodelist_has_two_nodes() -> None:
+def test_two_node_option_is_on_only_while_the_nodelist_has_two_nodes() -> None:
     text = ONE
     for number, (name, is_pair) in enumerate((("b", True), ("c", False), ("d", False)), start=2):
         text = with_node_added(text, read(text), name, f"10.0.0.{number}", ())
@@ -64,7 +64,7 @@ def test_two_node_is_set_exactly_while_the_nodelist_has_two_nodes() -> None:
         without_node(text, read(text), "b")
 
 
-def test_node_added_to_a_legacy_file_gets_both_links_and_updates_expected_votes() -> None:
+def test_adding_a_node_to_a_legacy_corosync_conf_updates_links_and_expected_votes() -> None:
     """The file has no nodeids, a second link, and an explicit expected_votes."""
     text = with_node_added(OLD, read(OLD), "c", "10.0.0.3", ("10.0.0.3/24", "192.0.2.3/24", "10.0.1.3/24"))
     config = read(text)
@@ -97,7 +97,7 @@ def test_a_replaced_node_keeps_its_id() -> None:
     assert old.nodelist[0].id == 167772161
 
 
-def test_replacing_an_unknown_node_name_is_rejected_with_instructions() -> None:
+def test_replacing_a_node_that_is_not_in_the_nodelist_is_rejected_with_a_remedy() -> None:
     text = with_node_added(ONE, read(ONE), "b", "10.0.0.2", ())
     with pytest.raises(Refused, match=r"no node c: it has a, b \(give this host the lost one's name.* crm cluster remove NAME"):
         with_replaced_node(text, read(text), "c", "10.0.0.2", ())

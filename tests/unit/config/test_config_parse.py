@@ -162,7 +162,7 @@ def test_token_timeout_is_the_configured_value_or_the_standfast_default(totem: s
     assert (config.totem.token_ms, config.totem.token_coefficient_ms) == expected
 
 
-def test_token_coefficient_raises_the_timeout_for_a_third_node() -> None:
+def test_token_coefficient_is_added_to_the_token_timeout_with_three_nodes() -> None:
     third = "node {\nring0_addr: 10.0.0.3\n}\n"
     assert parse_config(small("token: 3000\ntoken_coefficient: 650\n", third)).failure_timeout_ms_max == 3650
 
@@ -196,7 +196,7 @@ def test_oversized_files_long_lines_and_deep_nesting_are_rejected() -> None:
     assert len(refusal("nonsense\n" * 1000)) <= 50
 
 
-def test_non_utf8_text_is_read_with_a_warning_unless_it_is_in_a_comment() -> None:
+def test_non_utf8_bytes_cause_a_warning_in_a_value_but_not_in_a_comment() -> None:
     text = small("cluster_name: München\n").encode("cp1252")
     config = parse_config(text, "c.conf")
     assert config.totem.cluster_name == "München"
@@ -314,7 +314,7 @@ def test_written_configuration_parses_back_to_an_equal_one(text: str | bytes) ->
     assert again.tree == config.tree
 
 
-def test_set_value_changes_one_key_and_preserves_the_other_text() -> None:
+def test_setting_one_key_leaves_the_rest_of_corosync_conf_unchanged() -> None:
     text = (
         "# ours\ntotem {\n\tversion: 2\n\ttoken:   1000\n\tfrob: x\n}\nnodelist {\n\tnode {\n\t\tring0_addr: 10.0.0.1\n\t}\n}\n"
     )
@@ -409,13 +409,13 @@ def test_truncated_corosync_conf_is_never_accepted_with_a_shorter_nodelist() -> 
         assert config.nodelist == whole.nodelist
 
 
-def test_parse_section_tree_returns_errors_for_binary_input_instead_of_raising() -> None:
+def test_section_parser_returns_errors_for_binary_input_instead_of_raising() -> None:
     tree, faults = parse_section_tree(b"\xff\xfe\x00", "x")
     assert tree.items == ()
     assert faults
 
 
-def test_to_logfile_without_a_logfile_path_is_only_a_warning() -> None:
+def test_enabling_to_logfile_without_a_path_warns_but_is_accepted() -> None:
     (note,) = (
         note for note in parse_config(small(rest="logging {\nto_logfile: yes\n}\n")).notices if note.code == "config.logging"
     )
