@@ -33,7 +33,7 @@ CUT = (
 )
 
 
-def test_partition_in_which_the_holder_keeps_serving_causes_no_downtime() -> None:
+def test_partition_causes_no_downtime_if_the_active_node_keeps_serving_the_ip() -> None:
     given_way = {
         "resource": "vip",
         "operation": "monitor",
@@ -64,7 +64,7 @@ def test_deleted_resource_accumulates_no_downtime() -> None:
     assert [(f.source, f.target, f.unserved_ms) for f in failovers(entries)] == [("a", "b", 1000.0)], "the next move counts"
 
 
-def test_address_released_by_an_isolated_node_counts_as_an_outage() -> None:
+def test_failover_counts_as_an_outage_if_the_isolated_node_released_the_ip() -> None:
     given_up = {"resource": "vip", "operation": "monitor", "rc": 1, "reason": "interface eth0 has no carrier"}
     entries = record(*BEGINNING, (9.9, "a", "failed", given_up), *CUT)
     assert [(f.cause, f.unserved_ms) for f in failovers(entries)] == [("node-lost", 500.0)]
@@ -93,7 +93,7 @@ def test_takeover_from_a_fenced_host_counts_as_an_outage() -> None:
         ("...", 3500.0, "from the view without a"),
     ],
 )
-def test_outage_of_a_fenced_host_includes_the_failure_detection_time_if_that_was_recorded(
+def test_outage_duration_includes_the_recorded_time_to_detect_the_node_failure(
     silent_ms: object, unserved_ms: float, began: str
 ) -> None:
     loss = (40.0, "b", "view", {**view("b", left=("a",)), "silent_ms": silent_ms})
@@ -123,7 +123,7 @@ def test_outage_is_timed_from_the_release_on_one_node_to_the_start_on_another() 
     assert "by the clocks of both" in last.entry.facts["basis"]
 
 
-def test_clean_stop_soon_after_a_healed_partition_is_a_planned_move() -> None:
+def test_clean_node_stop_soon_after_a_partition_heals_is_recorded_as_a_planned_move() -> None:
     entries = record(
         *BEGINNING,
         (10.0, "a", "view", view("a", left=("b",))),
@@ -143,7 +143,7 @@ def test_one_pulled_cable_is_one_incident_however_many_services_move() -> None:
     assert (len(found), count_incidents(found[:3]), count_incidents(found)) == (4, 1, 2)
 
 
-def test_paused_node_that_briefly_retakes_the_address_adds_no_downtime() -> None:
+def test_node_that_briefly_retakes_the_failover_ip_after_a_pause_adds_no_downtime() -> None:
     lost = {"resource": "vip", "code": "ip.lost", "severity": "error", "text": "vip: this node was paused for 9 s"}
     again = {**VIP, "cause": "failed", "from": "a", "unserved_ms": 280.0}
     entries = record(
@@ -183,7 +183,7 @@ def test_history_entries_with_values_of_the_wrong_type_are_replayed_without_erro
     assert len(PlacementReplay(entries).entries) == 3
 
 
-def test_restarted_host_is_not_listed_as_serving_a_resource_taken_over_from_it() -> None:
+def test_restarted_node_is_no_longer_listed_as_running_its_former_resource() -> None:
     entries = record(*BEGINNING, *CUT, (40, "a", "begun", {}), (50, "b", "released", {"resource": "vip"}))
     assert PlacementReplay(entries).resources["vip"].on == {}
 

@@ -61,7 +61,7 @@ def test_outage_is_measured_from_the_last_reply_before_the_fault() -> None:
 
 
 @pytest.mark.usefixtures("without_processes")
-def test_client_probe_lists_each_switch_between_the_two_answering_hosts() -> None:
+def test_client_probe_lists_the_answering_hosts_in_order_without_consecutive_repeats() -> None:
     assert probe_of((1.0, "a"), (1.1, "b"), (1.2, "a"), (1.3, "a")).served_by(0) == ["a", "b", "a"]
 
 
@@ -99,13 +99,13 @@ def test_time_with_the_ip_on_two_hosts_is_measured_as_the_sum_of_all_overlaps() 
         (Measure("x", "x", "s"), [None], False),
     ],
 )
-def test_benchmark_goal_is_judged_by_the_median_and_a_timeout_counts_as_the_worst_value(
+def test_benchmark_goal_is_judged_by_the_median_with_timeouts_ranked_worst(
     measure: Measure, values: list[float | None], missed: bool
 ) -> None:
     assert bench_failover.is_goal_missed(measure, values) is missed
 
 
-def test_benchmark_json_sets_goals_only_for_standfast_and_lists_skipped_ha_software() -> None:
+def test_benchmark_json_contains_the_results_the_failed_runs_and_the_skipped_ha_stacks() -> None:
     values: bench_failover.Values = {("standfast", "cut"): [0.31234567, None, 0.4], ("keepalived", "cut"): [2.5]}
     document = json.loads(
         json.dumps(bench_failover.failover_results_as_json(values, ["run 2: broke"], {"pacemaker": "not here"}, 3))
@@ -169,7 +169,7 @@ def test_benchmark_ratios_compare_median_outages_of_stacks_with_the_same_failure
     ]
 
 
-def test_benchmark_allows_no_false_failover_by_default_and_as_many_as_keepalived_when_tuned() -> None:
+def test_false_failover_limit_is_zero_for_default_timers_and_matches_keepalived_if_tuned() -> None:
     counts = {"standfast": 1, "keepalived-375": 2, "standfast-36": 3, "keepalived-36": 4}
     results = {name: FalseFailovers(count, 0.0, 0.0) for name, count in counts.items()}
     assert bench_comparison.false_failover_limits(results) == {"standfast": 0, "standfast-36": 4}

@@ -26,7 +26,7 @@ def test_port_may_send_only_from_its_own_addresses() -> None:
     ]
 
 
-def test_allowed_address_pair_permits_its_address_with_the_port_mac_or_the_pair_mac() -> None:
+def test_allowed_address_pair_uses_its_own_mac_and_defaults_to_the_port_mac() -> None:
     pairs = (
         AllowedAddressPair("172.16.0.100"),
         AllowedAddressPair("10.9.0.0/16", MAC),

@@ -147,7 +147,7 @@ def test_node_does_not_form_its_own_cluster_while_a_peer_runs_an_unsupported_rel
     assert new.members() == (A,)
 
 
-def test_cluster_stopped_at_protocol_level_1_restarts_at_the_newest_level() -> None:
+def test_upgraded_cluster_restarts_at_the_newest_protocol_level_despite_a_stored_level_1() -> None:
     cluster = Cluster(newest=NEWEST_PROTOCOL_LEVEL)
     for node, host in cluster.hosts.items():
         cluster.kill(node)
@@ -176,7 +176,7 @@ def test_quorum_loss_caused_by_an_outdated_node_suggests_upgrading_that_node() -
     assert not {"links.old-release", "quorum.none"} & {fault.code for fault in cluster.faults(A)}
 
 
-def test_node_too_old_for_the_clusters_protocol_level_logs_that_its_own_release_is_the_problem() -> None:
+def test_node_too_old_to_join_the_cluster_logs_that_its_own_release_is_the_cause() -> None:
     cluster = Cluster(newest=NEXT)
     cluster.wipe(B)
     cluster.install(B, newest=LOWEST_PROTOCOL_LEVEL)
@@ -191,7 +191,7 @@ def test_engine_refuses_to_start_if_the_stored_protocol_level_is_too_new() -> No
         Engine(CheckedEngines(1, 1).config(A), bytes, {"level": b"%d\n" % (NEWEST_PROTOCOL_LEVEL + 1)})
 
 
-def test_node_with_a_corrupt_protocol_level_file_rejoins_at_the_clusters_level() -> None:
+def test_node_with_a_corrupt_protocol_level_file_rejoins_at_the_level_of_its_peers() -> None:
     cluster = Cluster(newest=NEWEST_PROTOCOL_LEVEL)
     cluster.hosts[B].disk["level"] = b"\0\0"
     cluster.install(B, newest=NEWEST_PROTOCOL_LEVEL)
@@ -213,7 +213,7 @@ def test_feature_of_a_newer_protocol_level_is_refused_until_all_nodes_are_upgrad
     engine.level.require_level(NEXT, "a change of the nodelist")
 
 
-def test_no_member_is_isolated_if_members_have_different_engine_restart_timeouts() -> None:
+def test_membership_stays_stable_if_nodes_have_different_engine_restart_timeouts() -> None:
     cluster = Cluster()
     cluster.times = replace(cluster.times, restart_ms=1)
     cluster.install(B, newest=LOWEST_PROTOCOL_LEVEL)
@@ -229,7 +229,7 @@ def test_no_member_is_isolated_if_members_have_different_engine_restart_timeouts
     assert set(views) == {(A, C), (A, B, C)}
 
 
-def test_view_number_file_records_the_protocol_level_so_that_old_releases_refuse_it() -> None:
+def test_view_number_file_includes_the_protocol_level() -> None:
     """Releases before 0.3.0 refuse a file with more than two words. If one started, it would run every resource again."""
     cluster = Cluster()
     assert [host.disk[VIEW_NUMBER_FILE].split()[2:] for host in cluster.hosts.values()] == [
@@ -237,7 +237,7 @@ def test_view_number_file_records_the_protocol_level_so_that_old_releases_refuse
     ] * 3
 
 
-def test_upgraded_node_keeps_the_timeouts_of_the_old_release_until_its_last_peer_is_upgraded() -> None:
+def test_upgraded_node_uses_the_old_timeouts_until_all_peers_are_upgraded() -> None:
     cluster = Cluster()
     cluster.install(A, NEWEST_PROTOCOL_LEVEL)
     cluster.install(B, NEWEST_PROTOCOL_LEVEL)

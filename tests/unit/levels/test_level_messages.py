@@ -34,7 +34,7 @@ def holds(ours: object, released: object) -> bool:
 
 
 @pytest.mark.parametrize("written", of_kind("record"))
-def test_engine_records_of_earlier_releases_are_encoded_to_the_same_bytes(written: bytes) -> None:
+def test_engine_records_of_earlier_releases_round_trip_byte_for_byte(written: bytes) -> None:
     _, (record,) = packet_format.read_packet(packet_format.write_packet(1, [written]))
     assert packet_format.write_record(record) == written
 
@@ -52,7 +52,7 @@ def test_cib_messages_of_earlier_releases_keep_their_fields_when_encoded_again(w
 
 
 @pytest.mark.parametrize("written", of_kind("change"))
-def test_cib_changes_of_earlier_releases_are_encoded_to_the_same_bytes(written: bytes) -> None:
+def test_cib_changes_of_earlier_releases_round_trip_byte_for_byte(written: bytes) -> None:
     assert change_format.encode_change(change_format.decode_change(written)) == written
 
 

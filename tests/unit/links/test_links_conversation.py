@@ -144,7 +144,7 @@ def test_repeated_handshake_keeps_the_session_and_its_replay_window() -> None:
     assert lab.say(A, B, b"twice") == [b"twice"]
 
 
-def test_expired_challenge_answer_creates_no_session() -> None:
+def test_late_answer_to_a_handshake_challenge_creates_no_session() -> None:
     lab = Lab()
     lab.boot(A)
     b = lab.boot(B)
@@ -265,7 +265,7 @@ def test_key_rotation_tolerates_a_node_restart_in_the_middle(ring: KeyRing, rest
     assert lab.say(B, A, b"y") == [b"y"]
 
 
-def test_key_mismatch_during_a_rotation_is_logged_and_ends_when_the_peer_gets_the_new_key() -> None:
+def test_key_mismatch_during_a_rotation_blocks_messages_until_the_peer_gets_the_new_key() -> None:
     lab = pair()
     lab.nodes[A].rotate_keys(_NEW)
     assert lab.say(A, B, b"lost") == []
@@ -303,7 +303,7 @@ def test_rotating_back_to_an_old_key_never_repeats_a_nonce() -> None:
 # ---- links ----------------------------------------------------------------------------------------------------------
 
 
-def test_message_sent_on_all_links_arrives_on_each_and_updates_its_health() -> None:
+def test_message_sent_on_all_links_arrives_on_each_and_marks_each_link_as_heard() -> None:
     lab = pair(link_count=3)
     assert lab.say(A, B, b"beat", all_links=True) == [b"beat"] * 3
     assert [message.link for _, message in lab.messages] == [0, 1, 2]
@@ -365,7 +365,7 @@ def test_link_on_which_the_peer_has_no_address_is_not_used() -> None:
 # ---- what the configuration may not say -----------------------------------------------------------------------------
 
 
-def test_two_nodes_with_one_address_are_refused() -> None:
+def test_config_that_gives_two_nodes_the_same_address_is_refused() -> None:
     peers = {A: (("10.0.0.1", 5405),), B: (("::ffff:10.0.0.3", 5405),), C: (("10.0.0.3", 5405),)}
     with pytest.raises(Refused, match="nodes 2 and 3 have the same address"):
         Links(LinksConfig(A, "c", peers, peers[A], RING_1), bytes)

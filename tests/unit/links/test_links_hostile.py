@@ -106,7 +106,7 @@ def _without_handshake_counter(state: object) -> object:
     return tuple(item for item in state if not (isinstance(item, tuple) and item and item[0] == "_handshakes_sent"))
 
 
-def test_replayed_handshakes_of_current_or_former_boots_get_no_reply() -> None:
+def test_replayed_handshake_datagrams_get_no_reply_before_or_after_a_restart() -> None:
     lab = busy()
     greetings = [flight for flight in lab.recorded if flight.data[3] != LinkDatagramKind.DATA]
     assert {flight.data[3] for flight in greetings} == set(LinkDatagramKind) - {LinkDatagramKind.DATA}

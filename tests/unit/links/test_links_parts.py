@@ -93,7 +93,7 @@ def test_datagram_header_survives_an_encoding_round_trip(kind: LinkDatagramKind)
     assert parse_datagram_header(head.packed_bytes() + bytes(16)) == head
 
 
-def test_header_with_another_version_is_malformed_and_names_both_versions() -> None:
+def test_error_for_an_unsupported_header_version_names_it_and_the_supported_version() -> None:
     packed = DatagramHeader(LinkDatagramKind.DATA, b"abcd", NodeId(1), 0, b"8 bytes.", b"", 0).packed_bytes()
     with pytest.raises(Malformed, match="version: 2, and this release speaks 1"):
         parse_datagram_header(packed[:2] + b"\2" + packed[3:] + bytes(16))
@@ -167,7 +167,7 @@ def test_replay_window_accepts_each_counter_once_and_rejects_old_ones(counters: 
         window.check()
 
 
-def test_replay_window_accepts_its_oldest_counter_once_and_rejects_the_one_before_it() -> None:
+def test_replay_window_rejects_a_counter_just_below_its_lower_edge() -> None:
     window = ReplayWindow()
     window.mark_seen(5000)
     assert window.is_fresh(5000 - REPLAY_WINDOW_SIZE + 1)

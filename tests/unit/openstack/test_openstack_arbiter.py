@@ -99,7 +99,7 @@ class Talk:
         return bool(self.opinions) and self.opinions[-1].until_us > self.now_us
 
 
-def test_first_node_to_create_the_quorum_lock_gets_its_vote_when_the_peers_lease_expires() -> None:
+def test_quorum_lock_grants_its_vote_only_after_the_lease_of_the_lost_peer_expires() -> None:
     talk = Talk()
     talk.say(PeerIsMember())
     talk.run(1)
@@ -124,7 +124,7 @@ def test_second_node_to_request_the_quorum_lock_gets_http_409_and_loses_the_vote
     assert two.codes == ["openstack.lock-lost"]
 
 
-def test_quorum_lock_holder_loses_its_vote_one_lock_period_after_its_last_confirmed_renewal() -> None:
+def test_node_loses_the_quorum_lock_vote_if_it_cannot_renew_the_lock_in_time() -> None:
     talk = Talk()
     talk.lose_peer()
     talk.run(20)
@@ -141,7 +141,7 @@ def test_quorum_lock_holder_loses_its_vote_one_lock_period_after_its_last_confir
     assert talk.opinions[-1].from_us < talk.now_us
 
 
-def test_node_that_takes_over_a_stale_quorum_lock_votes_only_after_waiting_one_lock_period() -> None:
+def test_node_that_replaces_a_stale_quorum_lock_waits_two_lock_periods_for_its_vote() -> None:
     dead = Talk()
     dead.lose_peer()
     dead.run(0.1)
@@ -250,7 +250,7 @@ def test_neutron_errors_cause_no_request_storm_and_grant_no_quorum_lock(answer: 
 
 @pytest.mark.parametrize("calls", range(8))
 @pytest.mark.parametrize("how", ["together", "restart", "silence"])
-def test_node_gets_a_dead_peers_quorum_lock_even_if_any_neutron_request_is_interrupted(calls: int, how: str) -> None:
+def test_node_takes_over_the_quorum_lock_of_a_dead_peer_despite_an_interrupted_request(calls: int, how: str) -> None:
     dead = Talk(node="b")
     dead.lose_peer()
     dead.run(0.1)

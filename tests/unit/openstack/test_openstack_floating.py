@@ -82,7 +82,7 @@ def test_floating_ip_is_moved_to_the_port_of_the_node_that_holds_the_failover_ip
     assert not [report for report in rig.reports if report.severity.name in ("ERROR", "WARNING")]
 
 
-def test_log_reports_each_change_of_an_address_on_a_port() -> None:
+def test_adding_and_removing_a_fixed_ip_on_a_port_is_logged() -> None:
     rig, _ = placed()
     hold(rig, "a")
     rig.run(20)
@@ -96,7 +96,7 @@ def test_log_reports_each_change_of_an_address_on_a_port() -> None:
     ]
 
 
-def test_moving_a_fixed_ip_between_ports_makes_the_expected_neutron_calls_within_three_seconds() -> None:
+def test_fixed_ip_moves_to_another_port_within_three_seconds() -> None:
     rig, _ = placed()
     hold(rig, "a")
     rig.run(25)
@@ -149,7 +149,7 @@ def test_floating_ip_is_reattached_after_a_coordinator_crash_at_any_call(calls: 
 
 
 @pytest.mark.parametrize("number", range(1, 4))
-def test_floating_ip_is_reattached_after_any_lost_write_reply(number: int) -> None:
+def test_floating_ip_is_reattached_even_if_the_reply_to_a_neutron_update_is_lost(number: int) -> None:
     rig, floating = placed()
     hold(rig, "a")
     rig.run(25)
@@ -227,7 +227,7 @@ def test_detached_floating_ip_reassigned_by_an_operator_is_left_alone() -> None:
     assert (floating["fixed_ip_address"], floating["description"]) == ("172.16.0.12", "mail")
 
 
-def test_deleted_failover_ip_stays_on_its_port_while_neutron_forbids_detaching_the_floating_ip() -> None:
+def test_fixed_ip_of_a_deleted_resource_is_kept_until_its_floating_ip_can_be_detached() -> None:
     rig, floating = attached()
     before = dict(floating)
     rig.cloud.forbidden = ("floatingips",)
@@ -241,7 +241,7 @@ def test_deleted_failover_ip_stays_on_its_port_while_neutron_forbids_detaching_t
     assert (owner(rig), floating["port_id"]) == ([], None)
 
 
-def test_floating_ip_stays_detached_while_neutron_forbids_removing_its_fixed_ip() -> None:
+def test_floating_ip_of_a_deleted_resource_stays_detached_if_fixed_ip_removal_is_forbidden() -> None:
     rig, floating = attached()
     rig.cloud.forbidden = ("fixed_ips",)
     rig.want(mode=AddressAllowMode.EXCLUSIVE)
@@ -254,7 +254,7 @@ def test_floating_ip_stays_detached_while_neutron_forbids_removing_its_fixed_ip(
 
 
 @pytest.mark.parametrize("calls", range(1, 6))
-def test_new_coordinator_finishes_detaching_a_floating_ip_and_can_reattach_it_later(calls: int) -> None:
+def test_new_coordinator_completes_an_interrupted_floating_ip_detach(calls: int) -> None:
     rig, floating = attached()
     before = len(rig.made)
     rig.want(mode=AddressAllowMode.EXCLUSIVE)
@@ -301,7 +301,7 @@ def test_status_and_doctor_report_attached_and_detached_floating_ips() -> None:
     assert "openstack.floating-ip" in [finding.report.code for finding in found]
 
 
-def test_floating_ip_with_a_lost_detach_reply_is_reattached_even_if_a_second_address_moves_meanwhile() -> None:
+def test_floating_ips_follow_two_overlapping_failovers_despite_a_lost_api_reply() -> None:
     rig, first = attached()
     other_address = "172.16.0.101"
 

@@ -121,7 +121,7 @@ STEPS = st.tuples(
 @pytest.mark.slow
 @settings(max_examples=examples(80))
 @given(st.lists(STEPS, max_size=10), st.sampled_from(AddressAllowMode), st.booleans())
-def test_random_events_never_remove_active_ips_or_other_peoples_allowed_address_pairs(
+def test_reconciler_never_removes_active_ips_or_foreign_address_pairs_in_random_scenarios(
     steps: list[tuple[str, str, float]], mode: AddressAllowMode, is_made_by_hand: bool
 ) -> None:
     history = History(mode, is_made_by_hand=is_made_by_hand)
@@ -132,7 +132,7 @@ def test_random_events_never_remove_active_ips_or_other_peoples_allowed_address_
     assert history.is_right(), "what others have taken away is back"
 
 
-def test_simulated_cloud_detects_a_port_update_that_destroys_other_peoples_settings() -> None:
+def test_simulated_cloud_detects_a_port_update_that_destroys_foreign_settings() -> None:
     history = History(AddressAllowMode.PAIRS, is_made_by_hand=True)
     cloud, port = history.cloud, history.rig.nodes["b"]
     foreign = cloud.add_port(NET, "172.16.0.50", "somebodys-server")

@@ -25,7 +25,7 @@ def hold(rig: Rig, holder: str, *ips: str) -> None:
 
 @pytest.mark.parametrize("driver", ["ovs", "ovn"])
 @pytest.mark.parametrize("ip", ["172.16.0.100", "172.16.0.200"])
-def test_dhcp_offers_each_node_only_its_own_address_after_failovers_in_exclusive_mode(driver: str, ip: str) -> None:
+def test_dhcp_never_offers_the_failover_ip_to_a_node_in_exclusive_mode(driver: str, ip: str) -> None:
     rig = cloud_with_dhcp(driver)
     for holder, other in ("ab", "ba", "ab"):
         hold(rig, holder, ip)
@@ -99,7 +99,7 @@ def test_refusal_to_disable_port_security_is_logged_once() -> None:
     assert "update_port:port_security_enabled" in rig.reports[-1].why
 
 
-def test_port_security_of_the_vip_port_stays_on_if_only_some_nodes_have_it_off() -> None:
+def test_vip_port_keeps_port_security_while_any_node_port_has_it_enabled() -> None:
     rig = Rig()
     rig.cloud.driver = "ovn"
     rig.cloud.ports[rig.nodes["a"]]["port_security_enabled"] = False

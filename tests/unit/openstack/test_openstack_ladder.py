@@ -118,7 +118,7 @@ def test_fencing_requires_nova_from_pike_or_later(microversion: str, rc: int, do
     assert (run(nova, ServerAction("reboot", NODE)).rc, nova.done) == (rc, done)
 
 
-def test_reboot_succeeds_and_re_enables_the_port_once_nova_has_logged_the_reboot() -> None:
+def test_successful_reboot_re_enables_the_port_of_the_fenced_server() -> None:
     nova = Nova("reboot")
     result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 0
@@ -135,7 +135,7 @@ def test_fence_agent_disables_the_servers_ports_before_it_requests_the_reboot() 
     assert was_up == [False]
 
 
-def test_fencing_fails_and_reports_a_dead_hypervisor() -> None:
+def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
     nova = Nova()
     result = run(nova, ServerAction("reboot", NODE))
     assert result.rc == 1
@@ -162,7 +162,7 @@ def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested(
     assert nova.is_port_up, "the guest is off: nothing is sent"
 
 
-def test_port_disabled_by_an_earlier_attempt_stays_disabled_if_nova_refuses_the_next() -> None:
+def test_port_stays_disabled_if_nova_refuses_a_repeated_fencing_attempt() -> None:
     nova = Nova()
     assert run(nova, ServerAction("off", NODE)).rc == 1
     assert not nova.is_port_up
@@ -189,7 +189,7 @@ def test_power_off_succeeds_even_if_nova_takes_a_minute_to_stop_the_server() -> 
     assert nova.now_ms > 60_000
 
 
-def test_with_network_set_to_enough_a_server_counts_as_fenced_once_its_ports_are_disabled() -> None:
+def test_network_enough_option_makes_disabling_the_ports_suffice_for_fencing() -> None:
     nova = Nova()
     result = run(nova, ServerAction("off", NODE, network="enough"))
     assert result.rc == 0
@@ -210,7 +210,7 @@ def test_forbidden_reboot_falls_back_to_stop_and_start() -> None:
     assert nova.is_port_up
 
 
-def test_ports_are_enabled_again_if_nova_refuses_every_action() -> None:
+def test_fence_agent_re_enables_the_ports_if_nova_refuses_both_reboot_and_stop() -> None:
     nova = Nova()
     nova.refuses = ("reboot", "os-stop")
     result = run(nova, ServerAction("reboot", NODE))
@@ -234,7 +234,7 @@ def test_reboot_recorded_as_failed_falls_back_to_stop_and_start() -> None:
     assert nova.done == ["reboot", "os-stop", "os-start"], "the next rung"
 
 
-def test_off_on_status_list_and_monitor_return_the_expected_exit_codes() -> None:
+def test_fence_agent_actions_return_the_expected_exit_codes() -> None:
     nova = Nova("os-stop", "os-start")
     assert run(nova, ServerAction("status", NODE)).rc == 0
     assert run(nova, ServerAction("off", NODE)).rc == 0
@@ -259,7 +259,7 @@ def test_fencing_fails_if_nova_does_not_know_the_server() -> None:
 
 @pytest.mark.parametrize("calls", range(40))
 @pytest.mark.parametrize("obeys", [("reboot",), (), ("os-stop",)])
-def test_api_outage_at_any_call_never_causes_a_false_success(calls: int, obeys: tuple[str, ...]) -> None:
+def test_fence_agent_never_falsely_reports_success_during_an_api_outage(calls: int, obeys: tuple[str, ...]) -> None:
     nova = Nova(*obeys)
     result = run(nova, ServerAction("reboot", NODE), cut_after=calls)
     if result.rc == 0:
@@ -303,7 +303,7 @@ def test_fence_agent_metadata_lists_its_parameters_and_actions() -> None:
     assert {"on", "off", "reboot", "status", "list", "monitor"} <= {a.get("name") for a in root.iterfind("actions/action")}
 
 
-def test_fencing_fails_if_the_request_is_lost_and_the_action_log_is_unreadable() -> None:
+def test_fencing_fails_if_the_reboot_request_is_lost_and_the_nova_action_log_is_unreadable() -> None:
     """ACTIVE with no task is also what a server looks like that never heard of the reboot."""
     nova = Nova("reboot", "os-stop")
     nova.cut = lambda request: request.method == "POST" or "os-instance-actions" in request.path
@@ -313,14 +313,14 @@ def test_fencing_fails_if_the_request_is_lost_and_the_action_log_is_unreadable()
     assert "Nova accepted the hard reboot" not in " ".join(result.remarks)
 
 
-def test_reboot_is_verified_by_the_servers_task_state_if_novas_action_log_is_unreadable() -> None:
+def test_fence_agent_verifies_a_reboot_by_task_state_if_the_nova_action_log_is_unreadable() -> None:
     nova = Nova("reboot")
     nova.cut = lambda request: "os-instance-actions" in request.path
     assert run(nova, ServerAction("reboot", NODE)).rc == 0
     assert nova.done == ["reboot"]
 
 
-def test_server_in_error_state_can_be_rebooted_but_a_reboot_that_ends_in_error_fails() -> None:
+def test_reboot_result_depends_on_whether_the_server_ends_up_in_error_state() -> None:
     nova = Nova("reboot")
     nova.status = "ERROR"
     assert run(nova, ServerAction("reboot", NODE)).rc == 0
