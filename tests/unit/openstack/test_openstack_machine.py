@@ -113,7 +113,7 @@ def dvr_rig() -> Rig:
     return rig
 
 
-def test_with_a_distributed_router_each_failover_updates_the_new_holders_port() -> None:
+def test_failover_updates_the_port_of_the_new_active_node_if_the_router_is_distributed() -> None:
     rig = dvr_rig()
     rig.cloud.ports[rig.nodes["b"]]["description"] = "eth0 of b"
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"))
@@ -136,7 +136,7 @@ def test_with_a_distributed_router_each_failover_updates_the_new_holders_port() 
     assert again != first, "a text that stays the same would be no update"
 
 
-def test_new_coordinator_updates_the_ip_holders_port_at_once_if_dvr_is_configured() -> None:
+def test_new_coordinator_updates_the_port_of_the_active_node_at_once_with_dvr() -> None:
     rig = dvr_rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"))
     rig.run(20)

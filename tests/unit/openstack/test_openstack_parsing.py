@@ -126,7 +126,7 @@ def test_arbitrary_metadata_never_crashes_the_parser(data: bytes) -> None:
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.text(max_size=200))
-def test_nics_node_attribute_parses_to_the_same_nics_after_formatting(text: str) -> None:
+def test_node_attribute_with_the_nic_list_survives_a_round_trip(text: str) -> None:
     nics = openstack_effects.parse_nics_attribute(text)
     assert openstack_effects.parse_nics_attribute(openstack_effects.format_nics_attribute(nics)) == nics
 
@@ -142,7 +142,7 @@ def test_worker_request_is_one_json_line_without_credentials() -> None:
     }  # fmt: skip
 
 
-def test_worker_reply_and_identity_are_parsed_from_json() -> None:
+def test_json_replies_of_the_cloud_worker_are_parsed() -> None:
     given = {"id": 1, "status": 429, "body": None, "fault": None, "detail": "", "retry_after_s": 7}
     assert openstack_effects.parse_worker_reply(given) == Reply(429, None, None, "", 7)
     assert openstack_effects.parse_worker_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is HttpFault.TLS
@@ -189,7 +189,7 @@ def test_http_responses_map_to_the_expected_result_categories(reply: Reply, mean
     assert classify_response(GET, reply) is meant
 
 
-def test_http_401_from_access_rules_counts_as_forbidden() -> None:
+def test_http_401_from_an_openstack_service_counts_as_forbidden_not_as_bad_credentials() -> None:
     """keystonemiddleware answers it with 401, as it answers a token that is not good."""
     reply = Reply(401, {"error": {"message": "The request you have made requires authentication."}})
     assert classify_response(neutron_api.list_servers(["n1"]), reply) is ResponseVerdict.FORBIDDEN

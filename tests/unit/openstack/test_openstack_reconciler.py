@@ -29,7 +29,7 @@ def error(status: int, kind: str = "", message: str = "no") -> Reply:
     return Reply(status, {"NeutronError": {"type": kind, "message": message, "detail": ""}})
 
 
-def test_first_round_creates_the_vip_port_and_allows_the_address_on_both_nodes() -> None:
+def test_first_reconciliation_creates_the_vip_port_and_adds_address_pairs_on_both_nodes() -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(12)
@@ -63,7 +63,7 @@ def test_reconciler_makes_at_most_one_call_a_second_per_node() -> None:
         assert all(later - sooner >= US_PER_S for sooner, later in pairwise(times))
 
 
-def test_erased_address_pair_is_restored_within_thirty_seconds_and_other_tools_pairs_are_kept() -> None:
+def test_externally_removed_address_pair_is_restored_without_losing_foreign_pairs() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["a"], "10.9.0.0/16")
     rig.want(VIP)
@@ -113,7 +113,7 @@ def test_address_pairs_are_updated_when_a_node_or_address_is_added_or_an_address
     assert rig.own_port(VIP) is None
 
 
-def test_deleting_a_resource_removes_its_vip_port_and_only_the_address_pairs_the_cluster_added() -> None:
+def test_deleting_a_resource_removes_its_vip_port_but_keeps_preexisting_address_pairs() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["b"], VIP)  # somebody's own, before us
     rig.want(VIP)
@@ -208,7 +208,7 @@ def test_address_pair_is_not_retried_on_a_port_without_port_security() -> None:
     assert hidden.codes.count("openstack.refused") == 0
 
 
-def test_ip_in_a_slaac_subnet_gets_address_pairs_that_the_next_coordinator_can_remove() -> None:
+def test_failover_ip_in_a_slaac_subnet_is_set_up_and_later_cleaned_up() -> None:
     """In a subnet with SLAAC a port can only have the address that is made from its MAC."""
     rig = Rig()
     rig.cloud.add_subnet(NET, "2001:db8::/64", "slaac")
@@ -245,7 +245,7 @@ OUTAGES = {
 
 
 @pytest.mark.parametrize("name", OUTAGES)
-def test_reconciler_backs_off_during_an_api_outage_and_repairs_ports_within_a_minute_after_it(name: str) -> None:
+def test_reconciler_backs_off_during_an_api_outage_and_recovers_within_a_minute(name: str) -> None:
     rig = Rig()
     rig.want(VIP)
     rig.run(10)
@@ -376,7 +376,7 @@ def test_obsolete_address_pairs_are_removed_from_a_port_at_its_pair_limit() -> N
     assert sorted(rig.pairs("b")) == ["172.16.0.101", "172.16.0.102"]
 
 
-def test_port_at_its_address_pair_limit_is_reported_and_the_other_nodes_port_is_still_updated() -> None:
+def test_port_at_its_address_pair_limit_does_not_block_updates_of_other_ports() -> None:
     rig = Rig()
     rig.cloud.set_pairs(rig.nodes["a"], *(f"10.0.0.{n}" for n in range(10)))
     rig.want(VIP)
@@ -401,7 +401,7 @@ def test_deleted_node_port_does_not_block_the_other_node() -> None:
     assert "openstack.no-port" in rig.codes
 
 
-def test_address_removed_during_stale_api_reads_is_cleaned_up_within_a_minute() -> None:
+def test_deleted_failover_ip_is_cleaned_up_even_if_neutron_returns_stale_data() -> None:
     """All reads are those of before `172.16.0.101` was added, while it is added and taken away again."""
     for lagged_s in (5, 20, 45, 90, 240):
         rig = Rig()
@@ -453,7 +453,7 @@ def test_reconciler_writes_nothing_when_neutron_briefly_returns_an_outdated_port
     assert rig.pairs("a") == (VIP,)
 
 
-def test_no_pair_is_added_if_another_port_reserves_the_address_first() -> None:
+def test_no_address_pair_is_added_if_a_foreign_port_reserves_the_failover_ip_first() -> None:
     rig = Rig()
 
     def race(request: HttpRequest) -> Reply | None:
@@ -469,7 +469,7 @@ def test_no_pair_is_added_if_another_port_reserves_the_address_first() -> None:
     assert "openstack.used" in rig.codes
 
 
-def test_a_cloud_without_revisions_is_written_without_if_match() -> None:
+def test_ports_are_updated_without_if_match_if_neutron_has_no_revision_numbers() -> None:
     rig = Rig()
     rig.cloud.has_revisions = False
     rig.want(VIP)
@@ -538,7 +538,7 @@ def test_exclusive_mode_assigns_the_fixed_ip_only_to_the_current_holder() -> Non
     assert rig.moved == [(VIP, "a"), (VIP, "b")]
 
 
-def test_failover_ip_that_is_already_a_nodes_fixed_ip_is_reported_and_kept() -> None:
+def test_failover_ip_that_is_already_a_fixed_ip_of_a_node_is_reported_and_left_on_its_port() -> None:
     rig = Rig()
     rig.cloud.ports[rig.nodes["b"]]["fixed_ips"].append({"subnet_id": "", "ip_address": VIP})
     rig.want(VIP)
@@ -608,7 +608,7 @@ def test_exclusive_mode_reserves_the_address_while_no_node_holds_it() -> None:
     assert addresses(rig, "b") == [VIP, "172.16.0.12"]
 
 
-def test_forbidden_fixed_ip_change_is_reported_for_as_long_as_the_start_waits() -> None:
+def test_forbidden_fixed_ip_change_keeps_being_reported_until_it_succeeds() -> None:
     rig = Rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)
     rig.run(40)
@@ -680,7 +680,7 @@ def test_switching_from_exclusive_to_pairs_restores_the_pairs_and_the_vip_port()
     assert rig.own_port() is not None
 
 
-def test_fenced_mode_removes_a_fenced_nodes_address_pair_until_it_returns() -> None:
+def test_fenced_mode_removes_the_address_pair_of_a_fenced_node_until_the_node_rejoins() -> None:
     rig = Rig()
     rig.want(VIP, mode=AddressAllowMode.FENCED)
     rig.run(10)

@@ -39,7 +39,7 @@ class FencedRig(Rig):
         return self.cloud.ports[self.nodes[name]].get("admin_state_up") is not False
 
 
-def test_lost_nodes_port_is_blocked_and_verified_in_three_api_calls_within_a_second() -> None:
+def test_port_of_a_lost_node_is_fenced_within_a_second() -> None:
     rig = FencedRig()
     began_us, before = rig.now_us, len(rig.made)
     rig.lose()
@@ -98,7 +98,7 @@ def test_fencing_disables_the_port_if_address_pairs_cannot_be_changed_or_port_se
 
 
 @pytest.mark.parametrize("is_on", [True, False])
-def test_lost_nodes_port_with_unknown_port_security_is_disabled_unless_it_has_an_address_pair(*, is_on: bool) -> None:
+def test_fencing_disables_a_port_with_unknown_port_security_and_no_address_pair(*, is_on: bool) -> None:
     rig = FencedRig()
     rig.cloud.shows_port_security = False
     if not is_on:
@@ -211,7 +211,7 @@ def test_node_whose_port_was_fenced_by_its_peer_neither_fences_back_nor_unfences
     assert rig.description("a") == ""
 
 
-def test_majority_restores_its_port_after_the_minority_fenced_it() -> None:
+def test_node_in_the_majority_unfences_its_own_port_after_the_minority_fenced_it() -> None:
     rig = FencedRig()
     own = rig.cloud.ports[rig.nodes["a"]]
     own["description"], own["allowed_address_pairs"] = "[standfast fenced by b 4]", []
@@ -231,7 +231,7 @@ def test_address_pair_that_someone_restores_on_a_lost_node_is_removed_again() ->
     assert rig.pairs("b") == ("10.0.0.0/8",)
 
 
-def test_node_whose_port_was_deleted_counts_as_fenced_unless_the_api_shows_no_ports_at_all() -> None:
+def test_missing_port_counts_as_fenced_only_if_neutron_still_lists_other_ports() -> None:
     rig = FencedRig()
     rig.lose()
     del rig.cloud.ports[rig.nodes["b"]]
@@ -255,7 +255,7 @@ def test_fencing_is_not_reported_done_if_the_lost_nodes_ports_are_unknown() -> N
     assert "the ports of b are not known" in rig.closed[-1].why
 
 
-def test_a_port_in_another_network_is_left_alone() -> None:
+def test_fencing_leaves_a_port_on_an_unrelated_network_enabled() -> None:
     rig = FencedRig()
     rig.cloud.add_subnet("net-2", "10.5.0.0/24")
     second = rig.cloud.add_port("net-2", "10.5.0.12")

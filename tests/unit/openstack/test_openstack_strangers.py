@@ -9,7 +9,7 @@ from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddres
 from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
 
-def test_address_is_allowed_again_after_port_security_is_switched_off_and_back_on() -> None:
+def test_address_pair_is_added_once_port_security_is_switched_back_on() -> None:
     """It is switched off between our reading and our write: the refusal says so, and counts until the port is changed again."""
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]
@@ -42,7 +42,7 @@ def test_address_on_another_projects_port_is_reported_as_in_use() -> None:
     assert rig.taken == [AddressesInUseElsewhere(((VIP, told.why),))], "so it is not started here"
 
 
-def test_address_in_another_servers_allowed_address_pairs_is_used_only_after_it_is_removed_there() -> None:
+def test_failover_ip_is_not_used_while_a_foreign_server_has_an_address_pair_for_it() -> None:
     rig = Rig()
     other = rig.cloud.add_port(NET, "172.16.0.50", "somebodys-server")
     rig.cloud.set_pairs(other, VIP)
@@ -76,7 +76,7 @@ def test_deleting_a_resource_removes_its_allowed_address_pairs_but_not_a_manuall
     assert sorted(rig.cloud.ports) == sorted([made, *rig.nodes.values()]), "what we made is gone, and the person's port is not"
 
 
-def test_cluster_creates_its_own_port_for_the_address_after_a_manually_created_one_is_deleted() -> None:
+def test_cluster_creates_its_own_vip_port_after_a_manually_created_one_is_deleted() -> None:
     rig = Rig()
     made = rig.cloud.add_port(NET, VIP, owner="")
     rig.want(VIP)

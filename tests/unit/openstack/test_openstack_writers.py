@@ -155,7 +155,7 @@ def steps_of_a_start() -> int:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("how", ["terraform", "command line"])
-def test_port_update_by_another_tool_at_any_step_loses_neither_its_address_pairs_nor_ours(how: str) -> None:
+def test_concurrent_port_update_by_another_tool_loses_no_address_pairs(how: str) -> None:
     for step in range(1, steps_of_a_start() + 1):
         model = begun(1)
 

@@ -50,7 +50,7 @@ def test_node_that_switches_partitions_does_not_create_a_second_quorate_partitio
         assert cluster.shown() == shown
 
 
-def test_restarted_node_that_meets_only_a_previously_paused_node_stays_without_quorum() -> None:
+def test_restarted_node_and_a_node_that_missed_membership_changes_do_not_form_a_quorum() -> None:
     cluster = cluster_of(3, TIE_WAITING)
     cluster.install((1, 2), (1, 2))
     cluster.install((1,), (1,))
@@ -70,7 +70,7 @@ def test_restarted_node_does_not_adopt_lowered_expected_votes_from_an_inquorate_
     assert cluster.shown() == "1+ 2+ 3+ | 4- 5-"
 
 
-def test_quorum_reason_names_absent_nodes_and_setting_expected_votes_restores_quorum() -> None:
+def test_setting_expected_votes_restores_quorum_when_absent_nodes_may_still_be_quorate() -> None:
     cluster = cluster_of(5, LAST_MAN)
     cluster.move((4, 5), 1)
     cluster.wait(WINDOW_MS)
@@ -147,7 +147,7 @@ def test_random_membership_changes_never_leave_two_quorate_partitions(
             assert len(quorate_views(cluster, views) - {0}) <= 1, str(steps)
 
 
-def test_votes_message_round_trips_and_is_rejected_if_its_wait_for_lost_nodes_is_too_long() -> None:
+def test_votes_message_is_accepted_only_if_its_wait_for_lost_nodes_is_within_the_limit() -> None:
     told = PeerVotes(1, 3, is_quorate=True, handover=Handover(7, 9, 1_500_000))
     assert read_peer_votes(Reader(write_peer_votes(told))) == told
     with pytest.raises(Malformed, match="stopping_us"):
@@ -178,7 +178,7 @@ def test_config_reload_in_an_inquorate_partition_does_not_create_a_second_quorat
     assert cluster.shown() == "1+ 2+ | 3- 4- 5-"
 
 
-def test_quorum_is_refused_if_a_node_that_left_may_have_kept_an_earlier_quorum() -> None:
+def test_partition_is_inquorate_if_an_absent_node_may_still_be_quorate() -> None:
     cluster = cluster_of(4, QuorumSettings(last_man_standing=True, auto_tie_breaker=True))
     cluster.install((1, 3, 4), reached=(1, 3, 4))
     cluster.install((3, 4), reached=(3, 4))
@@ -190,14 +190,14 @@ def test_quorum_is_refused_if_a_node_that_left_may_have_kept_an_earlier_quorum()
     assert "may have kept the quorum" in cluster.at(4).reason
 
 
-def test_just_started_node_with_most_votes_is_quorate_but_claims_no_earlier_quorum() -> None:
+def test_new_node_that_is_quorate_on_its_own_reports_no_quorum_history() -> None:
     quorum = VoteQuorum(TIE, NodeId(1), {NodeId(1): 3, NodeId(2): 1})
     assert quorum.current_quorum.quorate
 
     assert quorum.on_view_promised(1, (NodeId(1),)) == Handover(0, 0)
 
 
-def test_raising_votes_while_the_last_man_standing_window_ends_leaves_one_quorate_partition() -> None:
+def test_vote_change_racing_with_last_man_standing_leaves_only_one_quorate_partition() -> None:
     cluster = cluster_of(9, LAST_MAN)
     cluster.move((6, 7, 8, 9), 1)
     # The window ends on nodes 1 to 3 before the command arrives, and on nodes 4 and 5 afterwards.

@@ -75,7 +75,7 @@ def test_adding_members_never_loses_quorum(data: st.DataObject, votes: list[int]
 
 @given(st.data(), _VOTES, st.booleans(), st.booleans())
 @settings(max_examples=examples(150), deadline=None)
-def test_all_members_of_a_view_with_a_quorate_node_become_quorate(
+def test_all_nodes_of_a_partition_become_quorate_if_one_of_them_is(
     data: st.DataObject, votes: list[int], wait_for_all: bool, tracking: bool
 ) -> None:
     """Whoever shares a view with a quorate node says the same after the next view of the same members. Not so with

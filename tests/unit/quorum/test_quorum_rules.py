@@ -73,7 +73,7 @@ def test_weighted_votes_decide_quorum() -> None:
     assert cluster.at(2).reason == "2 of 5 votes, 3 needed: quorate only with node 1"
 
 
-def test_configured_expected_votes_rises_when_more_nodes_join() -> None:
+def test_expected_votes_rise_above_the_configured_value_when_more_nodes_join() -> None:
     cluster = Cluster(equal(5), QuorumSettings(expected_votes=3))
     assert (cluster.at(1).expected_votes, cluster.at(1).votes_needed) == (5, 3)
     cluster.down(4, 5)
@@ -117,7 +117,7 @@ def test_with_two_node_both_nodes_stay_quorate_after_a_network_partition() -> No
     assert cluster.shown() == "1+ | 2+"
 
 
-def test_two_node_without_wait_for_all_is_quorate_alone_from_the_start() -> None:
+def test_lone_node_starts_quorate_if_two_node_is_on_and_wait_for_all_is_off() -> None:
     alone = VoteQuorum(QuorumSettings(two_node=True, wait_for_all=False), NodeId(1), {NodeId(1): 1, NodeId(2): 1})
     assert alone.current_quorum.quorate
     assert alone.current_quorum.flags == ("2Node", "Quorate")
@@ -128,7 +128,7 @@ def test_two_node_option_has_no_effect_with_three_nodes() -> None:
     assert cluster.at(1).votes_needed == 2
 
 
-def test_wait_for_all_applies_again_after_all_nodes_were_lost() -> None:
+def test_wait_for_all_applies_again_after_a_node_has_lost_all_its_peers() -> None:
     cluster = Cluster(equal(3), QuorumSettings(wait_for_all=True))
     cluster.down(3)
     cluster.up(3)
@@ -223,7 +223,7 @@ def test_last_man_standing_with_a_tie_breaker_keeps_quorum_down_to_one_node() ->
     assert cluster.at(1).votes_needed == 1
 
 
-def test_last_man_standing_lowers_the_votes_only_after_its_window() -> None:
+def test_last_man_standing_lowers_expected_votes_only_after_its_window_expires() -> None:
     cluster = Cluster(equal(5), QuorumSettings(last_man_standing=True, last_man_standing_window_ms=3000))
     cluster.down(5)
     quorum = cluster.nodes[NodeId(1)]
@@ -265,7 +265,7 @@ def test_last_man_standing_stays_off_after_a_reload_while_a_member_has_several_v
     assert "LastManStanding" not in reloaded.flags
 
 
-def test_last_man_standing_still_requires_a_majority_after_a_nodes_votes_are_raised() -> None:
+def test_last_man_standing_still_requires_a_majority_after_one_node_gets_more_votes() -> None:
     cluster = Cluster(equal(4), QuorumSettings(last_man_standing=True))
     cluster.down(4)
     cluster.adjust(0, "votes", 1, 5)
@@ -334,7 +334,7 @@ def test_invalid_quorum_command_is_refused_and_changes_nothing(verb: str, node: 
     assert cluster.at(1) == before
 
 
-def test_operator_may_raise_expected_votes_while_quorum_is_kept() -> None:
+def test_operator_may_raise_expected_votes_if_the_cluster_stays_quorate() -> None:
     cluster = Cluster(equal(3))
     assert cluster.nodes[NodeId(1)].validate_command("expected_votes", NodeId(1), 5) is None
     cluster.adjust(0, "expected_votes", 1, 5)
@@ -408,7 +408,7 @@ def test_invalid_quorum_settings_are_refused(settings: QuorumSettings, votes: di
 # ---- what is remembered and sent ------------------------------------------------------------------------------------
 
 
-def test_raised_expected_votes_survive_a_restart_only_with_tracking_enabled() -> None:
+def test_raised_expected_votes_survive_a_restart_only_with_expected_votes_tracking() -> None:
     for tracking, expected_votes in ((True, 5), (False, 3)):
         cluster = Cluster(equal(5), QuorumSettings(expected_votes=3, expected_votes_tracking=tracking))
         cluster.down(2, 3, 4, 5)

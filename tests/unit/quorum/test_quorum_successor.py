@@ -26,7 +26,7 @@ def test_restarted_engine_skips_wait_for_all_only_while_its_earlier_quorum_is_st
     quorum.check()
 
 
-def test_wait_for_all_is_skipped_after_an_engine_crash_even_if_the_new_membership_has_already_formed() -> None:
+def test_skipping_wait_for_all_after_a_crash_also_applies_to_an_existing_membership() -> None:
     quorum = VoteQuorum(QuorumSettings(two_node=True), A, {A: 1, B: 1})
     assert not quorum.on_view(900, (A,), {}).quorate
     told = quorum.skip_wait_for_all_after_crash(1_000, ConfirmedMembership(2_000, is_quorate=True))
@@ -34,7 +34,7 @@ def test_wait_for_all_is_skipped_after_an_engine_crash_even_if_the_new_membershi
     assert told.quorate
 
 
-def test_minority_does_not_regain_quorum_by_skipping_wait_for_all_after_an_engine_crash() -> None:
+def test_minority_stays_inquorate_even_if_wait_for_all_is_skipped_after_an_engine_crash() -> None:
     quorum = VoteQuorum(QuorumSettings(wait_for_all=True), A, {A: 1, B: 1, C: 1})
     quorum.skip_wait_for_all_after_crash(1_000, ConfirmedMembership(2_000, is_quorate=True))
     assert not quorum.on_view(1_100, (A,), {}).quorate

@@ -177,7 +177,7 @@ def test_daemon_runs_operations_and_keeps_its_state_for_the_next_client() -> Non
     assert Member(host, 2).events == [RemoteHostReady(is_new=False)]
 
 
-def test_an_agent_learns_the_name_that_the_cluster_gave_its_host() -> None:
+def test_agent_on_a_remote_node_gets_the_node_name_in_its_environment() -> None:
     host = Host()
     host.answers_at_once = False
     member = Member(host, 1)
@@ -228,7 +228,7 @@ def test_unknown_resources_and_unsupported_requests_are_refused() -> None:
     assert host.take(DisconnectClient) == [DisconnectClient(1)]
 
 
-def test_first_client_is_told_of_a_second_client_which_then_also_gets_operation_results() -> None:
+def test_second_client_is_announced_to_the_first_and_also_receives_operation_results() -> None:
     host = Host()
     first = Pacemaker(host, 1)
     second = Pacemaker(host, 2)
@@ -242,7 +242,7 @@ def test_first_client_is_told_of_a_second_client_which_then_also_gets_operation_
     assert second.heard() == [], "ordered for the first alone"
 
 
-def test_terminated_daemon_requests_a_shutdown_and_exits_when_the_cluster_disconnects() -> None:
+def test_daemon_told_to_stop_notifies_the_cluster_and_exits_once_it_is_disconnected() -> None:
     host = Host()
     node = Pacemaker(host, 1)
     host.step(Terminate())
@@ -310,7 +310,7 @@ def status_change(content: str, attributes: str = "") -> dict[str, str]:
     return {"kind": "modify", "scope": "status", "xml": f'<node_state id="far" uname="far"{attributes}>{content}</node_state>'}
 
 
-def test_remote_node_refuses_a_change_of_both_an_attribute_and_the_operation_history() -> None:
+def test_remote_node_refuses_a_cib_change_that_mixes_attributes_and_operation_history() -> None:
     host = Host()
     operations = [status_change('<lrm id="far"/>'), status_change(PING_XML)]
     reply = type_command(host, Member(host, 1), verb="cib.apply", operations=operations)
@@ -319,7 +319,7 @@ def test_remote_node_refuses_a_change_of_both_an_attribute_and_the_operation_his
     assert {request["verb"] for request in host.take(dict)} == {"cib.query"}
 
 
-def test_remote_node_sends_several_attribute_changes_to_attrd() -> None:
+def test_remote_node_sends_each_attribute_of_a_cib_change_to_attrd_separately() -> None:
     operations = [{"kind": "delete", "xpath": "//nvpair[@name='ping']"}, status_change(PING_XML)]
     request = serve_api_request({"verb": "cib.apply", "operations": operations}, lambda _cib: {})
     next(request)
@@ -340,7 +340,7 @@ def test_remote_node_sends_several_attribute_changes_to_attrd() -> None:
     ],
     ids=["replace-cib", "delete-node-state", "modify-by-xpath", "history", "node-state"],
 )
-def test_remote_node_forwards_a_whole_cib_change_that_does_more_than_set_attributes(change: dict[str, str]) -> None:
+def test_remote_node_forwards_non_attribute_cib_changes_to_the_cluster(change: dict[str, str]) -> None:
     host = Host()
     assert type_command(host, Member(host, 1), verb="cib.apply", operations=[change])["ok"]
     (forwarded,) = [request for request in host.take(dict) if request["verb"] != "cib.query"]

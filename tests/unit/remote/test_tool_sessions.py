@@ -38,7 +38,7 @@ def test_recorded_tool_messages_are_translated_into_manager_requests() -> None:
     assert len(asked) == 2
 
 
-def test_crm_node_request_on_a_remote_node_is_answered_by_an_event_with_the_nodes_name() -> None:
+def test_crm_node_on_a_remote_node_gets_the_name_of_that_node() -> None:
     sessions, (question,) = request(
         "crmd", {"crm_task": "node-info", "reference": "r-1", "crm_sys_from": "uuid"}, wants_reply=False
     )
@@ -49,7 +49,7 @@ def test_crm_node_request_on_a_remote_node_is_answered_by_an_event_with_the_node
     assert (node.get("uname"), node.get("remote_node")) == ("far", "true")
 
 
-def test_cib_query_gets_a_response_if_synchronous_and_otherwise_an_event() -> None:
+def test_cib_query_result_is_sent_as_an_ipc_event_unless_the_call_is_synchronous() -> None:
     """cibadmin waits for an event, crm_attribute (a sync call) for the response."""
     query = {"cib_op": "cib_query", "cib_callid": "3", "cib_section": "nodes"}
     for options, is_response in (("0", False), ("4096", True)):
@@ -85,7 +85,7 @@ def test_remote_node_refuses_tool_requests_for_an_unsupported_daemon_or_task() -
     assert end == MessageToTool("s", None)
 
 
-def test_reply_for_a_disconnected_command_is_dropped() -> None:
+def test_reply_is_dropped_if_the_tool_has_already_disconnected() -> None:
     sessions, (question,) = request("attrd", {"task": "query", "attr_name": "ping"})
     sessions.on_message(3, ToolMessage("destroy", "", "s", 0, False, "", None))
     assert sessions.on_manager_reply(question.number, {"ok": True, "xml": STATUS}) == ()

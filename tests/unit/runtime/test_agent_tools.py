@@ -7,7 +7,7 @@ from pathlib import Path
 from standfast.runtime.local_host import tools_folder
 
 
-def test_agents_get_the_tools_compiled_in_c_instead_of_the_python_ones_if_available(tmp_path: Path) -> None:
+def test_agents_use_the_c_builds_of_the_cluster_tools_if_installed(tmp_path: Path) -> None:
     commands, clients, sbin = (tmp_path / name for name in ("home/bin", "home/client", "sbin"))
     for folder in (commands, clients, sbin):
         folder.mkdir(parents=True)

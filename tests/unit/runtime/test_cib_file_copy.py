@@ -82,7 +82,7 @@ def test_node_of_a_destroyed_cluster_starts_empty_and_backs_up_its_old_configura
     assert [path.name for path in (host.state / "engine").iterdir()] == ["view-seq"]
 
 
-def test_configuration_survives_either_a_new_authkey_or_a_deleted_cib_file(host: Host) -> None:
+def test_authkey_change_or_cib_file_deletion_alone_does_not_reset_the_configuration(host: Host) -> None:
     host.key.write_text("second key")
     assert host.start() == "first"
     shutil.rmtree(host.file.parent)
@@ -95,7 +95,7 @@ def test_configuration_survives_either_a_new_authkey_or_a_deleted_cib_file(host:
 
 
 @pytest.mark.parametrize("is_destroyed", [False, True])
-def test_cib_xml_restored_from_a_backup_is_loaded_at_the_next_start_only(host: Host, is_destroyed: bool) -> None:
+def test_cib_xml_restored_from_a_backup_is_loaded_once_and_not_at_later_starts(host: Host, is_destroyed: bool) -> None:
     backup = host.file.read_bytes()
     host.configure("second")
     if is_destroyed:
@@ -108,9 +108,7 @@ def test_cib_xml_restored_from_a_backup_is_loaded_at_the_next_start_only(host: H
 
 
 @pytest.mark.parametrize(("content", "is_signed"), [(cib_with("theirs"), True), (b"<cib", False), (b"", False)])
-def test_cib_file_from_pacemaker_or_a_corrupt_one_is_backed_up_but_not_loaded(
-    host: Host, content: bytes, is_signed: bool
-) -> None:
+def test_foreign_or_corrupt_cib_file_is_backed_up_but_not_loaded(host: Host, content: bytes, is_signed: bool) -> None:
     host.file.write_bytes(content)
     if is_signed:
         host.file.with_name("cib.xml.sig").touch()

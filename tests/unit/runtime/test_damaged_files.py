@@ -71,7 +71,7 @@ def can_start(folder):
 
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize("name", FILES)
-def test_damaged_state_file_either_allows_a_start_or_gets_a_working_remedy_from_doctor(folder, name, damage):
+def test_doctor_gives_a_working_remedy_for_any_state_file_damage_that_prevents_a_start(folder, name, damage):
     DAMAGES[damage](folder / name)
     found = diagnose_damaged_state_files(is_running=False, folder=folder, is_alone=False)
     assert [each.headline for each in found] == ([] if can_start(folder) else [f"{folder / name} is damaged"])
@@ -107,7 +107,7 @@ def test_append_to_a_deleted_journal_raises_an_error_and_a_rewrite_restores_the_
 
 
 @pytest.mark.parametrize("damage", ["truncated", "garbled"])
-def test_report_skips_and_names_a_damaged_scheduler_input(folder, damage, monkeypatch, capsys):
+def test_crm_report_skips_a_damaged_pe_input_with_a_warning(folder, damage, monkeypatch, capsys):
     DAMAGES[damage](folder / "pengine/pe-input-0.bz2")
     (folder / "pengine/pe-input-1.bz2").write_bytes(bz2.compress(XML))
     monkeypatch.setattr(past_decisions, "STATE_DIR", str(folder))

@@ -119,7 +119,7 @@ def test_former_primary_refuses_to_start_if_the_new_primary_may_lack_its_wal(hos
 
 
 @pytest.mark.parametrize(("position", "said"), [("0/30000A0", "start"), ("0/3000028", "refused")])
-def test_without_a_primary_the_former_primarys_start_depends_on_the_replicas_wal_position(
+def test_former_primary_checks_the_wal_position_of_a_replica_if_no_primary_is_running(
     host: Host, position: str, said: str
 ) -> None:
     """No server has the address then."""

@@ -38,7 +38,7 @@ def run_until(loop, done):
     assert time.monotonic() - begun_s < LIMIT_S
 
 
-def test_timer_fires_once_and_not_early_and_replaces_the_previous_timer(loop):
+def test_new_timer_replaces_the_previous_one_and_fires_once_when_due(loop):
     fired, done = [], asyncio.Event()
     due_s = time.monotonic() + 0.01
     loop.direct.set_timer(0, lambda: fired.append(0))

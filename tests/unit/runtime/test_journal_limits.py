@@ -15,7 +15,7 @@ from standfast.runtime import journal_file
 from standfast.runtime.journal_file import JOURNAL_PREALLOCATED_BYTES, JournalFile
 
 
-def test_cib_copy_that_a_merge_overwrote_is_not_journaled_if_it_is_too_large() -> None:
+def test_oversized_cib_overwritten_by_a_merge_is_not_saved_in_the_journal() -> None:
     large, small = OverwrittenDocument(2, b"", bytes(KEPT_MERGE_BASES_BYTES_MAX + 1)), OverwrittenDocument(3, b"", b"<cib/>")
 
     assert LastSharedConfigurations((), (0, 1), EMPTY_STATE, b"", (large, small)).state_for_journal() == ((), (small,))
@@ -46,7 +46,7 @@ def test_disk_error_during_a_rewrite_is_not_mistaken_for_a_full_disk(tmp_path: P
     assert journal.path.read_bytes() == b""
 
 
-def test_journal_append_leaves_no_ctypes_library_object_for_the_garbage_collector(tmp_path: Path) -> None:
+def test_journal_append_leaks_no_ctypes_library_objects(tmp_path: Path) -> None:
     """A manager rarely runs a full collection, so cyclic garbage would pile up."""
     journal = JournalFile(tmp_path / "journal")
     journal.rewrite(b"first")
