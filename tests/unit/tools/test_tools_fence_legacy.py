@@ -53,11 +53,11 @@ def test_fence_legacy_passes_the_action_and_the_device_parameters_to_the_stonith
 
 
 @pytest.mark.usefixtures("stonith")
-def test_fence_legacy_exits_with_1_when_a_plugin_fails_with_2_which_would_mean_powered_off(monkeypatch) -> None:
+def test_fence_legacy_maps_plugin_exit_code_2_to_generic_failure(monkeypatch) -> None:
     assert run_device(monkeypatch, "meatware", "off", fails_with="2") == 1
 
 
-def test_fence_legacy_metadata_offers_list_but_not_status(capsys) -> None:
+def test_fence_legacy_metadata_advertises_the_list_action_but_no_status_action(capsys) -> None:
     assert fence_legacy.main(["-o", "metadata"]) == 0
     capabilities = parse_capabilities(capsys.readouterr().out.encode())
     assert capabilities.actions == {"on", "off", "reboot", "list", "monitor", "metadata"}
@@ -70,13 +70,13 @@ def test_plugin_name_that_escapes_the_plugin_folder_is_not_run(stonith) -> None:
     assert not stonith.with_suffix(".call").exists()
 
 
-def test_error_names_cluster_glue_if_it_is_not_installed(stonith, monkeypatch, capsys) -> None:
+def test_fence_legacy_suggests_installing_cluster_glue_if_it_is_missing(stonith, monkeypatch, capsys) -> None:
     stonith.unlink()
     assert run_device(monkeypatch, "external/ec2", "monitor") != 0
     assert "install cluster-glue" in capsys.readouterr().err
 
 
-def test_installed_plugins_are_listed_and_described(stonith) -> None:
+def test_installed_stonith_plugins_are_listed_as_agents_and_provide_metadata(stonith) -> None:
     places = installed_agents.AgentDirectories(fence_dirs=(str(stonith.parent),))
     assert {"external/ec2", "meatware"} <= set(installed_agents.list_agents("stonith", places=places))
     assert b'name="tag"' in installed_agents.metadata(Agent(AgentClass.STONITH, "", "external/ec2"), places=places)

@@ -28,7 +28,7 @@ def from_options(words: list[str]) -> dict[str, str]:
         return read_fence_agent_parameters("fence_openstack", words)
 
 
-def test_fence_agent_parses_stdin_lines_and_options_alike() -> None:
+def test_fence_agent_reads_the_same_parameters_from_stdin_and_the_command_line() -> None:
     lines = from_lines("# from the cluster\naction=off\nplug=b\n\ncloud=lab\npassword=a=b\n")
     words = from_options(["-o", "off", "-n", "b", "--cloud", "lab", "--password=a=b"])
     assert lines == words == {"action": "off", "plug": "b", "cloud": "lab", "password": "a=b"}
@@ -53,7 +53,7 @@ def test_fence_openstack_run_from_the_command_line_prints_the_standard_result_me
     assert capsys.readouterr().out == told
 
 
-def test_fence_openstack_prints_metadata_without_a_cloud(capsys: pytest.CaptureFixture[str]) -> None:
+def test_fence_openstack_prints_metadata_without_cloud_settings(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["-o", "metadata"]) == 0
     assert 'resource-agent name="fence_openstack"' in capsys.readouterr().out
     assert main(["-o", "off", "--cloud", "lab"]) != 0

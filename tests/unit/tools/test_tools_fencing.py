@@ -122,7 +122,9 @@ def test_stonith_admin_exits_with_a_usage_error_for_invalid_arguments(
     assert run(monkeypatch, Daemon(), *argv) == 64
 
 
-def test_stonith_admin_xml_output_matches_pacemakers(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_stonith_admin_xml_output_has_the_same_structure_as_in_pacemaker(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     daemon = Daemon(fence_history={"records": [DONE]}, fence_devices={"devices": [["fence-a", "fence_x", []]], "levels": []})
     for words, inside in (
         (("--history", "*"), ("list", {"name": "fencing history", "count": "1"}, ["fence_event"])),
@@ -141,7 +143,7 @@ def test_stonith_admin_xml_output_matches_pacemakers(monkeypatch: pytest.MonkeyP
         (("-o", "plug=7"), 1, ["failed", "action=validate-all", "plug=7", "no address"]),
     ],
 )
-def test_stonith_admin_validate_has_the_agent_check_parameters(
+def test_stonith_admin_validate_runs_the_fence_agent_to_check_the_parameters(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],

@@ -66,7 +66,7 @@ def test_imported_commands_get_the_arguments_that_keepalived_passes(value: str, 
     assert arguments_of(shell_commands(value), tmp_path) == [SEEN_WITH_KEEPALIVED[value]] * 2
 
 
-def test_any_printable_argument_reaches_the_program_unchanged(tmp_path: Path) -> None:
+def test_imported_keepalived_command_passes_special_characters_in_arguments_unchanged(tmp_path: Path) -> None:
     def escaped(word: str) -> str:
         return '"' + word.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
@@ -84,6 +84,6 @@ def test_keepalived_import_warns_about_shell_syntax_and_ignored_arguments_in_com
     assert "keepalived 2" not in imported("\"sh -c 'pidof nginx || exit 1'\"")
 
 
-def test_escaped_newline_cannot_add_a_crm_statement() -> None:
+def test_escaped_newline_in_a_keepalived_command_cannot_inject_a_crm_statement() -> None:
     with pytest.raises(Refused, match="control character"):
         imported(r'"P a\nproperty stonith-enabled=false"')

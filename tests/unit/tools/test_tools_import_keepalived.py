@@ -58,7 +58,7 @@ def test_keepalived_import_preserves_a_32_bit_netmask_and_fractional_check_times
     assert "timeout=4500ms op monitor interval=7500ms" in text
 
 
-def test_keepalived_import_converts_address_check_and_priority() -> None:
+def test_keepalived_import_converts_virtual_ip_track_script_and_priority() -> None:
     text = pair(weight=20)
     assert statements(text) == [
         "primitive WEB IPaddr2 params ip=192.0.2.100 cidr_netmask=24 nic=eth1 op monitor interval=10s",
@@ -71,18 +71,18 @@ def test_keepalived_import_converts_address_check_and_priority() -> None:
     assert len(parse_text(text, "import", lambda *_: ("standfast",))) == 5
 
 
-def test_keepalived_import_notes_a_weight_too_small_to_move_the_address() -> None:
+def test_import_notes_a_track_script_weight_too_small_to_cause_a_failover() -> None:
     assert "its weight 2 does not outweigh the difference of the priorities, 11" in pair(weight=2)
 
 
-def test_keepalived_import_notes_that_nopreempt_keeps_a_weighted_check_from_moving_the_address() -> None:
+def test_import_notes_that_nopreempt_prevents_failover_by_a_weighted_track_script() -> None:
     first, second = (WEB.format(name=name, weight=20, priority=100) for name in ("lily", "rose"))
     hosts = [Host("lily", read(first)), Host("rose", read(second.replace("state MASTER", "nopreempt")))]
     text = convert_to_crm(hosts)
     assert "with keepalived lives could not move WEB: with nopreempt rose takes nothing from a host that is alive" in text
 
 
-def test_keepalived_instances_are_matched_by_address_rather_than_name() -> None:
+def test_import_pairs_vrrp_instances_across_hosts_by_virtual_ip_not_by_name() -> None:
     first, second = (read(WEB.format(name=name, weight=2, priority=priority)) for name, priority in (("lily", 90), ("rose", 100)))
     renamed = read(WEB.format(name="rose", weight=2, priority=100).replace("vrrp_instance WEB", "vrrp_instance WEB_2"))
     assert convert_to_crm([Host("lily", first), Host("rose", renamed)]) == convert_to_crm(
@@ -226,7 +226,7 @@ def test_notify_scripts_are_called_with_keepaliveds_arguments() -> None:
     assert next(notify_commands_for_state(ranked, "BACKUP")) == ("/bin/tell", ("INSTANCE", "WEB", "BACKUP", "99"))
 
 
-def test_initial_notify_state_is_backup_unless_the_address_runs_on_this_host() -> None:
+def test_initial_notify_state_is_backup_unless_this_host_holds_the_virtual_ip() -> None:
     group = ResourceStatus("all", "group", children=(ResourceStatus("web", "primitive", role="Started", nodes=("lily",)),))
     for node, state in (("lily", ""), ("rose", "BACKUP")):
         assert (
@@ -251,7 +251,7 @@ def test_resource_alerts_map_to_keepalived_states(task: str, rc: str, rsc: str, 
     )
 
 
-def test_cause_of_a_resource_stop_selects_the_keepalived_state_fault_stop_or_backup() -> None:
+def test_notify_state_is_fault_stop_or_backup_depending_on_why_the_resource_stopped() -> None:
     cib = """
         <cib><configuration><resources><primitive id="web" type="IPaddr2"/>
         <primitive id="ok" class="ocf" provider="standfast" type="check"/>

@@ -20,6 +20,6 @@ def test_iso8601_prints_a_parsed_duration(length: str, told: str, capsys: pytest
     assert capsys.readouterr().out == f"Duration: {told}\n"
 
 
-def test_iso8601_converts_its_result_to_utc_before_comparing_it_with_the_expected_option() -> None:
+def test_iso8601_compares_its_result_with_the_expected_date_in_utc() -> None:
     assert main(["-d", "2009-03-31 01:00:00 +01:00", "-D", "P-1M", "-E", "2009-02-28 00:00:00Z"]) == 0
     assert main(["-d", "2009-03-31 01:00:00 +01:00", "-D", "P-1M", "-E", "2009-02-28 01:00:00Z"]) == 1

@@ -42,7 +42,9 @@ def cib_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("name", "nodes"), [("a", ["n1"]), ("g", ["n1"]), ("c", ["n2", "n1"]), ("web", ["n2", "n1"]), ("web:0", ["n1"])]
 )
-def test_locate_prints_each_node_of_a_resource_once(name: str, nodes: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_crm_resource_locate_prints_each_active_node_once(
+    name: str, nodes: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main(["-W", "-r", name]) == 0
     assert capsys.readouterr().out == "".join(f"resource {name} is running on: {node}\n" for node in nodes)
 

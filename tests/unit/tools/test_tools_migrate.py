@@ -65,7 +65,7 @@ def test_migration_check_gives_no_warnings_for_a_healthy_fully_configured_cluste
     assert "after 10 s, not 22 s" in command.format_findings(findings)
 
 
-def test_migration_warns_of_faster_failure_detection_if_no_token_is_set() -> None:
+def test_migration_warns_of_faster_failure_detection_if_totem_token_is_unset() -> None:
     assert codes(facts(running_cib(), totem=""), Severity.WARNING) == ["migrate.times"]
 
 
@@ -84,7 +84,7 @@ def test_unsupported_resource_blocks_the_migration(resource: str, code: str) -> 
     assert codes(facts(running_cib(resource)), Severity.ERROR) == [code]
 
 
-def test_ipaddr2_with_meta_native_false_may_use_unsupported_parameters_in_a_migration() -> None:
+def test_migration_accepts_unsupported_ipaddr2_parameters_if_native_is_set_to_false() -> None:
     meta = '<meta_attributes id="x-meta"><nvpair id="x-native" name="native" value="false"/></meta_attributes></primitive>'
     resource = primitive("ocf:heartbeat:IPaddr2", ip="192.0.2.9", lvs_support="true").replace("</primitive>", meta)
     assert codes(facts(running_cib(resource)), Severity.ERROR) == []
@@ -125,7 +125,7 @@ def test_health_check_resource_blocks_the_migration_back_to_pacemaker() -> None:
     assert [report.code for report in findings if report.severity is Severity.ERROR] == ["migrate.checks"]
 
 
-def test_node_with_the_newest_cib_is_chosen_to_load_it_during_migration() -> None:
+def test_migration_loads_the_cib_from_the_node_with_the_newest_version() -> None:
     assert state.node_that_loads_cib({"a": (0, 9), "b": (0, 10), "c": (0, 10)}) == "b"
 
 
@@ -202,7 +202,7 @@ def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CibStack:
     return stack
 
 
-def test_migration_that_failed_to_install_is_completed_by_repeating_it(target: CibStack) -> None:
+def test_migration_can_be_rerun_to_completion_after_package_installation_fails(target: CibStack) -> None:
     def fail() -> None:
         raise OSError("no space left")
 
@@ -218,14 +218,14 @@ def test_migration_that_failed_to_install_is_completed_by_repeating_it(target: C
     move.Move(source, target, fail, 5).run()  # A finished move installs nothing again.
 
 
-def test_cluster_that_was_in_maintenance_mode_stays_in_it(target: CibStack) -> None:
+def test_migration_leaves_the_cluster_in_maintenance_mode_if_it_was_before(target: CibStack) -> None:
     source = CibStack(running_cib(), is_up=True)
     source.set_option(state.MAINTENANCE_MODE_OPTION, "true")
     move.Move(source, target, lambda: None, 5).run()
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.MIGRATION_MARKER_OPTION)) == ("true", None)
 
 
-def test_maintenance_mode_stays_if_ending_it_would_stop_a_resource(target: CibStack) -> None:
+def test_migration_keeps_maintenance_mode_on_if_ending_it_would_stop_a_resource(target: CibStack) -> None:
     reboot = move.SAVED_STATUS.unlink  # A reboot loses pingd, without which web may run nowhere.
     with pytest.raises(Refused, match="would Stop web") as refused:
         move.Move(CibStack(running_cib(), is_up=True), target, reboot, 5).run()

@@ -35,9 +35,7 @@ def ids(placement: MoveOrBanRequest) -> list[str | None]:
         ("", False, ["cli-ban-web-on-n1"]),
     ],
 )
-def test_move_prefers_the_target_and_bans_the_current_node_if_forced_or_without_target(
-    node: str, is_forced: bool, wanted: list[str]
-) -> None:
+def test_move_bans_the_current_node_only_if_forced_or_given_no_target_node(node: str, is_forced: bool, wanted: list[str]) -> None:
     assert ids(build_move_request("web", node, ["n1"], is_forced=is_forced)) == wanted
 
 

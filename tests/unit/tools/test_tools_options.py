@@ -95,7 +95,7 @@ def test_option_abbreviation_keeps_its_meaning_when_later_releases_add_similar_o
     assert parse_options([short], command.options(), first=command.first).given[0][0] == key
 
 
-def test_option_abbreviation_that_matches_several_long_standing_options_is_refused() -> None:
+def test_ambiguous_option_abbreviation_is_refused() -> None:
     command = import_command_module("cibadmin").COMMAND
     with pytest.raises(Refused, match="it is ambiguous"):
         parse_options(["--s=nodes"], command.options(), first=command.first)
@@ -104,7 +104,7 @@ def test_option_abbreviation_that_matches_several_long_standing_options_is_refus
 @pytest.mark.parametrize(
     ("words", "rest"), [(["-S", "-D", "3"], ["--single-node", "--replace"]), (["-D", "web"], ["--replace", "--", "web"])]
 )
-def test_crm_report_depth_argument_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:
+def test_number_after_the_crm_report_depth_option_is_not_taken_as_the_report_name(words: list[str], rest: list[str]) -> None:
     assert translate_report_arguments(words) == rest
 
 
@@ -115,7 +115,7 @@ def test_crm_report_depth_argument_is_not_taken_as_the_report_name(words: list[s
         *("crm_resource", "crm_standby", "crmadmin", "stonith_admin"),
     ],
 )
-def test_each_option_listed_for_the_first_release_exists(tool: str) -> None:
+def test_every_option_of_the_first_release_still_exists(tool: str) -> None:
     command = import_module(f"standfast.tools.pacemaker.{tool}").COMMAND
     assert command.first
     assert set(command.first.split()) - {name for option in command.options() for name in option.names} == set()

@@ -23,7 +23,7 @@ from tests.unit.tools.tool_rig import run, utc  # noqa: F401
 TRANSCRIPT = Path(__file__).parent / "tools_session.txt"
 
 
-def test_pacemaker_tools_reproduce_the_recorded_session(cluster: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_pacemaker_tool_output_matches_the_stored_transcript(cluster: Any, capsys: pytest.CaptureFixture[str]) -> None:
     cluster.reply("resource.cleanup", cleaned=[["vip", "node1"]])
     cluster.reply("wait", stable=True)
     cluster.reply("node.forget")
@@ -39,7 +39,7 @@ def test_pacemaker_tools_reproduce_the_recorded_session(cluster: Any, capsys: py
     assert played == expected
 
 
-def test_cib_changes_record_the_tools_name_as_client(cluster: Any) -> None:
+def test_crm_attribute_sends_its_own_name_as_the_client_of_a_cib_change(cluster: Any) -> None:
     from standfast.tools.pacemaker import crm_attribute
 
     assert crm_attribute.main(["-t", "crm_config", "-n", "x", "-v", "1"]) == 0
@@ -166,7 +166,7 @@ def test_crm_simulate_imports_only_the_packages_that_it_needs() -> None:
     assert {name.split(".")[2] for name in loaded if name.startswith("standfast.compat.")} == what_prints
 
 
-def test_full_output_device_causes_one_error_line_and_exit_code_74() -> None:
+def test_tool_prints_one_error_and_exits_with_74_if_stdout_has_no_space_left() -> None:
     words = [sys.executable, "-c", "from standfast.tools.pacemaker.crm_simulate import main; main()", "--version"]
     with open("/dev/full", "w") as full:
         ended = subprocess.run(words, stdout=full, stderr=subprocess.PIPE, text=True, check=False, timeout=60)
@@ -191,7 +191,7 @@ def test_short_lived_pacemaker_tools_import_no_slow_modules(module: str) -> None
     assert {"lxml", "lxml.etree", "asyncio", "argparse", "msgspec", "cryptography", "standfast.scheduler"} & set(loaded) == set()
 
 
-def test_change_that_a_peer_did_not_confirm_succeeds_with_a_warning(cluster: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_cib_change_unconfirmed_by_a_peer_succeeds_with_a_warning(cluster: Any, capsys: pytest.CaptureFixture[str]) -> None:
     from standfast.tools.pacemaker import crm_attribute
 
     report = {"code": "cib.unconfirmed", "severity": "warning", "what": "it is made, and not confirmed", "remedy": "look at n2"}
@@ -201,7 +201,7 @@ def test_change_that_a_peer_did_not_confirm_succeeds_with_a_warning(cluster: Any
     assert capsys.readouterr().err == "crm_attribute: it is made, and not confirmed\n  look at n2\n"
 
 
-def test_crm_attribute_with_a_name_pattern_queries_cluster_options_but_refuses_to_change_them(
+def test_crm_attribute_name_pattern_can_query_but_not_change_cluster_options(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("CIB_file", str(Path(__file__).with_name("three_nodes.xml")))

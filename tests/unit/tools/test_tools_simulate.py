@@ -161,7 +161,7 @@ def test_crm_simulate_saves_input_output_graph_and_dot_files(settled: Path, tmp_
     assert {line.split('"')[1].split(" ")[0] for line in picture if "green" in line} == keys
 
 
-def test_crm_simulate_in_place_updates_the_input_file(settled: Path, tmp_path: Path) -> None:
+def test_crm_simulate_in_place_option_updates_the_input_file(settled: Path, tmp_path: Path) -> None:
     mine = tmp_path / "mine.xml"
     shutil.copy(settled, mine)
     code, out, _ = run("-x", str(mine), "-X", "-d", "node1")
@@ -171,7 +171,7 @@ def test_crm_simulate_in_place_updates_the_input_file(settled: Path, tmp_path: P
     assert run("-X", "-p")[0] == 64
 
 
-def test_crm_simulate_output_to_writes_the_text_to_a_file(settled: Path, tmp_path: Path) -> None:
+def test_crm_simulate_writes_its_text_to_the_file_given_by_the_output_to_option(settled: Path, tmp_path: Path) -> None:
     target = tmp_path / "report"
     code, out, _ = run("-x", str(settled), "-R", f"--output-to={target}")
     assert (code, out) == (0, "")
@@ -199,7 +199,7 @@ def test_crm_simulate_live_check_only_queries_the_cluster(cluster: Any) -> None:
     assert [request["verb"] for request in cluster.asked] == ["cib.query"], "nothing but a question"
 
 
-def test_crm_simulate_live_check_needs_a_cluster_or_cib_file(
+def test_crm_simulate_live_check_needs_a_running_cluster_or_the_cib_file_variable(
     run_dir: Path, monkeypatch: pytest.MonkeyPatch, settled: Path
 ) -> None:
     assert run("-L", "-R")[0] == 102
@@ -242,7 +242,7 @@ def test_crm_simulate_exits_with_a_config_error_for_xml_that_is_not_a_cib(tmp_pa
     assert "<html>" in err
 
 
-def test_crm_simulate_help_and_version_contain_what_scripts_look_for() -> None:
+def test_crm_simulate_help_lists_ticket_grant_and_its_version_names_pacemaker() -> None:
     assert "--ticket-grant" in run("-h")[1]
     assert run("--version")[1].startswith("Pacemaker 2.1.5\n")
 
@@ -429,7 +429,7 @@ FAILURES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("more", FAILURES)
-def test_crm_simulate_reads_an_old_cib_with_comments_and_prints_only_recorded_failure_details(more: str, tmp_path: Path) -> None:
+def test_crm_simulate_xml_shows_only_the_failure_details_that_an_old_cib_recorded(more: str, tmp_path: Path) -> None:
     path = tmp_path / "old.xml"
     path.write_text(OLD_HISTORY.replace("@", more))
     words = ["-x", str(path), "-c", "--output-as=xml"]

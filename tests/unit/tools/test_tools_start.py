@@ -45,7 +45,7 @@ print("code", code, *sorted({name.partition(".")[0] for name in set(sys.modules)
         ("crm_resource -r vip -W", "resource vip is running on: node1\n", "0"),
     ],
 )
-def test_tools_that_agents_call_import_no_large_modules(
+def test_tools_called_by_resource_agents_import_no_large_modules(
     cluster: CibManager, run_dir: Path, call: str, says: str, ends: str
 ) -> None:
     environment = {"STANDFAST_RUN_DIR": str(run_dir), "OCF_RESOURCE_INSTANCE": "vip", "PATH": os.environ["PATH"]}

@@ -25,7 +25,7 @@ def test_uninstall_removes_only_the_installed_files(tmp_path: Path) -> None:
     assert not (tmp_path / "usr/lib").exists() or not list((tmp_path / "usr/lib").iterdir())
 
 
-def test_uninstall_refuses_to_remove_a_distribution_package(tmp_path: Path) -> None:
+def test_uninstall_refuses_if_standfast_was_installed_by_the_package_manager(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="apt-get remove standfast"):
         uninstall.installed_files(tmp_path)
 

@@ -98,7 +98,7 @@ def test_status_change_is_pushed_to_a_connected_browser(page: PageRig) -> None:
 
 
 @pytest.mark.slow
-def test_web_server_loads_no_module_to_show_a_lost_node_and_a_stopped_service(page: PageRig) -> None:
+def test_rendering_an_outage_triggers_no_lazy_imports_in_the_web_server(page: PageRig) -> None:
     """Loading the scheduler takes longer than a failover, and would delay the page when the user needs it most."""
     ban = '<rsc_location id="ban" rsc="ha-vip" node="node-2" score="-INFINITY"/>'
     page.call(page.cluster.change, "/cib/configuration/constraints", ban)
@@ -288,7 +288,7 @@ def test_login_ticket_works_only_once(rig: PageRig) -> None:
     assert rig.ask("POST", "/login", ticket=ticket)[0] == 403
 
 
-def test_forms_without_the_token_or_from_another_origin_are_rejected(page: PageRig) -> None:
+def test_form_without_a_csrf_token_or_from_another_origin_is_rejected(page: PageRig) -> None:
     token = field(page.ask("GET", "/")[2], "token")
     order = {"action": "standby", "node": "node-1"}
     assert page.ask("POST", "/do", **order)[0] == 403

@@ -62,7 +62,7 @@ def test_login_ticket_is_redeemed_for_a_session_that_later_expires() -> None:
     assert dropped == ["root's"]
 
 
-def test_unused_login_ticket_is_dropped() -> None:
+def test_login_ticket_expires_if_it_is_not_redeemed_in_time() -> None:
     dropped: list[str] = []
     held = logins(dropped)
     ticket = held.issue_ticket(0, "late")
@@ -131,7 +131,7 @@ def test_listen_address_is_parsed_and_loopback_is_detected(text: str, address: t
     assert is_loopback(address[0]) == is_here
 
 
-def test_generated_certificate_is_loadable_private_and_never_overwritten(tmp_path: Path) -> None:
+def test_generated_certificate_file_is_valid_has_mode_600_and_is_never_overwritten(tmp_path: Path) -> None:
     path = tmp_path / "new" / "web.pem"
     make_certificate(path, ("node-1", "10.0.0.1"), datetime.now(UTC))
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path)

@@ -34,7 +34,7 @@ def test_parameters_are_shown_with_their_secrets_masked(page: PageRig) -> None:
     assert "MARK" not in page.ask("GET", "/resource/db")[2]
 
 
-def test_group_shows_the_parameters_of_its_members_and_says_which_are_inherited_or_conditional(page: PageRig) -> None:
+def test_group_page_marks_inherited_and_conditional_member_parameters(page: PageRig) -> None:
     rule = '<rule id="on-2" score="0"><expression id="e" attribute="#uname" operation="eq" value="node-2"/></rule>'
     add_parameters(page, "shop", "g", port="80")
     add_parameters(page, "db", "p", port="5432")
@@ -44,7 +44,7 @@ def test_group_shows_the_parameters_of_its_members_and_says_which_are_inherited_
     )
 
 
-def test_parameters_from_templates_and_references_are_shown_and_masked(page: PageRig) -> None:
+def test_resource_page_resolves_templates_and_id_refs_and_masks_their_secrets(page: PageRig) -> None:
     add_parameters(page, "db", "p", password="MARK")
     template = '<template id="base" class="ocf" provider="heartbeat" type="Dummy"><instance_attributes id-ref="p"/></template>'
     own = '<instance_attributes id="c"><nvpair id-ref="p-password" name="login"/><nvpair id-ref="ip1"/></instance_attributes>'
@@ -55,7 +55,7 @@ def test_parameters_from_templates_and_references_are_shown_and_masked(page: Pag
     )
 
 
-def test_log_lines_come_from_the_node_that_runs_the_resource_and_from_this_node(page: PageRig) -> None:
+def test_resource_page_shows_logs_of_the_active_node_and_the_web_server_node(page: PageRig) -> None:
     page.cluster.logs["node-2"] = ["db said <b>", "db stopped"]
     assert section_text(page, "/resource/db", "log") == (
         "Last log lines node-2 db said &lt;b&gt; db stopped node-1 No recent line names this resource."

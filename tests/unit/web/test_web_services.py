@@ -183,7 +183,7 @@ def test_maintenance_mode_preview_warns_that_there_will_be_no_failover(page: Pag
     assert "What will happen ▲ There is no failover" in text
 
 
-def test_time_on_the_current_node_is_taken_from_the_start_operation_if_history_access_is_denied(page: PageRig) -> None:
+def test_overview_shows_how_long_a_node_has_held_an_ip_even_without_history_access(page: PageRig) -> None:
     page.cluster.denied.add("history")
     html = page.ask("GET", "/")[2]
     assert "172.16.0.100 is on node-1 for less than a minute" in words(html)
