@@ -1,4 +1,4 @@
-"""From answers to verdicts, and from parameters to what is asked."""
+"""Tests for the health check agent: how its parameters are parsed, and how check results set the node attribute."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ COMMAND = (("check", "killall -0 haproxy"),)
 
 
 class Rig:
-    """One check, `web`, and its answers."""
+    """Runs operations on one health check resource, `web`, and feeds it check results."""
 
     def __init__(self, **parameters: str) -> None:
         self.machine = HealthChecks()
@@ -51,7 +51,7 @@ class Rig:
         return effects
 
     def answer(self, action: str, is_good: bool) -> tuple[str, int]:
-        """The attribute and the exit code after an answer."""
+        """Run the action with a check that passes or fails. Return the node attribute's value and the exit code."""
         (asked,) = self.operate(action)
         assert isinstance(asked, RunAgent)
         attribute, done = self.machine.step(AgentExited(asked.run, 0 if is_good else 1, b"", b""))
@@ -142,7 +142,7 @@ def test_invalid_check_parameters_are_refused(given: dict[str, str]) -> None:
 
 
 def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object], path: str = "/") -> CheckResult:
-    """What a server on loopback is worth."""
+    """Check a loopback server that runs `handler`, and return the result."""
 
     async def serve() -> CheckResult:
         server = await asyncio.start_server(handler, "127.0.0.1", 0)  # type: ignore[arg-type]
@@ -158,7 +158,7 @@ def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object],
 
 def says(line: str) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], object]:
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):  # a check of the port sends nothing
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):  # a TCP port check sends no request
             await reader.readuntil(b"\r\n\r\n")
             writer.write(line.encode())
 

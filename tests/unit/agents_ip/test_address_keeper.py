@@ -1,4 +1,4 @@
-"""Who may tell the address keeper what, and what it goes on doing when nobody does."""
+"""Tests for how the address keeper reacts to the engine and the manager, and to losing contact with them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LEASE_US = 1_750 * MS
 
 
 class Host:
-    """A kernel that does what it is told, and an engine that confirms the membership every 350 ms."""
+    """An address keeper with a fake kernel that obeys every request, and an engine that confirms membership every 350 ms."""
 
     def __init__(self) -> None:
         self.now = S
@@ -43,7 +43,7 @@ class Host:
                 self.give(ip.NetworkChanged(self.picture()))
 
     def run(self, for_us: int, **changes: bool | int) -> None:
-        """The engine confirms the membership, with these changes from now on."""
+        """Advance time while the engine keeps confirming the membership. The `changes` to the membership persist."""
         fields = {name: getattr(self.membership, name) for name in self.membership.__struct_fields__} | changes
         for _ in range(0, for_us, 350 * MS):
             self.now += 350 * MS
@@ -57,7 +57,7 @@ class Host:
 
 @pytest.fixture
 def host() -> Host:
-    """It holds the address for a manager that is there."""
+    """Return a host whose keeper holds the address and has a connected manager."""
     made = Host()
     made.run(S)
     made.give(ip.ManagerConnected(is_new=True))
@@ -96,7 +96,7 @@ def test_late_lease_renewals_are_counted(host: Host) -> None:
     host.run(10 * S)
     assert host.keeper.late_renewals == 0
     for _ in range(3):
-        host.now += 700 * MS  # and 350 more until the next confirmation: over a second of two
+        host.now += 700 * MS  # with the 350 ms below, the renewal comes over a second after the last
         host.run(350 * MS)
         host.run(S)
     assert host.has_address
@@ -163,7 +163,7 @@ ON_THE_SOCKET = [
 def test_keeper_messages_are_compatible_with_the_previous_release(
     frames: MessageFrames, kind: int, message: object, fields: dict[str, object]
 ) -> None:
-    """Kinds and fields as 982d6828 has them. It skips fields that it does not know."""
+    """The message kinds and fields are those of commit 982d6828, whose decoder skips unknown fields."""
     assert frames.decode(bytes([kind]) + msgspec.msgpack.encode(fields)) == message
     body = frames.encode(message)[HEADER_BYTES:]
     assert body[0] == kind

@@ -1,4 +1,4 @@
-"""Routes that go with a failover IP, and what `crm cluster health` says about the network under one."""
+"""Tests for restoring routes that depend on a failover IP, and for the network checks of `crm cluster health`."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ print(host_interfaces._commands_to_open_port(5405, ["inbound"], is_v6=False)[:1]
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="loading rules needs root and nft (package nftables)")
 @pytest.mark.parametrize("programs", [("ip", "nft"), ("ip",)])
 def test_firewalld_rules_are_read_whether_or_not_nft_is_installed(programs: tuple[str, ...], tmp_path: Path) -> None:
-    """In a network namespace of its own."""
+    """The rules are loaded in a separate network namespace."""
     for name in programs:
         (tmp_path / name).symlink_to(shutil.which(name) or name)
     line = 'nft "$0" && PATH=$1 "$2" -c "$3"'

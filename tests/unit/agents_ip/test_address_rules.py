@@ -1,4 +1,4 @@
-"""Shared witnesses, groups, maintenance, alternative interface names and address labels, on one node in virtual time."""
+"""Tests for failover IPs on one simulated node: shared neighbour lists, groups, maintenance, interface altnames, labels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a start or a monitor of a failover IP reports if the kernel or the link changes meanwhile."""
+"""Tests for the result of a failover IP's start or monitor when kernel or link state changes during the operation."""
 
 from dataclasses import replace
 

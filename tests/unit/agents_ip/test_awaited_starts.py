@@ -1,4 +1,4 @@
-"""A failover IP that could not start for a reason that passes is allowed on the node again when that has passed."""
+"""Tests that a node's ban after a failed IP start is lifted once the transient cause of the failure is gone."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TAKEN = NativeOperationDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: 
 
 
 def answers(starts: FailedStartRechecks, *codes: int) -> list[TransientStartFailure | None]:
-    """One after the other, each asked for when it is due."""
+    """Answer each recheck, when it is due, with the next exit code. Return the outcome of each recheck."""
     out = []
     for rc in codes:
         assert starts.next_check_us is not None

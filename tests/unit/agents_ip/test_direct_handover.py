@@ -1,4 +1,4 @@
-"""Each side of a planned move from keeper to keeper, on one node in virtual time."""
+"""Tests for both sides of a planned IP move that two address keepers coordinate directly, each on one simulated node."""
 
 from __future__ import annotations
 

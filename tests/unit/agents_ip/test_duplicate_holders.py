@@ -1,4 +1,4 @@
-"""When a holder looks for a second holder, yields to it, and takes the address back."""
+"""Tests for when the holder of a failover IP looks for a second holder, yields to it, and takes the address back."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The failover IP cut at every step, and led through anything in any order."""
+"""Tests that interrupt a failover IP's start and stop at every step, and that feed it random sequences of events."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_interrupted_start_leaves_no_address(how: str, after_ms: int) -> None:
     assert not rig.is_up
     if how == "forgotten":
         assert run not in rig.done
-    elif not was_done and how != "confirmation lost":  # the evidence of before is good for a while
+    elif not was_done and how != "confirmation lost":  # the last confirmation stays valid for a while
         assert rig.done[run].rc == (5 if how == "interface gone" else 1)
     if run in rig.done and rig.done[run].rc == 0 and how != "stopped":
         assert [c.rc for c in rig.changed] == [7]
@@ -58,7 +58,7 @@ def test_interrupted_start_leaves_no_address(how: str, after_ms: int) -> None:
 @pytest.mark.parametrize("how", sorted(set(INTERRUPTIONS) - {"stopped"}))
 @pytest.mark.parametrize("after_ms", [0, 1, 90, 110, 250])
 def test_interrupted_stop_still_removes_the_address(how: str, after_ms: int) -> None:
-    """Somebody adds the address again at first, so that the stop takes several rounds."""
+    """Another program keeps re-adding the address at first, so the stop takes several rounds."""
     rig = Rig().started()
     rig.stubborn = True
     run = rig.operate("stop")
@@ -79,11 +79,14 @@ def test_interrupted_stop_still_removes_the_address(how: str, after_ms: int) -> 
         assert rig.done[run].rc == 0
 
 
-# ---- anything, in any order -----------------------------------------------------------------------------------------
+# ---- random event sequences -----------------------------------------------------------------------------------------
 
 
 class AnyLife(RuleBasedStateMachine):
-    """Whatever happens in whatever order: no put without evidence (asserted in Rig.put and check()), nothing up after its end."""
+    """Checks that an address is added and held only while membership is confirmed, for any order of events.
+
+    `Rig.put` and `check()` assert the rule for adding an address.
+    """
 
     @initialize(v6=st.booleans(), prefix=st.sampled_from(["24", "32"]))
     def begin(self, v6: bool, prefix: str) -> None:
@@ -165,7 +168,7 @@ class AnyLife(RuleBasedStateMachine):
     @precondition(lambda self: not self.rig.ips.held())
     @rule()
     def long_cut_off_it_holds_nothing(self) -> None:
-        """A node that knows that it is cut off stays without the address, whatever it was asked before."""
+        """Check that a node that knows it is isolated does not add the address, whatever operations came before."""
         self.rig.give(MajorityChanged(is_alone=True))
         self.rig.cut, self.rig.known = True, (Neighbour("172.16.0.200", CLIENT, 0),)
         self.rig.operate("start", self.parameters)

@@ -1,4 +1,4 @@
-"""A node that is alone: cut off, or the last one alive? What it sees of its neighbours, and what becomes of the address."""
+"""Tests for a node that has lost its peers and probes its neighbours to learn whether it is isolated or the survivor."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CLIENT_SEEN = Neighbour("172.16.0.200", CLIENT, 30)
 
 
 def holding(*, client: bool = True) -> Rig:
-    """A holder whose kernel knows the peer and, mostly, a client."""
+    """Return a node that holds the address. Its neighbour table has the peer, and a client if `client` is set."""
     rig = Rig()
     rig.known = (PEER_SEEN, CLIENT_SEEN) if client else (PEER_SEEN,)
     rig.living = {PEERS[0]: PEER} | ({"172.16.0.200": CLIENT} if client else {})
@@ -40,7 +40,7 @@ def holding(*, client: bool = True) -> Rig:
 
 
 def cut_off() -> Rig:
-    """The holder, a second and a half after its switch failed and its view shrank."""
+    """Return the holder 1.5 s after its switch failed and it lost its majority. It has suspended the address."""
     rig = holding()
     rig.cut = True
     rig.give(MajorityChanged(is_alone=True))
@@ -50,7 +50,7 @@ def cut_off() -> Rig:
     return rig
 
 
-# ---- the verdicts ---------------------------------------------------------------------------------------------------
+# ---- detecting isolation --------------------------------------------------------------------------------------------
 
 
 def test_node_with_a_majority_sends_no_reachability_probes() -> None:
@@ -105,7 +105,7 @@ def test_survivor_that_knows_no_neighbouring_hosts_keeps_the_address() -> None:
 @pytest.mark.parametrize("is_told", [True, False])
 def test_silence_of_a_newly_added_peer_does_not_suspend_the_address(is_told: bool) -> None:
     rig = holding(client=False)
-    rig.give(PeersChanged(()))  # as it was when this node was alone
+    rig.give(PeersChanged(()))  # the node began as a one-node cluster
     if is_told:
         rig.give(PeersChanged(PEERS))
     rig.living = {}
@@ -125,7 +125,7 @@ def test_node_that_outlived_its_peer_suspends_its_ip_if_it_then_loses_the_networ
 
 
 def test_ip_is_suspended_if_the_only_client_appears_during_a_split_and_then_goes_silent() -> None:
-    """The kernel knew only the peer; a client is heard while the node is alone, and then everything falls silent."""
+    """The neighbour table has only the peer at first. A client is heard during the split, and then no host answers."""
     rig = holding(client=False)
     rig.living = {"172.16.0.201": CLIENT}
     rig.give(MajorityChanged(is_alone=True))
@@ -140,7 +140,7 @@ def test_ip_is_suspended_if_the_only_client_appears_during_a_split_and_then_goes
     "known", [Neighbour("172.16.0.200", CLIENT, 601), Neighbour("172.16.0.120", PEER, 0), Neighbour(VIP, CLIENT, 0)]
 )
 def test_ip_is_not_suspended_if_the_only_silent_neighbours_are_not_recent_clients(known: Neighbour) -> None:
-    """Somebody of long ago, another address of the dead peer, and the failover IP itself."""
+    """The cases are a client last seen long ago, another address of the dead peer, and the failover IP itself."""
     rig = holding()
     rig.known, rig.living = (PEER_SEEN, known), {}
     rig.give(MajorityChanged(is_alone=True))
@@ -162,7 +162,7 @@ def test_reachability_check_refused_by_the_kernel_is_retried_and_the_address_sta
     assert rig.surveys, "asked again a second later"
 
 
-# ---- coming back ----------------------------------------------------------------------------------------------------
+# ---- restoring a suspended address ----------------------------------------------------------------------------------
 
 
 def test_suspended_address_is_probed_and_restored_when_a_host_answers() -> None:
@@ -194,7 +194,7 @@ def test_suspended_address_stays_down_while_the_peer_holds_it() -> None:
 
 @pytest.mark.parametrize("last_confirmation_ms", range(4_000, 9_000, 500))
 def test_suspended_ip_is_restored_when_an_expired_membership_is_confirmed_again(last_confirmation_ms: int) -> None:
-    """The other half answers for longer than any lease lives: a rest; when that is over there may be no evidence to ask with."""
+    """The peer answers for longer than any lease lasts, so probing pauses. Membership may expire during that pause."""
     rig = cut_off()
     rig.cut, rig.stranger_until = False, rig.now + 60 * S
     rig.run(last_confirmation_ms * MS)
@@ -242,7 +242,7 @@ def test_suspended_address_is_reported_stopped_five_seconds_after_the_split_ends
 
 
 def test_isolated_node_gives_up_its_ip_when_it_reaches_a_peer_that_also_holds_it() -> None:
-    """A standby was cut off: nobody but the dead or distant peer was ever seen, so it holds. The cut heals."""
+    """An isolated standby that knows no host except its peer takes the address. Then the partition heals."""
     rig = holding(client=False)
     rig.cut, rig.stranger, rig.stranger_until = True, PEER, 60 * S
     rig.give(MajorityChanged(is_alone=True))
@@ -267,7 +267,7 @@ def test_isolated_holder_gives_up_a_duplicate_address_at_once_if_there_are_clien
 
 
 def isolated_holder(mac: bytes) -> Rig:
-    """Nobody but the other node was ever seen; now the views have met, before any survey had an answer."""
+    """Return an isolated holder that knows no host except its peer. The network has just healed, with no probe answered yet."""
     rig = holding(client=False)
     rig.known = (Neighbour(PEERS[0], mac, 0),)
     rig.cut, rig.stranger = True, mac
@@ -386,7 +386,7 @@ def test_holder_keeps_the_address_if_a_host_outside_the_cluster_announces_it() -
     assert rig.is_up
 
 
-# ---- the link -------------------------------------------------------------------------------------------------------
+# ---- link loss ------------------------------------------------------------------------------------------------------
 
 
 def test_address_of_a_lone_survivor_returns_after_each_link_flap() -> None:
@@ -405,7 +405,7 @@ def test_address_of_a_lone_survivor_returns_after_each_link_flap() -> None:
 
 
 def test_suspended_address_stays_down_until_the_switch_port_forwards() -> None:
-    """A switch port that learns for 30 s: the carrier is there, the other half is not heard."""
+    """The switch port spends 30 s in its learning state. The link has carrier, but the peer cannot be heard."""
     rig = holding()
     rig.give(MajorityChanged(is_alone=True))
     rig.run(1 * S)
@@ -438,7 +438,7 @@ def test_ip_started_without_carrier_on_an_isolated_node_comes_up_when_the_link_r
 
 
 def plugged_in(*, slow_port: bool = True) -> Rig:
-    """Its cable was pulled, and the kernel forgot its neighbours with it; then the doubt came, and now the carrier comes back."""
+    """Return a node that lost its carrier, its neighbour table and its majority, and whose carrier has just returned."""
     rig = Rig()
     rig.run(10 * MS)
     rig.set_link(carrier=False)
@@ -451,7 +451,7 @@ def plugged_in(*, slow_port: bool = True) -> Rig:
 
 
 def test_address_is_suspended_if_started_on_a_new_link_where_no_host_answers_yet() -> None:
-    """The other half has the address; its answer cannot come through for another 400 ms."""
+    """The peer holds the address, but its ARP replies cannot get through for another 400 ms."""
     rig = plugged_in()
     run = rig.operate("start")
     assert rig.done[run].rc == 190
@@ -485,7 +485,7 @@ def test_ip_comes_up_35_seconds_after_its_link_does_if_no_host_ever_answers() ->
 
 @pytest.mark.parametrize("peer", [PEERS[0], "10.0.0.2"], ids=["heartbeats-here", "heartbeats-elsewhere"])
 def test_link_that_just_came_up_is_probed_until_a_host_answers(peer: str) -> None:
-    """Minutes of good service later, or seconds, it is this node that survives: it must not wait for what it could know."""
+    """Probing early shows that the link works, so a later takeover by this node is not delayed."""
     rig = Rig()
     rig.give(PeersChanged((peer,)))
     rig.run(10 * MS)
@@ -672,7 +672,7 @@ def test_events_during_the_restore_of_a_suspended_ip_leave_it_up_only_if_that_is
         assert not rig.is_up
 
 
-# ---- bounds ---------------------------------------------------------------------------------------------------------
+# ---- limits ---------------------------------------------------------------------------------------------------------
 
 
 def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> None:
@@ -709,7 +709,7 @@ def test_suspending_an_ip_does_not_delete_its_stored_parameters() -> None:
     assert rig.remembered == {"vip": SEED}
 
 
-# ---- a starved survivor ---------------------------------------------------------------------------------------------
+# ---- a survivor whose membership lease expires ----------------------------------------------------------------------
 
 
 def test_isolated_node_restores_its_address_once_its_membership_lease_is_renewed_again() -> None:

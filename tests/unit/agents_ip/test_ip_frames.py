@@ -1,4 +1,4 @@
-"""Frames and netlink messages, byte by byte: golden values, the kernel's filter interpreted, and rubbish."""
+"""Byte-level tests for frames and netlink messages: known encodings, the BPF filters, and malformed input."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_neighbour_discovery_frames_have_the_expected_bytes() -> None:
     assert told[78:].hex() == "0201020000000001"
     router = nd_advertisement(MAC, "fd00::100", is_router=True)
     assert router[58:62].hex() == "a0000000", "Router and Override: without the first, clients drop their default router"
-    for one in (frame, told, router):  # the checksum over everything, itself included, is all ones (RFC 1071)
+    for one in (frame, told, router):  # the sum including the checksum field is all ones (RFC 1071)
         data = one[22:54] + struct.pack("!II", len(one) - 54, 58) + one[54:]
         total = sum(struct.unpack(f"!{len(data) // 2}H", data))
         assert (total & 0xFFFF) + (total >> 16) == 0xFFFF
@@ -75,7 +75,7 @@ def test_neighbour_discovery_frames_have_the_expected_bytes() -> None:
         (nd_advertisement(MAC, "fd00::100"), ("fd00::100", MAC, "advertisement")),
         (b"", None),
         (bytes(200), None),
-        (nd_advertisement(MAC, "fd00::100")[:21] + b"\x40" + nd_advertisement(MAC, "fd00::100")[22:], None),  # came by a router
+        (nd_advertisement(MAC, "fd00::100")[:21] + b"\x40" + nd_advertisement(MAC, "fd00::100")[22:], None),  # was routed
     ],
 )
 def test_frames_are_parsed_into_address_mac_and_kind(frame: bytes, said: tuple[str, bytes, str] | None) -> None:
@@ -97,7 +97,7 @@ def test_arbitrary_frame_is_parsed_or_ignored(data: bytes, kind: bytes) -> None:
     parse_address_claim(data[:12].ljust(12, b"\0") + kind + data[12:])
 
 
-# ---- the filter, run as the kernel would -----------------------------------------------------------------------------
+# ---- BPF filters, run by a small interpreter ------------------------------------------------------------------------
 
 
 def run_filter(program: tuple[Instruction, ...], frame: bytes) -> bool:
@@ -126,7 +126,7 @@ def test_arp_filter_passes_only_frames_about_watched_addresses(count: int) -> No
         for frame in (arp_probe(MAC, ip), *arp_announcements(MAC, ip)):
             assert run_filter(program, frame) is (at < count), (ip, frame.hex())
     asked = bytearray(arp_announcements(MAC, "172.16.0.7")[0])
-    asked[38:42] = bytes([172, 16, 0, 100])  # who has our address? the kernel answers that, it is no claim
+    asked[38:42] = bytes([172, 16, 0, 100])  # a request for our address is not a claim, and the kernel answers it
     assert not run_filter(program, bytes(asked))
 
 
@@ -152,7 +152,7 @@ PUT = PutAddress("eth0", "172.16.0.100", 24, 2, 2, "172.16.0.255", "eth0:web", n
 
 
 def as_told(message: bytes, kind: int) -> bytes:
-    """A request, as the kernel would tell it to listeners."""
+    """Turn a netlink request into the notification that the kernel would send to listeners."""
     return message[:4] + struct.pack("=H", kind) + message[6:]
 
 
@@ -241,7 +241,7 @@ def test_netlink_requests_have_the_expected_bytes() -> None:
     )
 
 
-# ---- surveys --------------------------------------------------------------------------------------------------------
+# ---- reachability probes --------------------------------------------------------------------------------------------
 
 
 def test_arp_and_ndp_requests_to_neighbours_have_the_expected_bytes() -> None:
@@ -317,7 +317,7 @@ def test_neighbour_table_entries_are_parsed() -> None:
     assert netlink_messages.parse_neighbour_message(neighbour_message(10, 0x02, bytes(15) + b"\x01", MAC, 5, 9)) == Neighbour(
         "::1", MAC, 5
     )
-    for state in (0x01, 0x20, 0x40):  # incomplete, failed, without ARP
+    for state in (0x01, 0x20, 0x40):  # NUD_INCOMPLETE, NUD_FAILED, NUD_NOARP
         assert netlink_messages.parse_neighbour_message(neighbour_message(2, state, ip, MAC, 0, 0)) is None
     assert netlink_messages.parse_neighbour_message(neighbour_message(2, 0x02, ip, bytes(6), 0, 0)) is None
     assert netlink_messages.parse_neighbour_message(neighbour_message(7, 0x02, ip, MAC, 0, 0)) is None, (

@@ -1,4 +1,4 @@
-"""Conversations with the failover IP: a kernel, neighbours and a cluster layer in virtual time, and what is said and done."""
+"""Tests for the failover IP state machine, with a simulated kernel, neighbours and cluster layer in virtual time."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import NativeOperationDone, NativeResourceChanged
 from tests.unit.agents_ip.ip_rig import FOREIGN, MS, PEER, PEERS, SEED, VIP, VIP6, Rig, S, reborn
 
-# ---- the ordinary life ----------------------------------------------------------------------------------------------
+# ---- normal operation -----------------------------------------------------------------------------------------------
 
 
 def test_start_probes_eight_times_then_adds_and_announces_the_address() -> None:
@@ -177,7 +177,7 @@ def test_changed_prefix_length_of_a_held_ipv6_address_is_restored() -> None:
 
 
 def test_ipv6_address_renewal_leaves_the_prefix_route_alone_if_another_address_needs_it() -> None:
-    """SLAAC's address may come later than ours: a renewal would then end the route of both with our lease."""
+    """A SLAAC address may appear after the failover IP. A renewal must not make their shared route expire with the lease."""
     rig = Rig()
     rig.run(10 * MS)
     rig.operate("start", (("ip", "fd01::100"), ("cidr_netmask", "64"), ("nic", "eth0")))
@@ -199,7 +199,7 @@ def test_address_operation_is_answered_only_after_the_network_state_has_been_rea
     assert NativeOperationDone(1, 7, f"{VIP} is not on this node") in ips.step(1, NetworkChanged(NetworkState()))
 
 
-# ---- somebody else has it -------------------------------------------------------------------------------------------
+# ---- another host has the address -----------------------------------------------------------------------------------
 
 
 def test_start_waits_until_the_old_holder_stops_answering() -> None:
@@ -236,7 +236,7 @@ def test_start_fails_without_announcing_if_a_foreign_host_has_the_address() -> N
 
 
 def test_start_succeeds_if_arp_replies_for_the_ip_come_only_from_a_switch() -> None:
-    """EVPN with ARP suppression: who asks the host itself gets no answer."""
+    """With EVPN ARP suppression the switch replies for a dead host, but a probe sent to the host itself gets no answer."""
     rig = Rig()
     rig.run(10 * MS)
     rig.switch_until = 1000 * S
@@ -248,7 +248,10 @@ def test_start_succeeds_if_arp_replies_for_the_ip_come_only_from_a_switch() -> N
 
 @pytest.mark.parametrize(("says", "rc"), [(PEER, 0), (FOREIGN, 1)])
 def test_start_waits_for_the_peers_ip_to_expire_if_arp_replies_may_come_from_a_switch(says: bytes, rc: int) -> None:
-    """OVN before 24.09. Another node that lets every lease end and sends no echo is dead; a stranger may just refuse ICMP."""
+    """OVN before 24.09 answers every ARP request itself.
+
+    A peer that sends no echo reply for longer than any lease is dead. A host outside the cluster may just be blocking ICMP.
+    """
     rig = Rig()
     rig.known = (Neighbour(PEERS[0], PEER, 0),)
     rig.run(10 * MS)
@@ -262,7 +265,7 @@ def test_start_waits_for_the_peers_ip_to_expire_if_arp_replies_may_come_from_a_s
 
 
 def test_proxy_arp_gateway_does_not_count_as_a_holder() -> None:
-    """Proxy ARP. Whoever has the address beside it is still heard."""
+    """A real holder is still detected next to a gateway that does proxy ARP."""
     gateway = bytes.fromhex("0200000000fe")
     for stranger_s, rc in ((0, 0), (1000, 1)):
         rig = Rig()
@@ -286,7 +289,7 @@ def test_start_is_blocked_if_another_node_announces_the_ip_after_not_answering_p
 
 
 def test_failover_ip_is_re_added_if_it_has_become_the_primary_address_of_the_interface() -> None:
-    """`netplan apply` and `networkctl reconfigure` take it away for a moment, and the failover IP becomes the first."""
+    """`netplan apply` and `networkctl reconfigure` briefly remove the host's own address, so the failover IP becomes primary."""
     rig = Rig().started((("ip", VIP), ("cidr_netmask", "24")))
     rig.is_reconfigured = True
     rig.give(NetworkChanged(NetworkState()))
@@ -296,7 +299,7 @@ def test_failover_ip_is_re_added_if_it_has_become_the_primary_address_of_the_int
 
 
 def test_two_hosts_claiming_the_address_cause_no_storm_of_arp_requests() -> None:
-    """Each answer would have the other one asked again, at the pace of the network."""
+    """If each reply triggered a probe of the other host, requests would be sent as fast as the network allows."""
     rig = Rig().started()
     rig.stranger_until, rig.switch_until, rig.switch_answers_all = 1000 * S, 1000 * S, True
     rig.give(NeighbourHeard("eth0", VIP, FOREIGN, "reply"))
@@ -327,14 +330,14 @@ def test_node_with_the_lower_mac_gets_the_address_if_two_nodes_probe_for_it_at_o
 
 @pytest.mark.parametrize("asked", range(1, 9))
 def test_address_probing_starts_over_if_the_process_is_paused_in_the_middle(asked: int) -> None:
-    """Stopped while it asked, for less than its evidence lives; meanwhile another asks, hears nothing and takes it."""
+    """The pause is shorter than the membership lease. Meanwhile another node probes, gets no reply and takes the address."""
     rig = Rig()
     rig.confirmation(20 * S)
     rig.run(10 * MS)
     rig.operate("start")
     rig.run((10 * asked - 5) * MS)
     rig.stranger_until = 60 * S
-    rig.now += 900 * MS  # the timer comes first, whatever waits to be read
+    rig.now += 900 * MS  # the timer fires before any pending frame is read
     rig.run(300 * MS)
     assert not rig.is_up
 
@@ -351,7 +354,7 @@ def test_start_eventually_adds_the_ip_even_if_every_timer_fires_late() -> None:
 
 
 def test_start_is_blocked_by_a_host_that_answers_only_one_arp_probe_in_eight() -> None:
-    """Of eight questions seven are lost, or their answers, again and again: that is still somebody who has the address."""
+    """Seven of every eight probes or replies are lost, but the remaining reply still shows that the address is in use."""
     rig = Rig()
     rig.run(10 * MS)
     run = rig.operate("start")
@@ -393,7 +396,7 @@ def test_holder_defends_its_ip_once_and_reports_a_conflict_if_a_host_keeps_claim
     assert rig.told == ["ip.claimed", "ip.conflict"], "asking is no claim"
 
 
-# ---- losing it ------------------------------------------------------------------------------------------------------
+# ---- losing the address ---------------------------------------------------------------------------------------------
 
 
 def test_address_is_removed_when_the_confirmed_membership_expires() -> None:
@@ -420,7 +423,7 @@ def test_expired_address_is_not_added_again_after_a_freeze_longer_than_its_lifet
 
 
 def test_ip_that_expired_during_a_process_freeze_stays_down_when_membership_is_renewed() -> None:
-    """The worst order: the evidence is renewed before anything else is noticed."""
+    """This is the worst order of events: the membership is renewed before the expiry of the address is noticed."""
     rig = Rig().started()
     rig.now += 10 * S
     rig.up.clear()
@@ -663,7 +666,7 @@ def test_restarted_daemon_takes_charge_of_its_failover_ip_without_an_outage() ->
 
 
 def test_restarted_daemon_does_not_add_back_an_ip_whose_lifetime_has_just_expired() -> None:
-    """The kernel ended the lease, and the confirmation is heard before netlink's word of it."""
+    """The kernel has removed the expired address, and the membership confirmation arrives before the netlink notification."""
     rig = Rig().started()
     rig.confirming = False
     rig = reborn(rig)

@@ -1,4 +1,4 @@
-"""IPaddr2's parameters, and the interface that follows from them: tables, and anything at all."""
+"""Tests for parsing IPaddr2's parameters and for choosing the interface from them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ IP6 = ip_address("fd00::100")
 
 
 def given_with(text: str) -> tuple[tuple[str, str], ...]:
-    """`ip=1.2.3.4 nic=eth0` as pairs."""
+    """Parse text such as `ip=1.2.3.4 nic=eth0` into (name, value) pairs."""
     return tuple((name, value) for name, _, value in (word.partition("=") for word in text.split()))
 
 
@@ -50,12 +50,12 @@ def given_with(text: str) -> tuple[tuple[str, str], ...]:
         ("ip=fd00::100 lvs_ipv6_addrlabel=true lvs_ipv6_addrlabel_value=7", Parameters(IP6, address_label=7)),
         ("ip=172.16.0.100 lease=0", Parameters(IP, lease_s=0)),
         ("ip=172.16.0.100 check_link_status=no noprefixroute=yes", Parameters(IP, check_link=False, noprefixroute=True)),
-        # accepted, because what they steer is not there to be steered
+        # These are accepted and ignored, because this agent lacks the features that they control.
         ("ip=172.16.0.100 arp_bg=true run_arping=true flush_routes=false arp_sender=iputils_arping send_arp_opts=-A",
          Parameters(IP)),
         ("ip=172.16.0.100 lvs_support=false lvs_ipv6_addrlabel=false lvs_ipv6_addrlabel_value=99", Parameters(IP)),
         ("ip=172.16.0.100 unique_clone_address=false proto=kernel", Parameters(IP)),
-        # what the cluster adds by itself, and what is set to nothing
+        # Parameters that the cluster adds, and parameters with empty values, are ignored.
         ("ip=172.16.0.100 CRM_meta_timeout=20000 crm_feature_set=3.19 nic= mac=", Parameters(IP)),
     ],
 )  # fmt: skip

@@ -12,7 +12,7 @@ from standfast.processes.keeper import AddressKeeper, ManagerLost
 
 @pytest.fixture
 def passed_on(monkeypatch: pytest.MonkeyPatch) -> list[object]:
-    """The events that the addresses have received. They answer each operation at once."""
+    """Return a list that records the events passed to `FailoverIps`, whose stub completes each operation at once."""
     events = []
 
     def step(_addresses, _now_us, event):

@@ -1,4 +1,4 @@
-"""An address that is added as soon as the peer is declared down, ahead of the manager's start, on one node in virtual time."""
+"""Tests for adding an address as soon as the peer is declared down, before the manager's start operation arrives."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CLIENT_IP = "172.16.0.200"
 
 
 def suspecting(*, suspicion_ms=188, waited_ms=None, holder_answers=False, is_cut_off=False):
-    """Return a standby whose peer has been suspect for `waited_ms`, which is the whole suspicion by default."""
+    """Return a standby whose peer has been suspect for `waited_ms`, which defaults to `suspicion_ms`."""
     rig = Rig()
     rig.run(10 * MS)
     rig.living = {CLIENT_IP: CLIENT}

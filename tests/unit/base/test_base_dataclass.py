@@ -21,7 +21,7 @@ theirs: Any = dataclasses.dataclass
 
 
 def family(dataclass: Callable[..., Any]) -> SimpleNamespace:
-    """The forms that the rooms use."""
+    """Use the given decorator to define one class for each kind of dataclass that Standfast uses."""
 
     @dataclass(frozen=True, slots=True)
     class Place:
@@ -33,20 +33,20 @@ def family(dataclass: Callable[..., Any]) -> SimpleNamespace:
 
     @dataclass(frozen=True, slots=True)
     class Far(Place):
-        """Frozen, and more."""
+        """A frozen subclass with an extra field."""
 
         miles: int = 7
 
     @dataclass(frozen=True, slots=True, order=True)
     class Version:
-        """Frozen, in order."""
+        """A frozen, ordered class."""
 
         epoch: int
         number: int
 
     @dataclass(slots=True)
     class State:
-        """Changes."""
+        """A mutable class."""
 
         names: list[Any] = dataclasses.field(default_factory=list)
         secret: str = dataclasses.field(default="s", repr=False)
@@ -57,7 +57,7 @@ def family(dataclass: Callable[..., Any]) -> SimpleNamespace:
 
     @dataclass(slots=True, eq=False)
     class Self:
-        """The same only as itself."""
+        """A class that compares by identity."""
 
         number: int
 
@@ -66,7 +66,7 @@ def family(dataclass: Callable[..., Any]) -> SimpleNamespace:
 
     @dataclass(frozen=True, slots=True)
     class Nothing:
-        """Without fields."""
+        """A class without fields."""
 
     return SimpleNamespace(**{cls.__name__: cls for cls in (Place, Far, Version, State, Self, Nothing)})
 
@@ -83,7 +83,7 @@ def refused(act: Callable[[], object]) -> str:
 
 
 def asked(kin: SimpleNamespace) -> list[object]:
-    """What an object can be asked, as values that compare."""
+    """Exercise the classes in `kin`, and return results that can be compared between the two decorators."""
     here, there, far = kin.Place("a", 3), kin.Place("b", marks=("x",)), kin.Far("a", 3, miles=9)
     old, new = kin.Version(1, 9), kin.Version(2, 0)
     state, full = kin.State(), kin.State(["n", "m"])
@@ -126,7 +126,7 @@ def test_dataclass_without_slots_is_rejected() -> None:
 
 @room.dataclass(frozen=True, slots=True)
 class Kept:
-    """Pickled by its name."""
+    """Defined at module level, because pickle finds a class by its name."""
 
     node: str
     numbers: tuple[int, ...]

@@ -1,4 +1,4 @@
-"""One reader for files that people write: whatever saved them, the text is the same."""
+"""Tests that hand-written files decode to the same text whatever their encoding and line endings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Time spans as Pacemaker 2.1.5 reads them; the values were asked of its crm_simulate."""
+"""Tests that durations are parsed as in Pacemaker 2.1.5. The expected values come from its crm_simulate."""
 
 from __future__ import annotations
 

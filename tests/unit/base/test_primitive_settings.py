@@ -1,5 +1,4 @@
-"""Who reads a resource without planning reads it as the scheduler does: with its template, and of several values the one that
-counts."""
+"""Tests that code outside the scheduler reads a resource's settings as the scheduler does, including templates and precedence."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ VALUES = ("true", "No", "yes")
 
 
 class Drawn:
-    """A configuration with a template, a group and a clone, and sets of attributes anywhere."""
+    """A random CIB with a template, a group and a clone, which may each have attribute sets."""
 
     def __init__(self, seed: int) -> None:
         self.chance = Random(seed)

@@ -1,4 +1,4 @@
-"""A marked secret is planted in each form and place, and searched for in everything that is derived from the configuration."""
+"""Tests that plant a marked secret in each form and place in the configuration, and search all derived output for it."""
 
 from __future__ import annotations
 

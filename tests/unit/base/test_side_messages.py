@@ -1,4 +1,4 @@
-"""The envelope in which managers exchange history entries, secrets, connections and log lines."""
+"""Tests for the envelope in which managers exchange history entries, secrets, connections and log lines."""
 
 from __future__ import annotations
 
