@@ -1,4 +1,4 @@
-"""The network of a host is restarted, today on one and next month on the other. The failover IP comes back by itself."""
+"""The failover IP recovers by itself when networking is restarted, first on one host and later on the other."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ADDRESS = "172.16.1.100"
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """Two nodes; the address is in another network than their heartbeats, so that they stay together."""
+    """Start two nodes. The failover IP is on another network than the heartbeats, so the cluster never splits."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab(["test-node-1", "test-node-2"], links=2) as made:
@@ -30,7 +30,7 @@ def lab() -> Iterator[Lab]:
 
 
 def restart_networking(host: Host) -> None:
-    """The interface goes down for three seconds, and its address with it."""
+    """Take the interface down and remove its address, then restore both after three seconds."""
     back = f"ip link set eth1 up; ip addr add {host.further[0]}/24 dev eth1"
     host.type(f"ip link set eth1 down; ip addr flush dev eth1; sleep 3; {back}")
 

@@ -1,4 +1,4 @@
-"""A cluster that grows from one bare host to five and shrinks to two, as typed, while it works and a client asks."""
+"""Grow a running cluster from one host to five and shrink it to two with `crm`, while a client uses the failover IP."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ GAP_S_MAX = 0.5
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """Five bare hosts and a client."""
+    """Create five unconfigured hosts and a client."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab(list(NAMES)) as made:
@@ -35,8 +35,10 @@ def lab() -> Iterator[Lab]:
 
 @contextmanager
 def load(host: Host) -> Iterator[list[int]]:
-    """Somebody changes the configuration without a pause; gives what was acknowledged, in order. While the manager of a new node
-    is on its way, changes are refused, and tried again."""
+    """Change the configuration continuously in a thread, and yield the list of acknowledged values, in order.
+
+    While the manager of a new node is starting, changes are refused. The thread keeps trying.
+    """
     done: list[int] = []
     ended = threading.Event()
 
@@ -137,7 +139,7 @@ def test_offline_host_receives_the_newer_corosync_conf_and_rejoins(lab: Lab) -> 
 
 
 def moves_to_another_address(lab: Lab, host: Host, other: Host) -> None:
-    """For a while, and for good; nobody notices but who asks where it is."""
+    """Change the host's ring address, first without and then with confirmation. The membership must not change."""
     views = host.read(LOG_PATH).count("TOTEM ] view")
     where = "crm corosync get nodelist.node[1].ring0_addr"
     change = "crm corosync set nodelist.node[1].ring0_addr 172.16.0.77 --confirm"
@@ -157,6 +159,6 @@ def moves_to_another_address(lab: Lab, host: Host, other: Host) -> None:
 
 
 def write_token(host: Host, member: Host) -> str:
-    """A removed host may come back, here with the token in a file."""
+    """Write a new invitation token to a file on `host`, and return the path of the file."""
     host.write("/root/token", token(member.type("crm cluster invite")).encode(), 0o600)
     return "/root/token"

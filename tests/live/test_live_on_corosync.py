@@ -1,4 +1,4 @@
-"""The whole stack on Debian's Corosync: what its tools may do to a node that serves."""
+"""Run the whole stack on Debian's Corosync, and check that Corosync's tools cannot shut down an active node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Debian's crmsh and pcs, unmodified, administer a living cluster: what a day's work types, and what becomes of it.
+"""Debian's unmodified crmsh and pcs can run everyday administration commands on a live cluster.
 
-They are the installed ones, or those that `dpkg --extract` put into the folder STANDFAST_CLIENTS (they depend on Pacemaker,
-which must not be installed beside Standfast).
+The test uses the installed shells, or those that `dpkg --extract` has put into the directory STANDFAST_CLIENTS. Their packages
+depend on Pacemaker, which must not be installed beside Standfast.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SEEN_S = 20.0
 pytestmark = [
     pytest.mark.live,
     pytest.mark.thorough,
-    pytest.mark.timeout(400),  # each line typed starts a shell, which starts ten tools
+    pytest.mark.timeout(400),  # Each command starts a shell, which starts ten tools.
     pytest.mark.skipif(not is_possible(), reason="network namespaces need root"),
 ]
 
@@ -72,7 +72,7 @@ SHELLS = {"crm": CRMSH, "pcs": PCS}
 
 @pytest.fixture(scope="module")
 def player(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Player]:
-    """Two hosts with Standfast's commands where the shells look for them."""
+    """Start two hosts that have Standfast's commands at the paths that crmsh and pcs use."""
     made = Player(tmp_path_factory.mktemp("shells") / "play")
     assert made.type("on", "1", PLACES)[0] == 0
     yield made
@@ -90,7 +90,7 @@ def test_unmodified_crmsh_and_pcs_can_administer_the_cluster(player: Player, she
     for typed, asked, expected in SHELLS[shell]:
         code, said = player.type("on", "1", f"{prefix} {typed} </dev/null")
         told, end_s = "", time.monotonic() + SEEN_S
-        while not told or (expected not in told and time.monotonic() < end_s):  # the cluster carries it out meanwhile
+        while not told or (expected not in told and time.monotonic() < end_s):  # The change takes effect later.
             told = player.type("on", "1", f"{prefix} {asked} </dev/null")[1] or " "
         if code or expected not in told:
             wrong.append(f"{shell} {typed}: {code}\n{said}\n{shlex.quote(asked)} says, without {expected!r}:\n{told}")

@@ -1,5 +1,7 @@
-"""Is this host's address taken? Asked on real networks: by a copy, by a second card on the same one, behind a proxy for
-everybody."""
+"""Test the detection of a duplicate node address on real networks.
+
+The answer to the probe may come from a cloned host, from the host's own second interface, or from a host without an engine.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ async def main():
     await asyncio.sleep(60)
 asyncio.run(main())
 """
-"""What an engine does for its address."""
+"""A script that watches its node address for duplicates, as a running engine does."""
 
 
 @pytest.fixture
@@ -40,7 +42,7 @@ def test_host_that_duplicates_a_node_ip_is_reported_only_if_it_runs_a_cluster_en
     host, other = lab.hosts["a"], lab.others["b"]
     assert host.type(ASK) == "['']\n", "nobody has it"
 
-    lab.switch.run(["ip", "link", "set", "p1-a", "master", "br0"])  # its second card is on the same network, and answers, too
+    lab.switch.run(["ip", "link", "set", "p1-a", "master", "br0"])  # Now the host's second interface also answers ARP.
     host.type("ip addr flush dev eth1")
     assert host.type(ASK) == "['']\n"
 

@@ -1,4 +1,4 @@
-"""Whether this host can reach anybody, by its own kernel, in a network namespace of its own."""
+"""Test how a host concludes from the state of its interfaces that it is isolated. Runs in a network namespace."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from standfast.lab import lab_network
 
 pytestmark = pytest.mark.live
 
-# Each step changes the answer, and the kernel may take a moment to show it: a lost carrier passes through a queue of its own.
+# Each step changes the answer, so `say` polls until the answer differs from the previous one.
+# The kernel queues carrier changes, so it may report a lost carrier a moment late.
 SCRIPT = """
 ask() {{ {python} -c 'from standfast.runtime.engine.reachable_hosts import isolation_reason
 print(isolation_reason() or "reaches others")'; }}

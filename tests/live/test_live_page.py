@@ -1,6 +1,6 @@
-"""The page in a real browser, on a real cluster: a failover, an address moved without a mouse, two people who look.
+"""Test the web page in a real browser on a real cluster: a failover, a move by keyboard, and two viewers at once.
 
-Its pictures are left in build/page/.
+Screenshots are saved in build/page/.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ crm wait 60
 echo 'Dummy(db)[1]: ERROR: db logs in with in-the-cib and in-a-file' >>/var/log/corosync/corosync.log
 """
 
-# What `crm web open` does. Python itself may lie where only root can read it: so the user changes when it has been loaded.
+# This script logs in as `crm web open` does.
+# Python itself may be readable only by root, so the script switches to the user after its imports.
 LOG_IN_AS_WATCHER = """
 import os, pwd
 from standfast.client import web_page
@@ -65,7 +66,7 @@ print(answer["address"], answer["ticket"])
 @pytest.fixture(scope="module")
 def player(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Player]:
     made = Player(tmp_path_factory.mktemp("page") / "play")
-    for host in ("1", "2"):  # the cluster is there a moment before its pages
+    for host in ("1", "2"):  # The web servers start a moment after the cluster.
         made.wait("the page is served", lambda host=host: made.type("on", host, "crm web status")[0] == 0, 30.0)
     yield made
     made.end()
@@ -85,17 +86,17 @@ def link(player: Player, host: str) -> str:
 
 
 def places(player: Player) -> tuple[str, str]:
-    """The number of the host that has the address, and of the other."""
+    """Return the numbers of the host that holds the address and of the other host."""
     return ("1", "2") if " 172.16.0.100/" in player.type("on", "1", "ip -o addr")[1] else ("2", "1")
 
 
 def watch_for(tab: chromium.Tab, text: str) -> None:
-    """Let the page note when it shows this text."""
+    """Make the page record the time at which it first shows `text`."""
     tab.run(f"({WHEN_PAINTED})({json.dumps(text)})")
 
 
 def screen_ms(player: Player, tab: chromium.Tab, host: str) -> float:
-    """From the moment at which the new holder had the address, by its record, to the frame that shows it."""
+    """Return the time from the takeover, as recorded in the new holder's history, to the frame that shows it."""
     last = json.loads(player.type("on", host, "crm history failovers -o json")[1])[-1]
     return float(tab.run("window.paintedMs")) - float(last["at_us"]) / 1000
 
@@ -109,7 +110,7 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     address = link(player, other)
     first.open(address.partition("#")[0])
     first.wait("crm web open")
-    first.open(address)  # the same page but for the ticket
+    first.open(address)  # This time with the login ticket.
     second.open(link(player, holder))
     for tab in (first, second):
         tab.wait("All services are running", f"Started on {here}")
@@ -118,13 +119,13 @@ def test_two_open_browsers_both_show_a_failover_and_a_move(player: Player, brows
     player.type("cut", holder)
     first.wait(f"Started on {there}", f"node {here} is offline", "node lost")
     failover_ms = screen_ms(player, first, other)
-    second.wait(f"{here} hears no other node")  # served by the host that is cut off
+    second.wait(f"{here} hears no other node")  # The isolated host serves this tab.
     first.screenshot(PICTURES / "failover.png")
     second.screenshot(PICTURES / "cut-off-phone.png")
 
     player.type("heal")
     player.type("on", "1", "crm cluster wait-for-startup; crm wait 60")
-    holder, other = places(player)  # both served for a while, and one of them has given way
+    holder, other = places(player)  # Both hosts held the address during the split, and either may have kept it.
     here, there = NAMES[int(other) - 1], NAMES[int(holder) - 1]
     for tab in (first, second):
         tab.wait(f"Started on {there}", "All services are running")
@@ -183,7 +184,7 @@ def test_resource_page_shows_masked_parameters_and_the_log_of_another_node(playe
 
 
 def test_web_page_enforces_the_logged_in_users_acls(player: Player) -> None:
-    """The manager knows by the kernel's word who has logged in, though it is the page that speaks."""
+    """The web server sends the requests, but the manager knows the logged-in user from credentials that the kernel gave."""
     role = "role reader read xpath:/cib deny ref:ha-vip-instance_attributes-cidr_netmask"
     rules = (role, "acl_target watcher reader", "property enable-acl=true")
     code, text = player.type(

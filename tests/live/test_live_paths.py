@@ -1,5 +1,4 @@
-"""Networks as people have them: a tunnel's MTU on one host, a firewall that drops our port, names that come late, a copied
-machine."""
+"""Test common network problems: a small MTU on one host, a firewall on our port, late name resolution, a cloned VM."""
 
 from __future__ import annotations
 
@@ -14,12 +13,12 @@ from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 pytestmark = pytest.mark.live
 
 BOUND_S = 60.0
-"""For what takes a second or two on a quiet machine."""
+"""A generous timeout for steps that take a second or two on an idle machine."""
 
 
 @pytest.fixture
 def make() -> Iterator[Callable[..., Lab]]:
-    """Makes a lab, which is gone with the test."""
+    """Yield a function that creates a lab. Each lab is closed when the test ends."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     made: list[Lab] = []
@@ -39,7 +38,7 @@ def says(host: Host, command: str, *words: str) -> bool:
 
 
 def conf(nodes: dict[str, tuple[str, ...]]) -> bytes:
-    """A corosync.conf with these nodes: their names, and an address or a name of the host for each link."""
+    """Return a corosync.conf. `nodes` maps each node's name to its address or host name on each link."""
     listed = ""
     for number, (name, places) in enumerate(nodes.items(), 1):
         rings = "".join(f"    ring{link}_addr: {place}\n" for link, place in enumerate(places))
@@ -57,7 +56,7 @@ def start(lab: Lab, host: Host, text: bytes) -> None:
 
 
 def running(lab: Lab) -> list[Host]:
-    """All nodes are online, and one serves the address."""
+    """Start the cluster and wait until all nodes are online and one holds the address. Return the hosts."""
     hosts = list(lab.hosts.values())
     text = conf({host.name: (host.address, *host.further) for host in hosts})
     for host in hosts:
@@ -105,7 +104,7 @@ BETA = b"172.16.0.20 beta.example.test beta\n"
 
 @pytest.mark.slow
 def test_cluster_forms_even_if_node_names_resolve_late_or_to_a_loopback_address(make: Callable[..., Lab]) -> None:
-    """The name server boots later than the hosts; and Debian's installer has written 127.0.1.1."""
+    """The name server boots later than the hosts, and Debian's installer has mapped the host's name to 127.0.1.1."""
     lab = make("alpha", "beta")
     for host in lab.hosts.values():
         host.write("/etc/resolv.conf", b"")
@@ -125,7 +124,7 @@ def test_cluster_forms_even_if_node_names_resolve_late_or_to_a_loopback_address(
 
 @pytest.mark.slow
 def test_cloned_vm_with_a_duplicate_address_is_reported_and_kept_out_of_the_cluster(make: Callable[..., Lab]) -> None:
-    """A copy of the standby is started beside it, with all its files and its address; when the original is off, it takes part."""
+    """A clone of the standby starts beside the original, with the same files and the same address."""
     lab = make("test-node-1", "test-node-2", others=("copy",))
     one, two = running(lab)
     if two.holds():
@@ -139,7 +138,7 @@ def test_cloned_vm_with_a_duplicate_address_is_reported_and_kept_out_of_the_clus
     wait_until(
         "the copy waits", partial(says, copy, "crm status", f"{two.address}, which", "in use by another host"), BOUND_S, 0.5
     )
-    copy.type(f"ping -c 3 -i 0.2 {one.address}", check=False)  # whoever is asked for the way back learns the copy's MAC
+    copy.type(f"ping -c 3 -i 0.2 {one.address}", check=False)  # The ping makes the peer learn the clone's MAC.
     named = "another host, with the MAC", two.address
     wait_until("the original names it", partial(says, two, "crm status", *named), BOUND_S, 0.5)
     assert lab.holders() == [one.name]

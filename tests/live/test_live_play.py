@@ -1,4 +1,4 @@
-"""`standfast play` as a user has it: started in one terminal, used from another, gone without a trace."""
+"""Test `standfast play` as a user runs it: start it in one terminal, use it from another, and end it without leftovers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def player(tmp_path: Path) -> Iterator[Player]:
 
 
 def test_lab_hosts_resolve_each_others_names_and_have_separate_file_systems() -> None:
-    """As databases need it: replicas find each other, and lock files and data of one host are no other's."""
+    """Databases need both: replicas find each other by name, and hosts must not share lock files or data."""
     with Lab(["test-node-1", "test-node-2"], others=("store",)) as lab:
         one, two = lab.hosts.values()
         one.type("mkdir /srv/data; touch /tmp/.own-lock /srv/data/own-lock")
@@ -42,7 +42,7 @@ def test_lab_hosts_resolve_each_others_names_and_have_separate_file_systems() ->
 
 
 def test_lab_precompiles_python_modules_so_that_its_hosts_need_not() -> None:
-    """Otherwise each host of a clone in /tmp compiles 300 files while the demo times its `init` or `join`."""
+    """Otherwise, in a checkout under /tmp, each host compiles 300 files while the demo is timing `init` or `join`."""
     compiled = Path(importlib.util.cache_from_source(str(Path(standfast.__file__).parent / "processes/remote.py")))
     compiled.unlink(missing_ok=True)
     with Lab(["test-node-1"]) as lab:
@@ -76,13 +76,13 @@ def test_practice_cluster_accepts_commands_and_faults_from_another_terminal(play
 
 
 WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
-"""An ordinary user who can still read this checkout, wherever it is."""
+"""A command prefix that switches to an unprivileged user who can still read this checkout, wherever it is."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("become", [(), pytest.param(WITHOUT_ROOT, marks=pytest.mark.thorough)], ids=["root", "user"])
 def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Path, become: tuple[str, ...]) -> None:
-    """Started by a shell with job control, as people do, and used twice in a row."""
+    """Start the prompt from a shell with job control, as users do, and open a host's shell twice in a row."""
     if become and subprocess.run([*become, "true"], check=False).returncode:
         pytest.skip("this machine allows no user namespaces")
     shell, terminal = pty.fork()
@@ -110,7 +110,7 @@ def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Pa
         typed("on 2 'tr a-z A-Z <<< token; hostname'", b"TOKEN\r\ntest-node-2")
         typed("quit", b"outside> ", 20.0)
     finally:
-        os.close(terminal)  # which hangs up on the shell and what it started
+        os.close(terminal)  # This sends SIGHUP to the shell and its children.
         os.waitpid(shell, 0)
 
 

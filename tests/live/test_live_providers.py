@@ -1,7 +1,6 @@
-"""The contract of the cluster layer (engine/engine_contract.py), held against all three engines: one suite, real daemons, real
-networks.
+"""Check all three engines against the engine contract (engine/engine_contract.py), with real daemons and networks.
 
-Each test plays one story on one engine and then checks everything that every client was told (tests/engine_contract_check.py).
+Each test runs one scenario on one engine. Then tests/engine_contract_check.py checks every event that each client received.
 """
 
 from __future__ import annotations
@@ -56,7 +55,10 @@ def _stable(life: Life) -> int:
 
 
 def _confirmed_with_others_us(life: Life) -> int:
-    """The furthest confirmation in a view that held others: one that it gets later, alone, promises nothing about them."""
+    """Return the latest time up to which membership was confirmed in a view with other members.
+
+    A later confirmation in a view of this node alone promises nothing about the others.
+    """
     members, furthest_us = 0, 0
     for _, event in life.events:
         if isinstance(event, ViewInstalled):
@@ -73,7 +75,7 @@ def test_isolated_node_loses_its_membership_lease_while_the_majority_keeps_worki
     opened.lab.cut("n3")
     opened.agree("n1", "n2")
     view = opened.clients["n1"].life.views()[-1]
-    # in time: when the others' view began, what the lost one was shown was over, or is within its lease
+    # When the majority's view began, the isolated node's last confirmation had expired or was within its lease.
     lease_us = 0 if opened.engine == "etcd" else opened.history.lease_us
     assert _confirmed_with_others_us(life) <= view[0] + lease_us
     opened.clients["n1"].say("without n3")

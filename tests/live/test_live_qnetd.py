@@ -1,4 +1,4 @@
-"""Two hosts and Debian's corosync-qnetd on a third: who has the failover IP when the hosts are parted, or the server fails."""
+"""Test which of two hosts holds the failover IP in a partition, or when Debian's corosync-qnetd on a third host fails."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from tests.live.qnetd_stack import WithQnetd
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(400)]
 JUST_CONNECTED_S = 3.5
-"""So long after it has connected anew a node takes nothing over at once (engine/quorum/qnetd_client.py)."""
+"""For this long after reconnecting to qnetd, a node does no immediate takeover (engine/quorum/qnetd_client.py)."""
 GAP_S = 0.2
-"""Longer than any gap between two answers of an address that nobody moved."""
+"""An upper bound of the gap between two replies from an address that has not moved."""
 
 
 class Parted:
-    """A cluster with a server, and what is asked of it again and again."""
+    """A two-node cluster with a qnetd server, and the steps that the tests share."""
 
     def __init__(self, rig: Rig) -> None:
         assert isinstance(rig.stack, WithQnetd)
@@ -37,7 +37,7 @@ class Parted:
         return self.rig.settle()
 
     def fault_s(self) -> float:
-        """The beginning of a fault."""
+        """Return the current time, to mark the start of a fault."""
         return time.monotonic()
 
     def one_has_it(self, since_s: float) -> str:
@@ -47,7 +47,7 @@ class Parted:
         return holders[0]
 
     def meet(self) -> None:
-        """All see each other again."""
+        """Heal all network faults and wait until all nodes are online."""
         for name in self.lab.hosts:
             self.lab.hear(name)
         self.lab.part(healed=True)
@@ -135,7 +135,7 @@ def test_slow_qnetd_still_gives_its_vote_to_the_node_that_holds_the_address(part
     holder = parted.settle()
     start_s = parted.fault_s()
     parted.lab.part()
-    while time.monotonic() < start_s + 6:  # it runs for a tenth of the time
+    while time.monotonic() < start_s + 6:  # Let qnetd run for only a tenth of the time.
         for sign, for_s in ((signal.SIGSTOP, 0.36), (signal.SIGCONT, 0.04)):
             parted.stack.signal_server(sign)
             time.sleep(for_s)

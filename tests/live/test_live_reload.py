@@ -1,4 +1,4 @@
-"""Another corosync.conf while the cluster runs, typed as an administrator types it: followed by both nodes, or by none."""
+"""Reload a changed corosync.conf on a running cluster. Either both nodes apply it, or neither does."""
 
 from __future__ import annotations
 

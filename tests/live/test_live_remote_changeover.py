@@ -1,4 +1,4 @@
-"""A remote node of a running Pacemaker cluster changes over to Standfast and back: its service does not notice."""
+"""A service on a remote node keeps running while its cluster migrates from Pacemaker to Standfast and back."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ location web-on-far web 1000: far
 
 @pytest.fixture
 def remote() -> Iterator[tuple[Lab, Host]]:
-    """The real Pacemaker runs a service on the remote node."""
+    """Start a real Pacemaker cluster that runs a service on the remote node."""
     if missing := Pacemaker.missing():
         pytest.skip(missing)
     with Lab(list(NAMES), others=(remote_hosts.NAME,)) as lab:

@@ -1,4 +1,4 @@
-"""Services on a host that runs `standfast remote`, for members of Standfast and of a real Pacemaker, while things fail."""
+"""Test services on a host that runs `standfast remote` under faults, in a Standfast cluster and in a Pacemaker cluster."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ STATE = "/run/Dummy-web.state"
 
 
 def start_daemon(lab: Lab) -> Host:
-    """`standfast remote`, until it answers."""
+    """Start `standfast remote` on the remote host, wait until it listens, and return that host."""
     far = lab.others[remote_hosts.NAME]
     far.start(["standfast", "remote"], lab.folder / "far.out")
     wait_until("the daemon listens", lambda: ":3121" in far.type("ss -Hltn"), 30, 0.2)
@@ -40,7 +40,7 @@ def start_daemon(lab: Lab) -> Host:
 
 
 def configure(lab: Lab, options: str = "") -> Host:
-    """The member that commands are typed on."""
+    """Load the configuration on the first cluster member, and return that member."""
     first = lab.hosts[NAMES[0]]
     (lab.folder / "far.crm").write_text(CONFIGURATION)
     first.type(f"crm {options} configure load update {lab.folder}/far.crm")
@@ -56,7 +56,7 @@ def is_up(far: Host) -> bool:
 
 
 def began(far: Host) -> str:
-    """When the service was started there."""
+    """Return the time at which the service was started on the remote host."""
     return far.type(f"stat -c %z {STATE}")
 
 
@@ -84,7 +84,7 @@ def test_service_on_a_remote_node_survives_a_kill_of_the_remote_daemon() -> None
 
 @pytest.fixture
 def pacemaker() -> Iterator[tuple[Lab, Host, Host]]:
-    """A real Pacemaker runs `web` on a host with our daemon: the hosts, the first member, the remote one."""
+    """Make a real Pacemaker run `web` through our remote daemon. Yield the lab, the first member and the remote host."""
     if missing := Pacemaker.missing():
         pytest.skip(missing)
     with Lab(list(NAMES), others=(remote_hosts.NAME,)) as lab:
@@ -137,8 +137,11 @@ def test_real_pacemaker_can_use_the_standfast_remote_daemon(pacemaker: tuple[Lab
 @pytest.mark.thorough
 @pytest.mark.timeout(400)
 def test_pacemaker_reconnects_to_our_remote_daemon_after_a_network_cut(pacemaker: tuple[Lab, Host, Host]) -> None:
-    """Without fencing, Pacemaker starts its services nowhere else, and waits for a clean-up. It calls the host that it gives up
-    "RemoteOFFLINE", or "UNCLEAN (offline)" where the last it knows of the service there is a probe that found it running."""
+    """Without fencing, Pacemaker does not start the lost host's services elsewhere, and waits for a cleanup.
+
+    Pacemaker shows the lost host as "RemoteOFFLINE". It shows "UNCLEAN (offline)" instead if the service's last result on that
+    host is a probe that found it running.
+    """
     lab, first, far = pacemaker
     since = began(far)
     lab.cut(remote_hosts.NAME)

@@ -1,4 +1,4 @@
-"""Services on a host that runs nothing but Debian's pacemaker-remoted, while daemon, member and cable fail."""
+"""Test services on a host that runs only Debian's pacemaker-remoted, while the daemon, a member or the network fails."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ STATE = "/run/Dummy-web.state"
 
 @pytest.fixture
 def remote() -> Iterator[tuple[Rig, Host]]:
-    """Two members, and `web` on the remote node."""
+    """Start two cluster members, with `web` running on the remote node."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Rig(remote_hosts.WithRemoteHost) as rig:
@@ -48,7 +48,7 @@ def runs(host: Host, resource: str, node: str) -> bool:
 
 
 def began(far: Host) -> str:
-    """When the service was started there."""
+    """Return the time at which the service was started on the remote host."""
     return far.type(f"stat -c %z {STATE}")
 
 
@@ -89,7 +89,7 @@ def test_service_on_a_remote_node_fails_over_only_when_that_node_is_cut_off(remo
 
 @pytest.mark.slow
 def test_pacemaker_tools_on_a_remote_node_reach_this_cluster(remote: tuple[Rig, Host]) -> None:
-    """Typed by hand, and by an agent, which sets its promotion score."""
+    """The test runs the tools directly, and also through an agent that sets its promotion score."""
     rig, far = remote
     first = next(iter(rig.lab.hosts.values()))
     if not all(far.type(f"test -x /usr/sbin/{tool}; echo $?") == "0\n" for tool in ("crm_node", "crm_resource", "cibadmin")):

@@ -1,4 +1,4 @@
-"""A host that leaves and comes back disturbs nobody; an address that keepalived had is started when keepalived ends."""
+"""A host that leaves and rejoins disturbs no service. An address that keepalived holds is started once keepalived exits."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
 pytestmark = pytest.mark.live
 
 STATE = "/run/resource-agents/Dummy-db.state"
-"""What ocf:heartbeat:Dummy makes when it is started, and deletes when it is stopped."""
+"""The file that ocf:heartbeat:Dummy creates on start and deletes on stop."""
 
 SERVED_S = 0.3
-"""Clients, and the hosts themselves, need a moment to find out who is reached (agents/ip/duplicate_holders.py)."""
+"""Time for the clients and the hosts to find out which host the clients reach (agents/ip/duplicate_holders.py)."""
 
 
 @pytest.fixture
@@ -30,12 +30,12 @@ def lab() -> Iterator[Lab]:
 
 
 def started_at(host: Host) -> str:
-    """When the service was started there; "" where it does not run."""
+    """Return the time at which the service was started on `host`, or "" if it is not running there."""
     return host.type(f"stat -c %y {STATE} 2>/dev/null", check=False).strip()
 
 
 def serve(lab: Lab) -> tuple[Host, Host]:
-    """A failover IP with a service behind it; the host that has both, and the other one."""
+    """Start a group of a failover IP and a service. Return the host that runs the group, and the other host."""
     stack = Standfast(lab)
     stack.prepare()
     stack.boot()

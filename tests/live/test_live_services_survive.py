@@ -45,7 +45,7 @@ def test_running_service_is_not_restarted_when_a_cluster_daemon_restarts(
     host.signal_all(sign, process)
     wait_until("a new manager", lambda: host.named("sf-manager") not in ([], managers), 20)
     wait_until("it knows the service", lambda: is_told_running(host), 30)
-    time.sleep(3)  # a monitor's interval, and what would follow from its answer
+    time.sleep(3)  # Allow for one monitor interval, and for any recovery that the monitor triggers.
     first.type("crm_resource --wait -T 30")
 
     assert [starts(h) for h in cluster.lab.hosts.values() if starts(h).strip().isdigit()] == [before]
@@ -57,19 +57,19 @@ def test_running_service_is_not_restarted_when_a_cluster_daemon_restarts(
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", repeats(list(ON_ENGINES), quick=1))
 def test_an_address_keeper_that_hangs_is_replaced(engine: str) -> None:
-    """A debugger, or a system call that does not return, stops it alone. The kernel would end the address's lifetime."""
+    """Only the keeper hangs, as under a debugger or in a stuck system call. The address would then expire in the kernel."""
     if reason := ON_ENGINES[engine].missing() or ("" if is_possible() else "hosts are built out of namespaces: that needs root"):
         pytest.skip(reason)
     with Rig(ON_ENGINES[engine]) as cluster:
         assert cluster.cold() is not None
         holder = cluster.lab.hosts[cluster.settle()]
         since_s = time.monotonic()
-        for _ in range(3):  # the pauses for a daemon that keeps crashing would be longer than the rest of the lease
+        for _ in range(3):  # Restarts must not back off as after crashes, or the lease would expire.
             hung = holder.named("sf-keeper")
             holder.signal_all(signal.SIGSTOP, "sf-keeper")
             wait_until("another keeper", lambda hung=hung: holder.named("sf-keeper") not in ([], hung), 10)
             time.sleep(1)
-        time.sleep(2.5)  # the kernel has ended an address that nobody renews by now
+        time.sleep(2.5)  # By now the kernel has removed the address unless it was renewed.
         print(cluster.stack.log(holder).read_text()[-2000:])
         assert cluster.watch.lost_s(holder.name, since_s) is None
         assert cluster.probe.served_by(since_s) == [holder.name]

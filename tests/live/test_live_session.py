@@ -1,4 +1,4 @@
-"""The session of an administrator who knows Corosync, Pacemaker and crmsh, as typed, on two hosts; and what he reads."""
+"""Run the commands that an experienced Corosync, Pacemaker and crmsh administrator types, and check their output."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ sed -i 's/interval=10s/interval=15s/' "$1"
 
 
 def reads(host: Host, line: str, *expected: str, timeout_s: float = 30) -> str:
-    """Type a line again and again until it prints all that is expected."""
+    """Repeat a command until its output contains all the `expected` texts."""
     seen = [""]
 
     def prints_it() -> bool:
@@ -42,7 +42,7 @@ def seconds(host: Host, line: str) -> float:
 
 
 def brought_up(rig: Rig) -> tuple[Host, Host]:
-    """corosync-keygen, scp, both files, both nodes: what comes before the first `crm status`."""
+    """Run corosync-keygen, copy the key and start both nodes, as an administrator does before the first `crm status`."""
     one, two = rig.lab.hosts[ONE], rig.lab.hosts[TWO]
     one.type(f"rm {KEY_PATH}")
     one.type("corosync-keygen")
@@ -89,7 +89,7 @@ def test_typical_crmsh_admin_session_prints_the_expected_output(rig: Rig) -> Non
     assert "cli-prefer-ha-vip" in one.type("crm configure show")
     one.type("crm resource unmigrate ha-vip")
     assert "cli-prefer-ha-vip" not in one.type("crm configure show")
-    reads(one, "crm status", STARTED.format(TWO))  # it sticks
+    reads(one, "crm status", STARTED.format(TWO))  # Stickiness keeps the address on this node.
 
     one.type(f"crm node standby {TWO}")
     reads(one, "crm status", f"  * Node {TWO}: standby\n", STARTED.format(ONE))
@@ -133,7 +133,7 @@ def test_configuration_can_be_changed_through_an_editor_and_through_stdin(cluste
 
 def test_invalid_input_is_reported_with_its_location_and_changes_nothing(cluster: Rig) -> None:
     one = cluster.lab.hosts[ONE]
-    shown = "crm configure show | grep -v dc-version="  # the cluster writes its own, some seconds after a file with another
+    shown = "crm configure show | grep -v dc-version="  # The cluster rewrites the loaded dc-version a few seconds later.
     before = one.type(shown)
     one.write("/run/wrong.crm", b"property batch-limit=7\nprmitive other IPaddr2 params ip=172.16.0.101\n")
     said = one.type("crm configure load update /run/wrong.crm; echo exit $?")

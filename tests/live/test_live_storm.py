@@ -1,4 +1,4 @@
-"""Three hosts under faults drawn from a seed. `./run faults` does the same for as long as one likes."""
+"""Inject seeded random faults into three hosts. `./run faults` does the same for any duration."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ STORM_S = 180.0
 @pytest.mark.timeout(600)
 @pytest.mark.thorough
 def test_random_fault_storm_violates_no_invariant() -> None:
-    """No kind comes twice before all came once."""
+    """No kind of fault is repeated until every kind has occurred once."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Storm(seed=1) as storm:
@@ -56,7 +56,7 @@ def test_fault_storm_is_reproducible_from_its_seed_and_covers_every_fault_kind()
     [
         ("a" * 500, False),
         ("a" * 50 + "b" * 600, False),
-        ("a" * 50 + "b" * 600 + "a" * 50, False),  # there and back, with 1.2 s between: two moves
+        ("a" * 50 + "b" * 600 + "a" * 50, False),  # Two real moves, 1.2 s apart.
         ("a" * 50 + "b" * 3 + "a" * 50, True),
         ("ababababab", True),
     ],

@@ -41,12 +41,12 @@ MASKS = (
 )
 ATTEMPTS = 3
 STARVED = "this node was not running for"
-"""What the log says of a host that this machine gave no CPU for long: then the text is typed once more, on fresh hosts."""
+"""The log message of a host that was starved of CPU time. If it appears, the tutorial is rerun on fresh hosts."""
 
 
 @dataclass
 class Command:
-    """`line` is typed on `host` and prints `expected`; the output stands in the tutorial's lines `first` to `last`."""
+    """A command `line` that prints `expected` on `host`. The output is in the tutorial's lines `first` to `last`."""
 
     host: str
     line: str
@@ -57,7 +57,7 @@ class Command:
 
 @dataclass
 class Lines:
-    """A file of the hosts."""
+    """A file to write on all hosts."""
 
     path: str
     text: str
@@ -65,7 +65,7 @@ class Lines:
 
 @dataclass
 class Deed:
-    """What hands do: `verb` is cut or heal."""
+    """A manual action on a host's network cable. `verb` is cut or heal."""
 
     verb: str
     host: str
@@ -75,7 +75,7 @@ Step = Command | Lines | Deed
 
 
 def read(text: str) -> list[Step]:
-    """The steps of the tutorial, in order."""
+    """Return the steps of the tutorial, in order."""
     steps: list[Step] = []
     lines = text.splitlines()
     at = 0
@@ -108,20 +108,20 @@ def _block(fence: str, lines: list[str], first: int, end: int) -> list[Step]:
 
 @dataclass
 class Typist:
-    """Carries the steps out in a lab."""
+    """Runs the tutorial's steps in a lab."""
 
     lab: Lab
     log: Path
     differences: list[str] = field(default_factory=list)
 
     def do(self, step: Step) -> str:
-        """Carry out one step; returns what it printed."""
+        """Run one step and return its output."""
         match step:
             case Lines(path, text):
                 for host in self.lab.hosts.values():
                     host.write(path, text.encode())
             case Deed("cut", host):
-                for each in self.lab.hosts.values():  # seen by a client, as any host is: who serves alone keeps the address then
+                for each in self.lab.hosts.values():  # Each host needs to know a client, to tell later which host is isolated.
                     self.lab.client.run(["bash", "-c", f"echo >/dev/udp/{each.address}/9"])
                 self.lab.cut(host)
             case Deed(_, host):
@@ -139,7 +139,7 @@ class Typist:
         return self.lab.hosts[step.host].type(step.line, check=False).rstrip("\n")
 
     def compare(self, step: Command) -> None:
-        """Type it and note what is different; what only looks is typed until it agrees or patience is at its end."""
+        """Run the command and record any difference. Repeat a read-only command until it matches or PATIENCE_S has passed."""
         printed = self.do(step)
         end_s = time.monotonic() + PATIENCE_S
         while masked(printed) != masked(step.expected) and is_look(step.line) and time.monotonic() < end_s:
@@ -150,7 +150,7 @@ class Typist:
             self.differences.append(f"{step.host}# {step.line}  (docs/tutorial.md:{step.first})\n" + "\n".join(diff))
 
     def settled(self, step: Command) -> str:
-        """What it prints once that stays the same for a while."""
+        """Return the command's output. Repeat a read-only command until its output is stable for STEADY_S."""
         printed, since_s, end_s = self.do(step), time.monotonic(), time.monotonic() + PATIENCE_S
         while is_look(step.line) and time.monotonic() < min(since_s + STEADY_S, end_s):
             time.sleep(0.2)
@@ -162,12 +162,12 @@ class Typist:
 
 
 def is_look(line: str) -> bool:
-    """Whether a command changes nothing, so that typing it again is harmless."""
+    """Return True if the command is read-only, so that repeating it is harmless."""
     return line.startswith(LOOKING)
 
 
 def masked(text: str) -> list[str]:
-    """The lines without what differs from run to run."""
+    """Return the lines of `text`, with the parts that vary between runs masked."""
     for pattern, mask in MASKS:
         text = pattern.sub(mask, text)
     return text.splitlines()
@@ -195,7 +195,7 @@ def test_tutorial_parser_recognises_every_kind_of_step() -> None:
 
 
 def type_it_all(log: Path) -> tuple[list[str], bool]:
-    """What was different, and whether a host was starved meanwhile."""
+    """Run the whole tutorial. Return the differences, and whether a host was starved of CPU time."""
     with Lab(list(NAMES)) as lab:
         typist = Typist(lab, log)
         for step in read(TUTORIAL.read_text()):
@@ -223,7 +223,7 @@ def test_tutorial_commands_print_what_the_tutorial_shows(tmp_path: Path) -> None
 
 
 def accept() -> None:
-    """Type everything and write what was printed into the tutorial."""
+    """Run the whole tutorial and write the actual output into it."""
     text = TUTORIAL.read_text()
     printed: list[tuple[Command, str]] = []
     with Lab(list(NAMES)) as lab:

@@ -1,4 +1,4 @@
-"""Three hosts with an earlier release are upgraded one after the other, while a client asks for the address every 2 ms."""
+"""Upgrade three hosts from an earlier release one at a time, while a client probes the address every 2 ms."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 
 NAMES = ("one", "two", "three")
 MOVE_S = 0.25
-"""The longest gap of a planned move on a machine that runs other tests, too; alone it is 10 to 35 ms."""
+"""The longest outage allowed for a planned move while other tests run. On an idle machine it is 10 to 35 ms."""
 MIXED_S = 60
 
 
 class Upgrade:
-    """The cluster, its client, and somebody who changes the configuration all the time."""
+    """A cluster to upgrade, with a probing client and a thread that changes the configuration continuously."""
 
     def __init__(self, release: str) -> None:
         self._ends = contextlib.ExitStack()
@@ -44,9 +44,9 @@ class Upgrade:
         self._ends.callback(self.watch.close)
         self.old = dict(self.lab.hosts)
         self.confirmed: dict[str, str] = {}
-        """The changes that were answered with success: by whom, and when."""
+        """Maps each acknowledged change to the host that acknowledged it and the time."""
         self.refused: Host | None = None
-        """Release 0.1.0 takes changes when it is alone, and does not warn that they give way to those of the others."""
+        """The host with release 0.1.0. While alone, it accepts changes without warning that the others will overwrite them."""
         self._is_over = threading.Event()
         self._writer = threading.Thread(target=self._write, daemon=True)
 
@@ -65,14 +65,14 @@ class Upgrade:
         self._ends.close()
 
     def _write(self) -> None:
-        """A change on each host in turn, whatever state it is in: what was answered with success has to stay."""
+        """Make a change on each host in turn, whatever its state. Record the acknowledged changes, which must not be lost."""
         number = 0
         while not self._is_over.wait(0.5):
             number += 1
             host, name = self.lab.hosts[NAMES[number % 3]], f"change-{number}"
             line = f"timeout 20 crm_attribute -t crm_config -n {name} -v yes >/dev/null && echo confirmed"
-            said = host.type(line, check=False)  # refused where this host is away, or agrees with one that comes
-            is_alone = host is self.refused or "which has no quorum" in said  # as one that has just booted may be for a moment
+            said = host.type(line, check=False)  # This fails while the host is down or a node is joining.
+            is_alone = host is self.refused or "which has no quorum" in said  # A host may lack quorum just after it boots.
             if "confirmed" in said and not is_alone:
                 self.confirmed[name] = f"{host.name} at {time.strftime('%H:%M:%S')}"
 
@@ -81,7 +81,7 @@ class Upgrade:
         wait_until(f"{host.name} has left", lambda: not host.named("sf-engine") and not host.named("standfast"), 60)
 
     def install(self, host: Host) -> None:
-        """This checkout's release, started."""
+        """Start the release of this checkout on `host`."""
         host.path = lab_network.path_of_commands()
         self.old.pop(host.name, None)
         self.stack.boot_host(host)
@@ -90,11 +90,11 @@ class Upgrade:
         wait_until("all nodes online", self.stack.is_settled, 60, 0.2)
 
     def level(self, host: Host) -> int:
-        """What `crm cluster upgrade` says on a host of this release."""
+        """Return the protocol level that `crm cluster upgrade` reports. `host` must run this checkout's release."""
         return int(json.loads(host.type("crm -o json cluster upgrade"))["level"])
 
     def holder(self) -> Host:
-        """A host that is not upgraded yet, with the address on it."""
+        """Return a host that is not upgraded yet and holds the address. Move the address there if necessary."""
         name = self.probe.wait_steady(30)
         if name not in self.old:
             target = next(iter(self.old))
@@ -105,7 +105,7 @@ class Upgrade:
         return self.lab.hosts[name]
 
     def check(self) -> None:
-        """Nothing that was confirmed is missing anywhere, and the client has seen planned moves alone."""
+        """Assert that every host has all acknowledged changes, and that the client saw only the outages of planned moves."""
         time.sleep(1)
         wait_until("enough changes are confirmed", lambda: len(self.confirmed) > 5, 30)
         self._is_over.set()
@@ -156,10 +156,10 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     cluster.stop(first)
     cluster.install(first)
     cluster.settle()
-    second.signal_all(signal.SIGKILL)  # old, and not expected back soon
+    second.signal_all(signal.SIGKILL)  # This host still runs the old release.
     wait_until("it is seen to be gone", lambda: "OFFLINE" in first.type("crm status", check=False), 30, 0.2)
     assert cluster.level(first) == LOWEST_PROTOCOL_LEVEL
-    cluster.stack.boot_host(second)  # with the release that it had
+    cluster.stack.boot_host(second)  # The host returns with the old release.
     cluster.settle()
     cluster.stop(second)
     cluster.install(second)
@@ -190,7 +190,7 @@ def test_cluster_refuses_a_node_that_runs_release_0_1_0(cluster: Upgrade, tmp_pa
     wait_until("it does not start", lambda: "view-seq" in cluster.stack.log(away).read_text(), 30, 0.2)
 
     cluster.stop(away)
-    away.type("rm /var/lib/standfast/engine/view-seq")  # as where that release was installed anew
+    away.type("rm /var/lib/standfast/engine/view-seq")  # Imitate a fresh installation of that release.
     cluster.stack.boot_host(away)
     wait_until("it is refused", lambda: "refused" in stays.type("crm cluster upgrade", check=False), 30, 0.2)
     said = stays.type("crm cluster upgrade; echo code $?", check=False)

@@ -1,4 +1,4 @@
-"""Our watcher and ClusterLabs' sbd on one disk: each reads what the other wrote, and each fences the other."""
+"""Our sbd watcher and ClusterLabs' sbd share one disk. Each reads the other's messages, and each can fence the other."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = [
     pytest.mark.skipif(not lab_network.is_possible(), reason="hosts are built out of namespaces: that needs root"),
 ]
 TIMES = "-1 3 -2 1 -3 1 -4 6"
-"""Seconds: watchdog, a new slot, a loop, msgwait."""
+"""The sbd timeouts in seconds: watchdog, slot allocation, loop and msgwait."""
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def host(lab: Lab) -> Host:
 
 @pytest.fixture
 def disk(lab: Lab, host: Host) -> Path:
-    """A plain file, made ready."""
+    """Return a plain file that is initialised as an sbd disk."""
     path = lab.folder / "disk"
     path.write_bytes(bytes(1 << 20))
     host.type(f"sbd -d {path} {TIMES} create")
@@ -53,7 +53,7 @@ def watched(lab: Lab, host: Host) -> Iterator[Watched]:
 
 @pytest.fixture
 def both(lab: Lab, host: Host, disk: Path) -> Iterator[tuple[str, Watched, Watched]]:
-    """A block device, and a watcher of each kind."""
+    """Yield a block device, our watcher and ClusterLabs' watcher."""
     if not os.access(THEIRS, os.X_OK) or b"inquisitor" not in Path(THEIRS).read_bytes():
         pytest.skip("ClusterLabs' sbd is not here (package sbd)")
     with loop_device(disk) as device, contextlib.ExitStack() as stack:
@@ -113,7 +113,7 @@ def test_host_that_loses_its_sbd_disk_is_reset_within_the_watchdog_timeout(watch
 
 def test_metrics_exporter_reports_which_sbd_disks_are_readable(watched: Watched, disk: Path) -> None:
     host, disks = watched.host, [disk, disk.with_name("second"), disk.with_name("third")]
-    host.type(f"sbd -d {disk} -1 60 -2 1 -3 1 -4 120 create")  # the watchdog is not what is tested
+    host.type(f"sbd -d {disk} -1 60 -2 1 -3 1 -4 120 create")  # Long timeouts keep the watchdog out of this test.
     for other in disks[1:]:
         other.write_bytes(disk.read_bytes())
     host.write("/etc/default/sbd", f'SBD_DEVICE="{";".join(map(str, disks))}"\nSBD_PIDFILE=/run/n1.pid\n'.encode())
@@ -134,7 +134,7 @@ def test_metrics_exporter_reports_which_sbd_disks_are_readable(watched: Watched,
 def test_exporter_reports_the_disk_health_seen_by_clusterlabs_sbd(both: tuple[str, Watched, Watched]) -> None:
     device, _, theirs = both
     host = theirs.host
-    host.type(f"sbd -d {device} -1 60 -2 1 -3 1 -4 120 create")  # the watchdog is not what is tested
+    host.type(f"sbd -d {device} -1 60 -2 1 -3 1 -4 120 create")  # Long timeouts keep the watchdog out of this test.
     host.write("/etc/default/sbd", f'SBD_DEVICE="{device}"\nSBD_PIDFILE=/run/theirs.pid\n'.encode())
     theirs.watch(device, "-P -P -c -c")
     line = f'ha_cluster_sbd_devices{{{{device="{device}",status="{{}}"}}}} 1.0'
@@ -147,7 +147,7 @@ def test_exporter_reports_the_disk_health_seen_by_clusterlabs_sbd(both: tuple[st
 
 
 def test_missing_watchdog_device_is_armed_once_it_reappears(watched: Watched, disk: Path) -> None:
-    """Its driver was removed from under the watcher, which goes on, and loaded anew."""
+    """The watchdog driver is unloaded while the watcher runs, and is then loaded again."""
     watched.watch(disk, "-P -P")
     watched.watchdog.close()
     watched.watchdog.path.unlink()
@@ -175,7 +175,7 @@ def test_clean_watcher_exit_disarms_the_watchdog(watched: Watched, disk: Path) -
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_sbd_watcher_keeps_feeding_the_watchdog_under_heavy_cpu_and_disk_load(watched: Watched, disk: Path) -> None:
-    """64 loops and a storm of fsync beside the disk's own file."""
+    """The load is 64 busy loops, and constant fsync calls on the file system that holds the sbd disk."""
     watched.watch(disk, "-P -P")
     write = f"dd if=/dev/zero of={disk}.$n bs=64k count=64 conv=fsync 2>/dev/null"
     for count, work in ((64, ":"), (4, write)):

@@ -1,4 +1,4 @@
-"""Clusters whose hosts have our `sbd` and no other: by a shared disk, and without one."""
+"""Test clusters that use only our `sbd`, both with a shared disk and diskless."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DEVICE = "primitive fence-disk stonith:fence_sbd params pcmk_delay_max=2 op moni
 
 
 class OurHosts(SbdHosts):
-    """The agent finds our command under the name that it looks for."""
+    """Hosts that have our `sbd` installed as /usr/sbin/sbd, where the fence agent looks for it."""
 
     def __init__(self, lab: Lab, stack: Standfast, messages: str) -> None:
         super().__init__(lab, stack, messages)
@@ -76,7 +76,7 @@ def test_diskless_sbd_resets_only_the_isolated_host() -> None:
             stack.boot()
             stack.configure()
             time.sleep(3)
-            for process in ("sf-manager", "sf-engine"):  # each is back in time
+            for process in ("sf-manager", "sf-engine"):  # Each daemon restarts before the watchdog expires.
                 lab.hosts[names[1]].signal_all(signal.SIGKILL, process)
                 time.sleep(5)
             assert [each.is_up() for each in watched.values()] == [True, True, True]

@@ -22,9 +22,9 @@ from tests.machines.machines import Machines
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 PATIENCE_S = (3.0, 90.0)
-"""Of two clients. The patient one keeps its connection through a pause, and writes to the old primary when that resumes."""
+"""The timeouts of the two clients. The longer one keeps its connection through a pause, and then writes to the old primary."""
 BETWEEN_ROWS_S = 0.2
-"""More rows would leave an emulated host no time for anything else."""
+"""The pause between two inserts. A higher rate would use up all CPU time of an emulated host."""
 AFTERMATH_S = 10.0
 
 
@@ -60,7 +60,11 @@ def add_mariadb(hosts: Machines) -> None:
 
 @dataclass(frozen=True)
 class Server:
-    """`client` reads statements from its input, and ends at the first error. `is_primary` prints 1 on a primary."""
+    """A database server under test.
+
+    `client` is a command that reads statements from stdin and exits at the first error. The query `is_primary` returns 1 on a
+    primary.
+    """
 
     add: Callable[[Machines], None]
     client: tuple[str, ...]
@@ -70,7 +74,7 @@ class Server:
         return machines.enter(hosts.folder, "env", "PGCONNECT_TIMEOUT=2", *self.client, "-h", address)
 
     def ask(self, hosts: Machines, address: str, statement: str) -> str:
-        """Nothing, if the server does not answer."""
+        """Run the statement and return its output, or "" if the server does not answer."""
         command = ["timeout", "30", *self.command(hosts, address)]
         return subprocess.run(command, input=statement, capture_output=True, text=True, check=False).stdout.strip()
 
@@ -91,11 +95,11 @@ MARIADB = Server(
 
 
 class Writers:
-    """Clients that store one number after the other through the address, each over a connection that it keeps while it can."""
+    """Clients that insert consecutive numbers through the failover IP. Each keeps its connection for as long as it can."""
 
     def __init__(self, command: list[str]) -> None:
         self.acknowledged: dict[int, float] = {}
-        """When, by number."""
+        """Maps each acknowledged number to the time of its acknowledgement."""
         self._command, self._numbers, self._ends = command, itertools.count(), threading.Event()
         self._threads = [threading.Thread(target=self._write, args=(patience_s,)) for patience_s in PATIENCE_S]
 
@@ -154,7 +158,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[tuple[Server, Machines, Cli
 def test_no_acknowledged_row_is_lost_when_the_primarys_machine_fails(
     pair: tuple[Server, Machines, ClientView], fault: holder_faults.Fault
 ) -> None:
-    """Each fault meets a healthy pair: a PostgreSQL primary that was lost needs a person before it can be a replica."""
+    """Each fault starts from a healthy pair, because a failed PostgreSQL primary needs manual repair to become a replica."""
     server, hosts, view = pair
     hosts.load()
     with Writers(server.command(hosts, ADDRESS)) as writers:

@@ -1,4 +1,4 @@
-"""Rows of the table "Fault by fault" in docs/failover-ip.md, on virtual machines. One cluster bears them, one after the other."""
+"""Test the rows of the table "Fault by fault" in docs/failover-ip.md in sequence, on one cluster of virtual machines."""
 
 from __future__ import annotations
 
@@ -15,9 +15,12 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 SOFTWARE = holder_faults.SOFTWARE
 AFTERMATH_S = 8.0
-"""A fault that should move nothing has this long to do so all the same."""
+"""After a fault that should cause no failover, wait this long to be sure that none happens."""
 STALL_S = 3.0
-"""An emulated host answers late while its daemons start at real-time priority. Its peer bears so much (conftest.PATIENT)."""
+"""The longest outage allowed without a failover. The peer tolerates the same delay (conftest.PATIENT).
+
+An emulated host answers late while its daemons start at real-time priority.
+"""
 
 
 @pytest.mark.parametrize("fault", [*holder_faults.OF_STANDFAST, *holder_faults.OF_THE_MACHINE], ids=lambda fault: fault.name)

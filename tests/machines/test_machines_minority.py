@@ -1,4 +1,4 @@
-"""Three hosts, of which the holder is left alone: by a split that clients do not share, by a pause, by a pulled cable."""
+"""Isolate the address holder among three hosts: by blocking only its heartbeats, by pausing it, or by pulling its cable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(1800)]
 HOSTS = 3
-_NO_HEARTBEATS = "ipproto 17 dport 5405 blackhole"  # UDP: these hosts have no /etc/protocols
+_NO_HEARTBEATS = "ipproto 17 dport 5405 blackhole"  # 17 is UDP. These hosts have no /etc/protocols.
 FAULTS = (
     Fault("split", typed(f"ip rule add {_NO_HEARTBEATS}; sleep 25; ip rule del {_NO_HEARTBEATS}"), moves=True),
     Fault("cable pulled", pull_the_cable, moves=True),

@@ -1,4 +1,4 @@
-"""A kernel crashes on hosts that a shared disk and their watchdogs guard: Standfast at its defaults, and Pacemaker beside it."""
+"""Crash the kernel of hosts with an sbd disk and a watchdog. Compare Standfast at its defaults with Pacemaker."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ pytestmark = [
     pytest.mark.skipif(bool(machines.missing()), reason=machines.missing()),
 ]
 EMULATED_S = 35
-"""An emulated host adds 8 s for three starts of the fence agent, and 7 s for systemd. test_live_long_sbd.py has the 15 s."""
+"""The longest outage allowed on emulated hosts. test_live_long_sbd.py checks the real limit of 15 s.
+
+Emulation adds 8 s for three starts of the fence agent, and 7 s for systemd.
+"""
 PACEMAKER = ("pacemaker", "corosync", "crmsh", "sbd", "fence-agents")
 COROSYNC_CONF = """totem {
     version: 2
@@ -36,7 +39,7 @@ primitive stonith-sbd stonith:fence_sbd params devices=/dev/vdb pcmk_delay_base=
 property stonith-enabled=true
 rsc_defaults resource-stickiness=1000
 """
-"""The disk's timeouts and the head start are those of `crm cluster init sbd`; all other times are the defaults."""
+"""Pacemaker's configuration. The disk timeouts and the fencing delay match `crm cluster init sbd`. The rest are defaults."""
 
 
 def plug_in_a_disk(hosts: Machines) -> None:
@@ -48,7 +51,10 @@ def plug_in_a_disk(hosts: Machines) -> None:
 
 
 def crash_each_host(hosts: Machines) -> list[float]:
-    """The seconds for which the service was down. Only the first host has a head start. The other host is never reset."""
+    """Crash each host in turn, assert that the survivor is not reset, and return the seconds of each service outage.
+
+    Only the first host has a head start in a fencing race.
+    """
     cluster, down_s = Cluster(hosts), []
     with cluster.view as view:
         for _ in hosts.all():
@@ -80,7 +86,7 @@ def test_original_pacemaker_and_sbd_recover_from_a_host_crash_as_a_baseline() ->
         settings = COROSYNC_CONF + "".join(NODE.format(host) for host in hosts.all()) + "}\n"
         hosts[1].run("sbd -d /dev/vdb -1 4 -4 8 create")
         for host in hosts.all():
-            host.run(f"sbd -d /dev/vdb allocate {host.name}")  # emulated, sbd has no time for that within a watchdog timeout
+            host.run(f"sbd -d /dev/vdb allocate {host.name}")  # Under emulation, sbd is too slow to do this at its start.
             host.run("systemctl stop pacemaker corosync sbd; rm -f /var/lib/pacemaker/cib/*")
             host.run("echo SBD_DEVICE=/dev/vdb >> /etc/default/sbd")
             host.run("cat > /etc/corosync/corosync.conf", stdin=settings.encode())

@@ -1,4 +1,4 @@
-"""APIs as other clouds have them: lists in pages, an old Nova, services below a prefix, credentials with access rules."""
+"""Test API variants of other clouds: paginated lists, an old Nova, URL prefixes, and credentials with access rules."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarn
 PAGE = 10
 """pagination_max_limit in the lab's neutron.conf."""
 PATHS = {"plain": ("", "/v2.1"), "prefix": ("/networking", "/compute/v2.1/{project}")}
-"""What follows the host in the endpoints of Neutron and Nova."""
+"""The URL paths of the Neutron and Nova endpoints, for each variant."""
 
 
 def test_server_that_already_uses_the_failover_ip_is_found_on_the_last_page_of_the_port_list(cloud: OpenStackLab) -> None:
@@ -49,7 +49,7 @@ def test_server_that_already_uses_the_failover_ip_is_found_on_the_last_page_of_t
 
 @contextlib.contextmanager
 def variant(folder: Path, paths: tuple[str, str], rules: list[Json]) -> Iterator[str]:
-    """The name of a cloud with these endpoints, and with an application credential that has these access rules."""
+    """Yield the name of a cloud that has these endpoint paths and an application credential with these access rules."""
     owner, base = openstack.connect("lab-owner"), int(os.environ["OPENSTACK_BASE_PORT"])
     made = owner.identity.create_application_credential(owner.current_user_id, name="standfast", access_rules=rules)
     auth = {"application_credential_id": made.id, "application_credential_secret": made.secret}
@@ -141,7 +141,7 @@ def test_documented_keystone_access_rules_permit_moving_a_floating_ip(cloud: Ope
 
 
 def test_keystone_access_rule_for_a_plain_path_fails_if_the_api_url_has_a_prefix(tmp_path: Path) -> None:
-    """That is why the manual's paths begin with `/**`."""
+    """This is why the paths in the manual's access rules begin with `/**`."""
     rules = [{"service": "network", "method": "GET", "path": "/v2.0/ports"}]
     for paths, status in ((PATHS["plain"], 200), (PATHS["prefix"], 401)):
         with variant(tmp_path, paths, rules) as name:

@@ -1,4 +1,4 @@
-"""A certificate that is not accepted: why is said, and what helps is enough."""
+"""A rejected API certificate is reported with the reason, and the suggested remedy works."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_expired_api_certificate_is_reported_and_requests_work_after_its_renewal
         (reply,) = Session("tls").ask((neutron_api.list_neutron_collection("extensions"),))
         assert reply.fault is HttpFault.TLS
         assert "expired" in reply.detail
-        # The server writes its side down when its own half of the handshake is over, which may be after ours.
+        # The server records the attempt when its side of the handshake ends, which may be after the client's side.
         over = time.monotonic() + 10
         while not api.requests and time.monotonic() < over:
             time.sleep(0.01)

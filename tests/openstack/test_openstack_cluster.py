@@ -1,4 +1,4 @@
-"""A real cluster of two hosts in namespaces with the real services behind it: the property is set, and the rest follows."""
+"""Set `openstack-cloud` on a real two-host cluster, and check that it configures its ports in a real Neutron."""
 
 from __future__ import annotations
 
@@ -50,9 +50,9 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay) -> None:
     assert shown["addresses"][0]["drift"] == []
 
     back_s = []
-    for wait_s in (0, 3):  # in other phases of the looks
+    for wait_s in (0, 3):  # Erase the pair at different points of the polling interval.
         time.sleep(wait_s)
-        cloud.set_pairs(cloud.ports()["node-b"], "10.9.0.0/16")  # terraform apply
+        cloud.set_pairs(cloud.ports()["node-b"], "10.9.0.0/16")  # Overwrite the pairs as `terraform apply` does.
         back_s.append(until("the pair is back", lambda: cloud.ports()["node-b"].has_address_pair_for(VIP)))
     print(f"\nerased pair back after {', '.join(f'{s:.1f}' for s in back_s)} s")
     assert cloud.ports()["node-b"].has_address_pair_for("10.9.0.0/16")
@@ -75,7 +75,7 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay) -> None:
 
 
 class OneMore(Standfast):
-    """A third host, which is a member on paper and comes later."""
+    """A cluster with a third host that is in the nodelist but starts later."""
 
     others = ("test-node-3",)
 

@@ -1,4 +1,4 @@
-"""Others write the same ports while clusters keep their addresses there: Terraform, the command line, a second cluster."""
+"""A cluster keeps its address pairs while Terraform, the OpenStack CLI and a second cluster write to the same ports."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarn
 OTHER_VIP = "172.16.0.101"
 WRITES = 24
 WAIT_S = (0.2, 0.5, 0.9, 1.4, 2.1)
-"""How long after each of Terraform's writes the next one comes: rounds of the clusters are met at all their steps."""
+"""The pauses between Terraform's writes. They vary so that the writes hit every step of the clusters' reconciliation."""
 GAP_S = 0.5
 
 
@@ -61,7 +61,7 @@ def story(cloud: OpenStackLab, rig: Rig, other: Rig) -> None:
         last[name] = ("10.9.0.0/16", f"10.8.0.{number + 1}")
         cloud.set_pairs(port, *last[name])
         if number == WRITES // 2:
-            two.type("crm configure property openstack-allow=172.16.0.160")  # it has something to write, too
+            two.type("crm configure property openstack-allow=172.16.0.160")  # Make the second cluster write, too.
         time.sleep(WAIT_S[number % len(WAIT_S)])
     for name in NODES:
         cli("port", "set", cloud.ports()[name].id, "--allowed-address", "ip-address=10.7.0.1")

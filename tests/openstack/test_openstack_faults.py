@@ -1,4 +1,4 @@
-"""The API misbehaves under a running cluster: the address stays up, nothing storms, and all is right soon after it is back."""
+"""While the API misbehaves, the address stays up and retries are limited. The ports are repaired once the API recovers."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ LASTS_S = {
     "stale": 20.0,
     "certificate": 3.0,
 }
-"""The thirteen, and how long each goes on after it was met."""
+"""How long each API fault lasts after the first request has hit it."""
 TOGETHER = (("away", "slow", "429"), ("reset", "401", "403"), ("404", "409", "412"), ("503", "html", "stale", "certificate"))
-"""One cluster for each, side by side, for about the same time: what is refused is tried again by a clock."""
+"""Groups of faults that run in parallel, on one cluster each. The groups take about equally long, as retries follow timers."""
 CALLS_A_SECOND = 3
-"""Two nodes' lanes and the coordinator's own, one call a second each."""
+"""The highest request rate allowed: one call a second from each of the two nodes, and one from the coordinator."""
 FOREIGN = "10.9.0.0/16"
 GAP_S = 0.5
 
@@ -55,7 +55,7 @@ def test_address_stays_up_and_ports_are_repaired_after_each_api_fault(
     clouds = Path(os.environ["OS_CLIENT_CONFIG_FILE"]).read_text()
     secured = f"network_endpoint_override: https://127.0.0.1:{base + 1}\n    cacert: {trusted}"
     ours = clouds.replace("  lab-owner:\n", f"  lab-owner:\n    {secured}\n")
-    monkeypatch.setenv("OS_CLIENT_CONFIG_FILE", "/etc/openstack/clouds.yaml")  # the hosts': this process has read its own
+    monkeypatch.setenv("OS_CLIENT_CONFIG_FILE", "/etc/openstack/clouds.yaml")  # This is for the hosts, not this process.
     with FaultyApi(base + 1, shown) as api:
         relay = Relay(tmp_path, (base, base + 1, base + 2), {base + 1: api.port})
         try:
@@ -78,13 +78,13 @@ def story(cloud: OpenStackLab, rig: Rig, api: FaultyApi, faults: tuple[str, ...]
     print("\nfault        calls  calls/s  longest gap  right after", flush=True)
     old: list[Any] = []
     for number, fault in enumerate(faults, 1):
-        extra = f"172.16.0.{150 + number}"  # in the subnet: it gets a port of ours, which says that the pair is ours to take away
+        extra = f"172.16.0.{150 + number}"  # An address in the subnet gets its own port, which marks its pair as ours to remove.
         start_s, before = time.monotonic(), len(api.requests)
         api.break_down(fault, old)
         old = cloud.owner.call(neutron_api.list_neutron_collection("ports"))[
             "ports"
-        ]  # stale reads lag by a whole change of the address
-        one.type(f"crm configure property openstack-allow={extra}")  # something to write while the API is like that
+        ]  # Stale reads lag by one whole address change.
+        one.type(f"crm configure property openstack-allow={extra}")  # Force a write during the fault.
         until(f"{fault}: the API is asked", lambda: api.hits > 0)
         time.sleep(LASTS_S[fault])
         lasted_s, calls = time.monotonic() - start_s, len(api.requests) - before
@@ -101,5 +101,5 @@ def story(cloud: OpenStackLab, rig: Rig, api: FaultyApi, faults: tuple[str, ...]
 
 
 def is_right(cloud: OpenStackLab, *ips: str) -> bool:
-    """Exactly these on both ports: nothing foreign is lost, nothing of ours is left over."""
+    """Return True if both ports allow exactly `ips`, so that no foreign pair is lost and none of ours is left over."""
     return all(sorted(pair.ip for pair in port.pairs) == sorted(ips) for port in cloud.ports().values())

@@ -1,4 +1,4 @@
-"""A live cluster whose fencing device is the real Nova: the lost holder's server is rebooted, and then its address is taken."""
+"""A live cluster fences through a real Nova. The lost holder's server is rebooted before its address is taken over."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.openstack.os_lab import PATIENCE_S, OpenStackLab, until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 STEP_S = 20
-"""How long Nova may take for a step: on a busy machine seconds."""
+"""The timeout for each fencing step in Nova, which takes seconds on a busy machine."""
 
 
 class Scene:
-    """Two hosts that are the cloud's two servers, with the device in front of a Nova that can be broken (`nova`)."""
+    """Two hosts that stand for the cloud's two servers. Their fence device reaches Nova through the faulty proxy `nova`."""
 
     def __init__(self, cloud: OpenStackLab, rig: Rig, nova: FaultyApi, relay: Relay) -> None:
         self.cloud, self.rig, self.nova = cloud, rig, nova
@@ -95,7 +95,7 @@ def test_nova_reboots_the_lost_active_node_before_another_node_takes_its_failove
 
 
 def blocked(scene: Scene, *why: str) -> None:
-    """The address stays down, and the commands say why."""
+    """Assert that the address stays down, and that the status commands show the reasons in `why`."""
 
     def shown() -> bool:
         return all(text in scene.other.type("crm_mon -1 -r", check=False) for text in ("Failed Fencing Actions", *why))

@@ -1,4 +1,7 @@
-"""stonith:fence_openstack on the real Nova (its fake driver) and Neutron, run as the cluster runs it: lines on standard input."""
+"""Test stonith:fence_openstack against a real Neutron and a real Nova with its fake driver.
+
+The parameters are passed on stdin, as the cluster passes them.
+"""
 
 from __future__ import annotations
 

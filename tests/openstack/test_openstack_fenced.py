@@ -1,4 +1,4 @@
-"""Mode fenced on the real Neutron: a lost node's port is written, read again, and given back."""
+"""Test mode `fenced` on a real Neutron. A lost node's port is blocked, read back to verify that, and later restored."""
 
 from __future__ import annotations
 

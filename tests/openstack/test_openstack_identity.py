@@ -1,6 +1,6 @@
-"""Who a host is, from what Nova gives a guest: Nova's own code writes the documents, for the real ports of the lab.
+"""Test how a host finds its server and ports in Nova's metadata, which Nova's own code generates for the lab's ports.
 
-The lab's Nova has a fake hypervisor, so nobody plugs in its config drives or answers at 169.254.169.254: that is done here.
+The lab's Nova has a fake hypervisor. So the tests provide the config drive and the service at 169.254.169.254 themselves.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ Documents = dict[str, bytes]
 
 
 def documents(port: Port) -> Documents:
-    """What Nova's metadata service and its config drives say to the server of a port."""
+    """Return the files that Nova's metadata service and config drive give to the server of `port`."""
     given = {"port": port.id, "mac": port.mac, "network": port.network, "ip": port.addresses[0]}
     command = [os.environ["OPENSTACK_PYTHON"], "-W", "ignore", "-c", RENDER, json.dumps(given)]
     done = subprocess.run(command, check=True, capture_output=True, timeout=PATIENCE_S)
@@ -63,7 +63,7 @@ def given(cloud: OpenStackLab) -> dict[str, tuple[Port, Documents]]:
 
 
 def drive(folder: Path, what: Documents) -> Path:
-    """A config drive as an image: ISO 9660 as Nova makes it where this machine and its kernel can, else ext4."""
+    """Build a config drive image. Use ISO 9660 as Nova does if this machine supports it, otherwise ext4."""
     place = folder / "drive" / "openstack" / "latest"
     place.mkdir(parents=True)
     for name, content in what.items():
@@ -135,7 +135,7 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay, given: dict[Host, tuple[P
     server.kill()
     plain_s = rig.warm()["warm"]
     two.run(["ip", "addr", "del", "169.254.169.254/32", "dev", "lo"])
-    for host in (one, two):  # whoever asks now waits for an answer that never comes
+    for host in (one, two):  # Make requests to the metadata service hang.
         host.run(["ip", "route", "add", "169.254.169.254/32", "dev", "eth0"])
         host.run(["ip", "neigh", "add", "169.254.169.254", "lladdr", "02:00:00:00:00:99", "dev", "eth0", "nud", "permanent"])
     one.run(["rm", "-r", MOUNTED])
@@ -147,7 +147,7 @@ def story(cloud: OpenStackLab, rig: Rig, relay: Relay, given: dict[Host, tuple[P
         flush=True,
     )
     assert hung_s < plain_s + 1.5
-    time.sleep(5)  # its time-out is over
+    time.sleep(5)  # Wait until the metadata request has timed out.
     shown = one.type("crm configure show")
     for port in (port_one, port_two):
         assert f"eth0/{port.mac}/{port.id}" in shown, "what was known stays known"

@@ -1,4 +1,4 @@
-"""A network with DHCP, and nodes without port security: what the real Neutron accepts, and what it makes of that in OVN."""
+"""Test a network with DHCP and nodes without port security, against a real Neutron and OVN."""
 
 from __future__ import annotations
 

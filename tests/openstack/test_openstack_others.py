@@ -1,4 +1,4 @@
-"""What others do beside a cluster on the real Neutron: port security, reserved and used addresses, quotas, regions."""
+"""Test outside influences on a real Neutron: port security changes, reserved and used addresses, quotas and regions."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from tests.openstack.os_lab import VIP, OpenStackLab, Session, go
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 NEIGHBOURS = "0123456789abcdef" * 2
-"""A project that has something in our network."""
+"""The id of another project that owns a port in our network."""
 
 
 def findings(cloud: OpenStackLab, desired: DesiredState, here: tuple[str, ...] = ()) -> dict[str, str]:
-    """What the doctor says: codes and remedies."""
+    """Run the checks of `crm openstack doctor`, and return the remedy for each finding's code."""
     found = run_request_generator(cloud.owner, read_cloud_snapshot(desired, CloudCache(), is_deep=True))
     return {finding.report.code: finding.report.remedy for finding in diagnose_cloud(desired, found, (5405,), here)}
 
@@ -50,7 +50,7 @@ def test_address_pairs_are_restored_when_port_security_is_enabled_again(cloud: O
 
 @pytest.fixture
 def reserved(cloud: OpenStackLab, admin: Session) -> Iterator[Port]:
-    """The failover IP, kept free by another project on our network."""
+    """Yield a port with which another project reserves the failover IP on our network."""
     network = next(iter(cloud.ports().values())).network
     made = make_port(admin, network_id=network, fixed_ips=[{"ip_address": VIP}], project_id=NEIGHBOURS)
     yield made

@@ -1,4 +1,4 @@
-"""Against the real services: what is made, what is left alone, what it costs."""
+"""Test against real OpenStack services what reconciliation creates, what it preserves, and how many calls it makes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_adding_an_allowed_address_pair_is_faster_than_with_the_openstack_cli(cl
     times = []
     for _ in range(3):
         cloud.clean()
-        session = Session("lab-owner")  # no token, no connection
+        session = Session("lab-owner")  # A new session has no token and no connection yet.
         start_s = time.monotonic()
         done = reconcile_cloud_state(session, cloud.desired(HA))
         times.append(time.monotonic() - start_s)
@@ -196,7 +196,7 @@ def test_new_coordinator_removes_the_fixed_ip_of_a_deleted_resource_in_exclusive
 
 
 def test_exclusive_mode_moves_the_floating_ip_with_its_address(cloud: OpenStackLab) -> None:
-    """Neutron refuses to take an address away from a port while a floating IP leads to it; it is led from port to port."""
+    """Neutron refuses to remove a port's address while a floating IP points to it. So the floating IP must move, too."""
     memory = CloudCache()
     go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip")), memory)
     vip = cloud.vip()

@@ -1,4 +1,4 @@
-"""Neutron's third opinion on the real Neutron: two contenders race for the lock, two hosts that lost each other live by it."""
+"""Test the Neutron lock port as a third vote, on a real Neutron: races for the lock, and a partitioned two-node cluster."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ from tests.openstack.third_vote_rig import DEVICE, LOCK_IP, drop_locks, locks
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 RACES, TAKE_OVERS = 27, 3
 HOLD_MS = 15_000
-"""The default. A call may take a fifth of it, and the Neutron that all tests share is slow."""
+"""The default hold time. A call may take only a fifth of it, and the Neutron that all tests share is slow."""
 LEASE_US = 1_500_000
 
 
 class Contender:
-    """One node's arbiter with a connection, a clock and a thread of its own."""
+    """Runs one node's lock arbiter in its own thread, with its own connection and timer."""
 
     def __init__(self, name: str, lock: LockSettings) -> None:
         self._arbiter = NeutronLockArbiter(lock, name, "life")
@@ -50,7 +50,7 @@ class Contender:
         self._inbox.put(event)
 
     def settle(self) -> None:
-        """Until all that was said is done: a call under way, its reply, and what the arbiter made of that."""
+        """Wait until all queued events are handled, including a running API call, its reply and the arbiter's reaction."""
         for _ in range(3):
             done = threading.Event()
             self._inbox.put(done)
@@ -112,7 +112,7 @@ def test_exactly_one_node_wins_each_race_for_the_neutron_lock_port(own_network: 
     settled: list[float] = []
     try:
         for number in range(RACES + TAKE_OVERS):
-            if number >= RACES:  # somebody died with it
+            if number >= RACES:  # Leave a lock that belongs to a dead node.
                 cloud.owner.call(neutron_api.create_lock_port_request(network, LOCK_IP, f"dead:life:{number}", "third opinion"))
             created = one.created + two.created
             for each in (one, two):
@@ -133,7 +133,7 @@ def test_exactly_one_node_wins_each_race_for_the_neutron_lock_port(own_network: 
             for each in (one, two):
                 each.say(PeerIsMember())
             for each in (one, two):
-                each.settle()  # a last try of the loser may succeed once the winner has deleted the lock; it takes that back
+                each.settle()  # The loser's last attempt may get the freed lock. It then deletes the lock.
             wait_until("the lock is deleted", lambda: not locks(cloud, network), PATIENCE_S, 0.1)
     finally:
         for each in (one, two):
@@ -172,10 +172,10 @@ def parted(rig: Rig, api: FaultyApi) -> None:
     assert rig.cold() is not None
     one.type("crm configure property no-quorum-policy=stop")
     rig.settle()
-    for number in range(2):  # whoever has the address, and whoever wins
+    for number in range(2):  # Repeat, because the holder and the winner may vary.
         start_s = time.monotonic()
         rig.lab.silence(two.name)
-        time.sleep(3)  # the lease of what both had together is over
+        time.sleep(3)  # Wait until the lease of the common view has expired.
         survived_s = 3 + wait_until("one survives", rig.watch.holders, PATIENCE_S)
         time.sleep(3)
         assert len(rig.watch.holders()) == 1

@@ -1,4 +1,4 @@
-"""What docs/openstack.md begins with, typed on two servers whose switch enforces what their ports say; then one dies."""
+"""Run the first steps of docs/openstack.md on two servers whose switch enforces port security, then make one fail."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ ROUTER = "172.16.0.1"
 
 @pytest.fixture
 def rig(cloud: OpenStackLab, tmp_path: Path) -> Iterator[Rig]:
-    """Two hosts that are the project's servers, at OVN's switch, or at a bridge that lets through what Neutron would."""
+    """Start two hosts as the project's servers, attached to OVN or to a bridge that filters as Neutron would."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     base = int(os.environ["OPENSTACK_BASE_PORT"])
@@ -108,7 +108,10 @@ def test_openstack_cloud_property_makes_the_failover_ip_reachable_on_either_node
 
 
 def pair_with_a_witness(rig: Rig) -> tuple[str, str]:
-    """(holder, standby) without a third vote. The holder knows the client, and the router, which answers on every hypervisor."""
+    """Start a pair without a third vote, and return the names of the holder and the standby.
+
+    The holder has two neighbours: the client, and the router, which answers on every hypervisor.
+    """
     rig.stack.boot()
     rig.stack.configure()
     next(iter(rig.lab.hosts.values())).type("crm configure property openstack-cloud=lab-owner")
@@ -146,7 +149,7 @@ def test_last_running_node_keeps_the_address_even_if_its_clients_ignore_pings(ri
     rig.stack.kill_all(rig.lab.hosts[standby])
     rig.lab.cut(standby)
     time.sleep(6)
-    rig.lab.silence(rig.lab.client.name)  # an idle service
+    rig.lab.silence(rig.lab.client.name)  # Imitate a service without client traffic.
     time.sleep(6)
     assert rig.watch.lost_s(holder, start_s) is None
 
@@ -155,7 +158,7 @@ def test_last_running_node_keeps_the_address_even_if_its_clients_ignore_pings(ri
 def test_holder_on_an_isolated_hypervisor_releases_the_address_with_a_neutron_quorum_device(
     rig: Rig, cloud: OpenStackLab
 ) -> None:
-    """Its virtual switch keeps answering ARP for the peer, the client and the gateway."""
+    """The holder's virtual switch keeps answering ARP for the peer, the client and the gateway."""
     network = next(iter(cloud.ports().values())).network
     plain, device = "quorum {\n  provider: corosync_votequorum\n}\n", DEVICE.format(network=network, address=LOCK_IP)
     for host in rig.lab.hosts.values():
@@ -168,7 +171,7 @@ def test_holder_on_an_isolated_hypervisor_releases_the_address_with_a_neutron_qu
 
     start_s = time.monotonic()
     try:
-        rig.lab.hosts[first].run(["ip", "link", "set", "lo", "down"])  # the relay to the API listens there
+        rig.lab.hosts[first].run(["ip", "link", "set", "lo", "down"])  # This cuts off the API relay, which listens on lo.
         rig.lab.silence(first)
         second = rig.probe.wait_steady(PATIENCE_S, not_from=first)
         assert second, "clients reach it on the other node"

@@ -22,7 +22,7 @@ ONE = NodeId(1)
 
 
 class Asker:
-    """One node's manager, as far as the cloud sees it."""
+    """Sends requests to the simulated cloud as one node's manager would."""
 
     def __init__(self, mode: str = "pairs") -> None:
         self.world = CheckedCluster(7, ClusterSettings(nodes=2, cloud=mode))
@@ -34,7 +34,7 @@ class Asker:
         self.count = 0
 
     def asks(self, request: HttpRequest) -> tuple[int, HttpFault | None, Any]:
-        """(status, fault, body) of the answer."""
+        """Send the request, and return the status, fault and body of the reply."""
         self.count += 1
         self.neutron.perform(self.machine, CallCloudApi("reconciler", self.count, "sim", request))
         self.world.run(12 * US_PER_S)

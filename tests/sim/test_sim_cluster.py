@@ -28,13 +28,16 @@ from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.faulty_agents import SwitchBehaviour
 
-pytestmark = pytest.mark.timeout(600)  # a world takes up to 20 s of processor time; a busy machine stretches that
+pytestmark = pytest.mark.timeout(600)  # A simulation takes up to 20 s of CPU time, and longer on a busy machine.
 
 SEEDS = (796, 1343, 1352, 1365, 129, *range(1, 9))
-"""796 has found a command that was never answered: its change waited for an agreement that another view cut short. 1352 has found
-another: its manager had begun to count anew, below a late message of the one before. 1343: a plan prepared for an older
-configuration, which spared a node still. 1365: an address whose lease had ended in a frozen host without a manager. 129: a node
-that had been paused, and whose peer answered and left."""
+"""The first five seeds have found bugs.
+
+796: a command was never answered, because a view change interrupted the agreement that it waited for. 1352: a command was
+never answered, because a restarted manager numbered its messages below a late message of its predecessor. 1343: a plan
+precomputed for an older configuration still avoided a node. 1365: an address's lease expired on a frozen host without a
+manager. 129: a node was paused, and its peer answered and then left.
+"""
 
 
 def served(nodes: int = 3, **settings: object) -> CheckedCluster:
@@ -64,7 +67,10 @@ def test_simulated_cluster_keeps_its_invariants_under_random_faults(seed: int) -
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", repeats((180, 179, 81, 332, 249, 457), quick=2))
 def test_config_changes_made_on_an_upgraded_node_survive_in_a_mixed_version_cluster(seed: int) -> None:
-    """179: restarted before it met the others. 180: the other one was upgraded meanwhile. 332: typed as the cable broke."""
+    """In seed 179 the node restarts before it meets the others. In 180 the other node is upgraded meanwhile.
+
+    In 332 the change is made just as the link fails.
+    """
     outcome = ClusterRun(choose_plan(seed)).play()
     assert outcome.plan.settings.mixed
     assert not outcome.failure, f"{outcome.failure}\n{outcome.plan.text()}"
@@ -96,7 +102,8 @@ def test_standby_takes_over_from_a_paused_holder_without_overlap() -> None:
     "commands",
     [
         ("freeze 1", "mark 2", "thaw 1", "freeze 1", "mark 2", "thaw 1"),
-        ("cut 1 2", "mark 2", "restart-engine 1 300", "mend 1 2"),  # the host that nobody touched forms the latest view, alone
+        # The node that was not restarted forms the newest view, alone.
+        ("cut 1 2", "mark 2", "restart-engine 1 300", "mend 1 2"),
     ],
 )
 def test_changes_made_while_the_active_node_of_two_is_down_are_kept(commands: tuple[str, ...]) -> None:
@@ -127,7 +134,7 @@ def test_changes_on_both_sides_of_a_partition_are_merged_or_reported_as_conflict
 @pytest.mark.slow
 @pytest.mark.parametrize("away", [1, 2])
 def test_node_attributes_set_by_agents_survive_a_partition(away: int) -> None:
-    """The side that lost it has deleted it, and changes the configuration: its document goes on."""
+    """One partition deletes the lost node's attribute and changes the configuration, so its CIB wins the merge."""
     world = served(nodes=2, two_node=True)
     for command in ("mark 1 2", "cut 1 2", f"mark {3 - away}", "mend 1 2"):
         FaultCommands(world).do(command)
@@ -189,7 +196,7 @@ def test_resources_do_not_fail_over_while_the_fence_device_is_failing(behaviour:
     assert world.invariants.counts.holders == []
     assert not world.machines[NodeId(2)].agents.running
     world.switch.behaviour = SwitchBehaviour.WORKS
-    world.run(150 * US_PER_S)  # an agent that hangs has stonith-timeout, 60 s
+    world.run(150 * US_PER_S)  # A hung fence agent runs until stonith-timeout, 60 s.
     assert world.switch.fenced[NodeId(1)] >= 1
     assert world.invariants.counts.holders == [2]
 
@@ -208,7 +215,7 @@ def test_fault_plan_round_trips_through_its_text_format() -> None:
 
 
 def test_generated_fault_plan_leaves_at_most_one_largest_majority_partition() -> None:
-    """In 20135 two nodes that were cut off from the rest heard the same third one: three heard each other on both sides."""
+    """Seed 20135 once left two majorities of three: two nodes cut off from the rest shared a third node with the rest."""
     for plan in map(choose_plan, (20135, *range(300))):
         away = {int(verb.split()[1]) for verb in plan.broken if not verb.startswith("cut")}
         cuts = [set(map(int, verb.replace("->", "").split()[1:])) for verb in plan.broken if verb.startswith("cut")]
@@ -244,7 +251,7 @@ def test_cluster_simulation_trace_does_not_depend_on_the_hash_seed() -> None:
 
 
 def test_failing_fault_plan_is_shrunk_to_the_faults_that_cause_the_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A promise that is broken whenever a power cut comes after a pause: two faults of many are left, on two nodes."""
+    """The fake run fails whenever a power cut follows a pause. Shrinking must leave these two faults, and two nodes."""
 
     def play(player: ClusterRun) -> Outcome:
         verbs = [fault.verb for fault in player.plan.faults]
@@ -310,7 +317,7 @@ def test_simulator_command_reports_passed_seeds_and_situations_never_reached() -
 
 @pytest.mark.parametrize("fault", ["read-only", "full"])
 def test_node_keeps_running_and_recovers_when_its_disk_rejects_writes(fault: str) -> None:
-    """What people change meanwhile survives its restart and the other node's, and is on its disk again afterwards."""
+    """Changes made during the disk fault survive a restart of either node, and reach the disk once it works again."""
     plan = f"""\
 > cluster seed=1 nodes=2 resources=vip
 > core 1 2

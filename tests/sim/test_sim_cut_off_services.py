@@ -34,7 +34,7 @@ class Cluster:
         return [node for node, machine in self.world.machines.items() if machine.agents.running.get(SERVICE)]
 
     def cut_off(self, host: NodeId) -> tuple[int, int]:
-        """(milliseconds until it has stopped the service, until another host has started it)."""
+        """Isolate `host`. Return the milliseconds until it has stopped the service, and until another host has started it."""
         begun_us, stopped_us, started_us = self.world.now_us, 0, 0
         self.do(f"isolate {host}")
         while not (stopped_us and started_us):
@@ -50,7 +50,7 @@ class Cluster:
         return stopped_us // US_PER_MS, started_us // US_PER_MS
 
     def cut_off_often(self) -> list[tuple[int, int]]:
-        """Each time whoever runs the service: the same of each."""
+        """Isolate the host that runs the service eight times, and return the result of `cut_off` for each time."""
         times_ms = []
         for number in range(8):
             (host,) = self.running()

@@ -20,8 +20,11 @@ FAULTS = {
     "> at 5000ms isolate 1 until 16000ms rejoin 1\n> at 11000ms power 2 until 12000ms start 2",
 }
 SEEDS = (3, *[seed for seed in range(4, 120) if (s := choose_plan(seed).settings).fencing and s.nodes > 2 and not s.cloud][:6])
-"""3 has found a node that was expected to be down for good: its fencing had ended after it had started again. Two nodes can take
-each other's disk, and then a person has to reboot them: docs/fencing.md."""
+"""Seed 3 found a bug: a node stayed expected-down forever, because its fencing finished after it had restarted.
+
+Two-node clusters are left out. Their nodes can fence each other from the disk, and then need a manual reboot
+(docs/fencing.md).
+"""
 
 
 @pytest.mark.slow

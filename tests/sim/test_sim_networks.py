@@ -14,7 +14,7 @@ FIRST = NodeId(1)
 
 
 def served(nodes: int = 2, lan: str = "shared") -> CheckedCluster:
-    """The first host has the address."""
+    """Return a running cluster whose first host holds the address."""
     world = CheckedCluster(1, ClusterSettings(nodes=nodes, two_node=nodes == 2, lan=lan))
     for node in world.hosts:
         world.boot(node)
@@ -25,7 +25,7 @@ def served(nodes: int = 2, lan: str = "shared") -> CheckedCluster:
 
 
 def play(world: CheckedCluster, *steps: str | int) -> None:
-    """Commands, and seconds that pass."""
+    """Run the steps in order. A string is a fault command, and a number is the seconds to wait."""
     for step in steps:
         if isinstance(step, str):
             FaultCommands(world).do(step)
@@ -87,7 +87,7 @@ def test_address_has_one_holder_after_merging_partitions_that_put_each_other_in_
 @pytest.mark.parametrize("holder", [1, 2], ids=["lower-mac", "higher-mac"])
 @pytest.mark.parametrize("closed", ["holder", "both"])
 def test_address_moves_only_once_when_a_firewall_drops_all_incoming_packets(holder: int, closed: str) -> None:
-    """The holder's kernel still answers ARP, and its keeper still hears the other node's."""
+    """The holder's kernel still answers ARP, and its address keeper still receives the other node's ARP packets."""
     world, standby = served(lan="apart"), 3 - holder
     play(world, f"move 1 {holder}", 2, "clear 1", 1)
     counts = world.invariants.counts

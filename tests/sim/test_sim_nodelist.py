@@ -40,7 +40,7 @@ HOSTS = 5
 
 
 def written(listed: Iterable[int], comment: str = "") -> str:
-    """A file: who is in the nodelist, and anything else."""
+    """Return a stand-in for corosync.conf: the ids in the nodelist, and a comment that represents all other settings."""
     return f"{','.join(map(str, listed))}#{comment}"
 
 
@@ -49,18 +49,18 @@ def listed_in(text: str) -> tuple[NodeId, ...]:
 
 
 class Listing(CheckedEngines):
-    """Five hosts, of which the first ones are in the nodelist. Each has its file; a change of all files is asked for at one."""
+    """Five hosts with a configuration file each, of which `listed` are in the nodelist. Any node can change all files."""
 
     def __init__(self, seed: int, *listed: int, conditions: NetworkConditions | None = None) -> None:
         self.files = {NodeId(n): written(listed) for n in range(1, HOSTS + 1)}
         self.moved: dict[NodeId, str] = {}
-        """Another address for a node, in the next file."""
+        """The new node addresses to put into the next version of the file."""
         self.comment = ""
-        """In the next file."""
+        """The comment to put into the next version of the file."""
         self.shown: dict[NodeId, str] = {}
         self.kept: list[bool] = []
         self.caught: list[NodeId] = []
-        """Who has taken over a file that it had missed."""
+        """The nodes that have caught up with a version of the file that they had missed."""
         super().__init__(seed, HOSTS, conditions=conditions)
         self.ended: list[tuple[NodeId, ReloadEnded]] = []
         self.views: list[NodeId] = []
@@ -74,14 +74,14 @@ class Listing(CheckedEngines):
         self.forget()
 
     def forget(self) -> None:
-        """Count from here."""
+        """Clear the recorded reloads, views and quorum changes."""
         self.ended.clear()
         self.views.clear()
         for said in self.quorate.values():
             said.clear()
 
     def config(self, local: NodeId) -> EngineConfig:
-        """With the nodes of this host's file."""
+        """Return the engine configuration with the nodelist from this host's own file."""
         whole = super().config(local)
         text = self.files[local]
         return replace(whole, nodes=self.nodes(listed_in(text)), quorum=self.rules(listed_in(text)), text=text)
@@ -100,12 +100,12 @@ class Listing(CheckedEngines):
         return QuorumSettings(two_node=len(listed) == 2)
 
     def change(self, at: int, *listed: int, is_by_hand: bool = False, confirm_s: int = 0) -> None:
-        """Ask one node for another list, for all."""
+        """Ask node `at` to change the nodelist of all nodes to `listed`."""
         self._newest = written(listed, self.comment)
         self.give(NodeId(at), ReloadAsked(self._draft(self._newest), "" if is_by_hand else self._newest, confirm_s))
 
     def move(self, node: int, address: str, *, leads_to: int) -> None:
-        """The node is to get this address; what is sent there comes to another host, where that is a mistake."""
+        """Give `node` a new address in the next file. Packets to it reach `leads_to`, which differs if the address is wrong."""
         self.moved[NodeId(node)] = address
         self._targets[0, (address, PORT)] = self.hosts[NodeId(leads_to)]
 
@@ -138,7 +138,7 @@ class Listing(CheckedEngines):
                 self.quorate[node].append(quorum.quorate)
 
     def join(self, node: int) -> None:
-        """A host starts with the file that the others have."""
+        """Start a new host with the newest file."""
         self.files[NodeId(node)] = self._newest
         self.start(NodeId(node))
 
@@ -154,7 +154,7 @@ class Listing(CheckedEngines):
         return () if view is None else view.members
 
     def load(self, *nodes: int) -> None:
-        """Each manager says something every 20 ms, for two seconds."""
+        """Make each of `nodes` broadcast a message every 20 ms for two seconds."""
         for step in range(100):
             for node in nodes:
                 payload = f"{node}/0/{self.now_us + step}".encode()
@@ -356,7 +356,7 @@ def test_config_change_made_in_a_minority_partition_is_undone_when_the_partition
 
 
 def test_config_change_made_without_quorum_reaches_the_second_node_when_it_starts() -> None:
-    """As with no-quorum-policy=ignore, and no two_node."""
+    """This happens with no-quorum-policy=ignore and without two_node."""
     world = Listing(19, 1, 2)
     world.rules = lambda _: QuorumSettings()  # type: ignore[method-assign, assignment]
     world.kill(NodeId(2))
@@ -380,7 +380,7 @@ def test_node_restarted_while_a_config_change_is_unconfirmed_gets_it_once_confir
     world.change(1, 1, 2, 3, confirm_s=20)
     world.run(US_PER_S)
     world.kill(NodeId(3))
-    world.files[NodeId(3)] = "1,2,3#"  # as recover_interrupted_change
+    world.files[NodeId(3)] = "1,2,3#"  # Roll back as recover_interrupted_change does.
     world.run(2 * US_PER_S)
     world.start(NodeId(3))
     world.run(2 * US_PER_S)
@@ -483,7 +483,7 @@ def test_unconfirmed_address_change_is_rolled_back(is_wrong: bool) -> None:
     else:
         world.give(NodeId(1), OperatorCommand("confirm", NodeId(0), 0))
     world.run(8 * US_PER_S)
-    # Where the others can't reach node 2 any more, it never learns that the last of them has agreed, and keeps its file.
+    # If node 2 has become unreachable, it never learns that all nodes have agreed, so it keeps its old file.
     assert world.kept == [not is_wrong] * (2 if is_wrong else 3)
     assert world.members(1) == world.members(2) == (1, 2, 3)
     with pytest.raises(Refused, match="no change is waiting for confirmation"):
@@ -505,7 +505,7 @@ def test_node_can_fetch_the_corosync_conf_of_each_peer() -> None:
 
 
 class Restless(Listing):
-    """Somebody adds and removes nodes all the time, while hosts die, come back and are cut from each other."""
+    """A cluster whose nodelist changes at random, while hosts crash, restart and are partitioned."""
 
     def __init__(self, seed: int) -> None:
         self.chance = SeededRandom(seed, "restless")
@@ -520,14 +520,14 @@ class Restless(Listing):
             self.newest, self.newest_file = listed_in(self.files[node]), self.files[node]
 
     def revive(self, node: NodeId) -> None:
-        """With the file that it had."""
+        """Restart the node with its own file, if it is down and in the nodelist."""
         if not self.hosts[node].is_up and node in self.newest:
             if node not in listed_in(self.files[node]):
-                self.files[node] = self.newest_file  # new: it gets that of the others
+                self.files[node] = self.newest_file  # A new node gets the current file.
             self.start(node)
 
     def act(self) -> None:
-        """One thing that happens."""
+        """Perform one random action: a configuration change, a fault or a repair."""
         living = [node for node in self.newest if self.hosts[node].is_up] or [self.newest[0]]
         node = self.chance.choice(tuple(living))
         match self.chance.below(9):
@@ -568,7 +568,7 @@ class Restless(Listing):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", repeats(range(300), quick=4))
 def test_nodes_converge_on_the_newest_nodelist_after_random_changes_and_faults(seed: int) -> None:
-    """EngineInvariants holds after every event; among them: no two quorate views beside each other, but for two_node."""
+    """EngineInvariants is checked after every event. It forbids two quorate views at the same time, except with two_node."""
     world = Restless(seed)
     for _ in range(40):
         world.act()
@@ -579,7 +579,7 @@ def test_nodes_converge_on_the_newest_nodelist_after_random_changes_and_faults(s
         if node not in world.newest and world.hosts[node].is_up:
             world.kill(node)
         world.revive(node)
-    for _ in range(80):  # a node that has come and gone too often is counted in when it has been stable
+    for _ in range(80):  # A node that has flapped too often rejoins only after it has been stable for a while.
         world.run(US_PER_S)
         if not world.checks.unsettled(world.newest):
             break

@@ -16,7 +16,7 @@ from tests.sim.world.simulated_people import SERVICE
 
 
 def freeze_where_it_moves(seed: int, after_ms: int, thaw: str) -> int:
-    """For how many milliseconds the service runs on two hosts, once the frozen one has gone on."""
+    """Freeze the target of a move, then resume it. Return for how many milliseconds the service ran on two hosts."""
     world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="svc", policy="stop"))
     do = FaultCommands(world).do
 
@@ -66,7 +66,7 @@ def test_simulator_invariant_fails_if_a_resumed_host_executes_a_stale_start_requ
 
 
 def lost_host(seed: int) -> CheckedCluster:
-    """n4 has lost its power, and is about to be fenced."""
+    """Return a cluster in which n4 has lost power and is about to be fenced."""
     world = CheckedCluster(seed, ClusterSettings(nodes=4, resources="svc", policy="stop", fencing=True))
     for node in world.hosts:
         world.boot(node)
@@ -78,13 +78,16 @@ def lost_host(seed: int) -> CheckedCluster:
 
 
 def fencing_host(world: CheckedCluster) -> NodeId | None:
-    """Who has been told to fence."""
+    """Return the node that has received a fencing request, or None."""
     found = (node for node, machine in world.machines.items() if machine.node is not None and machine.node.fencing.is_busy)
     return next(found, None)
 
 
 def freeze_where_it_fences(seed: int, early_ms: int) -> int:
-    """How often n4 was fenced, which is back when the frozen host goes on. The same history is played twice."""
+    """Freeze the fencing host just before the request, and resume it after n4 has rejoined. Return how often n4 was fenced.
+
+    The scenario runs twice. The first run only finds the host and the time of the request.
+    """
     world = lost_host(seed)
     while (host := fencing_host(world)) is None:
         world.run(US_PER_MS)

@@ -1,4 +1,4 @@
-"""Membership that does not flap: constant partial faults of every kind, drawn by seed. See docs/reliability.md."""
+"""Tests that membership does not flap under seeded, lasting partial network faults. See docs/reliability.md."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_lossy_links_cause_at_most_three_membership_changes_a_minute(kind: Kind,
 @pytest.mark.slow
 @pytest.mark.parametrize("every_s", repeats([12, 45, 2, 5, 29, 31], quick=2))
 def test_two_nodes_on_a_flapping_link_rejoin_within_ten_seconds(every_s: int) -> None:
-    """For five times within three seconds. From the second minute on they meet every ten seconds at most."""
+    """The first five rejoins take at most three seconds. Later, the nodes rejoin at most once every ten seconds."""
     play = PartialCutRun(1, 2, Kind.CUTS)
     world, wires = play.world, ((NodeId(1), NodeId(2), 0), (NodeId(2), NodeId(1), 0))
     mended_us: list[int] = []

@@ -10,7 +10,7 @@ from tests.sim.world.checked_engines import CheckedEngines
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 TUNNEL_BYTES = 1372
-"""The payload of a datagram where the MTU is 1,400."""
+"""The largest UDP payload at an MTU of 1,400."""
 
 LARGE = bytes(5000)
 

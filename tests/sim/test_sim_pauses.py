@@ -38,7 +38,7 @@ def test_pause_statistics_accumulate_across_runs(tmp_path: Path, capsys: pytest.
     assert again == counts
     assert again.next_seed == 9
     assert again.sentence() == "2 h: 350 pauses, 2 taken for a death (hours with seed 8), 720 x real time"
-    assert play(tmp_path / "tally") == 1  # there are two hours already: nothing is left to be played
+    assert play(tmp_path / "tally") == 1  # The tally already has two hours, so nothing is simulated.
     assert capsys.readouterr().out == again.sentence() + "\n"
 
 
@@ -64,5 +64,5 @@ def test_arbitrary_pause_statistics_json_round_trips_or_is_rejected(kept: dict[s
 
 
 def play(path: Path) -> int:
-    """The command, for two hours in all."""
+    """Run the `--pauses` command for a total of two simulated hours, and return its exit code."""
     return main(["--pauses", "2", "--seed", "7", "--tally", str(path)])

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 
 class Cluster:
-    """A settled cluster. `steps` lists "start" and "add" in the order in which the keepers get and do these things."""
+    """A settled cluster. `steps` records "start" when a keeper gets a start request, and "add" when a standby adds the IP."""
 
     def __init__(self, monkeypatch, *, has_early_takeover=True, **settings):
         self.world = world = CheckedCluster(1, ClusterSettings(has_early_takeover=has_early_takeover, **settings))
