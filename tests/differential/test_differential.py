@@ -1,5 +1,8 @@
-"""Random clusters: drawn the same from the same seed, valid by Pacemaker's schema, reduced well, and decided by the laws; small
-inputs on which ours and the original once differed stay as cases (cases/NAME.xml, what Pacemaker says in cases/NAME.expected)."""
+"""Tests of the scheduler on random clusters, and of the tools that generate and shrink those clusters.
+
+Small inputs on which Standfast once differed from Pacemaker are kept as regression cases. The input is in cases/NAME.xml, and
+Pacemaker's answer is in cases/NAME.expected.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ def test_each_known_pacemaker_difference_cites_its_upstream_commit_and_version()
 
 
 class Second(Oracle):
-    """A newer Pacemaker that says what it is told to say."""
+    """A stub for a newer Pacemaker, which always returns the given answer."""
 
     def __init__(self, answer: Answer) -> None:
         self.version, self.answer = (3, 0, 2), answer

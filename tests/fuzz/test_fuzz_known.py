@@ -1,4 +1,4 @@
-"""Every input that is kept, once, within its limits; and that the fuzzer itself can find something."""
+"""Run each saved fuzz input once within its time and memory limits, and check that the fuzzer detects planted bugs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KEPT_BYTES_MAX = 512 * 1024
 @pytest.mark.slow
 @pytest.mark.parametrize("name", names())
 def test_fuzz_target_passes_on_every_saved_input(name: str) -> None:
-    guard = Guard(target(name), slack=4)  # a machine that runs other tests beside it
+    guard = Guard(target(name), slack=4)  # Looser limits, because other tests may run at the same time.
     for data in known(name):
         guard.run(data)
     assert guard.runs

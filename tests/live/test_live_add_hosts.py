@@ -1,5 +1,7 @@
-"""`crm cluster init -N` and `crm cluster add`: hosts join without anybody typing there, on as many links as were named. A script
-stands in for ssh: the lab's hosts have no server for it."""
+"""`crm cluster init -N` and `crm cluster add` join remote hosts to the cluster, on all configured links.
+
+A script replaces ssh, because the lab's hosts have no ssh server.
+"""
 
 from __future__ import annotations
 

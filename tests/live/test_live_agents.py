@@ -1,4 +1,7 @@
-"""Real processes: agents that behave, hang, flood, leave children or cannot be started; a systemd behind a bus of ours."""
+"""Run agents as real processes: ordinary ones, and ones that hang, flood their output, leave children or cannot be started.
+
+The tests of systemd units use a fake systemd on a fake D-Bus.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ needs_agents = pytest.mark.skipif(not os.path.exists("/usr/lib/ocf/resource.d/he
 
 
 class Bench:
-    """Processes under test, and what they answered."""
+    """The `OperationProcesses` under test, and a queue of the results that it has reported."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -78,7 +81,7 @@ async def bench(folder: Path) -> AsyncIterator[Bench]:
 
 
 def live(test: Callable[[Path], Any]) -> Callable[[Path], None]:
-    """Run an async test, which gets a folder of its own."""
+    """Turn an async test into a plain one that runs with its own temporary folder."""
 
     def run(tmp_path: Path) -> None:
         asyncio.run(test(tmp_path))
@@ -95,10 +98,10 @@ async def until(happens: Callable[[], bool], within_s: float = 5.0) -> None:
 
 
 def alive(pid_file: Path) -> bool:
-    """Whether the process that wrote its number there is more than a zombie."""
+    """Return True if the process named in `pid_file` exists and is not a zombie."""
     try:
         if not (pid := pid_file.read_text().strip()):
-            return False  # the file is there before the number is
+            return False  # The shell creates the file before it writes the pid.
         state = Path("/proc", pid, "stat").read_text().rpartition(")")[2].split()[0]
     except OSError:
         return False
@@ -190,7 +193,7 @@ async def test_hundred_concurrent_agents_each_return_their_own_result(tmp_path: 
 @pytest.mark.timed
 @live
 async def test_background_child_holding_the_pipe_survives_and_does_not_delay_the_result(tmp_path: Path) -> None:
-    """mysql's agent starts mysqld like this; IPaddr2 its sender of ARP."""
+    """The mysql agent starts mysqld this way, and IPaddr2 starts its ARP sender this way."""
     async with bench(tmp_path) as b:
         began = time.monotonic()
         ended = await b.run(f"sleep 30 & echo $! > {tmp_path}/pid; echo started")
@@ -224,7 +227,7 @@ async def test_agent_that_ignores_sigterm_is_ended_by_sigkill(tmp_path: Path) ->
 
 @live
 async def test_child_that_ignores_sigterm_delays_the_agents_exit_report(tmp_path: Path) -> None:
-    """The main process obeys TERM and is gone; its child is not, so the next operation must wait."""
+    """The main process exits on SIGTERM but its child keeps running, so the next operation must wait."""
     async with bench(tmp_path) as b:
         child = f"(trap '' TERM; touch {tmp_path}/ready; while :; do sleep 0.05; done) & echo $! > {tmp_path}/pid; wait"
         run = b.start(b.script(child))
@@ -324,7 +327,7 @@ async def test_agent_with_an_oversized_environment_fails_to_start(tmp_path: Path
 
 
 def manager_that_dies(left: Path, script: str) -> None:
-    """A process that starts an agent through its runner, and is killed while the agent works."""
+    """Act as a manager that starts an agent through its agent runner. The test kills this process while the agent runs."""
     runner = fork_agent_runner(left)
 
     async def start() -> None:
@@ -388,7 +391,7 @@ async def test_agent_runner_process_starts_ends_and_reports_agents(tmp_path: Pat
 
 
 class Whole:
-    """Executor, processes and one timer: the loop that the manager runs."""
+    """The executor, its agent processes and one timer, connected as in the manager's event loop."""
 
     def __init__(self, settings: agent_environment.Settings) -> None:
         self.loop = asyncio.get_running_loop()
@@ -437,7 +440,7 @@ async def test_real_dummy_agent_can_be_probed_started_monitored_and_stopped(tmp_
 
 
 def _stub(folder: Path, text: str) -> agent_environment.Settings:
-    """A node whose only agent is ocf:heartbeat:Dummy with this script."""
+    """Return the settings of a node whose only agent is ocf:heartbeat:Dummy, implemented by the shell script `text`."""
     path = folder / "resource.d/heartbeat/Dummy"
     path.parent.mkdir(parents=True)
     path.write_text(f"#!/bin/sh\n{text}\n")
@@ -475,7 +478,7 @@ async def test_missing_agent_is_reported_with_the_package_to_install(tmp_path: P
 
 
 class Systemd:
-    """A bus with a systemd on it: as much of both as a manager of units sees."""
+    """A fake D-Bus with a fake systemd on it. It implements only the calls that are needed to manage units."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -603,7 +606,7 @@ async def test_systemd_unit_can_be_started_monitored_and_stopped(tmp_path: Path)
             "StartUnit nginx.service",
             "LoadUnit nginx.service",
             "LoadUnit nginx.service",
-            "StartUnit nginx.service",  # the drop-in is there: nothing to reload
+            "StartUnit nginx.service",  # The drop-in already exists, so no reload is needed.
             "LoadUnit nginx.service",
             "Reload",
             "StopUnit nginx.service",
@@ -681,7 +684,7 @@ async def test_unit_request_is_repeated_when_the_bus_is_absent_or_disconnects(tm
 
 @live
 async def test_unit_request_is_repeated_while_systemd_re_executes(tmp_path: Path) -> None:
-    """`systemctl daemon-reexec`: the bus goes on, and systemd is not on it for a while."""
+    """During `systemctl daemon-reexec` the bus keeps running, but systemd disconnects from it for a while."""
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         systemd.states["nginx.service"] = ["active"]
         for name in ("NoReply", "ServiceUnknown"):
@@ -737,7 +740,7 @@ async def test_systemd_drop_in_from_an_earlier_release_is_updated_with_one_daemo
 
 @live
 async def test_pacemakers_systemd_drop_ins_are_removed_before_the_first_unit_operation(tmp_path: Path) -> None:
-    """With one, systemd would delay the unit's stop until the manager has stopped, and the manager waits for that stop."""
+    """Such a drop-in makes systemd delay the unit's stop until the manager has stopped, while the manager waits for the unit."""
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         for name in ("nginx", "other"):
             (tmp_path / f"units/{name}.service.d").mkdir()
@@ -751,7 +754,7 @@ async def test_pacemakers_systemd_drop_ins_are_removed_before_the_first_unit_ope
 
 @live
 async def test_without_systemd_a_unit_is_not_installed_and_its_stop_succeeds(tmp_path: Path) -> None:
-    """In a container: a stop that failed would keep the address of the unit's group down for good."""
+    """This happens in a container. A failed stop would keep the address in the unit's group down permanently."""
     async with bench(tmp_path) as b:
         (tmp_path / "units").rmdir()
         for verb in ("status", "start"):

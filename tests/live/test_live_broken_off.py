@@ -32,7 +32,7 @@ setattr(owner, name.split(".")[-1], dies)
 from standfast.shell.main import main
 main()
 """
-"""`crm`, which is killed when a step of it has been taken so many times."""
+"""A wrapper for `crm` that exits abruptly after a given function has returned a given number of times."""
 
 INIT = (
     ("hosts.cluster_members:_back_up_old_state", 1),
@@ -52,7 +52,7 @@ JOIN = (
 )
 
 RENAME = (
-    ("hosts.all_nodes:run_command_on_nodes", 2),  # stopped
+    ("hosts.all_nodes:run_command_on_nodes", 2),  # after the cluster has been stopped
     ("hosts.all_nodes:write_corosync_conf", 1),
     ("hosts.all_nodes:copy_file_to_nodes", 1),
 )

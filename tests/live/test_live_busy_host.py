@@ -1,4 +1,4 @@
-"""A host that is merely busy keeps its failover IP: nothing that the manager does, or cannot do, delays a renewal."""
+"""A host that is merely busy keeps its failover IP. A slow or paused manager does not delay the renewal of the address."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ pytestmark = pytest.mark.live
 
 GAP_S_MAX = 0.1
 PAUSE_S = 4.0
-"""Twice the lifetime of an address that nobody renews."""
+"""How long the manager is paused: twice the lifetime of an address that is not renewed."""
 ANSWER_S_MAX = 2.0
 BUSY_SERVICES = 32
 
 
 def unserved_s(rig: Rig, since_s: float) -> float:
-    """The longest time without an answer since then; all of them came from one host."""
+    """Return the client's longest time without an answer since `since_s`. Assert that all answers came from one host."""
     assert len(rig.probe.served_by(since_s)) == 1
     outage_s = rig.probe.unanswered_s(since_s)
     assert outage_s is not None

@@ -1,4 +1,4 @@
-"""A failover IP goes where a check succeeds, and stays where it is when none does."""
+"""A failover IP moves to a host where its health check succeeds, and stays in place if the check fails on every host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ VIP = "172.16.0.100"
 
 
 def serve(host: Host) -> None:
-    """What the check looks for."""
+    """Make the health check succeed on `host`."""
     host.type("touch /run/web-is-up")
 
 

@@ -1,6 +1,7 @@
-"""Two whole hosts with the seed's configuration (no-quorum-policy=ignore), and cuts that leave every carrier up.
+"""Isolate one of two hosts that run with no-quorum-policy=ignore, mostly without a loss of carrier.
 
-Nothing tells the cut-off host but silence. It must have let go long before the cut heals: no client may ever see two holders.
+The isolated host can then detect the fault only from the lack of traffic. It must release the address long before the network
+heals, so that no client ever sees two holders.
 """
 
 from __future__ import annotations
@@ -20,13 +21,16 @@ DROP = "table bridge cut {{ chain f {{ type filter hook forward priority 0; iifn
 
 
 def silence(rig: Rig, host: Host) -> Callable[[], object]:
-    """Its port leaves the switch: another VLAN, or a switch that failed behind the switch."""
+    """Detach the host's port from the switch, and return a function that undoes this.
+
+    This simulates a wrong VLAN, or the failure of an upstream switch.
+    """
     rig.lab.silence(host.name)
     return lambda: rig.lab.hear(host.name)
 
 
 def firewall(rig: Rig, host: Host) -> Callable[[], object]:
-    """The switch drops whatever it would forward from or to it."""
+    """Make the switch drop all frames from and to the host, and return a function that undoes this."""
     done = rig.lab.switch.run(["nft", DROP.format(f"p-{host.name}")], check=False)
     if done.returncode:
         pytest.skip(f"no nft in bridges here: {done.stderr}")
@@ -34,7 +38,7 @@ def firewall(rig: Rig, host: Host) -> Callable[[], object]:
 
 
 def served(rig: Rig, not_from: str = "") -> tuple[Host, Host]:
-    """(the host that serves the client, the other one)."""
+    """Wait until the client is served, and return the serving host and the other host."""
     name = rig.probe.wait_steady(20, not_from=not_from)
     assert name, "nobody serves"
     other = next(host for host in rig.lab.hosts.values() if host.name != name)
@@ -42,7 +46,7 @@ def served(rig: Rig, not_from: str = "") -> tuple[Host, Host]:
 
 
 def up(rig: Rig) -> tuple[Host, Host]:
-    """Both nodes, the configuration, a client that is served."""
+    """Start and configure both nodes. Return the host that serves the client, and the other host."""
     rig.stack.boot()
     rig.stack.configure()
     pair = served(rig)
@@ -78,7 +82,7 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
 
 @pytest.mark.thorough
 def test_isolated_standby_never_takes_the_address(rig: Rig) -> None:
-    """The standby has never talked to the client, but the holder has told it that the client should answer."""
+    """The standby has never talked to the client, but has learned from the holder that the client should be reachable."""
     holder, other = up(rig)
     rig.lab.silence(other.name)
     cut_s = time.monotonic()
@@ -113,7 +117,11 @@ def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> N
 
 @pytest.mark.thorough
 def test_host_reconnected_to_a_slow_switch_port_does_not_take_the_address(rig: Rig) -> None:
-    """The carrier is there 150 ms before the first frame passes: too short for a survey, long enough to ask and to take."""
+    """The carrier returns 150 ms before the port forwards frames.
+
+    That is too short for the host to check whether its neighbours answer, but long enough to probe for the address and take
+    it.
+    """
     holder, other = up(rig)
     for _ in range(2):
         rig.lab.cut(holder.name)
@@ -130,7 +138,7 @@ def test_host_reconnected_to_a_slow_switch_port_does_not_take_the_address(rig: R
 
 @pytest.mark.thorough
 def test_survivor_keeps_the_address_on_a_network_without_other_hosts(rig: Rig) -> None:
-    """No client, no gateway: nobody but the two nodes was ever there."""
+    """There is no client and no gateway: the two nodes have never seen another host."""
     rig.stack.boot()
     rig.lab.silence("client")
     rig.stack.configure()

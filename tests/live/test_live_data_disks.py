@@ -1,4 +1,4 @@
-"""A disk with data that both hosts reach, as `crm script run filesystem` sets it up: what becomes of it, the cluster notices."""
+"""The cluster notices when a shared data disk fails or fills up. `crm script run filesystem` sets up the resource."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DATA = "/run/data"
 
 
 def missing() -> str:
-    """Why there is no such disk here."""
+    """Return the reason why the test disk cannot be created on this machine, or "" if it can."""
     if not Path("/dev/loop-control").exists():
         return "there are no loop devices"
     lacking = [name for name in ("losetup", "mkfs.ext4", "modprobe", "fuser") if not shutil.which(name)]
@@ -28,7 +28,7 @@ def missing() -> str:
 
 @pytest.fixture
 def disk(cluster: Rig) -> Iterator[str]:
-    """An ext4 that root, too, can fill."""
+    """Yield a loop device with an ext4 file system that has no blocks reserved for root."""
     if lacking := missing():
         pytest.skip(lacking)
     file = cluster.lab.folder / "data"
@@ -52,7 +52,7 @@ def can_write(host: Host) -> bool:
 
 @pytest.mark.thorough
 def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remounted(cluster: Rig, disk: str) -> None:
-    """`abort` is what ext4 does after an I/O error: it stays mounted, and refuses every write."""
+    """The `abort` option simulates an I/O error: ext4 stays mounted and refuses every write."""
     hosts = list(cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is mounted", lambda: any(map(can_write, hosts)), 60, 0.3)
@@ -67,7 +67,7 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
 
 @pytest.mark.thorough
 def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, disk: str) -> None:
-    """Whoever only reads goes on, and what is full here is full on every host."""
+    """A restart would interrupt readers that still work. A move would not help, because the disk is full on every host."""
     hosts = list(cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until(
@@ -84,14 +84,14 @@ def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, 
 
 @pytest.mark.thorough
 def test_completely_full_file_system_stays_mounted_and_is_reported_as_full(cluster: Rig, disk: str) -> None:
-    """No host has written to it before, so that its check finds no room for a file of its own."""
+    """No host has monitored this file system before, so the monitor has no room to create its status file."""
     hosts = list(cluster.lab.hosts.values())
     filled = f"mkdir -p {DATA}; mount {disk} {DATA}; dd if=/dev/zero of={DATA}/log bs=1k; umount {DATA}"
     hosts[0].type(filled, check=False)
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is told of", lambda: f"{DATA} is full" in hosts[0].type("crm status"), 60, 0.5)
     holder = next(host for host in hosts if host.type(f"test -s {DATA}/log && echo mounted", check=False) == "mounted\n")
-    time.sleep(25)  # the next check, after which it had moved, and had failed on the other host as well
+    time.sleep(25)  # Wait for the next monitor, which used to move the resource and then fail on the other host too.
     assert holder.type(f"test -s {DATA}/log && echo mounted") == "mounted\n"
     assert "fail-count" not in holder.type("cibadmin -Q -o status")
     holder.type(f"rm {DATA}/log")

@@ -1,5 +1,7 @@
-"""Redis under Debian's own agent, behind a failover IP: the one of the databases that starts quickly. The others, and faults:
-test_live_long_databases.py."""
+"""Run Redis with Debian's resource agent behind a failover IP.
+
+Redis is tested here because it starts quickly. test_live_long_databases.py covers the other databases, and faults.
+"""
 
 from __future__ import annotations
 

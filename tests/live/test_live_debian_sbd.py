@@ -1,4 +1,4 @@
-"""A frozen host is fenced by SBD: by a message on a disk, beside Debian's own `sbd`, or by its watchdog alone, beside ours."""
+"""SBD fences a frozen host: by a disk message with Debian's `sbd` daemon, or by the watchdog alone with Standfast's own."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_el
         still_clear_s = time.time()
 
         def has_message() -> bool:
-            """Also record the last time at which the message was certainly not written. A slow read cannot make that later."""
+            """Return True if the reset message is on the disk.
+
+            Otherwise record the time just before the read, when the message was certainly not yet written.
+            """
             nonlocal still_clear_s
             read_s = time.time()
             if disk.mailbox(lost) == "reset":

@@ -1,4 +1,4 @@
-"""The first release's own shell, tools and client code work with the daemons of this one."""
+"""The shell, tools and client library of the first release work with the current daemons."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ SAME = (
     "corosync-cfgtool -s",
     "corosync-cmapctl -g totem.cluster_name",
 )
-"""What both print alike."""
+"""Commands whose output must be identical in both releases."""
 
 WORK = (
     "crm configure primitive extra ocf:heartbeat:Dummy op monitor interval=10s",
@@ -43,7 +43,7 @@ WORK = (
     "crm configure show > /run/all.crm && crm configure load update /run/all.crm",
     "crm -w resource stop extra && crm configure delete extra",
 )
-"""An administrator's day: each line ends with 0."""
+"""Typical administration commands. Each must exit with status 0."""
 
 CLIENT = """
 import json
@@ -64,7 +64,7 @@ print(json.dumps({"dc": status["dc"], "nodes": len(status["situation"]["nodes"])
 
 @pytest.fixture
 def earlier(cluster: Rig, tmp_path_factory: pytest.TempPathFactory) -> Host:
-    """A host whose daemons are of this release, and whose commands are those of the first."""
+    """Return a host that runs the current daemons, but has the first release's commands on its PATH."""
     release = earlier_release.install(earlier_release.FIRST, tmp_path_factory.mktemp("first-release"))
     wait_until("all nodes online", cluster.stack.is_settled, 60, 0.1)
     host = next(iter(cluster.lab.hosts.values()))
@@ -74,7 +74,7 @@ def earlier(cluster: Rig, tmp_path_factory: pytest.TempPathFactory) -> Host:
 
 
 def type_with(host: Host, path: str, line: str) -> str:
-    """What a command prints, and its exit code."""
+    """Run `line` with `path` as the PATH. Return its output, followed by its exit code."""
     before, host.path = host.path, path
     try:
         return host.type(f"{line}; echo = $?", check=False)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.live
 
 
 class Heard(EngineHost):
-    """An EngineHost without an engine: what it would be told is kept."""
+    """An EngineHost that records its input events instead of passing them to an engine."""
 
     def __init__(self) -> None:
         self.told: list[EngineInput] = []
@@ -69,7 +69,7 @@ def test_datagram_queued_behind_a_port_unreachable_error_is_still_read() -> None
 @pytest.mark.skipif(not is_possible(), reason="needs root, in a user namespace at least")
 @pytest.mark.thorough
 def test_engine_does_not_spin_on_the_cpu_while_a_peer_is_unreachable(tmp_path: Path) -> None:
-    """Two hosts up, one is powered off: the other's ARP fails (EHOSTUNREACH in the error queue) and its engine stays calm."""
+    """When one of two hosts is lost, ARP fails on the other host and puts EHOSTUNREACH into the socket's error queue."""
     from standfast.lab.engine_clusters import COROSYNC_CONF
     from standfast.lab.lab_network import Lab, wait_until
 

@@ -1,4 +1,4 @@
-"""The engine's process ends and is started again, as systemd's unit does: address and services stay where they are."""
+"""Restart the engine process as its systemd unit would. The address and the services must not move."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ pytestmark = pytest.mark.live
 
 GAP_S_MAX = 0.1
 SLOW_START_S = 2.5
-"""Longer than an address lives without a keeper, and than an engine may be away."""
+"""A start delay that exceeds both the lifetime of an unrenewed address and the time that an engine may be absent."""
 AFTER_S = 3.0
-"""A confirmation and the lifetime of an address are over by then."""
+"""How long to watch after a restart. By then the last membership confirmation and the address lease would have expired."""
 
 
 LOADED_ENGINE = """
@@ -35,12 +35,14 @@ while loaded.exists():
     time.sleep(0.005)
 sys.exit(main())
 """
-"""An engine that starts when that file is removed. Its unit's supervisor has loaded everything, too; on a busy machine loading
-takes longer than an engine may be away."""
+"""A script that imports the engine's modules, and starts the engine when /run/engine-loaded is removed.
+
+The unit's supervisor preloads the modules too. On a busy machine, importing them takes longer than an engine may be absent.
+"""
 
 
 class Daemons(Standfast):
-    """Each daemon by itself, with the priority of its unit (packaging/systemd/); nothing starts one again."""
+    """Runs each daemon separately, with the priority of its unit (packaging/systemd/). Nothing restarts a daemon that exits."""
 
     def boot_host(self, host: Host) -> None:
         for daemon, nice in (("engine", -15), ("keeper", -15), ("manager", -15)):
@@ -54,7 +56,7 @@ class Daemons(Standfast):
         host.start(["nice", "-n", "-15", sys.executable, "-c", LOADED_ENGINE, "engine"], self.log(host))
         loaded = Path(f"/proc/{engine}/root/run/engine-loaded")
         wait_until("the next engine is loaded", loaded.exists, 60)
-        folder = os.open(loaded.parent, os.O_PATH)  # the path goes with the process
+        folder = os.open(loaded.parent, os.O_PATH)  # The path under /proc disappears with the process.
         os.kill(engine, sign)
         time.sleep(away_s)
         os.unlink(loaded.name, dir_fd=folder)
@@ -62,7 +64,7 @@ class Daemons(Standfast):
 
 
 class Units(Daemons):
-    """Engine and keeper with a supervisor each, as their units have them."""
+    """Runs the engine and the keeper each under its own supervisor, as their systemd units do."""
 
     def start(self, host: Host, daemon: str, nice: int) -> None:
         supervised = [] if daemon == "manager" else ["--supervised"]
@@ -70,7 +72,7 @@ class Units(Daemons):
 
 
 class TwoNode(Daemons):
-    """With two_node, which implies wait_for_all; without quorum everything stops."""
+    """Sets two_node, which implies wait_for_all, and no-quorum-policy=stop."""
 
     def prepare(self) -> None:
         super().prepare()
@@ -104,9 +106,10 @@ def test_engine_restart_moves_neither_the_address_nor_a_service(daemons: tuple[R
     holder = rig.lab.hosts[rig.settle()]
     before = [starts(host) for host in hosts]
 
-    # `systemctl restart` (RestartKillSignal) starts it at once, Restart= after RestartSec; a host may be slow on top of that.
+    # `systemctl restart` (RestartKillSignal) starts the new engine at once, and Restart= does so after RestartSec.
+    # A slow host adds to either delay.
     other = next(host for host in hosts if host is not holder)
-    booted = len(stack.log(other).read_text())  # the host that starts first has a view of its own
+    booted = len(stack.log(other).read_text())  # Skip the boot log, where the first host to start is alone in its view.
     for host, sign, away_s in (
         (holder, signal.SIGUSR1, 0.0),
         (holder, signal.SIGKILL, 0.1),

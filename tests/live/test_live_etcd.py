@@ -1,7 +1,8 @@
-"""The cluster layer on an etcd as a careful administrator runs it: three servers, TLS with client certificates, users and roles.
+"""Run the cluster layer on a production-style etcd: three servers, TLS with client certificates, users and roles.
 
-What the plain etcd of test_live_providers.py cannot show: that we are let in, that the loss of etcd's leader costs no session,
-that history compacted under a sleeping node costs that node a session and nobody a message.
+These tests cover what the plain etcd of test_live_providers.py cannot. Nodes can authenticate, and their sessions survive the
+loss of etcd's leader. If etcd compacts history that a paused node has not read, that node loses its session, but no message is
+lost.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def certificate(
     addresses: list[str],
     *usages: x509.ObjectIdentifier,
 ) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
-    """One that is good for a day; without an issuer, an authority."""
+    """Return a certificate that is valid for a day, and its key. Without `issuer`, it is a self-signed CA certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.datetime.now(datetime.UTC)
     builder = (
@@ -73,7 +74,7 @@ def pem(pair: tuple[x509.Certificate, ec.EllipticCurvePrivateKey]) -> tuple[byte
 
 
 class CarefulEtcd:
-    """Two nodes and three stores."""
+    """A lab with two cluster nodes and three etcd servers (the stores) that require TLS and a password."""
 
     def __init__(self) -> None:
         self.lab = Lab(list(NODES), others=STORES)
@@ -102,9 +103,9 @@ class CarefulEtcd:
             raise
 
     def hand_out_certificates(self) -> None:
-        # no common name for a node: etcd's gateway refuses one (docs/engines.md)
+        # A node's certificate has no common name, because etcd's gateway rejects those that do (docs/engines.md).
         authority = self.authority
-        # a server is a client, too: its gateway connects to it with the same certificate
+        # A server is also a client: its gateway connects to it with the same certificate.
         both = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
         server = certificate(_named("etcd"), authority, [h.address for h in self.stores.values()], *both)
         node = certificate(_named("standfast"), authority, [], ExtendedKeyUsageOID.CLIENT_AUTH)
@@ -119,7 +120,7 @@ class CarefulEtcd:
     def start_store(self, name: str) -> None:
         host = self.stores[name]
         if name in self.servers:
-            self.servers[name].wait(20)  # one that was killed keeps its ports until it has ended
+            self.servers[name].wait(20)  # A killed server keeps its ports until it has exited.
         peers = ",".join(f"{n}=http://{h.address}:2380" for n, h in self.stores.items())
         url, peer = f"https://{host.address}:2379", f"http://{host.address}:2380"
         self.servers[name] = host.start(
@@ -131,23 +132,23 @@ class CarefulEtcd:
         )  # fmt: skip
 
     def ctl(self, line: str, *, check: bool = True, is_open: bool = True, at: str = "s1", stdin: str | None = None) -> str:
-        """etcdctl on one of the stores, as root unless `is_open`."""
+        """Run etcdctl on the server `at` and return its output. Log in as root unless `is_open` is set."""
         host = self.stores[at]
         files_ = f"--cacert {FOLDER}/ca.pem --cert {FOLDER}/node.pem --key {FOLDER}/node.key"
-        options = "--command-timeout 30s" + ("" if is_open else " --user root:rootpw")  # on a busy machine 5 s are too short
+        options = "--command-timeout 30s" + ("" if is_open else " --user root:rootpw")  # 5 s is too short on a busy host.
         return host.type(
             f"ETCDCTL_API=3 etcdctl --endpoints https://{host.address}:2379 {files_} {options} {line}", check=check, stdin=stdin
         )
 
     def leader(self) -> str:
-        """The store that leads, asked of all."""
+        """Ask each etcd server for its status, and return the name of the leader."""
         for name in STORES:
             if self.ctl("endpoint status", is_open=False, at=name).split(", ")[4] == "true":
                 return name
         raise AssertionError("no leader")
 
     def attach(self, name: str, password: str = "opensesame") -> Client:
-        """A client of the cluster layer on this node."""
+        """Start and return a client of the cluster layer on the node `name`."""
         host = self.lab.hosts[name]
         text = engine_clusters.conf("embedded", self.lab, list(NODES))
         endpoints = ", ".join(f"https://{h.address}:2379" for h in self.stores.values())
@@ -205,7 +206,7 @@ def test_etcd_admits_valid_credentials_and_a_wrong_password_is_reported(careful:
     careful.agree("n1", "n2")
     careful.clients["n1"].say("over TLS")
     wait_until("delivered", lambda: b"over TLS" in careful.clients["n2"].life.delivered(), 20)
-    # the role allows the cluster's own prefix and nothing else
+    # The role grants access only to the cluster's own prefix.
     assert "permission denied" in careful.stores["s1"].type(
         f"ETCDCTL_API=3 etcdctl --endpoints https://{careful.stores['s1'].address}:2379 --cacert {FOLDER}/ca.pem "
         f"--cert {FOLDER}/node.pem --key {FOLDER}/node.key --user standfast:opensesame get /other",
@@ -228,7 +229,7 @@ def test_etcd_leader_failure_changes_no_view_and_loses_no_message(careful: Caref
     sent = {payload for client in careful.clients.values() for payload in client.life.sent}
     wait_until("delivered", lambda: all(sent <= set(careful.clients[n].life.delivered()) for n in NODES), 30)
     assert {name: careful.clients[name].life.view for name in NODES} == views
-    for name in NODES:  # confirmations go on
+    for name in NODES:  # Membership confirmations continue.
         before = careful.clients[name].life.confirmed_until_us
         wait_until(
             "a later confirmation", lambda name=name, before=before: careful.clients[name].life.confirmed_until_us > before, 20
@@ -243,7 +244,8 @@ def test_paused_node_reconnects_after_etcd_compacts_unread_history(careful: Care
     inside = children(sleeper)
     for pid in inside:
         os.kill(pid, signal.SIGSTOP)
-    # what was already on its way to it would be read: so the store that both use goes first, and the rest happens without it
+    # After it resumes, n2 would still read the events that its server had sent to it.
+    # So first kill the server that both nodes use, and send the messages through the remaining servers.
     careful.stores["s1"].signal_all(signal.SIGKILL)
     for n in range(30):
         careful.clients["n1"].say(f"while n2 sleeps {n}")
@@ -267,7 +269,7 @@ def _says_and_hears(careful: CarefulEtcd) -> bool:
 
 
 def children(client: Client) -> list[int]:
-    """The processes of a client inside of its host."""
+    """Return the pids of all descendants of the client's process."""
     found, todo = [], [client.process.pid]
     while todo:
         pid = todo.pop()
@@ -278,7 +280,7 @@ def children(client: Client) -> list[int]:
 
 
 def test_new_certificates_and_another_password_are_read_without_a_restart(careful: CarefulEtcd) -> None:
-    """Each file under its old name, while the nodes run."""
+    """Each file is replaced under its old name while the nodes are running."""
     for name in NODES:
         careful.attach(name)
     careful.agree(*NODES)

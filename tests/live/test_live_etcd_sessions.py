@@ -1,4 +1,4 @@
-"""One real etcd on loopback: changed roles, compacted history and a restart cost no node its session."""
+"""Nodes keep their sessions with a real etcd on loopback through role changes, history compaction and a restart."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ PERMISSION = {"permType": "READWRITE", "key": encode_base64(f"{PREFIX}/"), "rang
 
 
 class Etcd:
-    """One server; started again, it has its data."""
+    """A single etcd server that keeps its data across restarts."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -93,7 +93,7 @@ def free_ports(count: int) -> list[int]:
 
 
 async def asked(endpoint: EtcdClient, path: str, body: Json) -> Json:
-    """As soon as the server is up."""
+    """Send a request, retry it until the server is reachable, and return the response."""
     async with asyncio.timeout(20):
         while True:
             try:
@@ -111,7 +111,7 @@ async def administrator(etcd: Etcd) -> AsyncIterator[EtcdClient]:
 
 
 def test_etcd_requests_and_watches_keep_working_after_an_auth_role_is_added(etcd: Etcd, tmp_path: Path) -> None:
-    """With tokens of the kind JWT every change of users or roles makes all tokens old ("revision of auth store is old")."""
+    """Any change to users or roles invalidates all JWT tokens ("revision of auth store is old")."""
     for user in ("root", "standfast"):
         (tmp_path / user).write_text("secret")
 
@@ -141,7 +141,10 @@ def test_etcd_requests_and_watches_keep_working_after_an_auth_role_is_added(etcd
 
 
 async def second_answer(node: EtcdClient, watch: Json) -> Json:
-    """The first watch may be refused, and a busy host may take too long over a password: whoever watches asks again."""
+    """Open the watch twice, retrying as a real watcher would, and return the second response.
+
+    The first watch may be refused, and a busy host may take too long to verify the password.
+    """
     answers: list[Json] = []
     async with asyncio.timeout(20):
         while len(answers) < 2:
@@ -206,7 +209,7 @@ def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_ea
     stalled = asyncio.Event()
 
     class BehindAStalledLeader(EtcdClient):
-        """Renewals go to the leader, and get no answer while it stalls."""
+        """A client whose lease renewals get no answer while the simulated etcd leader is stalled."""
 
         async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
             if stalled.is_set() and path == "/v3/lease/keepalive":
@@ -243,14 +246,14 @@ def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_ea
             if revoked < len(names):
                 if warning is None:
                     pytest.skip("this etcd revokes no leases early, so nobody waits for a node that has lost one")
-                await asyncio.to_thread(etcd.start_again)  # an election
+                await asyncio.to_thread(etcd.start_again)  # This causes a leader election.
                 leader.close()
                 await asked(leader, "/v3/maintenance/status", {})
                 await heard_by_both(nodes[0])
             stalled.set()
             await asyncio.sleep(KEEPALIVE_INTERVAL_US / 1e6)
             leases = (await leader.call("/v3/lease/leases", {}, 5))["leases"]
-            for lease in leases[:revoked]:  # at one stroke, as far as the nodes can see: this loop stands still meanwhile
+            for lease in leases[:revoked]:  # The requests block the event loop, so the nodes see all revocations at once.
                 request = Request(f"{etcd.url}/v3/lease/revoke", json.dumps(lease).encode())
                 build_opener(ProxyHandler({})).open(request, timeout=5).close()
             await until(lambda: sum(report.code == "etcd.revoked" for report in reports) == revoked)

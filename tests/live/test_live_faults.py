@@ -1,5 +1,8 @@
-"""What a client sees, and what a node says, when hosts, links, processes, disks and files fail. Bounds are generous: a loaded
-machine may be slow, but two holders, a lost address or a silent failure are never a matter of speed."""
+"""Check what a client sees and what a node logs when hosts, links, processes, disks and files fail.
+
+The time limits are generous, because a loaded machine may be slow. Slowness never excuses two holders, a lost address or an
+unreported failure.
+"""
 
 from __future__ import annotations
 
@@ -24,18 +27,18 @@ pytestmark = pytest.mark.live
 
 ONE, TWO = "test-node-1", "test-node-2"
 LEASED_S = 5.0
-"""No address outlives its holder's daemons for longer: a lease of 2 s, the kernel's own 1.25 s, and this machine's patience."""
+"""The longest that an address may outlive its holder's daemons: a 2 s lease, 1.25 s of kernel delay, and a margin for load."""
 
 
 def active(rig: Rig) -> tuple[Host, Host]:
-    """Who serves, and who does not."""
+    """Return the host that serves the client, and the other host."""
     name = rig.probe.wait_steady(10)
     assert name, f"nobody serves; held by {rig.watch.holders()}"
     return rig.lab.hosts[name], next(host for host in rig.lab.hosts.values() if host.name != name)
 
 
 def taken_over(rig: Rig, lost: Host, since_s: float, within_s: float) -> float:
-    """The other host serves; how long the client waited."""
+    """Assert that the other host takes over from `lost` within `within_s`. Return the length of the client's outage."""
     assert rig.probe.wait_steady(within_s + 5, not_from=lost.name), f"nobody took over; held by {rig.watch.holders()}"
     outage_s = rig.probe.outage_s(since_s)
     assert outage_s is not None
@@ -44,13 +47,16 @@ def taken_over(rig: Rig, lost: Host, since_s: float, within_s: float) -> float:
 
 
 def served_in_turn(rig: Rig, since_s: float, first: Host, second: Host) -> None:
-    """The client got answers of one, then of the other, never mixed (of the first perhaps none after the fault)."""
+    """Assert that the client got answers from `first` and then from `second`, never interleaved.
+
+    There may be no answer from `first` after the fault.
+    """
     order = rig.probe.served_by(since_s)
     assert order in ([first.name, second.name], [second.name]), "the client saw two holders"
 
 
 def undisturbed(rig: Rig, since_s: float) -> None:
-    """The client noticed nothing, and one host alone served."""
+    """Assert that the client saw no noticeable outage since `since_s`, and that only one host served it."""
     outage_s = rig.probe.outage_s(since_s)
     assert outage_s is not None
     assert outage_s < 0.5
@@ -58,7 +64,7 @@ def undisturbed(rig: Rig, since_s: float) -> None:
 
 
 def said(rig: Rig, host: Host, *words: str, within_s: float = 10) -> None:
-    """The host's log says it."""
+    """Wait until the host's log contains all of `words`."""
     log = rig.stack.log(host)
     try:
         wait_until(f"{host.name} says {words}", lambda: all(w in log.read_text(errors="replace") for w in words), within_s)
@@ -67,7 +73,7 @@ def said(rig: Rig, host: Host, *words: str, within_s: float = 10) -> None:
 
 
 def refuses(rig: Rig, host: Host) -> str:
-    """`standfast node` ends by itself, as a start that would not help to repeat; returns what it said."""
+    """Start `standfast node` and return its log. Assert that it exits with status 78, which means that a retry cannot help."""
     log = rig.stack.log(host)
     daemon = host.start(["standfast", "node"], log)
     assert daemon.wait(20) == 78, log.read_text()
@@ -97,8 +103,11 @@ def test_cable_cut_fails_over_and_reconnecting_causes_no_second_outage(cluster: 
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_address_fails_over_in_a_partition_without_carrier_loss_and_ends_with_one_holder(cluster: Rig) -> None:
-    """The link stays up: nothing but silence tells. With no-quorum-policy=ignore both sides go on, each for its own clients; when
-    the switch forwards again, one of them must give way within moments."""
+    """The link stays up, so only missing heartbeats reveal the fault.
+
+    With no-quorum-policy=ignore both sides continue, each for its own clients. When the switch forwards again, one side must
+    release the address quickly.
+    """
     lost, _ = active(cluster)
     start_s = time.monotonic()
     cluster.lab.silence(lost.name)
@@ -174,7 +183,7 @@ def test_killing_the_manager_causes_no_outage(cluster: Rig) -> None:
         os.kill(before[0], signal.SIGKILL)
         wait_until("a new manager", lambda: host.named("sf-manager") not in ([], before), 10)  # noqa: B023
         wait_until("both nodes online", cluster.stack.is_settled, 20)
-        time.sleep(LEASED_S)  # an address that nobody adopted would be gone by now
+        time.sleep(LEASED_S)  # By now the address would have expired if it had not been adopted.
         undisturbed(cluster, start_s)
     said(cluster, host, "the manager died of signal SIGKILL")
 
@@ -196,7 +205,7 @@ def test_killing_the_engine_causes_at_most_a_short_outage_and_no_second_holder(c
 @pytest.mark.timed
 @pytest.mark.thorough
 def test_briefly_paused_engine_is_not_declared_down(cluster: Rig) -> None:
-    """SIGSTOP for less than a second, of either node: its kernel answers, so nobody moves, and the view stays."""
+    """Each node's engine is paused for less than a second. Its kernel still answers, so nothing moves and the view is kept."""
     hosts = active(cluster)
     start_s = time.monotonic()
     views = [cluster.stack.log(host).read_text().count("engine.view") for host in hosts]

@@ -1,7 +1,7 @@
-"""Two hosts with stonith-enabled=true, and a fence agent that is the hosts' power switch: cut, fence, take over.
+"""Test fencing and takeover on two hosts with stonith-enabled=true and a simulated power switch.
 
-The agent runs on the survivor and cannot reach the other host; it writes down what it is asked, and this test throws the switch:
-kill -9 of everything there and the cable out.
+The fence agent runs on the survivor and cannot reach the other host, so it only writes its request to a file. The test then
+acts as the switch: it kills every process on the target and disconnects its cable.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def switch(rig: Rig) -> Iterator[Switch]:
 
 
 def up(rig: Rig, switch: Switch) -> tuple[Host, Host]:
-    """Both nodes, the failover IP and the device; (who serves, the other)."""
+    """Start both nodes, the failover IP and the fence device. Return the serving host and the other host."""
     assert rig.cold() is not None
     first = next(iter(rig.lab.hosts.values()))
     first.write("/etc/corosync/fence.crm", CONFIGURATION.format(folder=switch.folder).encode())
@@ -49,7 +49,11 @@ def up(rig: Rig, switch: Switch) -> tuple[Host, Host]:
 
 
 def lose_power(rig: Rig, host: Host) -> None:
-    """Cut the cable first. Processes die one by one, and those that outlive their supervisor would announce a clean shutdown."""
+    """Simulate a power loss on `host`.
+
+    The cable is cut first, because processes die one by one, and those that outlive their supervisor would announce a clean
+    shutdown.
+    """
     rig.lab.cut(host.name)
     rig.stack.kill_all(host)
 
@@ -86,7 +90,7 @@ def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switc
 @pytest.mark.thorough
 def test_host_without_carrier_fences_nobody_and_reports_that_it_is_cut_off(rig: Rig, switch: Switch) -> None:
     holder, other = up(rig, switch)
-    (switch.folder / "broken").touch()  # else the other one would have it switched off, as it should
+    (switch.folder / "broken").touch()  # Otherwise the healthy host would rightly power off the holder.
     rig.lab.cut(holder.name)
     wait_until("the healthy host fences", lambda: "switch does not answer" in other.type("crm_mon -1 -r", check=False), 30, 0.5)
     wait_until("the other one waits", lambda: "this host is cut off (eth0 has no carrier)" in holder.type("crm status"), 10, 0.5)

@@ -1,4 +1,4 @@
-"""A disk that two or three hosts can write, and its judge: never two writers, no line lost, no healthy host cut off."""
+"""Fencing protects a disk that two or three hosts share: never two writers, no lost write, and no healthy host fenced."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [
 
 
 def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
-    """Its cable is out for a moment. It keeps running, is told when it is back, and gets its disk when it has started again."""
+    """The node's cable is cut briefly. The node keeps running, and learns that it was fenced when it reconnects."""
     with shared_disk(3, "fence_fabric") as disk:
         lost = disk.writer()
         host = disk.lab.hosts[lost]

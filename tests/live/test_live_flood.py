@@ -1,4 +1,6 @@
-"""Floods on a real wire: what a peer has just sent, again and again from its own address; and noise from a stranger."""
+"""Flood a node over a real network: with a peer's replayed datagrams from the peer's address, and with noise from a third
+host.
+"""
 
 from __future__ import annotations
 

@@ -32,14 +32,14 @@ colocation svc-with-ip inf: svc ha-vip
 location ip-needs-gw ha-vip rule -inf: not_defined pingd or pingd lte 0
 property no-quorum-policy=stop
 """
-"""The address depends on a transient attribute, and on quorum, which the node that moves last loses."""
+"""The address depends on a transient attribute and on quorum. The node that migrates last loses quorum for a while."""
 STATE_FILES = "/run/resource-agents/Dummy-svc.state /run/Stateful-db.state"
 GAP_S_MAX = 0.1
 
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """Two hosts on which the real Pacemaker serves the failover IP, a service beside it, and two clones."""
+    """Yield two hosts on which real Pacemaker runs the failover IP, a colocated service and two clones."""
     if missing := Pacemaker.missing():
         pytest.skip(missing)
     with Lab(list(NAMES)) as made:

@@ -1,4 +1,4 @@
-"""Logs fill the disks of all nodes at once, or an error makes them read-only. The failover IP is served all the same."""
+"""The failover IP is still served if logs fill the disks of all nodes at once, or an error makes a disk read-only."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_failover_and_rejoin_work_while_the_state_disks_are_full(rig: Rig) -> No
 
 @pytest.mark.slow
 def test_node_with_a_read_only_disk_keeps_running_and_reports_it(rig: Rig) -> None:
-    """ext4 does that after an error (errors=remount-ro)."""
+    """With errors=remount-ro, ext4 becomes read-only after an error."""
     if not Path("/sys/fs/ext4/features").exists() or not Path("/dev/loop-control").exists():
         pytest.skip("that takes ext4 and a loop device")
     one, two = rig.lab.hosts.values()
@@ -62,7 +62,7 @@ def test_node_with_a_read_only_disk_keeps_running_and_reports_it(rig: Rig) -> No
         assert "Read-only file system" in one.type("crm cluster health", check=False)
         assert len(rig.lab.holders()) == 1
 
-        for host in (two, one):  # a manager that begins anew there goes on as well
+        for host in (two, one):  # A restarted manager also works with the read-only disk.
             host.type("pkill -KILL -x sf-manager")
             wait_until("both are online", lambda: f"Online: [ {one.name} {two.name} ]" in one.type("crm_mon -1", check=False), 30)
             assert "batch-limit=7" in one.type("crm configure show")

@@ -1,4 +1,4 @@
-"""The record of a failover beside what a client saw of it: `crm history` may be believed, on every node."""
+"""The failovers that `crm history` reports match what a client saw, and are the same on every node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from standfast.lab.outage_measurements import Rig
 pytestmark = pytest.mark.live
 
 TOLERANCE_S = 0.5
-"""A lost node's last sign of life may be a heartbeat older than its last answer; the client's next question adds a little."""
+"""How much the recorded outage may differ from the one that the client saw.
+
+A lost node's last heartbeat may precede its last answer by one heartbeat interval. The client's probe interval adds a little.
+"""
 
 TOLD_S = 20.0
 
@@ -44,7 +47,7 @@ def test_outage_recorded_in_the_history_matches_what_the_client_saw(rig: Rig, fa
     before = len(failovers(hosts[0]))
     seen_s = getattr(rig, fault)()[fault]
     assert seen_s is not None
-    holder = rig.settle()  # after a cut the nodes tell each other what they lack
+    holder = rig.settle()  # After a cut, the nodes exchange the history entries that they missed.
     wait_until(
         "all nodes tell the same",
         lambda: len(failovers(hosts[0])) > before and failovers(hosts[0]) == failovers(hosts[1]),
@@ -59,7 +62,7 @@ def test_outage_recorded_in_the_history_matches_what_the_client_saw(rig: Rig, fa
 
 @pytest.mark.slow
 def test_history_records_who_changed_corosync_conf_and_the_rollback(rig: Rig) -> None:
-    """What the engine alone knows is in the record of all."""
+    """Events that only the engine knows about must also appear in the history of every node."""
     rig.settle()
     one, other = rig.lab.hosts.values()
     one.type("crm corosync set totem.token 2000 --confirm 1")

@@ -1,4 +1,4 @@
-"""The failover IP on the real kernel: hosts in network namespaces on one bridge, real leases, real ARP, real neighbours."""
+"""Test the failover IP on the real kernel, with real leases, ARP and neighbours. Hosts are network namespaces on one bridge."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def sh(*words: str, check: bool = True) -> str:
 
 
 class Node:
-    """A host: its namespace, and the driver that runs in it."""
+    """A test host: a network namespace, and the ip_driver.py process that runs in it."""
 
     def __init__(self, namespace: str) -> None:
         self.namespace = namespace
@@ -126,7 +126,7 @@ class Node:
 
     def signal(self, number: int) -> None:
         assert self.process is not None
-        os.kill(self.process.pid, number)  # `ip netns exec` becomes the driver itself
+        os.kill(self.process.pid, number)  # `ip netns exec` execs the driver, so this is the driver's pid.
 
     def end(self) -> None:
         if self.process is not None:
@@ -138,7 +138,7 @@ class Node:
 
 @pytest.fixture
 def lab() -> Iterator[dict[str, Node]]:
-    """Three hosts on one switch: a and b may hold the address, c is a client or a stranger."""
+    """Yield three hosts on one switch. Hosts a and b may hold the address, and c is a client or an unrelated host."""
     if os.geteuid() != 0:
         pytest.skip("needs root to make network namespaces")
     tag = f"sfip{os.getpid()}"
@@ -168,7 +168,7 @@ def lab() -> Iterator[dict[str, Node]]:
 
 
 def measured(what: str, value: object) -> None:
-    """Shown by pytest -rP."""
+    """Print a measurement. `pytest -rP` shows it."""
     print(f"measured {what}: {value}")
 
 
@@ -219,7 +219,7 @@ for line in lines:
 
 @contextmanager
 def running(node: Node, program: str, *words: str) -> Iterator[subprocess.Popen[str]]:
-    """A program in Python on a host, until the block ends."""
+    """Run the Python source `program` on `node` until the `with` block ends."""
     command = ["ip", "netns", "exec", node.namespace, sys.executable, "-c", program, *words]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -231,7 +231,7 @@ def running(node: Node, program: str, *words: str) -> Iterator[subprocess.Popen[
 @pytest.mark.slow
 @pytest.mark.parametrize(("ip", "own"), [(VIP, "172.16.77.10"), (VIP6, "fd77::10")])
 def test_stopping_the_address_resets_the_connections_of_waiting_clients(lab: dict[str, Node], ip: str, own: str) -> None:
-    """They could wait for ever: whoever has the address then does not know their connections."""
+    """Without a reset the clients could wait forever, because the next holder does not know their connections."""
     a = lab["a"].drive()
     parameters = SEED if ip == VIP else {"ip": ip, "cidr_netmask": "64"}
     assert a.start(parameters)["rc"] == 0
@@ -373,7 +373,7 @@ def test_ipv6_address_fails_over_and_updates_the_neighbour_cache(lab: dict[str, 
     a, b, c = lab["a"].drive(), lab["b"].drive(), lab["c"]
     parameters = {"ip": VIP6, "cidr_netmask": "64"}
     sh("ip", "netns", "exec", a.namespace, "sysctl", "-qw", "net.ipv6.conf.eth0.forwarding=1")
-    a.ip("address", "add", f"{VIP6}/128", "dev", "eth0", "nodad")  # as somebody has typed it, or a network manager has it
+    a.ip("address", "add", f"{VIP6}/128", "dev", "eth0", "nodad")  # as if added by hand or by a network manager
     begin = time.monotonic()
     done = a.start(parameters)
     assert done["rc"] == 0, done
@@ -388,7 +388,7 @@ def test_ipv6_address_fails_over_and_updates_the_neighbour_cache(lab: dict[str, 
     known = c.ip("-6", "neigh", "show", VIP6)
     assert a.mac() in known
     assert "router" in known, "what was announced meanwhile must not take the default router away"
-    refused = b.ask("start", parameters)  # a renews: b must never take it
+    refused = b.ask("start", parameters)  # While a renews the address, b must not take it.
     time.sleep(1)
     assert b.addresses(VIP6) == []
     a.signal(signal.SIGKILL)
@@ -401,7 +401,7 @@ def test_ipv6_address_fails_over_and_updates_the_neighbour_cache(lab: dict[str, 
 @pytest.mark.slow
 @pytest.mark.parametrize("neighbour", ["172.16.77.200", "fd77::200"])
 def test_address_is_suspended_while_isolated_and_restored_after_reconnecting(lab: dict[str, Node], neighbour: str) -> None:
-    """The only neighbour is known by one family alone; a survey by that family must tell whether it is there."""
+    """The only neighbour is known in just one address family. The isolation check must detect it through that family."""
     a, switch = lab["a"].drive(), lab["a"].namespace[:-1] + "sw"
     sh("ip", "netns", "exec", a.namespace, "ping", "-c1", "-W2", neighbour)
     assert a.start({"ip": VIP6} if ":" in neighbour else SEED)["rc"] == 0
@@ -479,7 +479,7 @@ def test_lost_interface_is_reported_and_the_address_starts_again_when_it_returns
 def test_stopping_the_address_keeps_the_other_addresses_of_its_subnet(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     parameters = {"ip": "10.77.0.1", "nic": "eth0", "cidr_netmask": "24"}
-    assert a.start(parameters)["rc"] == 0  # the first of its subnet: the kernel calls it primary
+    assert a.start(parameters)["rc"] == 0  # The kernel makes the first address of a subnet the primary one.
     a.ip("addr", "add", "10.77.0.2/24", "dev", "eth0")
     assert a.wait("Done", run=a.ask("stop", parameters))["rc"] == 0
     assert a.addresses("10.77.0.1") == []
@@ -494,7 +494,10 @@ def test_deleted_failover_ip_is_still_restored_after_a_flood_of_netlink_messages
     subprocess.run(["ip", "-n", a.namespace, "-batch", "-"], input=storm, text=True, check=True)
 
     def is_told() -> bool:
-        """On a busy host the next renewal may have undone it before it is read: then it is deleted once more."""
+        """Delete the address, and return True if a deletion has been reported.
+
+        On a busy host, a renewal may restore the address before the deletion is noticed. The caller then tries again.
+        """
         a.ip("addr", "del", f"{VIP}/32", "dev", "eth0", check=False)
         time.sleep(0.3)
         return any(line.get("code") == "ip.deleted" for line in a.hear_all())

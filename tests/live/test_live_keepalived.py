@@ -1,5 +1,7 @@
-"""A pair that runs keepalived is changed over while a client asks. The shapes of files, and times beside keepalived's:
-test_live_long_keepalived.py."""
+"""Migrate a running keepalived pair to Standfast while a client probes the address.
+
+test_live_long_keepalived.py covers other kinds of configuration files, and compares timings with keepalived.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,7 @@ def test_running_keepalived_pair_is_migrated_from_its_backup_host() -> None:
 
         pair.make_cluster(backup)
         pair.load_imported(backup)
-        for host in (backup, holder):  # in the order that the import names
+        for host in (backup, holder):  # in the order that the import's instructions give
             pair.end_keepalived(host)
         time.sleep(2)
         assert pair.lab.holders() == [holder.name]

@@ -1,5 +1,8 @@
-"""Eight networks between three hosts: each is lost and comes back, and so are seven at once. Nobody changes the view for it, the
-status tool names what is dead, and what is said arrives over what is left."""
+"""Three hosts share eight networks. Each network fails and recovers in turn, and then seven fail at once.
+
+The membership view must not change, `corosync-cfgtool` must show the dead links, and messages must arrive over the remaining
+links.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ def opened() -> Iterator[RecordedCluster]:
 
 
 def links_of(cluster: RecordedCluster, name: str) -> dict[int, dict[str, bool]]:
-    """What `corosync-cfgtool -s` shows: for each link, whether each other node is connected."""
+    """Parse `corosync-cfgtool -s` on the host `name`. Return, for each link, whether each other node is connected."""
     shown: dict[int, dict[str, bool]] = {}
     link = -1
     for line in cluster.lab.hosts[name].type("corosync-cfgtool -s").splitlines():
@@ -41,18 +44,18 @@ def links_of(cluster: RecordedCluster, name: str) -> dict[int, dict[str, bool]]:
 
 
 def dead(cluster: RecordedCluster, name: str) -> list[int]:
-    """The links on which this host hears nobody."""
+    """Return the links on which the host `name` is connected to no peer."""
     return [link for link, peers in links_of(cluster, name).items() if peers and not any(peers.values())]
 
 
 def turns(cluster: RecordedCluster) -> int:
-    """How often any client was told of another view, another quorum, or an absent manager."""
+    """Count the events, over all clients, that reported a new view, a quorum change or an absent manager."""
     kinds = (ViewInstalled, QuorumChanged, ClientAbsent)
     return sum(isinstance(event, kinds) for c in cluster.clients.values() for _, event in c.life.events)
 
 
 def cut(cluster: RecordedCluster, links: list[int]) -> None:
-    """These are lost, the tool says so on both ends, and a message still reaches everybody."""
+    """Cut `links` on n1. Assert that both ends show them as disconnected, and that a message still reaches every node."""
     for link in links:
         cluster.lab.cut_link(HURT, link)
     cluster.wait(f"links {links} are shown dead", lambda: dead(cluster, HURT) == links, 15)

@@ -1,4 +1,4 @@
-"""The local APIs of real daemons: the manual's examples work, and no request from any kind of user ends a daemon."""
+"""Test the local APIs of real daemons: the manual's examples work, and no request from any user crashes a daemon."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_daemons_keep_running_after_malformed_api_requests(host: Host, user: str
         name = daemon_of(verb) + suffix
         for request in odd_requests(chance, verb, 4 * (1 + len(FIELDS[verb]))):
             lines.append(f"{name} {json.dumps(request | {'id': chance.choice(ODD_VALUES)})}")
-    for depth in range(900, 1000, 4):  # An id that can just be decoded might be too deep to be encoded.
+    for depth in range(900, 1000, 4):  # An id may be shallow enough to decode, but too deeply nested to encode.
         lines.append(f'manager{suffix} {{"verb": "node.local", "id": {"[" * depth}{"]" * depth}}}')
 
     before = processes(host)

@@ -105,7 +105,10 @@ def test_unmanaged_address_survives_a_pulled_cable_and_frozen_or_killed_daemons(
 
 @pytest.mark.parametrize("is_client_first", [True, False])
 def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_client_first):
-    """The holder's first announcements are over by then, and it shares its neighbours with each of them."""
+    """The test first waits until the holder's initial announcements are over.
+
+    The holder shares its list of neighbours at each announcement, which would tell the standby about the client.
+    """
     stack, holder, standby = start(lab, ADDRESS)
     time.sleep(12)
     announcements = f"iifname p-{standby.name} arp saddr ip {VIP} counter"
@@ -146,7 +149,7 @@ def test_standby_takes_over_from_a_dead_holder_once_the_switch_is_powered_on_aga
     wait_until("the client is served", lambda: ping(lab), 30)
     time.sleep(1)
     for host in (standby, holder):
-        host.run(["ip", "link", "del", "eth1"], check=False)  # It has the second network's carrier.
+        host.run(["ip", "link", "del", "eth1"], check=False)  # Otherwise the second network would still give the host a carrier.
         lab.cut(host.name)
     stack.kill_all(holder)
     wait_until("the survivor knows that it is cut off", lambda: "this host is cut off" in stack.log(standby).read_text(), 30)

@@ -1,5 +1,7 @@
-"""What agents hear on living hosts: some of the histories that tests/unit/controller/test_agent_calls.py plays in virtual time,
-and what only a real process can see."""
+"""Check the calls that agents receive on live hosts, including details that only a real process can see.
+
+The scenarios are a subset of those that tests/unit/controller/test_agent_calls.py runs in virtual time.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A real Prometheus and Alertmanager beside the cluster, configured as docs/monitoring.md says: what is told, and how soon."""
+"""Check which alerts fire, and how soon, with a real Prometheus and Alertmanager configured as in docs/monitoring.md."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ receivers:
 ALERTING = "alerting: {alertmanagers: [{static_configs: [{targets: ['127.0.0.1:9093']}]}]}\n"
 SCRAPE_S = 15
 ROUND_S = SCRAPE_S + 15 + 5
-"""The scrape, the rules' evaluation, the way to the pager."""
+"""The longest delay of an alert: one scrape interval, one rule evaluation interval, and the delivery to the pager."""
 UNANSWERED_S = 10
-"""Prometheus waits so long for an answer (scrape_timeout) before a host that is gone counts as down."""
+"""Prometheus's scrape_timeout: how long it waits for an answer before it counts a lost host as down."""
 
 
 class Watched:
-    """Two nodes with exporters, and the host that watches them."""
+    """Two nodes with exporters, and a third host that runs Prometheus and Alertmanager."""
 
     def __init__(self, lab: Lab) -> None:
         self.lab = lab
@@ -83,29 +83,29 @@ class Watched:
         )
 
     def ask(self, query: str) -> list[float]:
-        """What Prometheus answers, for each target."""
+        """Run a Prometheus query, and return its value for each target."""
         ask = "import sys, urllib.request as r; print(r.urlopen(sys.argv[1]).read().decode())"
         url = f"http://127.0.0.1:9090/api/v1/query?query={query}"
         answer = self.watcher.run([sys.executable, "-c", ask, url], check=False).stdout
         return [float(found["value"][1]) for found in json.loads(answer)["data"]["result"]] if answer.startswith("{") else []
 
     def wait_for_pause(self, long_s: float) -> None:
-        """Until neither exporter is asked for so long."""
+        """Wait until neither exporter will be scraped within the next `long_s` seconds."""
         wait_until("a pause", lambda: min(self.ask("timestamp(up)")) + SCRAPE_S > time.time() + long_s, 2 * SCRAPE_S, 0.2)
 
     def paged(self, name: str, since_s: float) -> list[str]:
-        """The texts of the alerts of that name."""
+        """Return the summaries of the alerts called `name` that have fired since `since_s`."""
         told = [json.loads(line) for line in self.pages.read_text().splitlines() if line.startswith("[")]
         return [text for at_s, state, alert, text in told if (state, alert) == ("firing", name) and at_s >= since_s]
 
     def wait_for(self, name: str, since_s: float, within_s: float) -> str:
-        """The texts of such alerts, when there is one. Raises TimeoutError."""
+        """Wait until an alert called `name` has fired, and return the summaries. Raise TimeoutError after `within_s`."""
         wait_until(f"{name} is told", lambda: self.paged(name, since_s), within_s, 0.5)
         print(f"{name} after {time.time() - since_s:.0f} s; all that was told:\n{self.pages.read_text()}")
         return "\n".join(self.paged(name, since_s))
 
     def signal(self, host: Host, process: str, number: signal.Signals) -> None:
-        """To the processes of that name on this host."""
+        """Send a signal to all processes called `process` on `host`."""
         host.type(f"pkill -{number.value} -x {process}")
 
 
@@ -121,7 +121,7 @@ def watched() -> Iterator[Watched]:
 
 
 def test_failover_and_failback_between_two_scrapes_both_raise_an_alert(watched: Watched) -> None:
-    """Prometheus sees the address where it was, and tells of it all the same."""
+    """Both scrapes find the address on the same host, but the alerts must still fire."""
     watched.wait_for_pause(7)
     since_s = time.time()
     first = watched.lab.holders()[0]

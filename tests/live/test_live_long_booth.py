@@ -16,8 +16,9 @@ from standfast.lab.lab_network import Host, Lab, path_of_commands, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 EXPIRE_S = 20
-# boothd's usual user, hacluster, may not be able to start the Python that runs these tests. Debian 12's boothd takes what was
-# given to -c for the user where the file names one: hence the name of the file.
+# boothd runs as root, because its usual user, hacluster, may not be able to start the Python of these tests.
+# If the configuration file names a user, Debian 12's boothd uses the argument of -c as the user name instead.
+# So the configuration file must be named after the user.
 NAME = "root"
 CONF = """\
 transport = UDP
@@ -58,7 +59,7 @@ def missing() -> str:
 
 
 def fit_to_kernel(lab: Lab, hosts: list[Host]) -> None:
-    """Give Debian 12's boothd what it needs on a kernel that is newer than Debian 12's."""
+    """Preload a netlink workaround into Debian 12's boothd, which would otherwise hang on kernels from HANGS_FROM on."""
     if tuple(int(part) for part in os.uname().release.split(".")[:2]) < HANGS_FROM:
         return
     library, original, called = (lab.folder / name for name in ("netlink_dump_end.so", "debian-boothd", "boothd"))

@@ -1,4 +1,4 @@
-"""A bundle of two containers on two hosts, run by the real podman and the real Docker: started, killed, moved, removed."""
+"""Start, kill, move and remove a bundle of two containers on two hosts, with real podman and real Docker."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PORTS = f"""<bundle id="p"><{{engine}} image="{podman_hosts.IMAGE}" replicas="2"
 
 @pytest.fixture
 def rig() -> Iterator[Rig]:
-    """Two members with podman, the image and the key."""
+    """Yield a two-node cluster whose hosts have podman, the container image and the key for remote connections."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Rig(remote_hosts.WithRemoteHost) as made:
@@ -66,7 +66,10 @@ def test_bundle_containers_restart_after_a_kill_and_are_removed_with_the_bundle(
 
 @pytest.mark.parametrize("engine", ["podman", "docker"])
 def test_bundle_port_mappings_work_on_a_bridge_network(rig: Rig, engine: str) -> None:
-    """Also the one by which the cluster connects. `docker` is podman under its name, run by the agent for docker."""
+    """This includes the control port, through which the cluster connects.
+
+    In the docker case, the docker agent runs a podman that is installed under the name `docker`.
+    """
     hosts = tuple(rig.lab.hosts.values())
     hosts[0].type("cibadmin --create --scope resources --xml-pipe", stdin=PORTS.format(engine=engine))
     wait_until("both replicas run", lambda: "GuestOnline: [ p-0 p-1 ]" in hosts[0].type("crm_mon -1"), 200, 1)

@@ -1,6 +1,7 @@
-"""What a cloud is made of, fed as Neutron feeds it with the ports that Standfast leaves: Debian's dnsmasq, and OVN's northd.
+"""Run two real cloud components, Debian's dnsmasq and OVN's northd, on the Neutron ports that Standfast has configured.
 
-The ports come from the simulator's cloud, so these tests also hold its rules against the real programs.
+The tests pass the ports to these programs as Neutron would. The ports come from the simulated cloud, so the tests also check
+the simulation's rules against the real programs.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ KNOWS_DHCP = pytest.mark.parametrize("knows_dhcp", [True, False], ids=["as a pai
 
 
 def exclusive(driver: str, ip: str, *, knows_dhcp: bool) -> Rig:
-    """Node a holds the address. Unless `knows_dhcp`, DHCP is switched on only after Standfast has looked."""
+    """Return a rig in which node a holds `ip` in exclusive mode.
+
+    Unless `knows_dhcp` is set, DHCP is enabled only after Standfast has inspected the subnet.
+    """
     rig = Rig()
     rig.cloud.driver, rig.cloud.subnets[0]["enable_dhcp"] = driver, knows_dhcp
     rig.want(DesiredAddress(ip, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)
@@ -102,7 +106,7 @@ def mirror(ovn: Central, cloud: FakeCloud) -> None:
 
 
 def arp_answer(ovn: Central, rig: Rig, ip: str, to: str = EVERYBODY) -> str:
-    """The MAC with which OVN itself answers node a's question, "" for none."""
+    """Return the MAC with which OVN itself answers node a's ARP request for `ip`, or "" if OVN does not answer."""
     mac = rig.cloud.ports[rig.nodes["a"]]["mac_address"]
     frame = f'inport=="{rig.nodes["a"]}" && eth.src=={mac} && eth.dst=={to}'
     trace = ovn.trace(NET, f"{frame} && arp.op==1 && arp.sha=={mac} && arp.spa=={OWN} && arp.tpa=={ip}")
@@ -134,7 +138,7 @@ def test_ovn_stops_answering_arp_for_the_vip_once_its_port_security_may_be_chang
 
 
 def test_ovn_answers_arp_for_an_unreachable_peer_and_gateway(ovn: Central) -> None:
-    """No port is bound to any hypervisor here. The router answers unicast in every release."""
+    """No port is bound to a hypervisor in this test. The router answers a unicast ARP request in every OVN release."""
     rig = Rig()
     rig.cloud.driver = "ovn"
     rig.want(VIP)
@@ -146,7 +150,7 @@ def test_ovn_answers_arp_for_an_unreachable_peer_and_gateway(ovn: Central) -> No
 
 
 def test_ovn_router_without_port_security_finds_the_vip_by_arp_only_if_the_vip_port_is_disabled(ovn: Central) -> None:
-    """Otherwise it sends to that port's MAC, whoever holds the address."""
+    """If the VIP port is enabled, the router sends to that port's MAC, no matter which node holds the address."""
     rig = Rig()
     for port in rig.nodes.values():
         rig.cloud.ports[port]["port_security_enabled"] = False

@@ -1,4 +1,4 @@
-"""Databases and a message broker under Debian's own agents, through what happens to them, while a client writes."""
+"""Inject faults into databases and a message broker that run under Debian's resource agents, while a client writes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [
 
 @pytest.mark.parametrize("name", DATABASES)
 def test_database_loses_no_acknowledged_rows_across_faults(name: str) -> None:
-    """But for what docs/databases.md says may be."""
+    """The only exceptions are the losses that docs/databases.md allows."""
     database = DATABASES[name]
     if why := database.missing():
         pytest.skip(why)
@@ -35,7 +35,7 @@ def test_database_loses_no_acknowledged_rows_across_faults(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["postgresql", "mariadb", "redis"])
 def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
-    """It has promoted nothing meanwhile, and the primary stays where it is, however often that happens."""
+    """However often the replica is disconnected, it is not promoted and the primary does not move."""
     database = DATABASES[name]
     if why := database.missing():
         pytest.skip(why)
@@ -49,7 +49,7 @@ def test_disconnected_replica_resumes_replication_by_itself(name: str) -> None:
 
 
 def test_postgresql_recovers_on_both_hosts_after_a_resource_restart_or_a_manual_stop() -> None:
-    """By the cluster, and by somebody who has forgotten it: the agent's lock file would keep the former primary down."""
+    """The manual stop bypasses the cluster. In both cases the agent's lock file could keep the former primary down."""
     database = DATABASES["postgresql"]
     if why := database.missing():
         pytest.skip(why)
@@ -62,7 +62,10 @@ def test_postgresql_recovers_on_both_hosts_after_a_resource_restart_or_a_manual_
 
 
 def test_killed_redis_primary_recovers_without_waiting_for_the_replica_start_timeout() -> None:
-    """The agent ends the replica's start when this has the data of the primary, which has died: that would take its timeout."""
+    """The agent's start of a replica returns only after it has synchronized with the primary.
+
+    If the primary dies meanwhile, the start would otherwise run until its timeout.
+    """
     database = DATABASES["redis"]
     if why := database.missing():
         pytest.skip(why)
@@ -76,14 +79,14 @@ def test_killed_redis_primary_recovers_without_waiting_for_the_replica_start_tim
 
 
 def test_mariadb_promotes_its_last_primary_after_both_hosts_were_off() -> None:
-    """The replica's host was lost first, and lacks what was written after that."""
+    """The replica's host goes down first, so it lacks the rows that were written afterwards."""
     database = DATABASES["mariadb"]
     if why := database.missing():
         pytest.skip(why)
     with DatabaseCluster(database) as cluster:
         cluster.settle()
         first, second = cluster.lab.hosts
-        if cluster.primary() == first:  # where equal instances are promoted
+        if cluster.primary() == first:  # A tie would promote the first host, so make the second one the primary.
             cluster.switch_over()
         cluster.power_off(first)
         cluster.power_off(second)

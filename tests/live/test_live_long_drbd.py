@@ -1,4 +1,4 @@
-"""DRBD's agent and its fence-peer handler, through what happens to a mirrored disk. stand_in_drbd.py is the kernel's module."""
+"""Test DRBD's resource agent and fence-peer handler under faults. stand_in_drbd.py replaces the kernel module."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`crm drill` and `crm history replay` on live hosts, as they are typed."""
+"""Run `crm drill` and `crm history replay` from the command line on live hosts."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_scheduled_failover_drill_runs_once_and_a_past_failover_can_be_replayed(
     minute = time.localtime()
     assert player.type("on", "2", f'crm drill --at "{time.strftime("%a %H:%M", minute)}"')[0] == 0
     now = time.strftime("%Y-%m-%dT%H:%M:00%z", minute)
-    assert player.type("on", "2", f"crm_attribute -n drill-next -v {now}")[0] == 0  # instead of waiting for a week
+    assert player.type("on", "2", f"crm_attribute -n drill-next -v {now}")[0] == 0  # Run it now, not in a week.
     player.wait("the drill has ended", lambda: "result" in typed(player, "2", "crm drill --last"), WEEKLY_S)
 
     report = typed(player, "2", "crm drill --last")

@@ -1,4 +1,7 @@
-"""The table of docs/engines.md: each fault on each engine. Nothing runs on two hosts, and who is healthy keeps what it has."""
+"""Test the table in docs/engines.md by injecting each fault on each engine.
+
+No resource may run on two hosts at once, and healthy hosts must keep their resources.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +37,8 @@ def only(cluster: EngineHosts, *engines: str) -> None:
 
 
 def taken_over(cluster: EngineHosts, lost: str) -> None:
-    """Others have the address and the service."""
-    bound_s = TAKEN_OVER_S[cluster.engine] + 10  # for a busy machine
+    """Wait until both the address and the service run on hosts other than `lost`."""
+    bound_s = TAKEN_OVER_S[cluster.engine] + 10  # with a margin for a busy machine
     wait_until("the address is elsewhere", lambda: cluster.watch.holders() not in ([], [lost]), bound_s, 0.05)
     wait_until("the service is elsewhere", lambda: cluster.service.where() not in ((), (lost,)), bound_s, 0.05)
 
@@ -106,7 +109,7 @@ def test_address_fails_over_when_its_host_is_frozen(hosts: EngineHosts) -> None:
 
 @pytest.mark.timed
 def test_service_fails_over_when_its_host_is_frozen(hosts: EngineHosts) -> None:
-    """Once it goes on, its processes do so, too, until it has heard of the others: only fencing prevents that."""
+    """After the thaw, the host's service runs again until the host hears from its peers. Only fencing can prevent that."""
     before = hosts.settle()
     _, runner = before
     hosts.fault(runner)
@@ -121,7 +124,10 @@ def test_service_fails_over_when_its_host_is_frozen(hosts: EngineHosts) -> None:
 
 
 def test_thawed_host_does_not_execute_a_stale_start_request(hosts: EngineHosts) -> None:
-    """The service is moved there before the others notice. Corosync orders nothing until they have."""
+    """The service is moved to the frozen host before the other hosts notice the freeze.
+
+    Corosync delivers no messages until they have noticed it.
+    """
     holder, runner = hosts.settle()
     target = next(name for name in hosts.names if name not in (holder, runner))
     hosts.fault(runner)
@@ -203,7 +209,7 @@ def test_repeatedly_paused_engine_daemons_move_nothing(hosts: EngineHosts) -> No
     before = hosts.settle()
     hosts.fault()
     pids = [pid for host, process, _ in hosts.daemons() for pid in host.named(process)]
-    os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(50))  # on a busy machine each stop would last a second, which is no blip
+    os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(50))  # Under load, each pause would last a second.
     try:
         for _ in range(8):
             for sign, pause_s in ((signal.SIGSTOP, 0.3), (signal.SIGCONT, 0.7)):
@@ -234,7 +240,7 @@ def test_service_never_runs_twice_while_etcd_members_fail_one_by_one(hosts: Engi
 
 
 def fill(store: Host, value_bytes: int, put: str) -> None:
-    """Write until etcd has no room for more."""
+    """Write values to etcd until its space quota is exceeded."""
     blob = f"head -c {value_bytes} /dev/zero | tr '\\0' x > /run/blob"
     command = f"ETCDCTL_API=3 etcdctl --endpoints http://{store.address}:2379 put {put} 2>&1"
     store.type(f"{blob}; for i in $(seq 1 300); do {command} | grep -q exceeded && exit; done; exit 1")
@@ -278,7 +284,7 @@ def test_config_change_on_a_full_etcd_completes_once_space_is_freed(hosts: Engin
 
 @pytest.mark.timed
 def test_restoring_etcd_from_a_backup_keeps_services_and_configuration(hosts: EngineHosts) -> None:
-    """The last test on this etcd: it goes on with one member."""
+    """This must be the last test on this etcd, because it leaves the etcd cluster with a single member."""
     only(hosts, ETCD)
     before = hosts.settle()
     store = hosts.lab.others["s1"]

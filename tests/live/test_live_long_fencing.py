@@ -1,6 +1,7 @@
-"""What can happen to hosts that share a disk: never two writers, no line lost, no healthy host cut off.
+"""Inject faults into hosts that share a disk. There must never be two writers, a lost write, or a healthy host that is fenced.
 
-The device's answers are part of it: it may be down, or slow. Real Pacemaker with the same agents says how fast is fast enough.
+The faults include a fence device that is down or slow. Real Pacemaker with the same agents is the baseline for the recovery
+time.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ pytestmark = [
     pytest.mark.skipif(not lab_network.is_possible(), reason="hosts are built out of namespaces: that needs root"),
 ]
 BACK_S = 60.0
-"""Hosts start within 3 s here, and the machine may be busy."""
+"""How long to wait for a recovery. Hosts start within 3 s here, and the rest is a margin for a busy machine."""
 
 
 def cable(disk: SharedDisk, holder: str) -> None:
@@ -69,7 +70,10 @@ def device_is_slow(disk: SharedDisk, holder: str) -> None:
 
 
 def helper_dies(disk: SharedDisk, holder: str) -> None:
-    """The node that runs the agent loses its power while the device works, and starts again: the third alone has no quorum."""
+    """Power off the node that runs the fence agent while the agent is working.
+
+    The node is then started again, because the third node alone has no quorum.
+    """
     disk.mode(disk.agent, "slow 4")
     killed(disk, holder)
 
@@ -98,7 +102,7 @@ FAULTS = {
 
 
 def check(disk: SharedDisk, fault: Callable[[SharedDisk, str], None]) -> None:
-    """One fault of the writer's host, and what must be true after it."""
+    """Apply `fault` to the writer's host. Assert that writing resumes safely, and that no host is fenced needlessly."""
     holder, since_s = disk.writer(), time.time()
     disk.may_be_shot = {holder}
     fault(disk, holder)
@@ -144,7 +148,7 @@ def test_only_one_of_two_partitioned_hosts_is_fenced() -> None:
 
 
 def outage_s(stack: type[Stack] | None, fault: Callable[[SharedDisk, str], None]) -> float:
-    """The longest time without a line, from the fault on."""
+    """Apply `fault` to a new cluster, and return the longest time without a write to the disk after it."""
     with shared_disk(2, "fence_power", stack) as disk:
         holder, since_s = disk.writer(), time.time()
         fault(disk, holder)

@@ -35,14 +35,17 @@ pytestmark = [
 ]
 
 CLUSTERS_AT_ONCE = 4
-"""The clusters mostly wait for their tokens and fence delays."""
+"""How many clusters run in parallel. They spend most of their time waiting for token timeouts and fence delays."""
 OUTAGE_TOLERANCE_S = 1.0
-"""Two outages that differ by less are equal. For example, a client's kernel asks for a paused host only once a second."""
+"""Outages that differ by less than this count as equal.
+
+For example, a client's kernel sends an ARP request for a paused host only once a second.
+"""
 
 
 @dataclass(frozen=True)
 class Comparison:
-    """What one guide's cluster lost in the migration, and by each fault on each stack."""
+    """The losses of one guide's cluster: during the migration, and for each fault on each stack."""
 
     migration: Loss
     pacemaker: dict[str, Loss]
@@ -67,7 +70,7 @@ def compare(guide: Guide) -> Comparison:
 
 @pytest.fixture(scope="module")
 def comparisons(request: pytest.FixtureRequest) -> Iterator[dict[str, Future[Comparison]]]:
-    """The runs of all selected guides, which proceed in the background."""
+    """Start the comparisons of all selected guides in the background, and yield their futures by guide name."""
     if missing := Pacemaker.missing() or debian_sbd_hosts.missing():
         pytest.skip(missing)
     if shutil.which("pcs") is None:
