@@ -36,7 +36,7 @@ def ended_s(times_s: Sequence[float], reads: int = 0) -> float | None:
     return asyncio.run(play())
 
 
-def test_hung_ip_keeper_process_is_dropped_in_time_for_its_replacement_to_renew_the_addresses() -> None:
+def test_hung_ip_keeper_process_is_disconnected_after_about_one_second() -> None:
     assert ended_s(CONFIRMATIONS_S) == 1.125
 
 

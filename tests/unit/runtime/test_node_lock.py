@@ -37,7 +37,7 @@ def test_node_can_start_while_another_process_checks_the_lock(tmp_path: Path) ->
             pass
 
 
-def test_unreadable_lock_file_is_an_error_and_not_a_running_node(tmp_path: Path) -> None:
+def test_check_for_a_running_node_fails_if_the_lock_file_is_unreadable(tmp_path: Path) -> None:
     (tmp_path / "node.lock").mkdir()
     with pytest.raises(Refused, match="cannot tell whether a node is running"):
         is_node_running(tmp_path)

@@ -60,14 +60,16 @@ class Wire:
 
 
 @pytest.mark.parametrize("engines", [2, 3])
-def test_engines_with_the_same_address_do_not_answer_each_other_forever(engines: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engines_with_the_same_ip_address_do_not_exchange_arp_replies_forever(
+    engines: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     wire = Wire(engines, monkeypatch)
     for _ in range(3):
         assert wire.say(0, "request") == engines, "the others, and whoever spoke has the last word"
         wire.now_s += 1
 
 
-def test_engine_announces_its_address_in_reply_to_every_probe_or_claim(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engine_defends_its_ip_address_against_every_arp_probe_or_claim(monkeypatch: pytest.MonkeyPatch) -> None:
     wire = Wire(1, monkeypatch)
     stranger = -1
     assert [wire.say(stranger, kind) for kind in ("probe", "probe", "request", "reply")] == [1, 1, 1, 1]

@@ -71,7 +71,7 @@ def test_log_line_is_selected_only_if_it_contains_a_searched_name_as_a_whole_wor
     assert bool(last_lines_mentioning([line], ("db", "10.0.0.1"), ())) is is_selected
 
 
-def test_log_excerpt_has_only_the_last_lines_and_truncation_leaks_no_part_of_a_secret():
+def test_truncated_log_excerpt_leaks_no_part_of_a_secret():
     long_line = "db " + "x" * (resource_log.LOG_LINE_CHARS_MAX - 12) + "top-secret-value and more \x1b"
     lines = last_lines_mentioning([*(f"db {number}" for number in range(50)), long_line], ("db",), ("top-secret-value",))
     assert (len(lines), lines[0]) == (20, "db 31")
@@ -87,7 +87,7 @@ def test_log_lines_of_a_group_fetched_from_another_node_have_all_secrets_masked(
     assert not any(b"in-a-file" in payload for payload in broadcasts)
 
 
-def test_resource_log_of_the_local_node_is_read_from_the_log_tail_without_a_broadcast(tmp_path):
+def test_log_request_for_the_local_node_is_answered_without_asking_other_nodes(tmp_path):
     (tmp_path / "n1.log").write_text("db is too old\n" + "x" * resource_log_requests.LOG_TAIL_BYTES_MAX + " db\ndb is new\n")
     reply, broadcasts = ask_first_node(cluster(), tmp_path, resource="db")
     assert (reply["node"], reply["lines"], broadcasts) == ("n1", ("db is new",), [])

@@ -38,7 +38,7 @@ def script(folder: Path, text: str) -> str:
     return str(path)
 
 
-def test_failing_or_hanging_alert_agent_returns_the_reason(tmp_path: Path) -> None:
+def test_reason_is_reported_when_an_alert_agent_fails_or_hangs(tmp_path: Path) -> None:
     assert run_alert_agent(script(tmp_path, "exit 0"), {}, 10) == ""
     assert run_alert_agent(script(tmp_path, "echo no such; echo room >&2; exit 3"), {}, 10) == "exit code 3: no such room"
     assert run_alert_agent(script(tmp_path, "sleep 60 & sleep 60"), {}, 0.3) == "killed after 0.3 s"
@@ -113,7 +113,9 @@ def test_webhook_receives_the_alert_text_and_fields_as_json(
     assert "did not accept the event: HTTP Error 500" in capsys.readouterr().err
 
 
-def test_a_mail_says_what_happened_in_its_subject(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_alert_email_describes_the_event_in_its_subject(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     listener = socket.create_server(("127.0.0.1", 0))
     heard: list[str] = []
 

@@ -54,7 +54,7 @@ class PagingNeutron:
 
 
 @pytest.mark.parametrize(("count", "fails_at", "status", "found"), [(7, -1, 200, 7), (2, -1, 200, 2), (7, 4, 503, 2)])
-def test_paginated_list_is_returned_complete_or_as_an_error(
+def test_paginated_request_returns_all_pages_or_an_error(
     monkeypatch: pytest.MonkeyPatch, count: int, fails_at: int, status: int, found: int
 ) -> None:
     """Another server that uses the address may stand on the last page."""

@@ -88,7 +88,7 @@ def names(host: Host) -> list[str]:
     return sorted(path.name for path in host.path.parent.iterdir())
 
 
-def test_agreed_change_replaces_corosync_conf_and_keeps_its_permissions(host: Host) -> None:
+def test_change_accepted_by_all_nodes_replaces_corosync_conf_and_keeps_its_permissions(host: Host) -> None:
     async def play() -> None:
         host.perform(ReadFile(1, NEW))
         answer = await host.answered()
@@ -136,7 +136,7 @@ def test_previous_corosync_conf_is_kept_until_the_change_is_confirmed_or_rolled_
     assert host.reloading.config.totem.token_ms == (2000 if is_kept else 1000)
 
 
-def test_crash_before_agreement_keeps_the_previous_corosync_conf(host: Host) -> None:
+def test_crash_before_all_nodes_accept_a_change_keeps_the_previous_corosync_conf(host: Host) -> None:
     host.source.staged_path.write_text(NEW)
     found = recover_interrupted_change(host.source, host.path.parent)
     assert found is not None
@@ -146,7 +146,7 @@ def test_crash_before_agreement_keeps_the_previous_corosync_conf(host: Host) -> 
     assert recover_interrupted_change(host.source, host.path.parent) is None
 
 
-def test_corosync_conf_received_while_catching_up_replaces_the_old_file_and_keeps_a_backup(host: Host) -> None:
+def test_newer_corosync_conf_from_a_peer_is_installed_and_the_old_one_is_backed_up(host: Host) -> None:
     store_newer_config(host.source, FileTransfer(VERSION, True, NEW), host.path.parent)
     assert host.path.read_text() == NEW
     assert host.source.outdated_file_backup_path.read_text() == OLD
@@ -154,7 +154,7 @@ def test_corosync_conf_received_while_catching_up_replaces_the_old_file_and_keep
     assert host.path.with_name(VERSION_FILE).read_text().splitlines()[0] == "7 2 1 0 0 0"
 
 
-def test_invalid_corosync_conf_received_while_catching_up_changes_no_file(host: Host) -> None:
+def test_invalid_corosync_conf_from_a_peer_changes_no_file(host: Host) -> None:
     with pytest.raises(Refused, match=r"corosync.conf:2:"):
         store_newer_config(
             host.source,
@@ -174,7 +174,7 @@ def test_unconfirmed_change_is_rolled_back_after_a_crash(host: Host) -> None:
     assert names(host) == ["corosync.conf"]
 
 
-def test_requesting_node_reports_which_user_changed_which_keys(host: Host) -> None:
+def test_node_that_requested_a_reload_logs_the_user_and_the_changed_settings(host: Host) -> None:
     async def play() -> None:
         host.reloading.change(NEW, host.events.append, lambda _: None, 60, "root")
         for _ in range(5000):
@@ -224,7 +224,7 @@ class PowerCutError(Exception):
 
 
 @pytest.mark.parametrize("renames", range(4))
-def test_crash_while_installing_a_missed_corosync_conf_leaves_file_and_version_consistent(
+def test_crash_while_installing_corosync_conf_from_a_peer_keeps_file_and_version_consistent(
     host: Host, monkeypatch: pytest.MonkeyPatch, renames: int
 ) -> None:
     left = iter(range(renames))
@@ -245,7 +245,7 @@ def test_crash_while_installing_a_missed_corosync_conf_leaves_file_and_version_c
     assert not host.source.staged_path.exists()
 
 
-def test_crash_recovery_keeps_the_old_corosync_conf_if_the_version_file_has_an_older_format(host: Host) -> None:
+def test_crash_recovery_keeps_the_old_corosync_conf_if_its_version_record_is_in_old_format(host: Host) -> None:
     host.path.with_name(VERSION_FILE).write_text("7 2 1 0 0 0\n")
     host.source.staged_path.write_text(NEW)
     recover_interrupted_change(host.source, host.path.parent)

@@ -74,7 +74,7 @@ def test_journal_still_accepts_writes_on_a_full_disk(tmp_path: Path, request: py
     assert (tmp_path / "journal").read_bytes() == b"abc", "what cannot be replaced is added to: the last record counts"
 
 
-def test_journal_refuses_writes_after_the_directory_sync_of_a_rewrite_fails(
+def test_journal_refuses_writes_after_a_rewrite_fails_to_sync_the_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = JournalFile(tmp_path / "journal")

@@ -34,7 +34,7 @@ def test_history_entries_survive_a_process_restart(tmp_path: Path) -> None:
     again.close()
 
 
-def test_pruning_enforces_count_and_age_limits_but_keeps_each_nodes_last_entry(tmp_path: Path) -> None:
+def test_pruning_by_count_and_age_keeps_the_last_entry_of_every_node(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path, entries_max=10)
     store.add(rows("gone", 1), 1)
     store.add(rows("a", *range(100, 200)), 200)
@@ -46,7 +46,7 @@ def test_pruning_enforces_count_and_age_limits_but_keeps_each_nodes_last_entry(t
     store.close()
 
 
-def test_damaged_history_file_is_renamed_and_a_newer_format_is_left_untouched(tmp_path: Path) -> None:
+def test_corrupt_history_file_is_set_aside_but_one_from_a_newer_release_is_left_alone(tmp_path: Path) -> None:
     (tmp_path / FILE).write_bytes(b"no database at all" * 100)
     store = HistoryStore(tmp_path)
     store.add(rows("a", 1), 1)
@@ -90,7 +90,7 @@ def test_write_ahead_log_is_not_world_readable(tmp_path: Path) -> None:
     store.close()
 
 
-def test_history_store_remembers_a_gap_in_its_own_entries_after_a_restart(tmp_path: Path) -> None:
+def test_gap_in_the_history_of_the_local_node_is_remembered_across_a_restart(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     store.add(rows("a", 1), 1)
     assert store.mark_own_entries_missing("a") == 1

@@ -70,7 +70,7 @@ def test_each_line_is_answered_on_its_connection(tmp_path: Path) -> None:
     assert run(tmp_path, talk) == ["a uid=True", "refuse uid=True", "closed"]
 
 
-def test_watch_socket_accepts_only_read_only_requests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_monitoring_socket_accepts_only_read_only_requests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_server, "group_id", lambda name: os.getgid() if name == "standfast-watch" else None)
     seen: list[str] = []
 
@@ -136,7 +136,7 @@ def test_client_that_never_reads_is_disconnected_without_affecting_others(
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may give itself groups")
 @pytest.mark.parametrize(("groups", "is_member"), [((), False), ((4711,), False), ((4710, 4711, 4712), True), ((4710,), True)])
-def test_supplementary_groups_count_for_membership_in_the_servers_group(
+def test_client_may_belong_to_the_socket_group_through_a_supplementary_group(
     tmp_path: Path, groups: tuple[int, ...], *, is_member: bool
 ) -> None:
     gids: list[int] = []

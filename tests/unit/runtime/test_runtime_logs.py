@@ -67,7 +67,9 @@ def test_report_is_written_to_stderr_file_and_syslog_in_corosyncs_formats(tmp_pa
     assert masked(syslog) == "<29>Nov  2 13:52:01 corosync[PID]:  [MAIN  ] ready: all is well"
 
 
-def test_log_line_stays_queued_while_no_thread_can_be_started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_log_line_is_written_later_if_the_writer_thread_cannot_be_started(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rig = Rig(tmp_path, "to_logfile: yes")
     with monkeypatch.context() as full:
         full.setattr(threading.Thread, "start", Mock(side_effect=RuntimeError("can't start new thread")))
@@ -108,7 +110,7 @@ def test_timestamp_setting_controls_the_log_line_prefix(tmp_path: Path, word: st
     assert rig.done() == f"{stamp}error   [MAIN  ] broken\n"
 
 
-def test_log_priorities_facility_and_debug_apply_per_subsystem(tmp_path: Path) -> None:
+def test_logging_settings_apply_per_destination_and_per_subsystem(tmp_path: Path) -> None:
     rig = Rig(
         tmp_path,
         "to_logfile: yes",
@@ -168,7 +170,7 @@ def _folder(tmp_path: Path, name: str) -> Path:
     return folder
 
 
-def test_lines_lost_on_a_full_disk_are_counted_in_the_log_once_space_is_back(
+def test_number_of_lines_lost_to_a_full_disk_is_logged_once_there_is_space_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rig = Rig(tmp_path, "to_logfile: yes", "timestamp: off", "to_syslog: no", "to_stderr: no")

@@ -86,7 +86,7 @@ def test_plan_from_the_incrementally_updated_cib_equals_a_plan_from_scratch(talk
     assert kept in (["pe-input-0.bz2"], ["pe-warn-0.bz2"], ["pe-error-0.bz2"])
 
 
-def test_planning_a_supplied_cib_leaves_the_schedulers_own_copy_unchanged(talk: Talk) -> None:
+def test_planning_a_supplied_cib_does_not_change_the_cib_that_the_scheduler_holds(talk: Talk) -> None:
     talk.tell(Document(talk.cib.to_compact_xml()))
     other = talk.ask(etree.tostring(settled(2, 9)))
     assert other.plan is not None
@@ -104,7 +104,7 @@ def test_scheduler_reports_an_invalid_cib_and_still_answers_the_next_request(tal
     assert talk.ask().plan == talk.scratch()
 
 
-def test_scheduler_without_a_cib_ignores_precompute_requests_and_reports_the_missing_cib(talk: Talk) -> None:
+def test_scheduler_without_a_cib_survives_a_precompute_request(talk: Talk) -> None:
     change = Change((Operation(OpKind.MODIFY, "status", xml=lost(3)),), BY_HAND)
     talk.tell(PreparePlans((encode_change(change),)))
     time.sleep(0.1)
@@ -159,7 +159,7 @@ def test_forked_process_precomputes_plans_without_changing_the_schedulers_cib(fo
     assert prepared_plans.pipe_fds == ()
 
 
-def test_interrupting_plan_precomputation_does_not_wait_for_the_child_and_the_work_resumes(
+def test_interrupting_precomputation_does_not_wait_for_the_child_process_to_exit(
     follower: IncrementalPlanner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)

@@ -111,7 +111,7 @@ def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path 
     return asyncio.run(scenario())
 
 
-def test_failure_prediction_is_announced_once_and_marked_outdated_after_a_cluster_change(
+def test_unchanged_failure_prediction_is_not_announced_again_after_a_cluster_change(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     told = run(f"cat >> {tmp_path}/given; echo '{json.dumps(HARMFUL)}'", monkeypatch, 3)
@@ -122,7 +122,7 @@ def test_failure_prediction_is_announced_once_and_marked_outdated_after_a_cluste
     assert failure_prediction_line({}) == "", "the manager of an earlier release"
 
 
-def test_favorable_failure_prediction_is_shown_as_outdated_after_a_cluster_change(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_prediction_that_any_node_may_fail_is_shown_as_outdated_after_a_cluster_change(monkeypatch: pytest.MonkeyPatch) -> None:
     good = {"text": "Any one node can fail; if link 0 fails, db runs twice", "harms": [["network", "0", "runs twice", 1]]}
     current, outdated = run(f"echo '{json.dumps(good)}'", monkeypatch, 2)
     assert failure_prediction_line({"proof": current.proof}) == good["text"]
@@ -132,7 +132,7 @@ def test_favorable_failure_prediction_is_shown_as_outdated_after_a_cluster_chang
     )
 
 
-def test_failure_analysis_finding_is_announced_only_once_if_the_cluster_changes_during_the_analysis(
+def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analysis(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     finding = {"code": "readiness.file-differs", "resource": "db", "node": "beta"}

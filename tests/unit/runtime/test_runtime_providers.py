@@ -25,7 +25,7 @@ from standfast.runtime.other_engines.etcd_client import (
 Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
-def test_blocked_call_times_out_and_no_second_call_starts_until_it_returns() -> None:
+def test_hung_blocking_call_times_out_and_holds_back_later_calls_until_it_returns() -> None:
     release = threading.Event()
 
     async def story() -> None:
@@ -78,7 +78,7 @@ def answer(document: object, status: str = "200 OK") -> bytes:
     return f"HTTP/1.1 {status}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
 
 
-def test_etcd_client_reuses_its_connection_and_keeps_error_codes() -> None:
+def test_etcd_client_reuses_its_connection_and_passes_on_etcd_error_codes() -> None:
     connections = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -178,6 +178,6 @@ def test_missing_etcd_certificate_or_password_file_is_refused(tmp_path: Path) ->
         EtcdCredentials(password_file=str(tmp_path / "nothing")).password()
 
 
-def test_etcd_key_survives_base64_and_a_prefix_range_ends_at_the_next_prefix() -> None:
+def test_etcd_keys_and_prefix_range_ends_are_encoded_correctly() -> None:
     assert decode_base64(encode_base64("/standfast/x")) == b"/standfast/x"
     assert prefix_range_end("/standfast/") == "/standfast0"

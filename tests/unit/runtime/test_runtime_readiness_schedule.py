@@ -47,7 +47,7 @@ def _without_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(proof_process, "QUIET_PERIOD_S", 0.0)
 
 
-def test_readiness_tests_run_on_request_and_after_configuration_changes_only(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cib_event_reruns_the_readiness_tests_only_if_the_configuration_changed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(readiness_process, "FIRST_TESTS_DELAY_S", 0.0)
 
     async def scenario() -> None:

@@ -221,7 +221,7 @@ def test_supervisor_leaves_a_restart_marker_file_only_if_it_is_ended_by_sigusr1(
     assert has_restart_marker(tmp_path) == (sign is signal.SIGUSR1)
 
 
-def test_connection_to_a_running_engine_is_opened_before_the_manager_has_finished_loading(tmp_path: Path) -> None:
+def test_manager_connects_to_a_running_engine_while_it_is_still_loading(tmp_path: Path) -> None:
     assert attach_while_manager_loads(tmp_path) is None, "there is no engine"
     with socket.socket(socket.AF_UNIX) as engine:
         engine.bind(str(tmp_path / "ring.sock"))
@@ -248,7 +248,7 @@ sys.exit(Supervisor([Child("engine", live, outlives_s=int(sys.argv[2]))], lambda
 
 
 @pytest.mark.slow
-def test_daemon_outlives_its_supervisor_until_the_next_daemon_replaces_it(tmp_path: Path) -> None:
+def test_daemon_survives_its_supervisor_until_a_new_supervisor_replaces_it(tmp_path: Path) -> None:
     with Supervised(str(tmp_path / "pid"), "30", program=OUTLIVING) as it:
         former = it.pid_of("engine False")
         it.process.send_signal(signal.SIGUSR1)  # as `systemctl restart` does
@@ -265,7 +265,7 @@ def test_daemon_outlives_its_supervisor_until_the_next_daemon_replaces_it(tmp_pa
 
 
 @pytest.mark.parametrize(("restart_times_s", "timeout_s"), [((110.0, 100.5), 0.5), ((110.0, 99.0), 0.0)])
-def test_supervisor_waits_only_until_the_earliest_pending_restart(
+def test_supervisor_wakes_up_for_the_earliest_pending_child_restart(
     monkeypatch: pytest.MonkeyPatch, restart_times_s: tuple[float, ...], timeout_s: float
 ) -> None:
     children = [Child(f"child{number}", lambda: 0, start_at_s=at_s) for number, at_s in enumerate(restart_times_s)]

@@ -24,7 +24,7 @@ def test_fence_sbd_gets_the_disks_from_the_sbd_settings_file(file: Path) -> None
     assert with_default_sbd_disks(FENCE).stdin == b"action=reboot\nplug=n1\ndevices=/dev/a,/dev/b\n"
 
 
-def test_fence_sbd_keeps_the_disks_configured_on_its_device(file: Path) -> None:
+def test_explicit_devices_parameter_of_fence_sbd_is_not_overridden(file: Path) -> None:
     own = RunAgent(-1, FENCE.argv, (), b"devices=/dev/c\naction=off\n")
     assert with_default_sbd_disks(own) is own
 

@@ -53,7 +53,7 @@ def test_probe_on_a_returning_node_waits_for_the_current_secret(tmp_path):
     assert [report.as_one_line() for report in log] == ["received the secret password of db from 1"]
 
 
-def test_agent_starts_without_waiting_if_it_needs_no_secrets_or_is_being_killed(tmp_path):
+def test_agent_waits_for_secrets_only_if_it_needs_them_and_only_until_a_kill_request(tmp_path):
     _, two = pair(tmp_path, [])
     started = []
     two.run_agent_when_secrets_ready(PROBE, lambda: started.append("probe"))

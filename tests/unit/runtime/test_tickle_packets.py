@@ -37,7 +37,7 @@ def test_tickle_packet_has_the_right_addresses_ports_flags_and_checksums(size, n
     assert word_sum(source + client + struct.pack("!HH", 6, 20) + segment) == 0xFFFF
 
 
-def test_tickles_are_syn_acks_up_to_a_per_client_limit_then_acks_and_the_fallback_swaps_them():
+def test_syn_ack_tickles_are_limited_per_client_and_the_fallback_uses_the_opposite_kind():
     ports = [number.to_bytes(4) for number in range(CHALLENGE_ACKS_PER_CLIENT_MAX + 5)]
     first, fallback = (
         [packet[33] for packet in tickle_packets_for_clients(bytes(4), {bytes(4): ports}, is_fallback=b)] for b in (False, True)

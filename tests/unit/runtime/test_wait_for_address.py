@@ -84,7 +84,7 @@ def test_second_node_process_on_the_same_host_is_refused(tmp_path: Path) -> None
     assert elsewhere(f"is_node_running({here})") == "False\n"
 
 
-def test_error_for_a_second_daemon_says_whether_the_host_runs_a_cluster_node_or_a_remote_node(tmp_path: Path) -> None:
+def test_second_daemon_is_told_whether_a_cluster_node_or_a_remote_node_already_runs(tmp_path: Path) -> None:
     def starts(daemon: str) -> str:
         code = f"import pathlib; from standfast.host import node_lock; node_lock.{daemon}"
         done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, timeout=60)

@@ -64,12 +64,12 @@ def test_slot_name_is_limited_to_63_bytes() -> None:
         encode_slot_sector("n" * 64, 512)
 
 
-def test_unknown_sbd_mailbox_message_is_parsed_as_undefined_or_as_clear() -> None:
+def test_unknown_mailbox_message_code_is_parsed_without_an_error() -> None:
     assert parse_mailbox(bytes([77]).ljust(512, b"\0")).word == "undefined"
     assert parse_mailbox(bytes([200]).ljust(512, b"\0")).message == Message.CLEAR
 
 
-def test_corrupted_sector_raises_nothing_other_than_malformed() -> None:
+def test_parsing_a_corrupted_sector_raises_only_the_malformed_exception() -> None:
     chance = random.Random(7)
     for _ in range(2000):
         data = bytearray(encode_header_sector(Header(512, uuid=UUID)))

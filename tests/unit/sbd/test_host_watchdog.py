@@ -74,7 +74,7 @@ def test_vanished_watchdog_is_rearmed_when_it_reappears(tmp_path: Path) -> None:
     assert new.heard() == b"\0V"
 
 
-def test_watchdog_is_still_fed_after_a_write_error_if_reopening_it_fails_with_ebusy(
+def test_watchdog_is_fed_through_the_old_descriptor_if_reopening_it_fails_with_ebusy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It refused once (EIO of a management board); a watchdog can be opened by one only, and that is still us."""
@@ -110,7 +110,7 @@ def test_arming_fails_and_disarms_the_watchdog_if_its_driver_rejects_the_timeout
     assert driver.device(None).arm() == ()
 
 
-def test_arming_fails_for_a_missing_watchdog_device_and_only_warns_if_none_is_configured(tmp_path: Path) -> None:
+def test_missing_watchdog_device_is_an_error_but_an_unconfigured_one_is_only_a_warning(tmp_path: Path) -> None:
     with pytest.raises(Refused, match="No such file"):
         WatchdogDevice(str(tmp_path / "none"), 5).arm()
     device = WatchdogDevice("", 5)
@@ -120,7 +120,9 @@ def test_arming_fails_for_a_missing_watchdog_device_and_only_warns_if_none_is_co
 
 
 @pytest.mark.parametrize(("action", "letter", "how"), [("reboot", "b", 0x01234567), ("off", "o", 0x4321FEDC)])
-def test_host_reset_logs_syncs_and_triggers_sysrq(tmp_path: Path, action: str, letter: str, how: int) -> None:
+def test_host_reset_writes_a_log_line_and_syncs_the_disks_before_rebooting(
+    tmp_path: Path, action: str, letter: str, how: int
+) -> None:
     log, trigger = tmp_path / "log", tmp_path / "trigger"
     log.touch()
     trigger.touch()

@@ -208,7 +208,7 @@ def test_fence_sbd_writes_the_fencing_message_and_waits_for_msgwait(
 
 
 @pytest.mark.slow
-def test_fencing_needs_a_majority_of_the_disks_and_monitor_needs_all(disk: Path, tmp_path: Path) -> None:
+def test_fence_sbd_reboot_needs_a_majority_of_the_disks_but_monitor_needs_all(disk: Path, tmp_path: Path) -> None:
     sbd(f"-d {disk} allocate n2")
     second, gone = tmp_path / "second", tmp_path / "gone"
     second.write_bytes(disk.read_bytes())

@@ -64,7 +64,7 @@ def messages(disk: SbdDisk, *, keeps: bool) -> list[int]:
         (77, True, [0, 0], Message.CLEAR),
     ],
 )
-def test_old_sbd_message_is_cleared_at_startup_unless_it_is_a_fencing_message_to_be_kept(
+def test_old_mailbox_message_is_cleared_at_startup_unless_set_to_keep_fencing_messages(
     disk: SbdDisk, before: int, keeps: bool, told: list[int], after: Message
 ) -> None:
     disk.write_mailbox(0, Mailbox(before, "n2"))

@@ -125,7 +125,7 @@ def test_quorum_loss_resets_the_host_within_msgwait_even_with_a_long_token_timeo
     assert 0 < host.run(100) <= DISKLESS.msgwait_s
 
 
-def test_lowering_the_token_of_a_running_cluster_does_not_reset_the_host() -> None:
+def test_lowering_the_token_timeout_of_a_running_cluster_does_not_reset_the_host() -> None:
     host = Host(DISKLESS)
     host.grace_us = 30 * S
     host.run(20)
@@ -289,7 +289,7 @@ def test_watcher_in_clean_start_mode_exits_if_a_fencing_message_is_pending() -> 
     assert "sbd -d DEVICE message LOCAL clear" in host.told[0]
 
 
-def test_restarted_watcher_obeys_a_fencing_message_that_arrived_meanwhile() -> None:
+def test_restarted_watcher_obeys_a_fencing_message_written_while_it_was_down() -> None:
     host = Host(replace(ONE, starts_clean_only=True, is_continued=True))
     host.mail[0] = Message.RESET
     assert 0 < host.run(5) <= 1
@@ -304,7 +304,7 @@ def test_clean_shutdown_disarms_the_watchdog(event: watcher.Event) -> None:
     assert host.watcher.step(host.now_us, TimerFired()) == ()
 
 
-def test_time_a_disk_read_stays_valid_follows_msgwait_unless_msgwait_is_too_short() -> None:
+def test_disk_read_validity_period_is_derived_from_msgwait_unless_that_is_too_short() -> None:
     assert WatcherSettings(watchdog_s=5, msgwait_s=10).disk_read_validity_us == 4 * S
     assert WatcherSettings(watchdog_s=15, msgwait_s=30).disk_read_validity_us == 14 * S
     assert WatcherSettings(watchdog_s=5, msgwait_s=5).disk_read_validity_us == 4 * S
@@ -348,7 +348,7 @@ def test_fenced_host_is_always_down_within_msgwait(seed: int) -> None:
     assert 0 < host.run(3 * watchdog_s) <= 2 * watchdog_s
 
 
-def test_fencing_that_finished_before_this_boot_is_ignored() -> None:
+def test_successful_fencing_of_this_host_counts_only_if_it_was_first_seen_pending() -> None:
     def record(ident: str, phase: str, action: str = "reboot") -> dict[str, str]:
         return {"id": ident, "phase": phase, "action": action}
 

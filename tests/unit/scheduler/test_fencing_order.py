@@ -79,7 +79,7 @@ def test_primary_on_a_lost_node_counts_as_demoted_only_after_the_fencing() -> No
     assert "stonith n2" in prerequisites(schedule(lose(root, "n2"), NOW_S))["demote db"]
 
 
-def test_replica_with_requires_quorum_is_promoted_without_waiting_for_fencing() -> None:
+def test_replica_that_requires_only_quorum_is_promoted_without_waiting_for_fencing() -> None:
     root = cluster(STATEFUL.format('<nvpair id="m2" name="requires" value="quorum"/>'))
     root = settled(root)
     state_of(root, "n2").remove(state_of(root, "n2").find("lrm"))
@@ -113,7 +113,7 @@ def test_coordinator_shuts_down_after_the_other_nodes() -> None:
     assert "do_shutdown n2" in prerequisites(schedule(root, NOW_S))["do_shutdown n1"]
 
 
-def test_fencing_of_the_coordinator_does_not_wait_for_another_nodes_shutdown() -> None:
+def test_coordinator_is_fenced_without_waiting_for_a_peer_to_shut_down() -> None:
     root = settled(cluster())
     set_attribute(root, "n1", "terminate", "true")
     set_attribute(root, "n2", "shutdown", str(NOW_S))
@@ -140,7 +140,7 @@ def test_failed_guest_is_recovered_without_fencing_its_host() -> None:
     assert "stonith n2" not in waits_for
 
 
-def test_node_that_runs_a_fencing_device_is_the_first_choice_to_use_it() -> None:
+def test_node_that_runs_a_fencing_device_is_preferred_for_executing_the_fencing() -> None:
     (device,) = schedule(settled(cluster(constraints=prefers("switch", "n3"))), NOW_S).fencing.devices
 
     assert device.nodes == ("n3", "n1", "n2")
@@ -179,7 +179,7 @@ def test_empty_entries_in_the_device_list_of_a_fencing_level_are_ignored() -> No
     assert level.devices == ("switch",)
 
 
-def test_primary_on_a_reachable_guest_node_is_demoted_by_its_agent_when_the_guest_is_fenced() -> None:
+def test_primary_on_a_guest_node_being_fenced_is_still_demoted_by_its_agent() -> None:
     """Pacemaker 2.1.5 plans the same graph, in which the stop of the virtual machine does not wait for the demotion."""
     on_fail = '<operations><op id="web-monitor" name="monitor" interval="10s" on-fail="fence"/></operations>'
     resources = DUMMY.format("vm", meta("vm", "remote-node", "guest")) + STATEFUL.format("") + DUMMY.format("web", on_fail)
