@@ -1,4 +1,4 @@
-"""ACLs hold both ways: a user changes only what the rules let them write, and can change all of that."""
+"""Tests that a user can change everything that the ACLs let them write, and nothing else."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def cib_with(*permissions: tuple[str, str]) -> Cib:
 
 
 def changed(cib: Cib, *operations: Operation) -> Cib:
-    """Return the CIB after anna's change."""
+    """Return a copy of the CIB with the operations applied as user anna, subject to the ACLs."""
     after = cib.copy()
     apply(after, Change(permitted_operations(cib, Change(operations, ORIGIN), ANNA), ORIGIN))
     return after
@@ -135,7 +135,7 @@ def replacement(root: etree._Element) -> list[Operation]:
 
 
 def needs_write(before: Cib, after: Cib) -> list[tuple[tuple, str]]:
-    """Return anna's access to each element that differs. A set that comes or goes with its children does not count."""
+    """Return anna's access to each element that differs. Ignore a container that is added or removed along with its children."""
     old, new = content(before.root), content(after.root)
     old_access = {path_of(element): kind for element, kind in access_levels_of_caller(before.root, ANNA).items()}
     new_access = {path_of(element): kind for element, kind in access_levels_of_caller(after.root, ANNA).items()}

@@ -40,7 +40,7 @@ def test_outcome_reports_a_configuration_change_only_if_the_configuration_change
     assert cib.configurations == 1
     do(cib, OpKind.CREATE, "status", '<node_state id="1" uname="n1"/>')
     refusal(cib, OpKind.CREATE, "resources", DUMMY)
-    do(cib, OpKind.MODIFY, "resources", DUMMY)  # as it is
+    do(cib, OpKind.MODIFY, "resources", DUMMY)  # changes nothing
     assert cib.configurations == 1
     do(cib, OpKind.BUMP)
     do(cib, OpKind.DELETE, "resources", DUMMY)
@@ -226,7 +226,7 @@ def test_query_returns_a_section_or_the_xpath_matches() -> None:
 @pytest.mark.parametrize(
     "expression",
     [
-        '//resources/descendant::primitive[@id="p"]',  # pcs looks for a resource so
+        '//resources/descendant::primitive[@id="p"]',  # the query that pcs uses to find a resource
         "//primitive[ancestor::resources]",
         "//resources/child::primitive/attribute::id/parent::primitive",
         "descendant-or-self::primitive",

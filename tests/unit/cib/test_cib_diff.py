@@ -161,7 +161,7 @@ def test_patchset_without_cib_versions_still_applies_after_a_status_change() -> 
 
 
 def shuffled(chance: random.Random, cib: Cib) -> Cib:
-    """A few random edits."""
+    """Return a copy of the CIB with a few random edits to its resources."""
     twin = cib.copy()
     resources = twin.configuration.find("resources")
     assert resources is not None

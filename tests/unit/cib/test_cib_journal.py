@@ -21,7 +21,7 @@ def document(epoch: int, padding: int = 0) -> bytes:
 
 
 def file_of(*epochs: int) -> tuple[bytes, list[int]]:
-    """A journal of these documents, and the places where each record ends."""
+    """Return a journal with one record for each epoch, and the offset at which each record ends."""
     data, ends = b"", []
     for serial, epoch in enumerate(epochs, 1):
         data += encode_record(serial, JournalPayload(7, document(epoch)))

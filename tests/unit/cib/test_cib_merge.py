@@ -28,7 +28,7 @@ BEFORE, HERE, THERE = State(7, (0, 5, 0)), State(8, (0, 6, 0)), State(9, (0, 6, 
 
 @dataclass
 class Model:
-    """A configuration as people think of it."""
+    """A simplified configuration of services, groups, location constraints and options, convertible to a CIB."""
 
     services: dict[str, dict[str, str]] = field(default_factory=dict)
     groups: dict[str, list[str]] = field(default_factory=dict)
@@ -44,7 +44,7 @@ class Model:
         self.places = {own: place for own, place in self.places.items() if place[0] in (*self.services, *self.groups)}
 
     def edit(self, chance: random.Random, side: str) -> None:
-        """What somebody on this side might do."""
+        """Make one random edit, as an administrator on this side of the split might."""
         free = [name for name in self.services if all(name not in members for members in self.groups.values())]
         new = f"{side}{chance.randrange(100)}"
         match chance.randrange(9):
@@ -90,7 +90,7 @@ def services(**values: str) -> Model:
 
 
 def apart(base: Cib, here: Cib, there: Cib) -> list[MergeSource]:
-    """`here` wins where the two contradict each other."""
+    """Return the merge sources for two CIBs that diverged from `base`. `here` wins any conflict."""
     past, text = Past().extended_with_change(BEFORE, b"<configuration/>"), compact_xml(base.configuration)
     return [
         MergeSource(here, past.extended_with_change(HERE, text), "n1"),
@@ -103,7 +103,7 @@ def merged(base: Model, here: Model, there: Model) -> MergedCib:
 
 
 def things(configuration: Element) -> dict[str, bytes]:
-    """Primitives, constraints and options by id, wherever they stand."""
+    """Map the id of each primitive, location constraint and cluster option to its XML, regardless of its position."""
     found = [*configuration.iter("primitive", "rsc_location"), *configuration.iterfind("crm_config/*/nvpair")]
     return {each.get("id", ""): compact_xml(each) for each in found if not each.get("id", "").startswith("conflict-")}
 
@@ -113,7 +113,7 @@ def members(cib: Cib, group: str) -> list[str]:
 
 
 def taken(cib: Cib, number: int) -> Cib:
-    """After the command that brings a value back."""
+    """Return a copy of the CIB in which the losing value of conflict `number` has been restored."""
     after = cib.copy()
     apply(
         after,
@@ -131,7 +131,7 @@ def sentences(cib: Cib) -> list[str]:
     return [each.one_line_description() for each in merge_conflicts.read_conflict_records(cib.root)]
 
 
-# ---- what people do -------------------------------------------------------------------------------------------------
+# ---- typical edits --------------------------------------------------------------------------------------------------
 
 
 def test_merge_keeps_independent_changes_of_both_sides() -> None:
@@ -155,7 +155,10 @@ def test_merge_conflict_keeps_the_preferred_value_and_lets_the_other_be_restored
 
 
 def databases(*states: str, third: str = "", connected_by: int = 0) -> Cib:
-    """What PostgreSQL's agent says of the data on each node; the third is remote, and has its connection from a member."""
+    """Return a CIB with the data status that the PostgreSQL agent has set for each node.
+
+    `third` is the status of a remote node, whose connection runs on the member with the id `connected_by`.
+    """
     rows = "".join(
         f'<node id="{name}" uname="{name}"><instance_attributes id="nodes-{name}">'
         f'<nvpair id="nodes-{name}-s" name="db-data-status" value="{state}"/></instance_attributes></node>'
@@ -262,7 +265,7 @@ BAN = '<rsc_location id="cli-ban-a-on-n{0}" rsc="a" role="Started" node="n{0}" s
 
 
 def closed(*, standby: int = 0, banned: int = 0) -> Cib:
-    """Two hosts, one of which is in standby, or banned for the service `a`."""
+    """Return a two-node CIB in which node `standby` is in standby and node `banned` is banned for service `a`."""
     nodes = "".join(f'<node id="{n}" uname="n{n}">{STANDBY.format(n) if n == standby else ""}</node>' for n in (1, 2))
     service = '<primitive id="a" class="ocf" provider="heartbeat" type="Dummy"/>'
     sections = f"<crm_config/><nodes>{nodes}</nodes><resources>{service}</resources>"
@@ -336,7 +339,7 @@ def test_merge_without_a_common_ancestor_keeps_only_the_preferred_cib() -> None:
     assert (found.is_merged, found.past.states) == (False, (HERE,))
 
 
-# ---- whatever they do -----------------------------------------------------------------------------------------------
+# ---- random edits ---------------------------------------------------------------------------------------------------
 
 
 def edited(model: Model, chance: random.Random, side: str) -> Model:
@@ -348,7 +351,7 @@ def edited(model: Model, chance: random.Random, side: str) -> Model:
 
 @pytest.mark.slow
 def test_merge_with_version_1_rules_is_byte_identical_to_release_0_3_0() -> None:
-    """Each member merges by itself, and nothing compares the results. The digest was computed with commit 982d6828."""
+    """Each member merges independently, so releases must agree. The expected digest was computed with commit 982d6828."""
     places = [closed(standby=standby, banned=banned) for standby in range(3) for banned in range(3)]
     cases = [(closed(), here, there) for here, there in itertools.product(places, places)]
     for chance in map(random.Random, range(200)):

@@ -140,10 +140,10 @@ def test_validation_agrees_with_pacemakers_own_schema_files(version: str) -> Non
     chance = random.Random(f"schema {version}")
     accepted = 0
     for _ in range(25):
-        # A fresh tree each time: the ids that libxml2 has seen stay with the document.
+        # Parse a fresh tree each time, because libxml2 stores the ids that it has seen in the document.
         text = etree.tostring(spoilt(chance, version))
         if b"9" * 26 in text:
-            continue  # libxml2 itself changed its mind about long numbers: 2.9 refuses them as we do
+            continue  # libxml2 versions differ on very long numbers, and 2.9 refuses them as Standfast does
         root = etree.fromstring(text)
         verdict = original.validate(root)
         assert conforms_to_schema(root, version) == verdict, (text, schema_violations(root, version), original.error_log)

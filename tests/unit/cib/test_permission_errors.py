@@ -1,4 +1,4 @@
-"""A refusal by the access rules names the element that it is about."""
+"""Tests that an ACL error names the element to which access was denied."""
 
 from types import SimpleNamespace
 

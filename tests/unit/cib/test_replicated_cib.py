@@ -1,7 +1,7 @@
-"""The replicated machine: starts, merges, interrupted rounds, and random histories.
+"""Tests for the replicated CIB: startup, merges, interrupted syncs, and random fault sequences.
 
-Each step of each history checks the machine's invariants, that no version goes back on any node, that a version agreed in a
-quorate view names one document, and at the end that all have the same document with every acknowledged change in it.
+Every step checks the state machine's invariants, and that no node's version decreases. It also checks that a version agreed in
+a quorate view identifies one document. At the end, all nodes must have the same document, with every acknowledged change.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def restart(world: World, *nodes: int) -> None:
         world.start(node)
 
 
-# ---- the ordinary life ----------------------------------------------------------------------------------------------
+# ---- normal operation -----------------------------------------------------------------------------------------------
 
 
 def test_first_node_writes_an_empty_cib_to_disk_before_it_reports_being_in_sync() -> None:
@@ -117,7 +117,7 @@ def test_status_section_survives_the_restart_of_one_manager() -> None:
 
 
 def parted() -> World:
-    """Both sides of a cut were changed: the one with quorum once, the other three times."""
+    """Return a world after a healed split, during which the quorate side made one change and the other side three."""
     world = started(3)
     world.write(1, "common")
     world.run()
@@ -166,7 +166,7 @@ def test_merge_undoes_a_standby_from_the_minority_only_if_all_nodes_support_that
 
 
 def test_merge_keeps_a_change_even_if_the_unchanged_side_had_quorum_more_recently() -> None:
-    """Two nodes with `two_node`: the one that was frozen forms the later view, alone and with quorum."""
+    """In a `two_node` cluster, the node that was frozen forms the later view, alone and with quorum."""
     world = started(2)
     world.write(1, "common")
     world.run()
@@ -187,7 +187,7 @@ def test_merge_keeps_a_change_even_if_the_unchanged_side_had_quorum_more_recentl
 
 
 def test_cib_changed_without_quorum_loses_to_a_cib_confirmed_by_a_majority() -> None:
-    """Two of three confirm a change and all lose power; then the third, whose disk was slow, is written to alone.
+    """Two of three nodes confirm a change, and all lose power. The third had not saved the change, and is then changed alone.
 
     The journals lose their ancestry, as if release 0.2.0 had written them, so the ranking alone picks the winner.
     """
@@ -265,8 +265,11 @@ def test_epoch_rises_if_a_configuration_is_replaced_by_another_with_the_same_epo
 def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same_epoch(
     announced: dict[int, int], rise: int, *, restarts: bool
 ) -> None:
-    """Nodes 1 and 2 raise the epoch without a change, because they had used one version for two statuses. Node 3 reaches the same
-    epoch by a change. Release 0.3.0 keeps that number, and all members have to count alike."""
+    """Nodes 1 and 2 raise the epoch without a change, because they had used one version for two different status sections.
+
+    Node 3 reaches the same epoch by a real change. Release 0.3.0 keeps that epoch on merge, and all members must compute the
+    same one.
+    """
     world = started(7)
     world.merge_rules, world.is_of_one_release = announced, not announced
     world.settle_views([[node] for node in world.hosts])
@@ -288,7 +291,7 @@ def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same
 
 
 def went_on_alone(world: World, node: int, disk: bytes) -> None:
-    """The host gets another disk, and boots again and again without the others, which have stayed in their view."""
+    """Replace the node's journal with `disk`, and let it form several views alone while the other nodes stay together."""
     world.crash(node)
     world.run()
     others = [other for other in world.hosts if other != node]
@@ -310,7 +313,7 @@ MINE = tuple(f"mine{number}" for number in range(6))
 
 
 def pair_with_a_past() -> tuple[World, bytes]:
-    """Two hosts, each of which may go on alone, that have met often; and what was on the disk of the first long ago."""
+    """Return a two-node world with a history of several views and changes, and an early backup of node 1's journal."""
     world = started(2)
     world.list_nodes(1)
     world.run()
@@ -325,7 +328,7 @@ def pair_with_a_past() -> tuple[World, bytes]:
 
 
 def assert_the_cluster_goes_on(world: World) -> None:
-    """The two meet, and both have what the cluster had."""
+    """Reunite the two nodes, and assert that both have all the changes that the cluster had."""
     world.settle_views([[1, 2]])
     world.run()
     assert world.names(1) == world.names(2)
@@ -459,7 +462,7 @@ def test_num_updates_is_never_reused_after_a_restart() -> None:
     assert version(world, 1) == f"0.1.{3 * NUM_UPDATES_RESERVED_PER_RECORD}"
 
 
-# ---- interrupted ----------------------------------------------------------------------------------------------------
+# ---- interrupted merges ---------------------------------------------------------------------------------------------
 
 
 def merge(world: World) -> None:
@@ -515,7 +518,7 @@ def test_replicas_agree_after_a_merge_is_interrupted_at_any_step(name: str) -> N
     raise AssertionError("a merge takes fewer steps than that")
 
 
-# ---- peers that go wrong --------------------------------------------------------------------------------------------
+# ---- misbehaving peers ----------------------------------------------------------------------------------------------
 
 
 def hello_of(view: int, digest: str, **fields: object) -> Hello:
@@ -524,7 +527,7 @@ def hello_of(view: int, digest: str, **fields: object) -> Hello:
 
 
 def in_a_view_of_two() -> ReplicatedCib:
-    """A machine that has said Hello in view 3 with node 2, not as a newcomer."""
+    """Return node 1's replica after it has sent its Hello in view 3, which node 2 has joined. It was alone in view 2."""
     machine = ReplicatedCib(NodeId(1), 7, None)
     machine.step(ViewInstalled(2, (NodeId(1),), True))
     (hello,) = machine.step(ViewInstalled(3, (NodeId(1), NodeId(2)), True))
@@ -541,7 +544,7 @@ def in_a_view_of_two() -> ReplicatedCib:
         SnapshotPart(3, "d" * 64, 0, 1, b"\0<cib"),
         SnapshotPart(3, "d" * 64, 0, 1, b"\0<cib/>"),
         SnapshotPart(3, "d" * 64, 0, 1, b"\2"),
-        SnapshotPart(3, "d" * 64, 0, 1, b"\0" + ReplicatedCib(NodeId(1), 1, None).cib.to_compact_xml()),  # not what it said
+        SnapshotPart(3, "d" * 64, 0, 1, b"\0" + ReplicatedCib(NodeId(1), 1, None).cib.to_compact_xml()),  # wrong digest
     ],
 )
 def test_cib_sync_uses_the_next_best_cib_if_the_snapshot_of_the_best_is_corrupt(part: SnapshotPart) -> None:
@@ -603,7 +606,7 @@ def test_changes_during_a_cib_sync_are_queued_in_order_until_the_queue_is_full()
     assert not any(isinstance(effect, Rewrite) for effect in effects[3:])
 
 
-# ---- histories ------------------------------------------------------------------------------------------------------
+# ---- random fault sequences -----------------------------------------------------------------------------------------
 
 
 def history(seed: int, count: int, moves: int) -> None:

@@ -1,4 +1,4 @@
-"""An agent that is run by hand, on this host."""
+"""Tests for running a resource agent's action manually on the local host."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ AGENT = '#!/bin/sh\necho "debug=$HA_debug trace=$OCF_TRACE_RA log=$HA_LOGFACILIT
 
 
 def test_verbosity_sets_the_agents_debug_and_trace_variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """pcs resource debug-start --full is crm_resource --force-start with --verbose twice, and shows each line of the agent."""
+    """`pcs resource debug-start --full` runs `crm_resource --force-start` with `--verbose` twice, to trace the agent."""
     agent = tmp_path / "resource.d" / "heartbeat" / "web"
     agent.parent.mkdir(parents=True)
     agent.write_text(AGENT)

@@ -1,4 +1,4 @@
-"""Native agents are known wherever Standfast is, with nothing else installed, and come before the shell agents of their name."""
+"""Tests that native agents are available without any agent package, and take precedence over shell agents of the same name."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ echo '<?xml version="1.0"?><resource-agent name="IPaddr2" version="0.1"><version
 
 @pytest.fixture
 def bare(tmp_path: Path) -> installed_agents.AgentDirectories:
-    """A host without any agent."""
+    """Return the agent directories of a host that has no agents installed."""
     return installed_agents.AgentDirectories(str(tmp_path / "ocf"), str(tmp_path / "init.d"), (), ())
 
 

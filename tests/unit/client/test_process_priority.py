@@ -26,7 +26,7 @@ print(open("/proc/self/autogroup").read().split()[-1] if os.path.exists("/proc/s
 
 
 def may_have_real_time() -> bool:
-    """Whether this process could take real-time priority; it goes back to the normal one."""
+    """Return True if this process may use real-time priority. The process is left at normal priority."""
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(1))
         os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))

@@ -1,4 +1,4 @@
-"""Which alert agents are called, and with what, as Pacemaker Explained describes it and its own scripts expect it."""
+"""Tests that alert agents are selected and called as Pacemaker Explained describes and Pacemaker's sample scripts expect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The lines that boards and rules written for ha_cluster_exporter read, out of what crm_mon and the engine say."""
+"""Tests for the Prometheus exporter, whose metrics must work with dashboards and rules written for ha_cluster_exporter."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def test_history_metrics_report_the_last_failover_and_monthly_downtime() -> None
 
 
 def test_alerting_rules_and_grafana_dashboard_use_only_existing_metrics() -> None:
-    """Whatever a name ends with in a histogram."""
+    """A histogram's suffixes (_bucket, _sum, _count) are ignored when names are compared."""
     own = Path(exporter.__file__).read_text() + Path(failover_list.__file__).read_text()
     known = {
         family.name
@@ -154,7 +154,7 @@ def test_alerting_rules_pass_their_promtool_tests() -> None:
 
 
 def test_node_loss_failover_is_still_exported_right_after_the_resource_moves_back() -> None:
-    """Both may happen between two scrapes."""
+    """The failover and the move back may both happen between two scrapes."""
     s = 1_000_000
     there = {"resource": "vip", "from": "a", "cause": "node-lost", "unserved_ms": 430.0}
     back = {"resource": "vip", "from": "b", "cause": "moved", "unserved_ms": 18.0}
@@ -170,7 +170,7 @@ def test_node_loss_failover_is_still_exported_right_after_the_resource_moves_bac
 
 @pytest.mark.timed
 def test_metrics_scrape_answers_in_time_even_if_the_manager_hangs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """A manager that accepts, and says nothing more."""
+    """The manager's socket accepts the connection but never replies."""
     monkeypatch.setattr(exporter, "RUN_DIR", str(tmp_path))
     monkeypatch.setattr("standfast.client.daemon_connection.RUN_DIR", str(tmp_path))
     with socket.socket(socket.AF_UNIX) as hung:
@@ -178,7 +178,7 @@ def test_metrics_scrape_answers_in_time_even_if_the_manager_hangs(monkeypatch: p
         hung.listen()
         registry = CollectorRegistry()
         begun_s = time.monotonic()
-        registry.register(exporter.ClusterCollector(registry))  # it collects at once
+        registry.register(exporter.ClusterCollector(registry))  # registering triggers a first collection
         text = generate_latest(registry).decode()
     assert time.monotonic() - begun_s < 2 * (exporter.SCRAPE_DEADLINE_S + 1)
     assert 'ha_cluster_scrape_success{collector="pacemaker"} 0.0' in text
@@ -222,7 +222,7 @@ def test_failed_health_check_metric_counts_only_health_check_failures() -> None:
 
 
 def test_daemon_counters_are_exported_as_prometheus_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the manager answers it, and as Prometheus reads it."""
+    """The test covers the whole path from the manager's reply to Prometheus's parser."""
     writes = DurationHistogram((0.001, 0.01))
     for took_s in (0.0005, 0.002, 0.003, 0.4):
         writes.add(took_s)
@@ -278,7 +278,7 @@ def test_exporter_fails_with_a_message_if_its_port_is_in_use(capsys: pytest.Capt
 
 @pytest.mark.slow
 def test_exporter_serves_metrics_over_http() -> None:
-    """Over HTTP, in both text formats, until it is told to end."""
+    """The exporter serves both text formats, and exits cleanly on SIGTERM."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     command = [sys.executable, "-m", "standfast.tools.exporter", f"--web.listen-address=127.0.0.1:{port}"]
@@ -306,7 +306,6 @@ def asked(port: int, kind: str) -> tuple[str, bytes]:
 
 
 def test_service_fault_metric_excludes_deliberately_stopped_services() -> None:
-    """Not one that somebody has stopped."""
     situation = ObservedClusterState(
         resources=(ResourceStatus("db", "primitive"), ResourceStatus("old", "primitive", target_role="Stopped"))
     )

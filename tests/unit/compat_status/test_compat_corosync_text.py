@@ -1,4 +1,4 @@
-"""The texts of the corosync tools, line by line as the originals print them."""
+"""Tests that the output of the Corosync tools matches that of the originals line by line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Remote nodes, guests and bundles in the status text. The words are those of Debian's `crm_mon` 2.1.5 for the same CIB."""
+"""Tests for remote nodes, guests and bundles in the status. The expected text comes from Debian's `crm_mon` 2.1.5."""
 
 from __future__ import annotations
 
@@ -121,7 +121,7 @@ ROW = """<lrm_rsc_op id="{id}" operation_key="web_{task}_{interval}" operation="
 
 
 def test_stale_pending_monitor_of_a_stopped_resource_is_not_shown_in_the_status(tmp_path: Path) -> None:
-    """Nothing is left of it but the note that it was ordered: the resource was stopped there, and runs on the other node."""
+    """Only the pending record of the monitor remains. The resource was stopped on that node and runs on the other one."""
     start = ROW.format(id="web_last_0", task="start", interval=0, rc=0, status=0, call=3, at_s=NOW_S - 60)
     stop = ROW.format(id="web_last_0", task="stop", interval=0, rc=0, status=0, call=9, at_s=NOW_S - 60)
     check = ROW.format(id="web_monitor_5000", task="monitor", interval=5000, rc=193, status=-1, call=-1, at_s=NOW_S - 61)

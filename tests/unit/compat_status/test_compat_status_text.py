@@ -1,8 +1,8 @@
-"""The status as Pacemaker 2.1.5 printed it for the same cluster.
+"""Tests that the status output matches that of Pacemaker 2.1.5 for the same cluster.
 
-goldens/NAME.cib.xml is a CIB, NAME.xml and NAME.txt are what crm_mon 2.1.5 said about it (`%% VARIANT` starts each text). The
-texts are made twice here: from Pacemaker's own XML (so that only the words are under test), and from the CIB through our own
-scheduler (so that the whole way is).
+goldens/NAME.cib.xml is a CIB. NAME.xml and NAME.txt are the output of crm_mon 2.1.5 for it, and `%% VARIANT` starts each text.
+Each text is rendered twice. Rendering from Pacemaker's XML tests only the wording. Rendering from the CIB also tests the
+scheduler.
 """
 
 from __future__ import annotations
@@ -51,13 +51,13 @@ VIEWS = {
     "f": replace(OFFLINE, fail_counts=True),
 }
 FULL_REQUEST = "crm_mon -1 --output-as=xml -r -f -o -t -A"
-# Of this one the XML of Pacemaker does not tell what its text does: a masked probe.
+# For this case, Pacemaker's text shows a masked probe failure that its XML omits.
 UNTOLD = {"probe-not-installed"}
 
 
 @pytest.fixture(autouse=True)
 def utc(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Dates of the goldens are UTC."""
+    """Switch to UTC, the time zone of the dates in the golden files."""
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
 
@@ -86,12 +86,15 @@ def test_status_xml_matches_pacemaker(name: str) -> None:
     expected = (GOLDENS / f"{name}.xml").read_text()
     status = status_of_xml(expected, NOW_S)
     made = render_xml(status, FULL_REQUEST, replace(VIEWS["full"], options=True))
-    made = re.sub(r"  <pacemakerd [^\n]*\n", "", made)  # only a live cluster has it
+    made = re.sub(r"  <pacemakerd [^\n]*\n", "", made)  # only a live cluster prints this element
     assert normal(made) == normal(expected)
 
 
 def normal(xml: str) -> list[str]:
-    """Lines, without what a situation does not know: whether an absent node was expected; and the > that may stand as it is."""
+    """Split the XML into lines, and remove two differences from Pacemaker's output.
+
+    The cluster state lacks `expected_up` for offline nodes, and escaping `>` is optional.
+    """
     gone = r'(online="false".*) expected_up="[^"]*"'
     return [re.sub(gone, r"\1", line).replace("&gt;", ">") for line in xml.splitlines()]
 
@@ -103,7 +106,8 @@ def test_status_text_computed_from_a_cib_matches_pacemaker(name: str, variant: s
     assert render_status_text(status, VIEWS[variant]) == texts(name)[variant]
 
 
-# ---- what a live cluster says more, and limits -------------------------------------------------------------------------------
+# ---- extra output of a live cluster, and edge cases
+# --------------------------------------------------------------------------
 
 
 def small(**changes: Any) -> dict[str, Any]:
@@ -322,7 +326,7 @@ IDLE_CIB = """<cib have-quorum="1" dc-uuid="1" crm_feature_set="3.16.1" validate
 
 
 def judged(constraints: str, change: Callable[[etree._Element], None] = lambda root: None) -> dict[str, tuple[str, str]]:
-    """What is said of each service, and what to type, once the cluster has done what it can."""
+    """Simulate the cluster until it settles, apply `change`, and return the problem and remedy reported for each service."""
     root = etree.fromstring(IDLE_CIB.format(constraints))
     for _ in range(4):
         root = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
@@ -335,7 +339,7 @@ def judged(constraints: str, change: Callable[[etree._Element], None] = lambda r
 
 
 def test_stopped_service_is_reported_with_its_cause_and_a_remedy() -> None:
-    """Banned from every host; constraints that contradict each other; nobody may be promoted."""
+    """The causes are a ban on every node, contradictory constraints, and missing promotion scores."""
     bans = "".join(
         f'<rsc_location id="cli-ban-g-db-on-{node}" rsc="g-db" node="{node}" score="-INFINITY"/>' for node in ("node1", "node2")
     )

@@ -1,4 +1,4 @@
-"""What the engine finds wrong, as people read it: with names in place of addresses, and addresses where they are typed."""
+"""Tests for the text of the engine's fault reports, which uses node names except where the IP address itself matters."""
 
 from __future__ import annotations
 
@@ -65,9 +65,9 @@ def test_missing_quorum_is_only_informational_if_the_policy_ignores_it() -> None
         ("links.port-silent", 5405, ["inbound"], "the firewall of one drops UDP port 5405 (inbound)", "ufw prepend"),
         ("links.deaf-peer", 5405, ["outbound"], "the firewall of one drops UDP port 5405 (outbound)", "ufw prepend"),
         ("links.deaf-peer", 5405, [], "a firewall on two, or on the way there", "ssh fd00::2 crm doctor"),
-        ("links.port-closed", 5405, [], "", ""),  # it has just been started
+        ("links.port-closed", 5405, [], "", ""),  # the peer has just been started
         ("links.port-silent", 0, [], "a firewall on two drops UDP port 5405, or the cluster hangs", "ssh fd00::2 crm doctor"),
-        ("links.fell-silent", 0, [], "", ""),  # it may stay out on purpose
+        ("links.fell-silent", 0, [], "", ""),  # the peer may have been stopped on purpose
         ("links.fell-silent", 5405, ["inbound"], "the firewall of one drops UDP port 5405 (inbound)", "ufw prepend"),
         ("links.never-heard", 0, [], "", ""),
     ],

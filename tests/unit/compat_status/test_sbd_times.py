@@ -1,4 +1,4 @@
-"""The chain of SBD's times: which is too short, and the figure that would do."""
+"""Tests that the SBD check reports each timeout that is too short, and suggests a sufficient value."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_stonith_timeout_shorter_than_msgwait_is_reported(option: str) -> None:
 
 
 def test_sbd_fence_device_is_reported_if_no_host_watches_its_disk() -> None:
-    """They would count all the same, and the host's services start a second time."""
+    """Fencing would count as successful without resetting the host, so its services would be started a second time."""
     ((what, remedy),) = said(cib("external/sbd", f"sbd_device={B}"), SbdDiskTimeouts(B, 5, 10))
     assert (what, remedy) == (f"s writes to {B}, and the hosts read {A}", f"crm cluster init sbd -s {A}")
     one_name = check_sbd_timeouts(

@@ -1,4 +1,4 @@
-"""`standfast { engine: ... }` and `etcd { }` in corosync.conf."""
+"""Tests for `standfast { engine: ... }` and the `etcd { }` section in corosync.conf."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Nodes added to a corosync.conf, and removed: ids, links, and the rules of quorum that depend on how many there are."""
+"""Tests for adding and removing nodes in corosync.conf: ids, links, and quorum options that depend on the node count."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ logging {{
 {rest}
 """
 
-# (what is put in, where): both must take it, or both must refuse it
+# Each entry is (placeholder in BASE, text to insert). Both parsers must accept the result, or both must refuse it.
 BOTH = [
     ("totem", "token: 500"),
     ("totem", "token: +500"),

@@ -52,7 +52,7 @@ service {
 }
 """
 
-# A file of Ubuntu 14.04's days, as found in the field, with a comment in Latin-1.
+# A real-world file from the time of Ubuntu 14.04, with a comment in Latin-1.
 FIELD = b"""\
 compatibility: whitetank
 # Schl\xfcssel liegt in /etc/corosync
@@ -101,7 +101,7 @@ logging {
 
 
 def small(totem: str = "", nodes: str = "", rest: str = "") -> str:
-    """A two-node file with lines added."""
+    """Return a two-node corosync.conf with the given lines added."""
     text = f"totem {{\nversion: 2\n{totem}}}\nnodelist {{\nnode {{\nring0_addr: 10.0.0.1\n}}\nnode {{\nring0_addr: 10.0.0.2\n}}\n"
     return text + f"{nodes}}}\n{rest}"
 
@@ -167,11 +167,11 @@ def test_token_coefficient_is_added_to_the_token_timeout_with_three_nodes() -> N
     assert parse_config(small("token: 3000\ntoken_coefficient: 650\n", third)).failure_timeout_ms_max == 3650
 
 
-# ---- mistakes: every line is one file, and the sentences are all that it earns ------------------------------------------
+# ---- invalid files, each with the complete list of its expected errors --------------------------------------------------
 
 
 def mistakes() -> list[tuple[str, str, list[str]]]:
-    """The blocks of mistakes.txt: (title, file, sentences)."""
+    """Return (title, file content, expected errors) for each block of mistakes.txt."""
     blocks = (Path(__file__).parent / "mistakes.txt").read_text().split("\n## ")[1:]
     found = []
     for block in blocks:
@@ -281,7 +281,7 @@ def test_each_knet_link_gets_its_configured_or_default_port() -> None:
     assert (config.expected_votes, config.port(1)) == (4, 6000)
 
 
-# ---- this host ----------------------------------------------------------------------------------------------------------
+# ---- finding the local node ---------------------------------------------------------------------------------------------
 
 
 def test_this_host_is_found_by_name_or_address() -> None:
@@ -303,7 +303,7 @@ def test_error_for_an_unlisted_host_shows_its_name_and_addresses() -> None:
         local_node(parse_config(SEED), ["172.16.0.10", "172.16.0.20"], "web7")
 
 
-# ---- text back ----------------------------------------------------------------------------------------------------------
+# ---- writing the configuration ------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("text", [SEED, FIELD, small("tokn: 5\n", rest="odd {\nkey: a:b\n}\n")], ids=["seed", "field", "unknown"])
@@ -366,7 +366,7 @@ def test_cmap_lists_the_configuration_keys_with_their_types() -> None:
     )
 
 
-# ---- anything ------------------------------------------------------------------------------------------------------------
+# ---- arbitrary input -----------------------------------------------------------------------------------------------------
 
 WORDS = sorted(
     {key for table in SECTIONS.values() for key in table} | {name.rpartition(".")[2] for name in SECTIONS} | {"", "#", "frob"}

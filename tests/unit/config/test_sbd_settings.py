@@ -1,4 +1,4 @@
-"""/etc/default/sbd and /etc/sysconfig/sbd as administrators write them, and SBD_OPTS."""
+"""Tests for parsing /etc/default/sbd and /etc/sysconfig/sbd, including SBD_OPTS."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""An agent can't see who calls it: for each history the same calls, in the same order, with the same environment as from
-Pacemaker (tests/agent_calls/recorded_calls.txt)."""
+"""Tests that an agent gets the same calls as under Pacemaker, in the same order and with the same environment.
+
+Pacemaker's calls are in tests/agent_calls/recorded_calls.txt.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ HOURS_S = 6 * 3600
 
 
 def fail(rig: Rig) -> None:
-    """The service fails where it runs."""
+    """Make the service's monitor fail, and advance time until that monitor has run."""
     rig.agents["Dummy", "monitor"] = 7
     rig.run(11)
 

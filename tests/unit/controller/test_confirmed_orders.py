@@ -21,7 +21,7 @@ START = Request("db", DUMMY, "start", 0, 20_000, (), (), transition_key="4:1:0:x
 
 
 class Node:
-    """Node 2 of three; node `sequencer` numbers the messages."""
+    """Node 2 of a three-node cluster in which node `sequencer` orders the messages."""
 
     def __init__(self, sequencer: int = 1) -> None:
         self.managers = managers = PresentManagers(NodeId(2), names={NodeId(2): "n2"})
@@ -32,7 +32,7 @@ class Node:
         self.orders = StaleCommandGuard(managers, self.out)
 
     def order(self, *requests: Request) -> int:
-        """The number of the message that was sent for them."""
+        """Submit the requests, and return the number of the one message that is sent to confirm the membership."""
         for request in requests:
             self.orders.submit(request)
         assert self.out.take_effects() == ()
