@@ -92,7 +92,7 @@ def test_resource_why_mentions_openstack_for_a_failover_ip_that_is_about_to_star
         assert ("crm openstack status" in out) == waits
 
 
-def test_resource_why_prints_node_scores_with_the_full_option_and_json_on_request(cib_file: Path) -> None:
+def test_resource_why_supports_full_and_json_output(cib_file: Path) -> None:
     assert cib_file.exists()
     _, out, _ = on_file().run("resource", "why", "web", "full")
     assert "    node2: -INFINITY" in out
@@ -102,7 +102,7 @@ def test_resource_why_prints_node_scores_with_the_full_option_and_json_on_reques
     assert found["places"][1]["causes"][0]["code"] == "why.together"
 
 
-def test_resource_why_exits_with_no_such_object_for_an_unknown_resource(cib_file: Path) -> None:
+def test_resource_why_exits_with_105_for_an_unknown_resource(cib_file: Path) -> None:
     assert cib_file.exists()
     shell = on_file()
     good, out, err = shell.run("resource", "why", "nobody")
@@ -213,7 +213,7 @@ WORSE = "after this change, if node1 fails, ha-vip and web stay down: node2 is b
 
 
 @pytest.mark.parametrize(("commit", "question"), [("commit", "still want"), ("commit --plan", "want")])
-def test_commit_that_makes_a_node_failure_more_harmful_warns_once_and_asks_for_confirmation(
+def test_commit_that_reduces_fault_tolerance_warns_once_and_asks_for_confirmation(
     cib_file: Path, commit: str, question: str
 ) -> None:
     xml = cib_file.read_bytes()
@@ -230,7 +230,7 @@ def test_commit_that_makes_a_node_failure_more_harmful_warns_once_and_asks_for_c
         assert not harmless.questions
 
 
-def test_unconfirmed_commit_plan_in_a_script_is_not_committed_on_exit(cib_file: Path) -> None:
+def test_script_that_ends_with_an_unconfirmed_commit_plan_commits_nothing(cib_file: Path) -> None:
     before = cib_file.read_bytes()
     change = "primitive other ocf:pacemaker:Dummy\ncommit --plan\n"
     good, out, err = on_file().file(change, "configure")
@@ -260,7 +260,7 @@ def test_unwritable_scheduler_input_archive_warns_once_and_does_not_fail(capfd: 
     assert capfd.readouterr().err.count("decisions are not kept") == 1
 
 
-def test_clearstate_lists_the_resulting_starts_and_asks_for_confirmation(cib_file: Path) -> None:
+def test_clearstate_lists_the_resources_that_would_start_and_asks_for_confirmation(cib_file: Path) -> None:
     """node1 is lost and not yet fenced, so its services start elsewhere only after the user confirms that it is off."""
     xml = cib_file.read_text().replace('name="stonith-enabled" value="false"', 'name="stonith-enabled" value="true"')
     xml = xml.replace("</resources>", '<primitive id="power" class="stonith" type="fence_ipmilan"/></resources>')

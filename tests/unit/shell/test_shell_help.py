@@ -83,7 +83,7 @@ def test_example_commands_in_help_topics_exist(line: str) -> None:
         assert session().enter_named_levels(words)
 
 
-def test_help_of_a_keyword_names_its_options() -> None:
+def test_help_for_the_property_keyword_lists_the_cluster_options() -> None:
     assert "no-quorum-policy [stop]" in keyword_page("property")
     assert keyword_page("property", ("no-quorum-policy",)).count("\n") == 0
     assert keyword_page("nosuch") == ""

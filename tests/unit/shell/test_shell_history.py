@@ -62,7 +62,7 @@ def test_history_without_arguments_prints_the_latest_events() -> None:
     ]
 
 
-def test_history_since_reports_a_crash_of_a_manager_that_was_started_before_the_period() -> None:
+def test_history_since_reports_a_manager_crash_even_if_its_start_is_out_of_range() -> None:
     class Restarted(FakeManager):
         def verb_history(self, request: dict[str, Any]) -> dict[str, Any]:
             begun = [
@@ -179,7 +179,7 @@ def test_history_of_an_unknown_name_warns_of_a_typo(line: str, wanted: str) -> N
     assert err.endswith("INFO: nothing is recorded\n")
 
 
-def test_history_does_not_warn_about_deleted_resources_or_those_without_events() -> None:
+def test_history_does_not_mistake_a_deleted_or_new_resource_for_a_typo() -> None:
     manager = Recording()
     manager.verb_cib_apply({"operations": [{"kind": "modify", "scope": "resources", "xml": HA_VIP.replace("ha-vip", "new")}]})
     assert typed("history resource new", manager)[2] == "INFO: nothing is recorded\n"

@@ -115,7 +115,7 @@ def test_cluster_stop_warns_if_sbd_would_reset_the_other_host(hosts: Hosts, word
         ("/dev/lost", 1, 2, "", False),
     ],
 )
-def test_cluster_stop_does_not_warn_if_enough_disks_or_a_majority_remain(
+def test_cluster_stop_warns_of_an_sbd_reset_only_if_disks_and_quorum_would_both_be_lost(
     hosts: Hosts, disks: str, members: int, expected_votes: int, vote: str, is_reset: bool
 ) -> None:
     hosts.settings.write_text(f'SBD_DEVICE="{disks}"\n')
@@ -148,7 +148,7 @@ def test_cluster_stop_with_diskless_sbd_warns_only_if_the_other_hosts_lose_their
         ("", STANDFAST_WATCHER, "corosync"),
     ],
 )
-def test_cluster_stop_does_not_warn_if_diskless_sbd_ignores_the_majority(
+def test_cluster_stop_does_not_warn_if_diskless_sbd_does_not_reset_on_quorum_loss(
     hosts: Hosts, conf: Path, settings: str, watcher: str, engine: str
 ) -> None:
     hosts.settings.write_text(settings)

@@ -52,7 +52,7 @@ def test_abbreviated_commands_are_accepted_with_a_notice() -> None:
 
 @pytest.mark.parametrize("word", ["--help", "-h", "help", "?"])
 @pytest.mark.parametrize("level", ["resource", "configure", "history"])
-def test_level_help_lists_the_levels_commands(level: str, word: str) -> None:
+def test_help_for_a_crm_level_prints_the_page_of_that_level(level: str, word: str) -> None:
     good, out, err = Shell().run(level, word)
     assert (good, err) == (True, "")
     assert out.startswith(f"Level {level}\n")
@@ -173,7 +173,7 @@ def test_global_options_are_parsed_and_invalid_ones_refused() -> None:
         ("crm nosuch ", []),
     ],
 )
-def test_compgen_option_prints_completions_for_the_bash_completion_script_of_crmsh(
+def test_compgen_option_prints_completions_for_bash(
     line: str, words: list[str], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(agent_lookup, "list_agents", lambda _standard, provider="": ["Stateful"] if provider else [])

@@ -52,7 +52,9 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CommandContext:
     return CommandContext(Output(is_interactive=False, environment={}), RunningCluster(nobody))  # type: ignore[arg-type]
 
 
-def test_host_with_no_config_or_debians_default_is_not_considered_a_cluster_node(session: CommandContext, tmp_path: Path) -> None:
+def test_missing_or_debian_default_corosync_conf_does_not_count_as_an_existing_cluster(
+    session: CommandContext, tmp_path: Path
+) -> None:
     cluster_members.refuse_if_already_in_a_cluster()
     (tmp_path / "corosync.conf").write_text(DEBIAN)
     cluster_members.refuse_if_already_in_a_cluster()
@@ -162,7 +164,7 @@ def test_init_parses_sbd_disk_and_watchdog_options() -> None:
     assert wanted.sbd == crmsh_options.SbdArguments(("/dev/a", "/dev/b", "/dev/c"), "/dev/watchdog1", is_alone=True)
 
 
-def test_join_and_remove_accept_a_node_given_with_the_c_option() -> None:
+def test_cluster_join_and_remove_parse_the_command_line_options_of_crmsh() -> None:
     typed = ["-y", "-c", "root@node1", "-i", "eth0", "-i", "eth1", "-w", "/dev/watchdog"]
     assert crmsh_options.parse_join_arguments(typed, "") == ("", "node1", False, "/dev/watchdog")
     assert crmsh_options.parse_join_arguments(["--replace", "token"], "") == ("token", "", True, "")
@@ -263,7 +265,7 @@ def test_daemon_started_in_the_background_is_found_by_its_pid_file_and_not_start
         node_services.stop_background_node()
 
 
-def test_reason_for_a_daemon_exit_is_taken_from_its_logged_error_not_its_last_log_line(
+def test_daemon_exit_reason_is_the_logged_error_rather_than_the_last_log_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path))

@@ -196,7 +196,7 @@ def test_openstack_commands_work_without_a_cluster_if_nodes_are_named(monkeypatc
     assert len(rig.cloud.ports) == 3, "what was allowed for the other address is left alone"
 
 
-def test_status_lists_failover_ips_and_fails_if_a_nodes_port_does_not_allow_one(rig: Rig) -> None:
+def test_status_fails_if_the_port_of_a_node_does_not_allow_the_failover_ip(rig: Rig) -> None:
     rig.run("allow ha-vip")
     good, out, _ = rig.run("status")
     assert good
@@ -228,7 +228,7 @@ def test_invalid_openstack_arguments_are_refused_before_contacting_the_cloud(rig
     assert rig.opened == []
 
 
-def test_unreachable_cloud_is_reported_with_a_matching_remedy(rig: Rig) -> None:
+def test_each_kind_of_cloud_connection_error_is_reported_with_its_own_remedy(rig: Rig) -> None:
     for detail, remedy in (
         ("certificate has expired", "renewed"),
         ("certificate is not yet valid", "clock"),
@@ -290,7 +290,7 @@ def test_doctor_explains_that_ovs_with_distributed_routers_answers_arp_on_each_h
     assert "third vote" in kind["consequences"][0]
 
 
-def test_doctor_explains_the_effect_of_dhcp_in_exclusive_mode(rig: Rig) -> None:
+def test_doctor_says_that_exclusive_mode_uses_address_pairs_if_dhcp_is_on(rig: Rig) -> None:
     rig.cloud.subnets[0]["enable_dhcp"] = True
     assert rig.shell.run("configure", "property", "openstack-mode=exclusive")[0]
     kind = json.loads(rig.run("doctor -o json")[1])["cloud"]
@@ -339,7 +339,7 @@ def test_doctor_passes_if_port_security_is_off(rig: Rig) -> None:
     assert "409" in err
 
 
-def test_doctor_reports_a_port_at_its_address_pair_limit_and_under_ovn_a_subnet_used_as_a_pair(rig: Rig) -> None:
+def test_doctor_reports_unusable_allowed_address_pair_lists(rig: Rig) -> None:
     rig.cloud.set_pairs(rig.nodes[0], *(f"10.0.0.{n}" for n in range(10)))
     rig.cloud.set_pairs(rig.nodes[1], "172.16.0.0/24")
     found = codes(rig)
@@ -359,7 +359,7 @@ def test_doctor_fails_if_another_server_owns_the_failover_ip(rig: Rig) -> None:
     assert "other-vm" in err
 
 
-def test_doctor_reports_a_foreign_port_that_allows_the_failover_ip(rig: Rig) -> None:
+def test_doctor_reports_a_server_outside_the_cluster_whose_port_allows_the_failover_ip(rig: Rig) -> None:
     rig.run("allow ha-vip")
     stranger = rig.cloud.add_port(NET, "172.16.0.77", "third-vm")
     rig.cloud.set_pairs(stranger, VIP)
@@ -432,7 +432,7 @@ def test_doctor_warns_if_a_floating_ip_would_not_follow_the_failover_ip(rig: Rig
     assert "openstack floating ip set --port" in rig.run("doctor")[2]
 
 
-def test_doctor_mentions_the_nodes_floating_ips_once_and_not_for_an_ipv6_failover_ip(rig: Rig) -> None:
+def test_doctor_gives_only_one_finding_for_floating_ips_attached_to_several_nodes(rig: Rig) -> None:
     rig.cloud.add_subnet(NET, "2001:db8::/64")
     assert rig.shell.run("configure", "primitive", "six", "IPaddr2", "params", "ip=2001:db8::9")[0]
     rig.run("allow six ha-vip")
@@ -478,7 +478,7 @@ def test_allowing_a_very_large_network_needs_force(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize("address", ["0.0.0.0", "::", "127.0.0.1", "224.0.0.18", "ff02::/16", "169.254.169.254", "fe80::/64"])
-def test_invalid_source_address_is_refused_and_not_stored(rig: Rig, address: str) -> None:
+def test_allow_command_refuses_an_address_that_no_host_may_send_from(rig: Rig, address: str) -> None:
     is_good, _, err = rig.run(f"allow {address}")
     assert not is_good
     assert f"{address} is not a valid source address" in err
@@ -487,7 +487,7 @@ def test_invalid_source_address_is_refused_and_not_stored(rig: Rig, address: str
 
 
 @pytest.mark.parametrize("network", ["172.16.0.0/24", "172.16.0.9/24", "172.16.0.0/16", "172.0.0.0/8", "172.16.0.0/28"])
-def test_allowing_the_nodes_own_subnet_needs_force(rig: Rig, network: str) -> None:
+def test_allowing_the_whole_cluster_subnet_needs_force(rig: Rig, network: str) -> None:
     is_good, _, err = rig.run(f"allow {network}")
     assert not is_good
     assert "includes the nodes' own subnet 172.16.0.0/24: each node could answer for every neighbour" in err
@@ -501,7 +501,7 @@ def test_allowing_the_nodes_own_subnet_needs_force(rig: Rig, network: str) -> No
 @pytest.mark.parametrize(
     ("network", "relation"), [("172.16.0.0/16", "takes in"), ("172.16.0.96/28", "is a part of"), ("10.0.0.0/24", "")]
 )
-def test_doctor_warns_if_openstack_allow_overlaps_the_nodes_subnet(rig: Rig, network: str, relation: str) -> None:
+def test_doctor_warns_if_an_allowed_network_overlaps_the_cluster_subnet(rig: Rig, network: str, relation: str) -> None:
     assert rig.shell.run("configure", "property", f"openstack-allow={network}")[0]
     _, out, err = rig.run("doctor")
     wanted = f"openstack-allow has {network}, which {relation} the nodes' own subnet 172.16.0.0/24"
@@ -509,14 +509,14 @@ def test_doctor_warns_if_openstack_allow_overlaps_the_nodes_subnet(rig: Rig, net
     assert ("the nodes' own subnet" in out + err) == bool(relation)
 
 
-def test_allowing_an_unused_range_of_the_nodes_subnet_succeeds_with_a_warning(rig: Rig) -> None:
+def test_allowing_an_unused_range_of_the_cluster_subnet_succeeds_with_a_warning(rig: Rig) -> None:
     is_good, _, err = rig.run("allow 172.16.0.96/28")
     assert is_good
     assert "WARNING: 172.16.0.96/28 is a part of the nodes' own subnet 172.16.0.0/24" in err
     assert rig.property("openstack-allow") == "172.16.0.96/28"
 
 
-def test_status_does_not_show_another_projects_port_as_the_failover_ips_port(rig: Rig) -> None:
+def test_status_fails_if_a_port_of_another_project_has_the_failover_ip(rig: Rig) -> None:
     rig.cloud.add_port(NET, VIP, owner="", project_id="neighbours")
     is_good, out, err = rig.run("status")
     assert not is_good
@@ -575,7 +575,7 @@ def test_doctor_fix_sets_openstack_dvr_for_a_distributed_router(rig: Rig) -> Non
     assert rig.property("openstack-dvr") == "true"
 
 
-def test_setting_a_property_escapes_xml_and_clearing_an_unset_one_does_nothing(rig: Rig) -> None:
+def test_cib_operations_for_a_property_escape_quotes_and_skip_a_needless_deletion(rig: Rig) -> None:
     root = rig.shell.manager.tree()
     (change,) = set_property_operations(root, "openstack-cloud", 'a"b')
     assert 'value="a&quot;b"' in str(change["xml"]) or "value='a\"b'" in str(change["xml"])

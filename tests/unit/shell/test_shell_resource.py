@@ -47,7 +47,7 @@ def test_resource_stop_and_start_set_the_target_role() -> None:
     assert shell.run("resource", "locate", "ha-vip")[1] == "resource ha-vip is running on: test-node-1\n"
 
 
-def test_start_and_stop_set_the_role_on_group_members_clones_and_tagged_resources() -> None:
+def test_start_and_stop_set_target_role_on_group_members_clones_and_tagged_resources() -> None:
     shell = configured(SESSION + GROUP)
     good, _, err = shell.run("resource", "start", "g")
     assert good
@@ -60,7 +60,7 @@ def test_start_and_stop_set_the_role_on_group_members_clones_and_tagged_resource
     assert "target-role=Stopped" in shown(shell, "ha-vip")
 
 
-def test_stopping_a_group_clears_its_members_started_role_and_restart_keeps_a_member_stopped() -> None:
+def test_target_role_of_a_group_member_is_cleared_only_if_it_conflicts_with_the_command() -> None:
     shell = configured(SESSION + GROUP + "rsc_defaults maintenance=true\n")
     assert shell.run("resource", "start", "b")[0]
     _, _, err = shell.run("resource", "stop", "g")
@@ -427,7 +427,7 @@ def test_standby_with_lifetime_reboot_is_a_transient_attribute() -> None:
     assert "standby" not in shell.run("status")[1]
 
 
-def test_standby_defaults_to_the_local_node_and_applies_to_all_nodes_in_one_cib_change() -> None:
+def test_node_standby_acts_on_the_local_node_by_default_or_on_all_nodes_at_once() -> None:
     shell = configured()
     assert "standby node test-node-1" in shell.run("node", "standby")[2]
     assert shell.run("node", "online", "--all")[2].count("online node") == 2
@@ -532,7 +532,7 @@ def test_clone_counts_as_promotable_for_any_spelling_of_true(value: str) -> None
     assert good, err
 
 
-def test_meta_show_prints_the_effective_value_if_several_are_set() -> None:
+def test_meta_show_prints_the_effective_value_of_an_attribute_that_is_set_twice() -> None:
     """Among sets with the same score, the last one takes effect."""
     shell = configured(SESSION + "primitive d Dummy meta priority=1 meta priority=2\n")
     assert shell.run("resource", "meta", "d", "show", "priority")[1] == "2\n"

@@ -128,7 +128,7 @@ def test_init_sbd_keeps_an_existing_sbd_disk_and_fence_device(guarded: World) ->
 
 
 @pytest.mark.parametrize("is_set_up", [False, True])
-def test_init_sbd_warns_about_an_unreachable_host_only_if_sbd_is_not_yet_set_up_there(world: World, *, is_set_up: bool) -> None:
+def test_init_sbd_warns_about_an_unreachable_host_unless_it_already_has_sbd(world: World, *, is_set_up: bool) -> None:
     world.unreachable, world.mailboxes = "test-node-2", {"test-node-2"} if is_set_up else set()
     good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
     assert good, err
@@ -241,7 +241,7 @@ def test_sbd_timeouts_are_changed_while_all_watchers_are_stopped(guarded: World)
         ("device remove /dev/x", "/dev/x is not one of SBD's disks"),
     ],
 )
-def test_unsafe_sbd_command_is_refused_before_any_change(guarded: World, words: str, said: str) -> None:
+def test_sbd_command_with_invalid_arguments_is_refused_before_any_change(guarded: World, words: str, said: str) -> None:
     good, _, err = guarded.shell.run("sbd", *words.split())
     assert not good
     assert said in err
@@ -305,9 +305,7 @@ def test_sbd_configure_changes_nothing_if_a_host_is_unreachable(guarded: World) 
 
 
 @pytest.mark.parametrize("words", [("cluster", "init", "sbd", "-s", A, "-y"), ("sbd", "configure", "watchdog-timeout=60")])
-def test_sbd_change_ends_the_maintenance_mode_left_by_an_earlier_change_that_was_killed(
-    guarded: World, words: tuple[str, ...]
-) -> None:
+def test_sbd_command_ends_maintenance_mode_left_over_from_an_interrupted_change(guarded: World, words: tuple[str, ...]) -> None:
     """The killed change left the cluster in maintenance mode with all watchers stopped."""
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(guarded.shell.session, "change", killed_after(guarded.shell.session.change))
@@ -346,7 +344,7 @@ def test_sbd_stop_script_spares_an_unrelated_process_with_the_stored_pid(tmp_pat
         innocent.kill()
 
 
-def test_a_watchdog_that_a_host_does_not_have_is_refused(guarded: World) -> None:
+def test_watchdog_device_is_refused_if_any_host_lacks_it(guarded: World) -> None:
     """Neither the host's watcher nor its manager could start with a missing watchdog device."""
     for words in ("sbd configure watchdog-device=/dev/watchdog7", f"cluster init sbd -s {A} -w /dev/watchdog7"):
         guarded.lacking = "test-node-2"

@@ -120,7 +120,7 @@ def test_postgresql_script_moves_the_address_only_after_the_replica_is_promoted(
     ("fstype", "options", "is_written"),
     [("ext4", "noatime", True), ("xfs", "", True), ("ext4", "noatime,ro", False), ("nfs", "", False), ("ocfs2", "", False)],
 )
-def test_filesystem_script_adds_a_write_check_if_the_mount_allows_it(fstype: str, options: str, is_written: bool) -> None:
+def test_filesystem_script_monitors_by_writing_only_if_the_mount_allows_it(fstype: str, options: str, is_written: bool) -> None:
     """After an I/O error, ext4 can be unusable but still mounted, and the agent's default monitor checks only the mount."""
     shell = configured(is_forced=True)
     given = [f"fstype={fstype}", *([f"options={options}"] if options else [])]

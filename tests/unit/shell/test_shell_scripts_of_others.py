@@ -96,9 +96,7 @@ def test_empty_argument_in_a_statement_is_ignored(run: Run) -> None:
         ("""resource param web set fake {"a":"b"}""", '{"a":"b"}'),
     ],
 )
-def test_quotes_inside_arguments_are_parsed_if_crm_is_called_without_a_shell(
-    run: Run, tmp_path: Path, line: str, value: str
-) -> None:
+def test_quotes_that_no_shell_has_removed_are_parsed_by_crm(run: Run, tmp_path: Path, line: str, value: str) -> None:
     assert run("configure", "primitive", "web", "ocf:pacemaker:Dummy", "params", "fake=old", "passwd=secret1")[0]
     assert main(["-F", *line.split()]) == 0
     found = etree.parse(tmp_path / "cib.xml").xpath("//nvpair[@name='fake']/@value")

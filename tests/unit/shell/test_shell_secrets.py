@@ -131,7 +131,9 @@ def test_setting_a_secret_uses_no_ssh_if_the_cluster_has_already_copied_it_to_al
     assert "hush" not in str(shell.manager.requests)
 
 
-def test_secret_for_a_cib_file_is_stored_without_asking_a_manager(shell: Shell, elsewhere, monkeypatch, tmp_path: Path) -> None:
+def test_setting_a_secret_does_not_contact_the_manager_if_cib_file_is_set(
+    shell: Shell, elsewhere, monkeypatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     ResourceSecrets(shell.session, tmp_path, uses_cib=False).set("ha-vip", "password", "hush")
     assert read_secret(tmp_path, "ha-vip", "password") == "hush"
