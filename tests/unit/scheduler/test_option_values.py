@@ -48,7 +48,7 @@ PAIR = st.tuples(st.sampled_from(NAMES), st.sampled_from(VALUES))
 @example([(None, [("no-quorum-policy", "stop")]), (None, [("no-quorum-policy", "ignore")])])
 @example([(None, [("stonith-enabled", "maybe")])])
 @example([(None, [("stonith-enabled", "false"), ("fencing-enabled", "true")])])
-def test_option_value_agrees_with_the_scheduler_for_any_property_sets(sets: Sets) -> None:
+def test_option_value_function_returns_the_same_values_as_the_scheduler_reads(sets: Sets) -> None:
     root = cib_with(sets)
     cluster = Cluster(root, 0)
     unpack_options_and_defaults(cluster)
@@ -61,13 +61,13 @@ def test_option_value_agrees_with_the_scheduler_for_any_property_sets(sets: Sets
 
 
 @pytest.mark.parametrize("tag", ["cib", "configuration"])
-def test_option_value_accepts_a_cib_or_a_configuration_element(tag: str) -> None:
+def test_option_value_function_accepts_a_cib_or_a_configuration_element(tag: str) -> None:
     root = cib_with([(None, [("stonith-enabled", "Off")])])
     found = root if tag == "cib" else root[0]
     assert option_value(found, "fencing-enabled") == "false"
 
 
-def test_shell_metadata_and_scheduler_agree_on_cluster_option_defaults_and_choices() -> None:
+def test_cluster_option_tables_of_shell_metadata_and_scheduler_are_consistent() -> None:
     """Compare the option tables of `crm`, of the metadata for Pacemaker's shells, and of the scheduler."""
     told = {setting.name: setting for setting in CLUSTER_OPTIONS if setting.level != "generated"}
     for name, (old_names, default, kind) in OPTIONS.items():

@@ -74,7 +74,7 @@ def test_configuration_change_ends_the_waiting_period_of_a_rejoined_node() -> No
     assert moves(text.replace('epoch="7"', 'epoch="8"', 1)) == [("ip", "Move")]
 
 
-def test_just_rejoined_node_keeps_its_resources_and_gets_those_that_can_run_nowhere_else() -> None:
+def test_rejoined_node_still_runs_its_own_resources_and_those_with_no_other_node() -> None:
     assert moves(cib(DUMMY.format("ip"), running={"ip": "node1"})) == []
     assert moves(cib(DUMMY.format("ip"), running={"ip": ""}, gone="node2")) == [("ip", "Start")]
     only_here = '<rsc_location id="n" rsc="ip" node="node2" score="-INFINITY"/>'
@@ -91,7 +91,7 @@ def test_groups_and_colocated_resources_stay_together_while_a_rejoined_node_is_a
     assert moves(cib(pair, a_here, running={"a": "node2", "b": "node2"})) == [("a", "Move"), ("b", "Move")]
 
 
-def test_recently_rejoined_node_starts_clone_instances_but_is_not_promoted() -> None:
+def test_clone_instance_is_started_but_not_promoted_on_a_recently_rejoined_node() -> None:
     clone = f'<clone id="c">{DUMMY.format("a")}</clone>'
     assert moves(cib(clone, running={"a": "node2"})) == [("a:1", "Start")]
     promotable = (
@@ -102,7 +102,7 @@ def test_recently_rejoined_node_starts_clone_instances_but_is_not_promoted() -> 
     assert {verb for _, verb in moves(text.replace(f"{CALM_S}/7", ""))} == {"Demote", "Promote"}
 
 
-def test_explanation_for_avoiding_a_rejoined_node_gives_the_end_time_and_the_move_command() -> None:
+def test_explanation_says_until_when_a_rejoined_node_is_avoided_and_how_to_override_it() -> None:
     root = etree.fromstring(cib(DUMMY.format("ip"), prefers("ip", "100"), running={"ip": "node2"}))
     (found,) = explain(SchedulerInput(root, NOW_S, clock=lambda second: f"+{second - NOW_S} s"), "ip")
     here = next(place for place in found.places if place.node == "node1")

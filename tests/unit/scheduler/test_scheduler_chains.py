@@ -49,7 +49,7 @@ COLOCATION = '<rsc_colocation id="c{number}" rsc="{after}" with-rsc="{before}" s
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("length", "constraint"), [(2000, ORDER), (1000, COLOCATION), (400, ORDER + COLOCATION)])
-def test_long_constraint_chain_is_scheduled_with_its_orderings_and_colocations(length: int, constraint: str) -> None:
+def test_long_chain_of_orderings_or_colocations_is_honored_in_full(length: int, constraint: str) -> None:
     limit = sys.getrecursionlimit()
     plan = planned(chain(length, constraint))
     starts = {action.resource: action for action in plan.graph.actions if action.operation == "start"}

@@ -135,7 +135,7 @@ def stickiness(world: World) -> World:
     )
 
 
-def test_explanation_of_a_running_resource_names_the_ban_and_the_stickiness() -> None:
+def test_explanation_of_a_placement_names_the_ban_and_the_stickiness_behind_it() -> None:
     world = stickiness(World().primitive("ha-vip"))
     world.constraint(BAN.format("ha-vip", "node1")).run()
     found = world.why("ha-vip", {"cli-ban-ha-vip-on-node1": NOW_S - 600})
@@ -156,7 +156,7 @@ def test_resource_banned_on_both_nodes_is_explained_with_a_clear_command() -> No
     assert cures(found) == ["crm resource clear ha-vip -> ha-vip would start on node1"]
 
 
-def test_remedy_for_a_banned_group_member_clears_the_member_not_the_group() -> None:
+def test_suggested_clear_command_names_the_banned_group_member_not_the_group() -> None:
     """`crm resource clear` of its group would find nothing to remove."""
     world = World().add(
         "configuration/resources", '<group id="shop"><primitive id="db" class="ocf" provider="heartbeat" type="Dummy"/></group>'
@@ -317,7 +317,7 @@ def test_explanation_of_a_blocked_group_member_names_only_its_own_failure() -> N
     assert world.why("web").sentence() == f"{said}, so web is blocked until somebody looks after it. web runs on node1."
 
 
-def test_suggested_fix_says_to_confirm_that_a_lost_node_is_off_before_disabling_fencing() -> None:
+def test_advice_to_disable_fencing_first_asks_to_confirm_that_the_lost_node_is_off() -> None:
     world = World().primitive("db").run().option("stonith-enabled", "true")
     for state in world.root.iterfind("status/node_state[@uname='node1']"):
         state.set("in_ccm", "false")
@@ -373,7 +373,7 @@ def test_explanation_says_why_no_instance_of_a_promotable_clone_is_promoted() ->
     assert "promot" not in world.run().why("dbs").sentence().replace("is promoted on node1", "")
 
 
-def test_cleanup_remedy_warns_if_the_resource_would_return_to_its_failed_node() -> None:
+def test_suggested_cleanup_warns_if_the_resource_would_move_back_to_where_it_failed() -> None:
     home = '<rsc_location id="home" rsc="shop" node="node1" score="100"/>'
     world = World().primitive("shop").constraint(home).run().failed("shop", "node1").run()
     found = world.why("shop")

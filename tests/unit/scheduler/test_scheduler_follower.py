@@ -144,7 +144,7 @@ def test_time_dependent_plan_is_reused_until_the_failure_timeout_expires() -> No
 
 @pytest.mark.thorough
 @pytest.mark.skipif(not SUITE.is_dir(), reason="Pacemaker's scheduler cases are not here (../shared/scheduler-suite)")
-def test_time_dependent_plan_equals_a_plan_recomputed_just_before_it_expires() -> None:
+def test_time_dependent_plan_stays_correct_until_its_expiry_time() -> None:
     timed = 0
     for path in sorted(SUITE.glob("*.xml")):
         text = path.read_bytes()
@@ -161,7 +161,7 @@ def test_time_dependent_plan_equals_a_plan_recomputed_just_before_it_expires() -
     assert timed > 3
 
 
-def test_schedulers_cib_copy_is_discarded_when_a_change_cannot_be_applied_to_it() -> None:
+def test_planner_discards_its_cib_copy_if_a_change_cannot_be_applied() -> None:
     cluster = Cluster(settled(2, 9))
     data = encode_change(Change((lost(2),), BY_HAND))
     version = cluster.cib.version
@@ -178,7 +178,7 @@ def test_schedulers_cib_copy_is_discarded_when_a_change_cannot_be_applied_to_it(
     assert cluster.follower.plan(NOW_S) is None
 
 
-def test_empty_cib_change_updates_only_the_version_of_the_schedulers_cib_copy() -> None:
+def test_empty_cib_change_only_advances_the_cib_version_in_the_planner() -> None:
     cluster = Cluster(settled(2, 9))
     higher = Version(0, 5, 0)
     assert cluster.follower.apply_committed_change(cluster.cib.version, higher, b"")
@@ -214,7 +214,7 @@ CALM = (
 )
 
 
-def test_plans_cached_while_failback_is_delayed_are_not_used_after_a_configuration_change() -> None:
+def test_configuration_change_invalidates_plans_cached_during_a_failback_delay() -> None:
     cluster = Cluster(settled(3, 41))
     prefers = '<rsc_location id="here" rsc="g0" node="{}" score="5000"/>'
     cluster.change(write("constraints", prefers.format("node2")))
@@ -253,7 +253,7 @@ def test_new_cib_epoch_invalidates_plans_that_were_cached_during_a_failback_dela
     assert cluster.is_right()
 
 
-def test_new_cib_epoch_invalidates_a_precomputed_plan_that_is_in_use_during_a_failback_delay() -> None:
+def test_new_cib_epoch_during_a_failback_delay_invalidates_the_precomputed_plan_in_use() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.change(write("status", CALM.format(NOW_S + 60, cluster.cib.version.epoch)))
     cluster.follower.cache_plan(foresee(cluster, lost(3)))
@@ -268,7 +268,7 @@ def test_new_cib_epoch_invalidates_a_precomputed_plan_that_is_in_use_during_a_fa
     assert cluster.is_right()
 
 
-def test_plan_precomputed_for_a_node_loss_is_not_used_if_the_cib_also_changed_otherwise() -> None:
+def test_plan_precomputed_for_a_node_loss_is_not_used_after_an_unrelated_cib_change() -> None:
     cluster = Cluster(settled(3, 41))
     cluster.follower.cache_plan(foresee(cluster, lost(3)))
     cluster.change(remove("/cib/status/node_state[@id='1']//lrm_resource[@id='g0-0']"))
@@ -277,7 +277,7 @@ def test_plan_precomputed_for_a_node_loss_is_not_used_if_the_cib_also_changed_ot
     assert cluster.follower.ready == 0
 
 
-def test_precomputing_returns_none_without_a_document_or_for_an_invalid_change() -> None:
+def test_precomputing_returns_none_without_a_cib_or_for_an_invalid_change() -> None:
     assert IncrementalPlanner().precompute_plan_after_change(b"", NOW_S) is None
     cluster = Cluster(settled(2, 9))
     assert cluster.follower.precompute_plan_after_change(b"nonsense", NOW_S) is None

@@ -165,7 +165,7 @@ def test_injected_operation_failure_aborts_the_simulated_transition() -> None:
     )
 
 
-def test_injected_failure_matches_a_clone_instance_by_plain_or_numbered_id() -> None:
+def test_injected_failure_can_name_a_clone_instance_with_or_without_its_number() -> None:
     for name in ("ping", "ping:0", "PING"):
         root = etree.fromstring(CIB)
         request = Scenario(EventsToInject(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
@@ -212,7 +212,7 @@ def test_operation_spec_is_parsed_into_resource_task_interval_node_and_rc() -> N
 @pytest.mark.thorough
 @settings(max_examples=examples(200), deadline=None)
 @given(st.text(max_size=30), st.text("ha-vip_monstrt@n12=0:#", max_size=30), st.sampled_from(["", "1", "true", "x"]))
-def test_arbitrary_injection_text_gives_a_valid_plan_or_an_unknown_node_error(text: str, spec: str, quorum: str) -> None:
+def test_injecting_arbitrary_text_never_crashes_the_simulation(text: str, spec: str, quorum: str) -> None:
     root = _SETTLED
     xml_safe = "".join(char for char in text if char.isprintable())
     wanted = EventsToInject(quorum, tickets_granted=(xml_safe,), operations=(spec, text))

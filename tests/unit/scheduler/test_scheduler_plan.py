@@ -157,7 +157,7 @@ def test_new_resource_is_probed_on_every_node_then_started_and_monitored() -> No
     assert start.kind == ActionKind.RSC_OP
 
 
-def test_replanning_after_a_plan_was_executed_yields_no_actions() -> None:
+def test_healthy_running_resource_needs_no_actions() -> None:
     plan = schedule(running(), NOW_S)
     assert told(plan) == []
     assert plan.graph.actions == ()
@@ -165,7 +165,7 @@ def test_replanning_after_a_plan_was_executed_yields_no_actions() -> None:
     assert plan.situation.resources[0].nodes == ("n1",)
 
 
-def test_stickiness_adds_its_score_to_the_resources_current_node() -> None:
+def test_stickiness_is_added_to_the_score_of_the_node_that_runs_the_resource() -> None:
     plan = schedule(running(), NOW_S)
     assert {(s.node, s.points) for s in plan.scores} == {("n1", 1000), ("n2", 0)}
     assert [(r.node, r.points, r.source) for r in plan.reasons] == [("n1", 1000, "stickiness")]
@@ -198,7 +198,7 @@ def test_ban_with_a_lifetime_expires_at_its_end_date() -> None:
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
-def test_standby_moves_the_resource_only_if_it_runs_on_that_node(node: str) -> None:
+def test_standby_of_a_node_moves_only_a_resource_that_runs_there(node: str) -> None:
     plan = schedule(standby(running(), node), NOW_S)
     assert told(plan) == (["Move ha-vip n1 -> n2"] if node == "n1" else [])
     assert [n.standby for n in plan.situation.nodes] == [node == "n1", node == "n2"]
@@ -230,7 +230,7 @@ def test_failed_monitor_recovers_the_resource_on_the_same_node() -> None:
     assert plan.situation.failures[0].exit_reason == "the cable is gone"
 
 
-def test_migration_threshold_moves_the_resource_and_failure_timeout_clears_the_count() -> None:
+def test_resource_is_banned_at_migration_threshold_until_failure_timeout_expires() -> None:
     root = meta(meta(running(), "migration-threshold", "1"), "failure-timeout", "60s")
     result(root, "n1", "monitor", 7, interval_ms=10_000)
     attributes = {"fail-count-ha-vip#monitor_10000": "1", "last-failure-ha-vip#monitor_10000": str(NOW_S - 5)}
@@ -296,7 +296,7 @@ def test_loss_of_quorum_is_handled_according_to_no_quorum_policy(policy: str, ex
     assert told(schedule(root, NOW_S)) == expected
 
 
-def test_target_role_stopped_stops_a_resource_and_unmanaged_leaves_it_running() -> None:
+def test_resource_is_stopped_by_target_role_stopped_but_not_by_is_managed_false() -> None:
     plan = schedule(meta(running(), "target-role", "Stopped"), NOW_S)
     assert told(plan) == ["Stop ha-vip n1 due to node availability"]
     assert plan.situation.disabled == 1
@@ -305,7 +305,7 @@ def test_target_role_stopped_stops_a_resource_and_unmanaged_leaves_it_running() 
     assert plan.graph.actions == ()
 
 
-def test_a_changed_parameter_restarts_and_a_changed_interval_replaces_the_monitor() -> None:
+def test_changed_parameter_restarts_the_resource_but_changed_interval_only_its_monitor() -> None:
     root = running()
     root.xpath("//nvpair[@name='ip']")[0].set("value", "172.16.0.101")
     assert told(schedule(root, NOW_S)) == ["Restart ha-vip n1"]
@@ -332,7 +332,7 @@ def test_fencing_enabled_without_a_device_starts_nothing_and_reports_it() -> Non
     assert "fencing" in told_codes["scheduler.no-fencing"].remedy
 
 
-def test_a_lost_node_is_fenced_before_its_resource_starts() -> None:
+def test_lost_node_is_fenced_before_its_resource_starts_elsewhere() -> None:
     root = option(down(running(), "n1"), "stonith-enabled", "true")
     add(root, "configuration/resources", '<primitive id="fence" class="stonith" type="fence_ssh"/>')
     plan = schedule(root, NOW_S)

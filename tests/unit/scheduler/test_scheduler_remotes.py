@@ -128,7 +128,7 @@ def test_stopping_a_connection_first_moves_resources_off_its_remote_node() -> No
     assert find(plan, "stop", "web").id in stop.inputs
 
 
-def test_connection_fails_over_without_fencing_its_remote_node_or_moving_resources() -> None:
+def test_remote_connection_fails_over_without_disturbing_the_remote_node() -> None:
     root = lose(settle(cib(REMOTE + WEB + FENCE, WEB_ON_R1, fencing=True)), "n1")
     plan = schedule(root, NOW_S)
     fenced = [a.node for a in plan.graph.actions if a.operation == "stonith"]
@@ -171,7 +171,7 @@ def test_guest_node_is_still_a_guest_after_its_vm_is_removed_from_the_configurat
     assert sorted(a.node for a in plan.graph.actions if (a.operation, a.resource) == ("monitor", "new")) == ["n1", "n2"]
 
 
-def test_bundle_starts_an_ip_container_connection_and_inner_resource_per_replica() -> None:
+def test_bundle_starts_all_four_implicit_resources_of_each_replica() -> None:
     root = cib(BUNDLE)
     plan = schedule(root, NOW_S)
     assert told(plan) == [
@@ -208,7 +208,7 @@ def test_bundle_with_a_primitive_but_no_ip_range_or_control_port_is_rejected() -
     assert any(n.code == "scheduler.bundle" and "control-port" in n.what for n in plan.notices)
 
 
-def test_remote_nodes_and_bundles_are_unmanaged_without_remote_support() -> None:
+def test_remote_nodes_and_bundles_are_unmanaged_if_pacemaker_remote_support_is_off() -> None:
     root = cib(REMOTE + BUNDLE + WEB + FENCE, WEB_ON_R1, fencing=True)
     plan = schedule(root, NOW_S, connects=False)
     changes = {a.resource for a in plan.graph.actions if a.operation in ("start", "stop")}

@@ -18,7 +18,7 @@ def test_score_addition_is_bounded_and_commutative(a: int, b: int) -> None:
 
 
 @given(scores)
-def test_adding_zero_keeps_a_score_and_minus_infinity_overrides_it(a: int) -> None:
+def test_score_addition_treats_zero_as_neutral_and_minus_infinity_as_dominant(a: int) -> None:
     assert add_scores(a, 0) == a
     assert add_scores(a, -INFINITY) == -INFINITY
     assert add_scores(a, INFINITY) == (-INFINITY if a == -INFINITY else INFINITY)
@@ -46,7 +46,7 @@ def test_scaled_score_keeps_its_sign_and_never_rounds_to_zero(factor: float, poi
 
 
 @given(st.floats(-1, 1, width=32), scores)
-def test_score_scaling_is_symmetric_in_sign_and_exact_for_factor_one(factor: float, points: int) -> None:
+def test_scaling_a_score_by_one_keeps_it_and_a_negated_factor_negates_the_result(factor: float, points: int) -> None:
     assert float32(factor) == factor
     assert scale_score(1.0, points) == points
     assert scale_score(-factor, points) == -scale_score(factor, points)
@@ -64,7 +64,7 @@ def test_parsing_arbitrary_text_gives_a_bounded_score_or_none(text: str) -> None
     assert value is None or -INFINITY <= value <= INFINITY
 
 
-def test_parse_score_accepts_infinity_fractions_huge_numbers_and_the_word_red() -> None:
+def test_parse_score_handles_infinity_and_unusual_values() -> None:
     assert [parse_score(t) for t in ("INFINITY", "+INFINITY", "-INFINITY", "1.9", "9999999", "-9999999", "red", "x")] == [
         INFINITY,
         INFINITY,

@@ -66,7 +66,7 @@ def option(name: str, value: str) -> Operation:
     return write("crm_config", f'<cluster_property_set id="options">{pair}</cluster_property_set>')
 
 
-def test_irrelevant_change_does_not_replan_other_resources() -> None:
+def test_change_that_affects_no_placement_replans_almost_no_resources() -> None:
     cluster = at_rest()
     refreshed = "/cib/status/node_state[@id='1']//lrm_rsc_op[@id='g0-1_monitor_10000']"
     assert planned(cluster, Operation(OpKind.MODIFY, xpath=refreshed, xml='<lrm_rsc_op exec-time="7"/>')) == 2
@@ -136,7 +136,7 @@ def test_resource_with_a_date_rule_is_replanned_even_if_it_is_unchanged() -> Non
     assert cluster.is_right(1_900_000_000)
 
 
-def test_unchanged_resources_are_replanned_if_they_were_placed_on_the_least_loaded_node() -> None:
+def test_incremental_plan_is_correct_when_placement_depends_on_resource_counts() -> None:
     """Without stickiness or preferences, a resource goes to the least loaded node, so one move can cause others."""
     root = settled(3, 4 * 5 + 5)
     for pair in root.findall(".//rsc_defaults//nvpair"):

@@ -36,7 +36,7 @@ def cluster(places: tuple[str, ...]) -> etree._Element:
 
 
 @pytest.mark.parametrize("places", list(itertools.product(("0", "7", ""), repeat=3)))
-def test_group_stops_before_unfencing_and_starts_after_it_whatever_its_members_states(places: tuple[str, ...]) -> None:
+def test_group_members_stop_before_unfencing_and_start_after_it(places: tuple[str, ...]) -> None:
     """Active members stop before the node is unfenced, and all members start afterwards."""
     plan = schedule(cluster(places), NOW_S)
     assert [report.what for report in plan.notices if report.code in ("scheduler.blocked", "scheduler.circle")] == []

@@ -62,7 +62,7 @@ def test_iso8601_date_is_parsed_to_epoch_seconds_or_none(text: str | None, expec
     assert parse_date(text) == expected
 
 
-def test_time_without_a_zone_is_local_but_a_bare_date_is_utc() -> None:
+def test_time_without_a_zone_is_parsed_as_local_but_a_date_without_a_time_as_utc() -> None:
     hour = 3600
     assert parse_date("2005-01-20 01:00:00", hour) == 1_106_179_200
     assert parse_date("2005-01-20 01:00:00Z", hour) == 1_106_179_200 + hour

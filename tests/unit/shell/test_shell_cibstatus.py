@@ -76,7 +76,7 @@ def test_invalid_cibstatus_event_is_refused_with_a_reason(shell: Shell, line: st
     assert shell.session.simulated_status is None
 
 
-def test_load_live_discards_simulated_events(shell: Shell) -> None:
+def test_loading_the_live_status_discards_simulated_events(shell: Shell) -> None:
     good, out, err = shell.file("quorum no\norigin\nload live\norigin", "cibstatus")
     assert good, err
     assert out == "live (modified)\nlive\n"
@@ -93,13 +93,13 @@ def test_simulated_status_can_be_saved_to_a_file_and_loaded_again(shell: Shell, 
     assert etree.parse(file).find("configuration/resources/primitive[@id='ha-vip']") is not None
 
 
-def test_one_shot_cibstatus_command_warns_that_the_cluster_is_unchanged(shell: Shell) -> None:
+def test_non_interactive_cibstatus_command_warns_that_the_cluster_is_unchanged(shell: Shell) -> None:
     good, _, err = shell.run("cibstatus", "node", "test-node-1", "unclean")
     assert good
     assert "nothing in the cluster changes" in err
 
 
-def test_one_shot_cibstatus_command_saves_its_event_to_the_cib_file(
+def test_non_interactive_cibstatus_command_saves_its_event_to_the_cib_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shell: Shell
 ) -> None:
     from standfast.shell.running_cluster import RunningCluster

@@ -72,7 +72,7 @@ def test_a_file_may_name_a_resource_before_it_is_defined() -> None:
     assert shell.manager.find("resources/group[@id='g']/primitive[@id='f']") is not None
 
 
-def test_command_file_continues_after_errors_but_stops_if_cib_use_fails() -> None:
+def test_command_file_continues_after_errors_except_a_failed_cib_use_command() -> None:
     shell = configured()
     good, _, err = shell.file("resource stop nosuch\nconfigure primitive d Dummy\nconfigure node\n")
     assert not good
@@ -163,7 +163,7 @@ def test_group_can_be_renamed_or_deleted_without_stopping_its_members() -> None:
     assert shell.manager.find("resources//nvpair[@value='Stopped']") is None
 
 
-def test_deleting_in_maintenance_mode_warns_that_the_resource_stops_later() -> None:
+def test_removing_a_running_resource_in_maintenance_warns_that_it_stops_afterwards() -> None:
     shell = configured()
     assert shell.run("configure", "primitive", "d", "Dummy")[0]
     assert shell.run("configure", "property", "maintenance-mode=true")[0]
@@ -346,7 +346,7 @@ def test_saved_configuration_can_be_loaded_as_text_and_as_xml(tmp_path: Path) ->
         assert not shell.run("configure", "load", *bad)[0]
 
 
-def test_set_modgroup_and_rename_edit_single_objects() -> None:
+def test_commands_set_modgroup_and_rename_each_change_one_object() -> None:
     shell = configured()
     assert shell.run("configure", "set", "ha-vip.ip", "172.16.0.101")[0]
     assert shell.run("configure", "set", "ha-vip.monitor.timeout", "30s")[0]
@@ -373,7 +373,7 @@ def test_set_modgroup_and_rename_edit_single_objects() -> None:
     assert shell.run("configure", "get-property", "cluster-name")[1] == "test-cluster\n"
 
 
-def test_configure_erase_cannot_be_abbreviated_and_keeps_the_nodes() -> None:
+def test_configure_erase_typed_in_full_removes_everything_but_the_nodes() -> None:
     shell = configured()
     assert not shell.run("configure", "era")[0]
     assert not shell.run("configure", "erase")[0], "a resource runs"
@@ -384,7 +384,7 @@ def test_configure_erase_cannot_be_abbreviated_and_keeps_the_nodes() -> None:
     assert shell.run("configure", "show")[1] == "", "the manager of a running cluster lists its members again"
 
 
-def test_erase_nodes_keeps_the_resources() -> None:
+def test_configure_erase_nodes_command_keeps_the_resources() -> None:
     shell = configured()
     assert shell.run("configure", "erase", "nodes")[0]
     assert shell.run("configure", "show")[1].startswith("primitive ha-vip")
@@ -590,7 +590,7 @@ def test_statement_with_a_misspelt_or_outdated_name_is_applied_with_a_hint(line:
     ("is_router", "more", "warns"),
     [(True, (), True), (True, ("lease=0",), False), (True, ("lease=2",), False), (False, (), False)],
 )
-def test_ipv6_failover_ip_on_a_router_gets_a_warning_to_set_lease_to_0(monkeypatch, is_router, more, warns) -> None:
+def test_ipv6_failover_ip_on_a_router_gets_a_warning_to_disable_its_lease(monkeypatch, is_router, more, warns) -> None:
     monkeypatch.setattr("standfast.shell.editing.configuration_faults.is_ipv6_router", lambda: is_router)
     _, _, err = configured().run("configure", "primitive", "gw", "IPaddr2", "params", "ip=2001:db8::1", *more)
     assert ("set lease=0" in err) is warns

@@ -84,7 +84,7 @@ def test_existing_draft_is_not_overwritten_without_force(run: Run) -> None:
     assert "plan is in use" in err
 
 
-def test_cib_import_creates_a_draft_and_reset_restores_the_live_configuration(run: Run, tmp_path: Path) -> None:
+def test_cib_reset_overwrites_an_imported_draft_with_the_live_configuration(run: Run, tmp_path: Path) -> None:
     saved = tmp_path / "pe-input-7.xml"
     saved.write_text(CIB.replace('id="old"', 'id="older"'))
     assert run("cib", "import", str(saved))[0]

@@ -153,7 +153,7 @@ def test_drill_moves_each_service_once_starting_with_the_least_disruptive() -> N
 
 
 @pytest.mark.slow
-def test_drill_does_not_move_a_primary_back_to_a_replica_that_lacks_data() -> None:
+def test_drill_does_not_promote_the_original_primary_again_while_it_lacks_data() -> None:
     more = f"""primitive db Dummy
 clone dbs db meta promotable=true
 colocation ip-with-db inf: ip dbs:Promoted
@@ -188,7 +188,7 @@ def test_drill_moves_the_service_back_and_leaves_no_ban_if_it_fails_to_start_on_
     assert world.now_s < 15
 
 
-def test_node_is_reported_unfit_for_takeover_after_a_failed_drill_until_a_drill_passes() -> None:
+def test_failed_drill_marks_the_target_node_unfit_for_takeover_until_a_drill_passes() -> None:
     world = World()
     shell = Shell()
     assert shell.file(BASE + "commit\n", "configure")[0]
@@ -202,7 +202,7 @@ def test_node_is_reported_unfit_for_takeover_after_a_failed_drill_until_a_drill_
     assert objections("") == []
 
 
-def test_drill_report_says_that_no_outage_was_measured_if_the_probing_host_was_the_target() -> None:
+def test_drill_report_notes_the_unmeasured_outage_if_probes_ran_on_the_target_node() -> None:
     report = {"result": "passed", "moved": 2, "longest_ms": 0, "seen_from": TWO}
     assert describe_drill_result(report).startswith("drill passed")
     assert f"no client was measured: {TWO} was the target" in describe_drill_result({**report, "unmeasured": ["ip"]})
@@ -245,7 +245,7 @@ def test_second_concurrent_drill_is_refused_and_moves_nothing() -> None:
     assert (done.result, world.changes) == ("refused", [])
 
 
-def test_drill_moves_back_if_clients_cannot_reach_the_new_host() -> None:
+def test_drill_moves_the_service_back_if_clients_cannot_reach_it_on_the_target_node() -> None:
     world = World()
     world.reached = {ONE}
     assert world.end() == DrillFinished("ended", f"{PING} gets no answer", {})
@@ -263,7 +263,7 @@ def test_drill_reports_no_outage_time_for_an_address_that_never_answered() -> No
 
 
 @pytest.mark.parametrize(("lost", "away"), [(ONE, {"ip": TWO}), (TWO, {})])
-def test_drill_ends_safely_if_either_host_is_lost(lost: str, away: dict[str, str]) -> None:
+def test_drill_ends_if_the_source_or_the_target_node_goes_offline(lost: str, away: dict[str, str]) -> None:
     world = World()
     world.until_away()
     injected_events.inject_node_shutdown(world.root, lost)
@@ -271,7 +271,7 @@ def test_drill_ends_safely_if_either_host_is_lost(lost: str, away: dict[str, str
     assert world.end() == DrillFinished("ended", f"node {lost} is offline", away)
 
 
-def test_operators_move_during_a_drill_ends_the_drill_and_the_move_stays_in_effect() -> None:
+def test_manual_resource_move_ends_a_running_drill_and_stays_in_effect() -> None:
     world = World()
     world.until_away()
     world.add(*MoveOrBanRequest("ip", TWO).constraints())
