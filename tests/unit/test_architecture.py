@@ -104,9 +104,7 @@ def test_pure_packages_use_no_clock_randomness_file_or_socket() -> None:
     assert [line for line in found if line not in allowed] == []
 
 
-def test_check_for_side_effects_detects_clocks_files_os_imports_and_set_iteration(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_purity_check_detects_each_kind_of_impure_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.unit.test_architecture.SOURCE", tmp_path)
     bad = tmp_path / "bad.py"
     bad.write_text("import time\nfrom os import path\nx = open('f')\nfor i in {1, 2}: pass\ny = datetime.now()\n")

@@ -254,7 +254,7 @@ def test_every_package_is_listed_in_the_architecture_page() -> None:
 QUESTION = re.compile(r"^\| (?P<question>[^|]+\?) \| `(?P<file>[^`]+)` \| `(?P<name>\w+)` \|$", re.MULTILINE)
 
 
-def test_functions_in_the_architecture_question_table_exist() -> None:
+def test_functions_named_in_the_lookup_table_of_the_architecture_page_exist() -> None:
     page = (ROOT / "docs/architecture.md").read_text()
     table = page.partition("<!-- questions -->")[2].partition("<!-- /questions -->")[0].strip().splitlines()[2:]
     answers = [match for line in table if (match := QUESTION.match(line))]
@@ -304,7 +304,7 @@ def words_of_manual(page: str) -> set[str]:
 
 
 @pytest.mark.skipif(shutil.which("groff") is None, reason="groff is not installed")
-def test_the_manual_page_of_the_configuration_has_every_key() -> None:
+def test_configuration_manual_page_lists_every_corosync_conf_key() -> None:
     words = words_of_manual(script("packaging/manual_pages.py").configuration_page())
     missing = {name for keys in SECTIONS.values() for name in keys} - {word.rpartition(".")[2] for word in words}
     assert missing == set()

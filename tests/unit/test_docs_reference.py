@@ -25,7 +25,7 @@ def test_reference_has_every_meta_and_operation_attribute_that_crm_accepts() -> 
     assert [name for name in sorted(accepted - without_a_setting) if f"| `{name}` |" not in page] == []
 
 
-def test_each_command_in_the_documented_table_of_faults_selects_an_existing_test() -> None:
+def test_each_test_command_in_the_reliability_page_selects_an_existing_test() -> None:
     commands = re.findall(r"`\./run test (\S+\.py) -k (\w+)`", (ROOT / "docs/reliability.md").read_text())
     scenarios = [path.stem for path in (ROOT / "tests/sim/scenarios").iterdir()]
     assert len(commands) > 20

@@ -228,7 +228,7 @@ def test_every_documented_limit_has_a_test_case() -> None:
     assert CASES.keys() == LIMITS.keys()
 
 
-def test_only_an_element_past_the_attribute_limit_is_refused() -> None:
+def test_xml_attribute_limit_applies_per_element_not_per_document() -> None:
     check_request("cib.apply", operations=[{"kind": "modify", "xml": CIB.format(node_state_with_attributes(256) * 2)}])
     with pytest.raises(Refused, match="at most 256 attributes"):
         check_request("cib.apply", operations=[{"kind": "modify", "xml": CIB.format(node_state_with_attributes(257))}])

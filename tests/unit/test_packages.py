@@ -37,13 +37,13 @@ def removed(package: str, tmp_path: Path) -> list[str]:
     return calls.read_text().splitlines()
 
 
-def test_every_unit_belongs_to_a_package() -> None:
+def test_every_systemd_unit_belongs_to_a_package() -> None:
     units = {path.stem for path in (PACKAGING / "systemd").glob("*.service")}
     assert units == {unit for units in PACKAGES.values() for unit in units}
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_removal_stops_and_disables_every_unit(package: str, tmp_path: Path) -> None:
+def test_removing_a_package_stops_and_disables_its_systemd_units(package: str, tmp_path: Path) -> None:
     calls = removed(package, tmp_path)
     for verb, tool in (("stop", "deb-systemd-invoke"), ("disable", "deb-systemd-helper")):
         named = {word for call in calls if call.startswith(f"{tool} {verb} ") for word in call.split()[2:]}
@@ -58,7 +58,7 @@ def test_package_declares_the_systemd_version_that_its_units_need() -> None:
     assert "systemd 249" in (PACKAGING / "README.md").read_text()
 
 
-def test_wheel_build_succeeds_while_pycache_folders_come_and_go(tmp_path: Path) -> None:
+def test_wheel_build_succeeds_while_pycache_folders_are_created_and_deleted(tmp_path: Path) -> None:
     """The build runs in a copy of the checkout, and pip is left out."""
     shutil.copytree(PACKAGING, tmp_path / "packaging")
     for name in ("README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "pyproject.toml"):
@@ -121,7 +121,7 @@ def test_sbd_command_and_unit_are_linked_only_if_no_other_package_provides_them(
         ("", "-v -d /dev/sdb", True),
     ],
 )
-def test_sbd_package_unit_starts_only_if_a_disk_is_configured(tmp_path: Path, device: str, options: str, has_task: bool) -> None:
+def test_sbd_systemd_unit_starts_only_if_a_disk_is_configured(tmp_path: Path, device: str, options: str, has_task: bool) -> None:
     """Its installation enables its unit, which the cluster's services require. Without a disk it would wait for a Corosync."""
     environment = {"PATH": "/usr/bin:/bin", "DPKG_ROOT": str(tmp_path), "SBD_DEVICE": device, "SBD_OPTS": options}
     done = subprocess.run([PACKAGING / "offer_sbd", "has-task"], check=False, env=environment, capture_output=True, text=True)
@@ -160,7 +160,7 @@ def test_commands_that_resource_agents_call_are_installed_with_a_faster_python_l
 
 @pytest.mark.slow
 @pytest.mark.skipif(not all(map(shutil.which, ("gpg", "dpkg-scanpackages", "apt-get"))), reason="no gpg, dpkg-dev or apt here")
-def test_apt_installs_from_the_repository_and_refuses_a_changed_one(tmp_path: Path) -> None:
+def test_apt_installs_from_the_signed_repository_unless_it_was_tampered_with(tmp_path: Path) -> None:
     tree, repository, host = tmp_path / "tree", tmp_path / "repository", tmp_path / "host"
     (tree / "DEBIAN").mkdir(parents=True)
     for version in ("1.0", "1.1"):

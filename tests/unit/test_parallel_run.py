@@ -127,7 +127,7 @@ def test_run_script_lists_missing_packages_under_the_distributions_package_names
     assert done.stderr == f"run: some packages are missing. As root, run: apt-get install iproute2 {names}\n"
 
 
-def test_file_excluded_with_ignore_is_left_out_of_the_timing_sensitive_tests() -> None:
+def test_ignore_option_also_excludes_a_file_of_timing_sensitive_tests() -> None:
     faults = "tests/live/test_live_faults.py"
 
     _, (timed,) = stages_for(["tests/live"], "", [faults])

@@ -110,7 +110,9 @@ CIB_WITH_TICKET = """
 """
 
 
-def test_doctor_quotes_the_name_of_a_ticket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
+def test_doctor_shell_quotes_a_ticket_name_in_the_command_it_suggests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
+) -> None:
     (tmp_path / "cib.xml").write_text(CIB_WITH_TICKET)
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     crm(["doctor"])
@@ -146,7 +148,7 @@ def test_tool_writes_values_to_a_pipe_unchanged(capsys) -> None:
         (cibadmin, "-Q -A //a[@id='{}']"),
     ],
 )
-def test_tool_refuses_a_name_with_a_colour_code(
+def test_tool_refuses_a_name_that_contains_an_ansi_escape_sequence(
     tool, words: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys
 ) -> None:
     (tmp_path / "cib.xml").write_text(CIB_WITH_TICKET)

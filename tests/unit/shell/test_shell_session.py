@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.unit.shell.shell_rig import SESSION, FakeManager, Shell
 
 
-def test_tutorial_session_works_as_one_shot_commands(tmp_path) -> None:  # type: ignore[no-untyped-def]
+def test_tutorial_works_with_a_separate_crm_call_for_each_command(tmp_path) -> None:  # type: ignore[no-untyped-def]
     shell = Shell()
     good, out, err = shell.run("status")
     assert good
@@ -42,7 +42,7 @@ def test_tutorial_session_works_as_one_shot_commands(tmp_path) -> None:  # type:
     assert "Online: [ test-node-1 test-node-2 ]" in shell.run("status")[1]
 
 
-def test_tutorial_configuration_from_standard_input_is_one_commit() -> None:
+def test_tutorial_configuration_from_standard_input_is_applied_in_one_commit() -> None:
     shell = Shell()
     good, _, err = shell.file(SESSION, "configure")
     assert good, err

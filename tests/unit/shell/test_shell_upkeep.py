@@ -75,7 +75,7 @@ def test_maintenance_can_be_switched_for_the_cluster_and_for_one_resource() -> N
     assert value(shell, one) == "false"
 
 
-def test_maintenance_action_is_refused_unless_the_resource_is_in_maintenance() -> None:
+def test_manual_agent_action_is_refused_unless_the_resource_is_in_maintenance() -> None:
     good, _, err = configured().run("maintenance", "action", "ha-vip", "stop")
     assert not good
     assert "ha-vip is not in maintenance" in err
@@ -117,7 +117,7 @@ def test_trace_of_one_operation_sets_its_trace_directory() -> None:
 # ---- agents --------------------------------------------------------------------------------------------------------------
 
 
-def test_default_timeouts_applies_the_agents_advised_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_default_timeouts_command_applies_the_timeouts_that_the_agent_advises(monkeypatch: pytest.MonkeyPatch) -> None:
     advice = AgentMetadata("IPaddr2", actions=(Action("start", timeout="21s"), Action("monitor", timeout="22s"), Action("stop")))
     monkeypatch.setattr(agent_by_hand, "require_metadata", lambda *_: advice)
     shell = configured()
@@ -139,7 +139,7 @@ def test_ra_validate_names_the_invalid_parameter() -> None:
 # ---- preferences ---------------------------------------------------------------------------------------------------------
 
 
-def test_options_persist_and_preserve_other_settings_in_crm_conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_options_command_saves_to_crm_conf_and_keeps_the_other_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     file = tmp_path / "crm" / "crm.conf"
     file.parent.mkdir()
@@ -188,7 +188,9 @@ def test_cluster_service_commands_run_only_on_the_named_nodes(
     assert systemctl.read_text() == "", "this host was not named"
 
 
-def test_stopped_node_accepts_repeated_stop_and_restart(conf: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_stop_and_restart_succeed_on_an_already_stopped_node(
+    conf: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     assert conf.exists()
     started: list[str] = []
     for place in (
@@ -425,7 +427,7 @@ def test_cluster_upgrade_table_widens_for_long_names_and_releases(monkeypatch: p
     ]
 
 
-def test_cluster_upgrade_reports_a_node_too_old_to_join_and_a_finished_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_upgrade_reports_whether_all_nodes_support_the_protocol_level(monkeypatch: pytest.MonkeyPatch) -> None:
     peers = [{"node": 1, "member": True, "level": 2}, {"node": 2, "member": False, "level": 1}]
     answer = releases(("one", 1, "0.2.0", 2), ("two", 2, "", 0), level=2)
     good, out = upgrade(monkeypatch, answer, {"level": 2, "peers": peers})

@@ -5,7 +5,7 @@ from standfast.tools.migrate.apt_commands import install_command
 HEALTHY = "ii  bash\nrc  pacemaker\n"
 
 
-def test_install_command_reinstalls_and_removes_nothing_if_no_package_is_broken() -> None:
+def test_install_command_removes_no_package_if_none_is_broken() -> None:
     command = install_command(["/root/a b.deb"], HEALTHY)
     assert command.endswith("Timeout=600 '/root/a b.deb'")
     assert "--remove" not in command

@@ -70,7 +70,7 @@ def test_patroni_leader_lock_is_not_released_if_the_failover_ip_is_in_maintenanc
     assert "ha-vip is in maintenance" in why_host_might_still_hold_ip("a", "ha-vip", status({}, managed=False), quorum)
 
 
-def test_patroni_alert_reads_the_failover_ip_lifetime_and_refuses_an_ip_that_never_expires() -> None:
+def test_patroni_alert_requires_a_failover_ip_with_a_finite_lifetime() -> None:
     def primitive(parameters: str, kind: str = "IPaddr2", meta: str = "", template: str = "") -> etree._Element:
         agent = f'class="ocf" provider="heartbeat" type="{kind}"'
         sets = f"<instance_attributes>{parameters}</instance_attributes><meta_attributes>{meta}</meta_attributes>"

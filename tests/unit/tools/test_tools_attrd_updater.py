@@ -80,7 +80,7 @@ def test_dampened_values_of_all_nodes_take_effect_together_when_the_last_delay_e
     assert in_force(cib) == {"node1": "0", "node2": "0"}
 
 
-def test_dampened_update_is_not_applied_while_another_nodes_later_update_is_pending(
+def test_dampened_update_is_held_back_by_a_later_pending_update_from_another_node(
     cib: Manager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def announced(seconds: float) -> None:

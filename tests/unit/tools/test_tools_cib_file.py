@@ -112,7 +112,7 @@ def test_crm_resource_accepts_legacy_property_and_xml_file_options(cib: Path, tm
     assert run(cib, "crm_resource", "--xml-file", str(other), "--ban", "-r", "other-vip", "-N", "node2")[0] == 64
 
 
-def test_crm_resource_list_options_shows_advanced_ones_only_with_all(cib: Path) -> None:
+def test_crm_resource_lists_advanced_options_only_with_the_all_flag(cib: Path) -> None:
     code, out, _ = run(cib, "crm_resource", "--list-options=primitive")
     assert code == 0
     assert "* migration-threshold: " in out
@@ -120,7 +120,7 @@ def test_crm_resource_list_options_shows_advanced_ones_only_with_all(cib: Path) 
     assert "remote-port" in run(cib, "crm_resource", "--list-options=primitive", "--all")[1]
 
 
-def test_list_options_as_xml_includes_the_option_names_that_pcs_needs(cib: Path) -> None:
+def test_xml_list_of_options_includes_the_names_that_pcs_needs(cib: Path) -> None:
     options = run(cib, "crm_attribute", "--list-options=cluster", "--output-as=xml")[1]
     for word in ("startup-fencing", "node-pending-timeout", "fencing-enabled", "stonith-enabled", "fence"):
         assert options.count(f'="{word}"') == 1, word
@@ -158,13 +158,13 @@ def test_crm_mon_html_uses_the_given_title_and_stylesheet(cib: Path) -> None:
     assert '<link rel="stylesheet" href="own.css">' in out
 
 
-def test_crm_mon_xml_shows_only_schema_attributes_of_a_ticket(cib: Path) -> None:
+def test_crm_mon_xml_omits_ticket_attributes_that_the_schema_does_not_allow(cib: Path) -> None:
     assert run(cib, "crm_ticket", "-t", "east", "-r", "--force")[0] == 0
     out = run(cib, "crm_mon", "--output-as=xml")[1]
     assert '<ticket id="east" status="revoked" standby="false"/>' in out
 
 
-def test_crm_ticket_grants_and_sets_booth_attributes_in_one_call(cib: Path) -> None:
+def test_crm_ticket_can_grant_a_ticket_and_set_its_attributes_in_one_call(cib: Path) -> None:
     said = ("-S", "owner", "--attr-value=1", "-S", "expires", "--attr-value=1797912729", "-S", "term", "--attr-value=-1")
     assert run(cib, "crm_ticket", "-t", "tA", "-g", "--force", *said)[0] == 0
     (state,) = etree.parse(cib).findall(".//ticket_state")
@@ -324,7 +324,7 @@ def test_cibadmin_scope_all_queries_the_whole_cib(cib: Path) -> None:
     assert run(cib, "cibadmin", "-Q", "-o", "all") == run(cib, "cibadmin", "-Q")
 
 
-def test_cibadmin_tolerates_unknown_query_scopes_and_unclosed_xml_like_pacemaker(cib: Path) -> None:
+def test_cibadmin_tolerates_the_same_malformed_arguments_as_pacemaker(cib: Path) -> None:
     whole = run(cib, "cibadmin", "--query")[1]
     assert run(cib, "cibadmin", "--query", "-o", "resource")[:2] == (0, whole)
     assert run(cib, "cibadmin", "--replace", "-o", "resource", "-X", "<resources/>")[0] == 64
@@ -334,6 +334,6 @@ def test_cibadmin_tolerates_unknown_query_scopes_and_unclosed_xml_like_pacemaker
     assert run(cib, "cibadmin", "--replace", "-o", "resources", "-X", "<resources>")[0] == 65
 
 
-def test_crm_attribute_pattern_without_matches_succeeds_only_for_node_attributes(cib: Path) -> None:
+def test_crm_attribute_query_by_pattern_may_match_nothing_only_if_a_node_is_given(cib: Path) -> None:
     assert run(cib, "crm_attribute", "-N", "node1", "-P", "nosuch", "-G") == (0, "", "")
     assert run(cib, "crm_attribute", "-P", "nosuch", "-G")[0] == 105

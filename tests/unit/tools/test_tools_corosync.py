@@ -242,7 +242,7 @@ def test_config_check_prints_no_failure_timeouts_for_the_corosync_engine(
     assert " ms" not in printed
 
 
-def test_resolve_returns_an_address_or_none_for_an_unknown_host() -> None:
+def test_resolving_a_host_name_returns_its_address_or_none_if_unknown() -> None:
     assert host_interfaces.resolve_host_name("localhost", "ipv4") == "127.0.0.1"
     assert host_interfaces.resolve_host_name("no-such-host.invalid", "ipv6-4") is None
 

@@ -82,7 +82,7 @@ def test_missing_fence_parameter_is_reported_once_under_its_current_name() -> No
     assert complaints(cib(resources=device(""))) == missing
 
 
-def test_fence_device_may_configure_start_and_stop_but_no_unknown_operation() -> None:
+def test_fence_device_accepts_start_and_stop_operations_but_not_promote() -> None:
     operations = "".join(f'<op id="{name}" name="{name}" interval="0" timeout="600"/>' for name in ("start", "stop", "promote"))
     assert complaints(cib(resources=device("ip=a login=u", operations))) == ["st: action promote is not in the agent's meta-data"]
 
@@ -99,7 +99,7 @@ def test_verify_in_maintenance_mode_reports_no_node_as_unclean(cib_file: Path, c
 
 
 @pytest.mark.parametrize("tool", ["crm", "crm_attribute"])
-def test_option_set_under_its_old_name_overrides_the_new_name(cib_file: Path, tool: str) -> None:
+def test_setting_stonith_enabled_overrides_an_existing_fencing_enabled(cib_file: Path, tool: str) -> None:
     cib_file.write_text(cib("fencing-enabled=false"))
     if tool == "crm":
         assert crm(["configure", "property", "stonith-enabled=true"]) == 0
@@ -124,7 +124,7 @@ def test_sbd_setup_enables_fencing_through_the_fencing_enabled_option() -> None:
 
 
 @pytest.mark.parametrize("is_installed", [True, False])
-def test_status_xml_has_the_new_option_names_only_if_the_installed_schema_requires_them(
+def test_status_xml_has_the_fencing_option_names_only_if_the_installed_schema_needs_them(
     cib_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_installed: bool
 ) -> None:
     cib_file.write_text(cib("stonith-enabled=false"))
@@ -135,19 +135,21 @@ def test_status_xml_has_the_new_option_names_only_if_the_installed_schema_requir
     assert (options.get("fencing-enabled"), options.get("fencing-timeout-ms")) == expected
 
 
-def test_daemon_refuses_a_python_without_pidfd_open(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+def test_daemon_refuses_to_start_if_python_lacks_pidfd_open(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.delattr(os, "pidfd_open")
     assert standfast.main(["remote", "--help"]) == 78
     assert "lacks os.pidfd_open" in capsys.readouterr().err
 
 
-def test_corosync_conf_may_have_a_cluster_uuid_and_a_dscp_name() -> None:
+def test_corosync_conf_accepts_cluster_uuid_and_a_symbolic_ip_dscp_value() -> None:
     config = parse_config(CONF.format("cluster_uuid: 0c1f5b7e\nip_dscp: af41").encode(), "corosync.conf")
     assert config.unknown == ()
     assert ("totem.ip_dscp", "u8", "34") in cmap_keys(config)
 
 
-def test_config_check_fails_on_a_host_without_a_key(
+def test_config_check_of_the_installed_corosync_conf_fails_without_an_authkey(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     conf, key = tmp_path / "corosync.conf", tmp_path / "authkey"
@@ -186,6 +188,6 @@ def test_fencing_counts_as_timed_out_if_its_last_failure_is_a_timeout(reason: st
     assert failure_reasons.is_timeout(reason) is is_timeout
 
 
-def test_package_list_in_a_cluster_script_may_name_packages_hostname_and_389() -> None:
+def test_cluster_script_accepts_a_package_name_that_is_a_number_or_the_word_hostname() -> None:
     data = {"version": "2.2", "actions": [{"install": ["hostname", 389]}]}
     assert "hostname, 389" in repr(read_script("tools", data, lambda _: {}, lambda _: None))
