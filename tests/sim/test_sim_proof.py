@@ -1,4 +1,4 @@
-"""Tests the failure proof's predictions, and checks them against the simulated cluster's behaviour."""
+"""Tests the failure predictions of `crm what-if`, and checks them against the simulated cluster's behaviour."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def splits(config: ClusterConfig, question: SchedulerInput, **changes: Any) -> t
 def proved(
     question: SchedulerInput, found: tuple[PartitionsAfterFault, ...] = (), *fencings: dict[str, Any]
 ) -> SingleFaultAnalysis:
-    """Return the proof for a cluster in which everything has run and passes its tests on every node."""
+    """Return the predictions for a cluster in which every resource has run and passes its readiness tests on every node."""
     return simulate_single_faults(with_reports(question), found, fencings, lambda: True)
 
 
@@ -94,7 +94,7 @@ def test_failure_prediction_omits_the_outage_duration_if_node_loss_was_not_simul
     ],
 )
 def test_predicted_outage_matches_a_full_simulation_of_each_power_loss(nodes: int, quorum: str, text: str) -> None:
-    """The proof is of the state of a simulated cluster whose agents take 0.7 s; then each host really loses power there."""
+    """Predict from the state of a simulated cluster whose agents take 0.7 s. Then simulate each power loss and compare."""
     config = conf(nodes, quorum)
     whole = rehearsed_cluster(config, _parse_crm_text((text + UNFENCED).encode(), "text"), quorum_settings(config.quorum))
     cib = FaultSimulation(whole, 700)._world.cib_of_largest_partition()
@@ -107,7 +107,8 @@ def test_predicted_outage_matches_a_full_simulation_of_each_power_loss(nodes: in
         assert outcome is not None
         assert set(loss.resources) == {result.service for result in outcome.results if result.away_us is None}
         if not loss.effect:
-            # The simulator takes a service for up until its stop has ended. The proof counts from the order, as the history does.
+            # The simulator counts a service as up until its stop has finished.
+            # The prediction counts the outage from the stop request, as the history does.
             stops_ms = {each.service: 700 for each in outcome.results if each.away_us and loss.subject not in each.before}
             away_ms = max((each.away_us or 0) / 1000 + stops_ms.get(each.service, 0) for each in outcome.results)
             assert loss.cost_ms is not None

@@ -1,4 +1,4 @@
-"""`standfast rehearse`: the user's files under every single and double fault."""
+"""Tests `standfast rehearse`, which simulates the user's configuration under every single and double fault."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from standfast.lab.engine_clusters import COROSYNC_CONF, CRM, NAMES
 from standfast.tools.standfast import main
 
 NODES = "node 2886729748: test-node-2\nnode 2886729738: test-node-1\n"
-"""The ids are the nodes' addresses, as `crm configure show` prints them where corosync.conf names neither ids nor names."""
+"""The node ids derive from the addresses, as `crm configure show` prints them if corosync.conf has no ids or names."""
 
 SHOP_CONF = """\
 totem {
@@ -61,7 +61,7 @@ rsc_defaults resource-stickiness=100
 
 @pytest.fixture
 def files(tmp_path: Path) -> list[str]:
-    """The two-node cluster of the demo, as files."""
+    """Write the configuration files of the two-node demo cluster, and return their paths."""
     (tmp_path / "corosync.conf").write_text(COROSYNC_CONF)
     (tmp_path / "ha-vip.crm").write_text(CRM)
     return [str(tmp_path / "corosync.conf"), str(tmp_path / "ha-vip.crm")]
@@ -69,7 +69,7 @@ def files(tmp_path: Path) -> list[str]:
 
 @pytest.fixture
 def shop(tmp_path: Path) -> list[str]:
-    """Three nodes, two links; a group, a clone, a promotable clone and a unit."""
+    """Write the files of a cluster with three nodes, two links, a group, a clone, a promotable clone and a systemd unit."""
     (tmp_path / "corosync.conf").write_text(SHOP_CONF)
     (tmp_path / "shop.crm").write_text(SHOP_CRM)
     return [str(tmp_path / "corosync.conf"), str(tmp_path / "shop.crm")]
@@ -78,9 +78,7 @@ def shop(tmp_path: Path) -> list[str]:
 def found(capsys: pytest.CaptureFixture[str], *words: str) -> dict[str, Any]:
     assert main(["rehearse", "-o", "json", *words]) == 0
     report: dict[str, Any] = json.loads(capsys.readouterr().out)
-    report["fates"] = {
-        (each["fault"], fate["service"]): fate for each in report["single"] for fate in each["services"]
-    }  # by fault and service
+    report["fates"] = {(each["fault"], fate["service"]): fate for each in report["single"] for fate in each["services"]}
     return report
 
 
@@ -95,9 +93,9 @@ def test_rehearsal_of_two_nodes_reports_the_outcome_of_every_single_fault(
         fate = fates[f"{fault}:test-node-1", "ha-vip"]
         assert fate["after"] == ["test-node-2"]
         assert 100_000 < fate["away_us"] < 1_000_000
-        assert not fate["twice"]  # the lease: a frozen or cut holder gives the address up
+        assert not fate["twice"]  # A frozen or isolated holder loses the address when its lease expires.
     assert fates["standby:test-node-1", "ha-vip"]["away_us"] < 100_000
-    assert ("power:test-node-2", "ha-vip") not in fates  # nobody notices
+    assert ("power:test-node-2", "ha-vip") not in fates  # Losing the standby has no effect.
     assert fates["switch:0", "ha-vip"]["away_us"] is None
     assert fates["switch:0", "ha-vip"]["is_back"]
     assert "no client reaches it" in fates["switch:0", "ha-vip"]["why"]
@@ -164,9 +162,9 @@ def test_rehearsal_of_three_nodes_covers_groups_clones_and_systemd_units(
     moved = fates[f"power:{home}", "shop"]
     assert moved["after"] == fates[f"power:{home}", "shop-ip"]["after"] != [home]
     assert fates["power:alpha", "db"]["promoted"] != ["alpha"]
-    assert fates["power:alpha", "db"]["away_us"] > 1_000_000  # the promotion takes as long as an agent is taken to take
+    assert fates["power:alpha", "db"]["away_us"] > 1_000_000  # This includes the assumed run time of the agent.
     killed = fates[f"kill:{home}", "shop"]
-    assert killed["doubled_us"] is None  # without fencing nobody stops what a killed manager left running
+    assert killed["doubled_us"] is None  # Without fencing, a killed manager's services keep running.
     assert home in killed["twice"]
     assert fates["stop:shop", "shop"]["is_blocked"]
     assert picture.read_text().startswith("<!doctype html>")

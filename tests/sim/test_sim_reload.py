@@ -22,7 +22,7 @@ SHORT = ReloadedSettings(60, 50, 0, (("totem.token", 3),))
 
 
 class Reloading(CheckedEngines):
-    """A world whose nodes have a corosync.conf: a draft, a sentence about what is wrong with it, or None: it is never read."""
+    """Engines with a corosync.conf each. An entry of `files` is the settings, an error message, or None if reading hangs."""
 
     def __init__(
         self, seed: int, nodes: int = 3, conditions: NetworkConditions | None = None, times: EngineTimeouts | None = None
@@ -55,13 +55,13 @@ class Reloading(CheckedEngines):
         self.give(NodeId(node), ReloadAsked(draft))
 
     def tokens(self) -> set[str]:
-        """What the living go by."""
+        """Return the token timeouts that the running engines use."""
         living = [host.engine for host in self.hosts.values() if host.engine is not None]
         listed = [engine.status(self.now_us).cmap for engine in living]
         return {value for cmap in listed for key, _, value in cmap if key == "runtime.config.totem.token"}
 
     def answer(self, node: int) -> str:
-        """What the one who typed it reads."""
+        """Return the result of the reload that was requested on `node`: "followed", or the error message."""
         [ended] = [each for each in self.ended[NodeId(node)] if each.is_asker]
         return "followed" if ended.is_applied else ended.reports[0].as_one_line()
 

@@ -28,7 +28,7 @@ def alone(node: str, at_s: float) -> Entry:
 
 
 def history(cause: str, *more: Entry, served_ms: float = 25.0) -> list[Entry]:
-    """The second node had the address, which a cluster that starts gives to the first."""
+    """Return the history of a failover from the second node to the first. A fresh cluster would start on the first node."""
     facts: dict[str, Any] = {**IP, "from": TWO, "cause": cause, "unserved_ms": 375 + served_ms}
     facts["phases"] = [["noticed", 375.0], ["served", served_ms]]
     found = [entry(TWO, 10, "taken", **IP, cause="started"), entry(ONE, 100.375 + served_ms / 1000, "taken", **facts), *more]
@@ -76,7 +76,7 @@ def test_replay_shows_how_much_a_longer_timeout_or_fencing_lengthens_the_outage(
 
 @pytest.mark.slow
 def test_replay_counts_a_service_on_an_isolated_host_as_unavailable() -> None:
-    """Otherwise a longer timeout would seem to shorten the outage: the host that is cut off runs it for longer."""
+    """Otherwise a longer timeout would seem to shorten the outage, because the isolated host runs the service for longer."""
     service = "primitive web ocf:heartbeat:Dummy\ncolocation with inf: web ha-vip\n"
     root = _parse_cib((CONFIGURATION + service).encode(), "cib.crm")
     _, plain = replay_failover(COROSYNC_CONF, root, CUT_OFF, failovers(CUT_OFF)[-1], "timeout=3s")

@@ -16,7 +16,7 @@ END = {"cut": "rejoin 1", "freeze": "resume 1", "carrier": "carrier 1 on"}
 
 
 class Play:
-    """A settled cluster whose first node, which has the address, and is preferred, is lost again and again."""
+    """A settled cluster whose first node fails repeatedly. That node holds the address and is preferred for it."""
 
     def __init__(self, nodes: int, *, fencing: bool, delay: str = "") -> None:
         settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, fencing=fencing, delay=delay, resources="vip+svc")
@@ -45,7 +45,7 @@ class Play:
         self.do(END[kind])
 
     def back_after_ms(self) -> int:
-        """How long until all are in one view."""
+        """Run until all nodes are in one view, and return the milliseconds that this took."""
         begun_us = self.world.now_us
         while not self._is_whole():
             self.world.run(50 * US_PER_MS)
@@ -143,7 +143,7 @@ def test_two_hosts_that_both_lose_carrier_rejoin_without_fencing() -> None:
 
 @pytest.mark.slow
 def test_client_gets_an_answer_even_if_its_host_is_isolated_and_frozen_mid_command() -> None:
-    """The others may have made the change meanwhile: then it comes a second time when the host is back, and changes nothing."""
+    """The other nodes may already have applied the change. The returning host then resends it, which has no effect."""
     play = Play(3, fencing=False)
     play.do("network delay_us=5000 jitter_us=50 loss=0 duplication=0 corruption=0 lan_loss=0")
     for after_us in range(1_000, 22_000, 2_000):

@@ -21,7 +21,7 @@ MOVING = KeyRing(OLD, NEW, is_moving=True)
 
 
 class Rotating(CheckedEngines):
-    """A world whose nodes have key files: what a node starts with is what was given last."""
+    """Engines with key files. A restarted node uses the keys that it was last given."""
 
     def __init__(self, seed: int, conditions: NetworkConditions | None = None) -> None:
         self.files = dict.fromkeys(NODES, KeyRing(OLD))

@@ -1,6 +1,7 @@
-"""Scenarios as transcripts: what happens must be what the file says. SIM_ACCEPT=1 rewrites the files.
+"""Checks that each simulated scenario matches its recorded transcript. SIM_ACCEPT=1 rewrites the transcripts.
 
-*.txt: engines alone (tests/sim/runs/engine_transcript.py); *.cluster: whole nodes (tests/sim/runs/cluster_transcript.py).
+*.txt files simulate only engines (tests/sim/runs/engine_transcript.py). *.cluster files simulate whole nodes
+(tests/sim/runs/cluster_transcript.py).
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import pytest
 from tests.sim.runs.cluster_transcript import ClusterTranscript
 from tests.sim.runs.engine_transcript import EngineTranscript
 
-pytestmark = pytest.mark.timeout(600)  # a world takes up to 20 s of processor time; a busy machine stretches that
+pytestmark = pytest.mark.timeout(600)  # A simulation takes up to 20 s of CPU time, and longer on a busy machine.
 
 LONG = "knet_8328b491_more_than_65535_datagrams"
 SCENARIOS = sorted(p for p in (Path(__file__).parent / "scenarios").iterdir() if p.suffix in (".txt", ".cluster"))

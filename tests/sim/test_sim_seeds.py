@@ -17,13 +17,16 @@ from tests.sim.world.checked_engines import CheckedEngines
 from tests.sim.world.engine_invariants import InvariantViolated
 
 FOUND_BEFORE = (34, 42, 116, 129, 3039, 3170)
-"""Each of these has once found something: a leaver counted as a voter; a confirmation on a stale goodbye; a message
-delivered beyond the cut of its view; a manager told something after it had gone; a view whose number only its coordinator's id
-made higher; a member that had promised more while its coordinator was busy, and was not asked again."""
+"""Seeds that have found bugs.
+
+A leaving node was counted as a voter. Membership was confirmed on a stale leave message. A message was delivered after the end
+of its view. An event went to a manager that had exited. A view was newer only by its coordinator's id. A member had promised a
+newer view while its coordinator was busy, and was not asked again.
+"""
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)  # of processor time, a seed takes up to 20 s; a busy machine stretches that
+@pytest.mark.timeout(600)  # A seed takes up to 20 s of CPU time, and longer on a busy machine.
 @pytest.mark.parametrize("seed", repeats([*FOUND_BEFORE, *range(1, 27)], quick=6))
 def test_engine_invariants_hold_under_random_faults(seed: int) -> None:
     outcome = run(seed)
@@ -56,7 +59,7 @@ def test_random_simulation_scenarios_stay_within_the_node_count_and_packet_loss_
 
 @pytest.mark.thorough
 def test_five_percent_packet_loss_with_jitter_causes_no_view_change() -> None:
-    """Ten minutes for each of 2 and 3 nodes; the figure of the docs comes from longer runs of the same."""
+    """Simulate ten minutes each for 2 and 3 nodes. The figure in the docs comes from longer runs of this scenario."""
     for nodes in (2, 3):
         world = CheckedEngines(99, nodes, conditions=NetworkConditions(delay_us=500, jitter_us=50_000, loss=50))
         for node in world.hosts:
@@ -70,7 +73,7 @@ def test_five_percent_packet_loss_with_jitter_causes_no_view_change() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("k", range(0, 60, 3))
 def test_cluster_recovers_if_the_coordinator_loses_power_at_any_step_of_a_view_change(k: int) -> None:
-    """A coordinator whose power fails after its k-th effect, in the middle of a merge and of messages."""
+    """The coordinator loses power after its k-th effect, during a merge and with messages in flight."""
     world = CheckedEngines(k, 3)
     for node in world.hosts:
         world.start(node)

@@ -1,4 +1,4 @@
-"""A cut between two hosts heals within a second of the takeover: who keeps the address, and the service behind it?"""
+"""Tests which of two hosts keeps the address and its service if a partition heals within a second of the takeover."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STEP_US = 5 * US_PER_MS
 
 
 class Pair:
-    """Two hosts with an address and a service on the first or the second, which has the higher MAC."""
+    """Two hosts, with an address and a service on `holder`. The second host has the higher MAC."""
 
     def __init__(self, holder: int, lan: str = "shared") -> None:
         self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources="vip+svc", lan=lan))
@@ -30,7 +30,7 @@ class Pair:
         assert self.serving() == ([holder], [holder])
 
     def serving(self) -> tuple[list[NodeId], list[NodeId]]:
-        """Who has the address, and who runs the service."""
+        """Return the nodes that hold the address, and the nodes that run the service."""
         machines = self.world.machines
         return self.world.invariants.counts.holders, [node for node in machines if machines[node].agents.running.get(SERVICE)]
 
@@ -48,7 +48,7 @@ class Pair:
 def test_host_that_stayed_reachable_in_a_short_partition_holds_the_address_afterwards(
     silenced: int, holder: int, after_ms: int
 ) -> None:
-    """Clients have had 0.3 s to find the one that took over; before that the lower MAC may keep it."""
+    """Clients get at least 0.3 s to find the new holder. If the partition heals sooner, the lower MAC may win."""
     pair = Pair(holder)
     pair.do(f"isolate {silenced}")
     pair.run_until_served_by(3 - silenced)
@@ -62,7 +62,7 @@ def test_host_that_stayed_reachable_in_a_short_partition_holds_the_address_after
 @pytest.mark.parametrize("lan", ["shared", "apart"])
 @pytest.mark.parametrize("holder", [1, 2])
 def test_only_one_host_holds_the_address_after_a_merge_during_a_slow_start(holder: int, lan: str) -> None:
-    """Each host has a client. The views meet before either keeper has heard the other, and the cluster waits for the start."""
+    """Each host has a client. The views merge before the address keepers hear each other, while a start is still running."""
     pair = Pair(holder, lan)
     pair.do(f"agent {3 - holder} slow_ms=3500")
     for cut in ("cut 1 2", "lan-cut 1 2", "cut 1 101", "cut 2 100"):
@@ -115,7 +115,7 @@ def test_service_failure_during_isolation_does_not_ban_the_service_from_that_hos
     pair = Pair(2)
     pair.do("isolate 2")
     pair.world.run(3 * US_PER_S)
-    pair.do("agent 2 fails=2")  # the monitor, and the start
+    pair.do("agent 2 fails=2")  # Fail the monitor and the following start.
     pair.do("crash 2")
     pair.world.run(7 * US_PER_S)
     assert pair.serving() == ([1], [1])

@@ -15,7 +15,7 @@ from tests.sim.world.simulated_people import SERVICE
 
 
 def settled(nodes: int, seed: int = 1, clients: int = 1, lan: str = "shared", policy: str = "stop") -> UndisturbedHolder:
-    """An address and a service behind it, on the first node. A pair has `two_node`, unless it has another policy."""
+    """Start a cluster with an address and a service on the first node. A pair uses `two_node` only with policy "stop"."""
     two_node = nodes == 2 and policy == "stop"
     settings = ClusterSettings(nodes=nodes, two_node=two_node, resources="vip+svc", clients=clients, lan=lan, policy=policy)
     world = CheckedCluster(seed, settings)
@@ -44,7 +44,7 @@ def test_address_holder_is_undisturbed_when_another_host_leaves_and_returns(
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("clients", [0, 1])
 def test_paused_address_holder_yields_to_its_successor_when_it_resumes(away: tuple[str, str], nodes: int, clients: int) -> None:
-    """Twice in a row, so that each host is once the one with the lower address, and the one that coordinates."""
+    """Pause twice in a row, so that the paused host is once the coordinator with the lower address and once the other."""
     judge = settled(nodes, clients=clients)
     for away_ms in STOOD_MS:
         judge.holder_returns(away, away_ms)
@@ -70,7 +70,7 @@ def test_host_without_quorum_takes_over_only_with_no_quorum_policy_ignore(policy
     ids=["engine", "manager", "all"],
 )
 def test_service_does_not_fail_back_when_the_daemons_of_its_former_host_return(goes: str, away_s: int, returns: str) -> None:
-    """No address decides it here, and the old copy has run for longer. Twice, so that each host is once the coordinator."""
+    """No failover IP decides which copy stays, and the old copy has run longer. Two rounds let each host coordinate once."""
     world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=SERVICE))
     for node in world.hosts:
         world.boot(node)
@@ -102,7 +102,7 @@ def test_address_is_served_again_after_a_partition_heals(cut: str, nodes: int) -
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["thaw {}", "thaw {} stood"])
 def test_split_brain_ends_with_one_primary_even_if_promotion_scores_keep_changing(end: str) -> None:
-    """Each agent writes another score whenever it is called, and takes half a second."""
+    """Each agent call takes half a second and writes a different score."""
     world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=DATABASE))
     for node in world.hosts:
         world.boot(node)
@@ -146,7 +146,7 @@ def test_upgrading_a_slow_host_does_not_disturb_the_address_holder(nodes: int, n
 @pytest.mark.parametrize("switch", SWITCH_KINDS[1:])
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_switch_that_answers_arp_for_a_dead_host_does_not_block_failover(switch: str, nodes: int) -> None:
-    """Until every lease of the dead host is over, where it answers like that host in everything but an echo."""
+    """If the switch imitates the dead host in everything except pings, failover waits until that host's leases expire."""
     judge = settled(nodes)
     judge.lose_holder(switch)
 

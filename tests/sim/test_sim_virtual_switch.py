@@ -13,7 +13,7 @@ from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 
 
 class Pair:
-    """n1 serves one client, whom both nodes have met."""
+    """A two-node cluster in which n1 serves one client. Both nodes have had contact with that client."""
 
     def __init__(self, *, answers_echo: bool = True) -> None:
         self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, clients=1))
@@ -77,7 +77,8 @@ def test_seemingly_isolated_survivor_takes_the_address_once_a_client_packet_arri
     pair.client_is(is_there=False)
     assert pair.holders_after(10, f"power {dead}") == []
     assert (ADDRESS, 3 - dead) in pair.world.segment.announced
-    pair.client.answers_echo, pair.client.cached, pair.client.silent_us = False, 3 - dead, None  # another one, behind the router
+    # A new client, behind the router.
+    pair.client.answers_echo, pair.client.cached, pair.client.silent_us = False, 3 - dead, None
     pair.client_is(is_there=True)
     assert pair.holders_after(1) == [3 - dead]
     pair.client_is(is_there=False)

@@ -1,4 +1,4 @@
-"""A configured token is never undercut, and a host that the others stop hearing stops its service before they start it."""
+"""Tests that no node is declared down before the token timeout, and that a silent host stops its service before takeover."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
 class Engines(EngineWorld):
-    """Engines that record what their managers are told. The nodes in `old` run a release of the lowest level."""
+    """Engines that record the events for their managers. The nodes in `old` support only the lowest protocol level."""
 
     def __init__(
         self, nodes: int, times: EngineTimeouts, old: tuple[NodeId, ...] = (), quorum: QuorumSettings | None = None

@@ -26,7 +26,7 @@ SEEDS = [
 
 
 def played(text: str) -> tuple[ClusterRun, list[str], str]:
-    """The run, what its hosts logged, and what was wrong."""
+    """Play the fault plan. Return the run, the hosts' log lines, and the failure message, which is "" on success."""
     run, said = ClusterRun(read(text)), []
     run.world.heard.append(lambda _at, _node, line: said.append(line))
     return run, said, run.play().failure

@@ -1,14 +1,17 @@
-"""Pacemaker's own scheduler cases against ours: summary, scores and graph, white space apart. All are equal but those listed.
+"""Compares our scheduler's summary, scores and graph with Pacemaker's regression cases, ignoring white space.
 
-The cases are not part of this repository (GPL-2.0-or-later data of another project); they are looked for in
-../shared/scheduler-suite. differs.txt lists each case that is not equal yet, and in what; a case that became equal must be
-taken off the list. `PYTHONPATH=. python tests/suite/test_suite_cases.py` counts; with names it shows what differs; with
-`--accept` it writes the list anew, if nothing that was equal has come to differ.
+The cases are GPL-2.0-or-later data of another project, so they are not in this repository. They are read from
+../shared/scheduler-suite. differs.txt lists each case that still differs, and in which parts. A case that has become equal
+must be removed from the list.
 
-The cases are of Pacemaker 3; where a status is in the words of 2.1.5, which scripts read, the words are no difference.
+`PYTHONPATH=. python tests/suite/test_suite_cases.py` counts the equal cases. Given case names, it shows their differences.
+With `--accept` it rewrites the list, unless a part that was equal now differs.
 
-A graph is compared free of numbers first ("graph": the same actions, attributes and inputs), then with its numbers and its
-order ("bytes": equal after the original's own normalisation).
+The cases come from Pacemaker 3. Our status output keeps the wording of 2.1.5, which scripts parse, so such differences in
+wording are ignored.
+
+A graph is compared twice. The part "graph" checks actions, attributes and inputs, and ignores their numbering. The part
+"bytes" also checks numbering and order, after Pacemaker's own normalisation.
 """
 
 from __future__ import annotations
@@ -35,12 +38,11 @@ from tests.suite.graph_compare import difference, exact
 from tests.suite.scheduler_cases import NOW_S, SUITE, index, needs_suite, simulated
 
 DIFFERS = Path(__file__).with_name("differs.txt")
-# Cases without an execution date were saved for "now"; any second after all of them will do.
 
 
 @dataclass(frozen=True)
 class Case:
-    """One case: for each part that is compared, the difference (empty if there is none)."""
+    """The result of one case. `parts` maps each compared part to its diff, which is empty if the part is equal."""
 
     name: str
     parts: dict[str, list[str]]
@@ -53,13 +55,13 @@ class Case:
 
 
 def bare(lines: list[str]) -> list[str]:
-    """Lines with one space where there is any, without padding in brackets, empty ones left out."""
+    """Collapse white space, remove the padding inside parentheses, and drop empty lines."""
     words = (" ".join(line.split()).replace("( ", "(").replace(" )", ")") for line in lines)
     return [line for line in words if line]
 
 
 def as_compared(lines: list[str]) -> list[str]:
-    """A summary without what is said in other words since 2.1.5."""
+    """Normalise the wording of a summary that has changed since Pacemaker 2.1.5."""
     for wording in WORDINGS:
         if not wording.is_ours:
             runs = groupby(map(wording.rewrite, lines), partial(starts_with, wording.unordered))
@@ -96,7 +98,7 @@ def run(name: str, arguments: list[str]) -> Case:
 
 
 def listed() -> dict[str, list[str]]:
-    """The parts in which each listed case is known to differ, by name."""
+    """Read differs.txt, and return the parts that are known to differ for each case name."""
     lines = (line.split() for line in DIFFERS.read_text().splitlines() if not line.startswith("#"))
     return {words[0]: words[1:] for words in lines if words}
 
@@ -115,7 +117,7 @@ def test_scheduler_output_matches_pacemakers_regression_case(name: str) -> None:
 @settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(0, 10_000), st.lists(st.tuples(st.integers(0, 3), st.integers(0, 99_999), st.integers(0, 99)), max_size=20))
 def test_mutated_pacemaker_cases_give_a_valid_graph(which: int, steps: list[tuple[int, int, int]]) -> None:
-    """Elements and attributes dropped, doubled and exchanged: never a traceback, always a graph that holds together."""
+    """Drop or duplicate elements, and drop or change attributes. The scheduler must still return a consistent graph."""
     if not SUITE.is_dir():
         pytest.skip("Pacemaker's scheduler cases are not here (../shared/scheduler-suite)")
     names = sorted(path.stem for path in (SUITE / "xml").glob("*.xml"))
@@ -146,7 +148,7 @@ def main() -> None:
             print(case.difference())
     parts = ("summary", "scores", "graph", "bytes")
     counts = {part: sum(1 for case in found.values() if part not in case.wrong()) for part in parts}
-    # What differs in its graph differs in its bytes.
+    # The byte comparison is skipped if the graphs differ, so count those cases as unequal.
     counts["bytes"] -= len(found) - counts["graph"]
     print(f"{len(found)} cases; equal: " + ", ".join(f"{part} {count}" for part, count in counts.items()))
     if "--accept" in sys.argv and not wanted:

@@ -19,7 +19,8 @@ from standfast.scheduler.simulate import Simulation, execution_date
 from tests.repeats import repeats
 from tests.suite.scheduler_cases import NOW_S, index, needs_suite, simulated
 
-# What a simulation prints but does not carry out, and which therefore comes again: the tool that it imitates does not either.
+# The simulation prints these operations but does not apply them, so they reappear in the next plan.
+# Pacemaker's crm_simulate does the same.
 NOT_CARRIED_OUT = ("cancel", "delete", "lrm_delete", "clear_failcount", "do_shutdown", "stonith")
 OLD_ID = "records with ids of long ago stay beside the simulated ones"
 PENDING = "a start that is still recorded as pending counts as the newer one"
@@ -27,8 +28,8 @@ UNFENCING = "an unfencing is not recorded, and starts wait for it"
 RESTART_DIGEST = "the history keeps the digest of what needs a restart"
 GUEST = "a guest node is probed once it is up"
 FENCED_REMOTE = "a remote node is probed, and takes resources, once it was fenced and connected"
-# Cases whose plan, applied to its own result, is not empty. For each the original was seen to do the same (crm_simulate
-# -S -O FILE, then -S on that).
+# Cases that do not converge: planning again on the result of the first plan still gives actions.
+# Pacemaker was seen to do the same for each case (crm_simulate -S -O FILE, then -S on that file).
 COMES_AGAIN = {
     "novell-251689": OLD_ID,
     "novell-252693": OLD_ID,
@@ -75,7 +76,7 @@ COMES_AGAIN = {
 
 
 def second_plan(found: Simulation) -> Graph:
-    """What is planned for the result of a simulation."""
+    """Return the graph that the scheduler plans for the CIB that results from a simulation."""
     date = execution_date(found.result)
     return compute_plan(unpack(found.result, NOW_S if date is None else date, sanitized=True)).graph
 
@@ -102,7 +103,7 @@ def test_plan_for_each_pacemaker_case_satisfies_the_invariants_and_converges(nam
 
 
 def digest(names: list[str]) -> str:
-    """All that is decided and said about some cases, in one number."""
+    """Return a hash of the plans, graphs and text output of the named cases."""
     text = []
     for name in names:
         _, found = simulated(name, index()[name])

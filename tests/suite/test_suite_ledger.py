@@ -16,7 +16,7 @@ NOW_S = 1_782_000_000
 
 
 def unexplained(cluster: Cluster) -> list[str]:
-    """Scores that the ledger does not add up to."""
+    """Return a message for each score that differs from the sum of its recorded reasons."""
     sums: dict[tuple[str, str], int] = {}
     for reason in cluster.reasons:
         key = reason.resource, reason.node

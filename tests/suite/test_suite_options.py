@@ -1,8 +1,8 @@
-"""Every option, meta-attribute, operation property, rule and constraint that the scheduler knows, a small cluster for each value.
+"""Tests each value of every scheduler option, meta-attribute, operation property, rule and constraint on a small cluster.
 
-Each plan keeps the laws; where Pacemaker's own crm_simulate (2.1) is installed, its whole text must be ours, but for what newer
-versions decide otherwise. `PYTHONPATH=. python tests/suite/test_suite_options.py [WORD]` shows what differs in the cases whose
-name has WORD.
+Each plan must satisfy the plan invariants. If Pacemaker's crm_simulate 2.1 is installed, our whole output must match it,
+except for behaviour that newer versions have changed. `PYTHONPATH=. python tests/suite/test_suite_options.py [WORD]` shows the
+differences in the cases whose name contains WORD.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.repeats import repeats
 from tests.suite.option_cases import NOW_S, PARTS, Cluster, cases
 
 TOOL = shutil.which("crm_simulate", path="/usr/sbin:/usr/bin")
-# Beginnings of names of cases in which 3.x decides otherwise than 2.1 does, or says it otherwise.
+# Name prefixes of the cases in which Pacemaker 3.x differs from 2.1 in its decision or its wording.
 NEWER = {
     "no-quorum-policy=fence": "'fence' is the new name of 'suicide'",
     "maintenance-mode": "said as 'maintenance', no longer as 'unmanaged'",
@@ -47,8 +47,8 @@ META = (
     "clone-min", "globally-unique", "notify", "ordered", "interleave", "promotable", "promoted-max", "promoted-node-max",
     "on-fail", "enabled", "start-delay", "interval-origin", "timeout", "record-pending", "role",
 )  # fmt: skip
-# Options that are not the scheduler's to act on (it passes them on, or they say what set the cluster up), or that need
-# remote nodes.
+# These options have no case.
+# They need remote nodes, only describe the cluster stack, or are only passed on by the scheduler.
 ELSEWHERE = {
     "dc-version", "cluster-infrastructure", "fence-remote-without-quorum", "cluster-delay", "batch-limit", "migration-limit",
     "fencing-timeout",
@@ -56,7 +56,7 @@ ELSEWHERE = {
 
 
 def squeezed(lines: list[str]) -> list[str]:
-    """Without white space, empty lines, and what is said about the CIB as such."""
+    """Remove white space, empty lines, and the errors, warnings and notices about the CIB."""
     found = ("".join(line.split()) for line in lines)
     return [line for line in found if line and not line.startswith(("error:", "warning:", "notice:"))]
 

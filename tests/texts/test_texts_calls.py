@@ -1,8 +1,8 @@
-"""On bad and unusual input the commands end, and change the CIB, as the originals: scripts branch on it.
+"""Tests that bad and unusual input gives the same exit status and CIB changes as in the original tools. Scripts rely on both.
 
-`call_answers_*.txt` and `crm_call_answers_*.txt` are what Pacemaker and crmsh answered to `calls.txt` and `crm_calls.txt`
-(`ask_calls.py`), so these tests need neither. Of several versions any will do: scripts are written for each. Where ours differ on
-purpose, `calls_differ.txt` and `crm_calls_differ.txt` say why, and hold what they answer.
+`call_answers_*.txt` and `crm_call_answers_*.txt` record the answers of Pacemaker and crmsh to `calls.txt` and `crm_calls.txt`
+(`ask_calls.py`), so these tests need neither program. Matching any one recorded version is enough, because scripts exist for
+each. `calls_differ.txt` and `crm_calls_differ.txt` hold our intentionally different answers, with the reasons.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.repeats import repeats
 from tests.texts.ask_calls import HERE, Said, ask, calls, read
 
 VERSIONS = {"": ("2.1.5", "3.0.0"), "crm_": ("4.4.0",)}
-"""Of Pacemaker and of crmsh, by what their files begin with."""
+"""The recorded versions of Pacemaker and of crmsh, keyed by the prefix of their data files."""
 ORIGINALS = {
     prefix: tuple(read(HERE / f"{prefix}call_answers_{version}.txt") for version in versions)
     for prefix, versions in VERSIONS.items()
@@ -31,12 +31,12 @@ DIFFERENT = {prefix: read(HERE / f"{prefix}calls_differ.txt") for prefix in VERS
 
 @pytest.fixture(autouse=True)
 def alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No cluster answers, no draft is in use, and the time zone is that of the answers."""
+    """Run without a cluster and without a shadow CIB, in the time zone of the recorded answers."""
     monkeypatch.setattr("standfast.client.daemon_connection.RUN_DIR", str(tmp_path))
     monkeypatch.setattr("standfast.shell.levels.corosync.CONFIG_FILE", "corosync.conf")
     monkeypatch.setenv("EDITOR", "/bin/true")
     monkeypatch.setenv("CIB_file", "cib.xml")
-    monkeypatch.setenv("CIB_shadow", "")  # so that it is gone again afterwards
+    monkeypatch.setenv("CIB_shadow", "")  # This makes monkeypatch restore the variable after the test.
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
 
@@ -50,7 +50,7 @@ def test_commands_give_the_same_exit_status_and_cib_changes_as_the_original_tool
 ) -> None:
     def call(words: list[str]) -> tuple[int, str, str]:
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO()))
-        os.environ.pop("CIB_shadow", None)  # each is a process of its own
+        os.environ.pop("CIB_shadow", None)  # Each command would normally run in a new process.
         try:
             code = import_command_module(words[0]).main(words[1:])
         except SystemExit as ended:

@@ -1,7 +1,7 @@
-"""crm_verify says what Pacemaker 3.0.2 says about bad configurations, with the same exit status, but for what differs.py names.
+"""Tests that crm_verify gives the messages and exit status of Pacemaker 3.0.2 for bad configurations.
 
-`answers.txt` and `suite_answers.txt` are the original's own answers (`ask.py`), so these tests need no Pacemaker. Sentences of
-the schema are ours, with line and id; the verdict is not.
+differs.py lists the exceptions. `answers.txt` and `suite_answers.txt` record Pacemaker's answers (`ask.py`), so these tests
+need no Pacemaker. Schema errors use our own wording, with line and id, but the verdict must match.
 """
 
 from __future__ import annotations
@@ -30,14 +30,17 @@ SUITE_ANSWERS = read_answers(HERE / "suite_answers.txt")
 
 
 def expected(name: str, answer: Answer) -> tuple[set[str], int]:
-    """What the original says, but for what is left out on purpose; and its exit status, if there is more than that."""
+    """Return Pacemaker's messages, except those that we omit on purpose, and the expected exit status.
+
+    The exit status is 0 if all messages are omitted.
+    """
     lines = [line for line in answer.lines if not any(pattern.match(line) for pattern, _ in SILENT)]
     is_silenced = bool(answer.lines) and not lines
     return {NOTED.sub("", line) for line in lines}, EXIT.get(name, 0 if is_silenced else answer.exit_status)
 
 
 def judged(text: bytes) -> tuple[set[str], int]:
-    """What ours says, schema apart."""
+    """Return our messages, except schema errors, and our exit status."""
     root = parse_or_none(text)
     if root is None:
         return set(), EXIT_CONFIG
@@ -64,7 +67,7 @@ def test_crm_verify_matches_the_messages_and_exit_status_of_pacemaker(name: str)
 
 
 def _is_schema_matter(name: str, theirs: set[str]) -> bool:
-    """Whether both refuse it by its schema, which is said in words of our own."""
+    """Return True if both Pacemaker and Standfast reject the case by its schema. We word schema errors differently."""
     root = parse_or_none(CASES[name].encode())
     assert root is not None
     verdict = verify(root, NOW_S)

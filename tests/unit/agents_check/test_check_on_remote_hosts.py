@@ -16,7 +16,7 @@ ANSWERS = "bad bad good good bad good bad bad bad good good good bad"
 
 
 class OnHost:
-    """Runs the agent, with a command in place of the cluster's."""
+    """Runs the agent script with a fake attrd_updater that records its arguments."""
 
     def __init__(self, folder: Path, **parameters: str) -> None:
         self.folder = folder
@@ -28,7 +28,7 @@ class OnHost:
         self.environment["OCF_RESOURCE_INSTANCE"] = "web-ok:1"
 
     def run(self, action: str, interval_ms: int = 0) -> tuple[int, str, str]:
-        """(exit code, reason, what the attribute was set to)."""
+        """Run the action. Return the exit code, the exit reason, and the arguments that attrd_updater received."""
         (self.folder / "set").write_text("")
         environment = {**self.environment, "OCF_RESKEY_CRM_meta_interval": str(interval_ms)}
         done = subprocess.run([AGENT, action], check=False, capture_output=True, text=True, env=environment, timeout=60)
