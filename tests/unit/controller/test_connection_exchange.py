@@ -32,7 +32,7 @@ def connections(numbers, ip=IP):
 
 
 class Pair:
-    """A holder and a standby. Each broadcast is encoded, and delivered to both unless it is told to get lost."""
+    """The connection exchanges of a holder and a standby. Each broadcast reaches both, except the nodes in `lost_for`."""
 
     def __init__(self, ip=IP, level=4):
         self.ip, self.level = ip, level

@@ -28,12 +28,12 @@ STOPPED = (
     '<primitive id="dummy"><meta_attributes id="dummy-meta_attributes">'
     '<nvpair id="dummy-target-role" name="target-role" value="Stopped"/></meta_attributes></primitive>'
 )
-GID = 990  # haclient's, in the rig: the gate lets its members change things
+GID = 990  # the haclient group's id in the rig, whose members may make changes
 
 
 @pytest.fixture
 def rig() -> Rig:
-    """Two nodes with two resources and access rules in force."""
+    """Return a two-node cluster with two resources and ACLs enabled."""
     made = Rig()
     made.configure("n1", "resources", DUMMY, "create")
     made.configure("n1", "resources", SECRET, "create")
@@ -43,7 +43,7 @@ def rig() -> Rig:
 
 
 def change(xml: str) -> dict[str, Any]:
-    """A request that merges a resource in."""
+    """Return the arguments of a `cib.apply` request that modifies or creates the resource."""
     return {"operations": [{"kind": "modify", "scope": "resources", "xml": xml, "allow_create": True}]}
 
 

@@ -323,7 +323,7 @@ def test_surviving_node_keeps_its_fail_counts_when_the_other_node_boots() -> Non
     rig.ran.clear()
     rig.hosts[NodeId(2)] = rig.boot(NodeId(2), rig.host("n2").disk.durable)
     rig.begin(rig.host("n2"))
-    rig.agents["Dummy", "monitor"] = 7  # there it does not run
+    rig.agents["Dummy", "monitor"] = 7  # the probe on n2 finds the resource stopped
     rig.install(1, 2)
     rig.run(1)
     assert rig.ask("n1", "status")["situation"]["fail_counts"] == before

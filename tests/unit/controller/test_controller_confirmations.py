@@ -21,7 +21,7 @@ ONE_SIDE = "the change is applied only in this partition, which has no quorum"
 
 
 def change(rig: Rig, name: str, value: str) -> int:
-    """Somebody at that node changes the configuration; gives the number of the question."""
+    """Request a configuration change on the named node without waiting, and return the request's id."""
     operations = [{"kind": "modify", "scope": "crm_config", "xml": options(cluster_name=value), "allow_create": True}]
     rig.ask(name, "cib.apply", wait=False, operations=operations)
     return rig.requests
@@ -37,7 +37,7 @@ def warned(reply: dict[str, Any]) -> list[str]:
 
 
 def holding(rig: Rig, value: str) -> list[str]:
-    """The nodes whose disks hold the change."""
+    """Return the names of the nodes that have saved the change to disk."""
     found = {host.name: recover_newest_record(host.disk.durable) for host in rig.hosts.values() if host.disk.durable}
     return [name for name, journal in found.items() if journal and f'value="{value}"'.encode() in journal.cib.xml()]
 

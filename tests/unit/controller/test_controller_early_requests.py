@@ -15,7 +15,7 @@ CREATE = [{"kind": "create", "scope": "resources", "xml": DUMMY}]
 
 
 def joining() -> Rig:
-    """The members of a new view have not agreed yet."""
+    """Return a cluster whose members have installed a new view but have not synchronized the CIB yet."""
     rig = served()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(rig, "settle", lambda: rig.run(0))

@@ -15,7 +15,7 @@ from tests.unit.controller.openstack_rig import IP
 
 
 class Owning(Watched):
-    """Whenever an address comes up, the host's port is looked at."""
+    """A rig that asserts, whenever a host adds the address, that the host's OpenStack port owns that address."""
 
     is_on: bool = False
 

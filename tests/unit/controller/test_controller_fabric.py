@@ -14,13 +14,13 @@ SCSI = BROCADE.replace(b'automatic="1"', b'on_target="1" automatic="1"')
 
 
 def unfencing(name: str, **parameters: str) -> str:
-    """A device with `meta provides=unfencing`."""
+    """Return the XML of a fence device with `meta provides=unfencing`."""
     meta = f'<meta_attributes id="{name}-meta"><nvpair id="{name}-p" name="provides" value="unfencing"/></meta_attributes>'
     return device(name, **parameters).replace("<operations>", f"{meta}<operations>")
 
 
 def fabric(count: int = 3, metadata: bytes = BROCADE, *devices: str) -> FencedRig:
-    """A cluster whose devices leave their targets running."""
+    """Return a cluster whose fence devices leave their targets running."""
     hosts = " ".join(f"n{i + 1}" for i in range(count))
     rig = fenced(count, *(devices or (unfencing("fabric", pcmk_host_list=hosts),)), metadata=metadata)
     rig.kills = False

@@ -15,7 +15,7 @@ from tests.unit.controller.node_rig import DUMMY, Host, options
 
 
 def cut(rig: FencedRig, *survivors: int) -> None:
-    """n1 is silent; it is still there."""
+    """Install a view without n1, which keeps running."""
     rig.install(*(survivors or (2,)))
 
 
@@ -250,7 +250,7 @@ def test_fencing_is_delayed_by_the_pcmk_delay_base_parameter_of_the_device() -> 
 
 
 def away_and_back(name: str, back_after_s: float, delay_base: str) -> FencedRig:
-    """A node is cut off from the two others for that long; its fencing waits for its delay."""
+    """Cut the named node off for `back_after_s` seconds, in a three-node cluster that delays fencing by `delay_base`."""
     rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base=delay_base))
     rig.install(*(host.id for host in rig.hosts.values() if host.name != name))
     rig.run(back_after_s)
@@ -368,7 +368,7 @@ def test_a_coordinator_whose_stop_failed_is_fenced_once(boots_after_s: float, an
     helper, _, _ = next(asked for asked in rig.asked if "reboot" in asked).partition(" ")
     run = rig.last_run
 
-    rig.host("n1").is_up = False  # the device has done it, and has not said so
+    rig.host("n1").is_up = False  # the device has reset n1 but has not reported it yet
     rig.install(2, 3)
     rig.run(min(boots_after_s, answers_after_s))
     if answers_after_s <= boots_after_s:

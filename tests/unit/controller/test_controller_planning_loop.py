@@ -60,7 +60,7 @@ def words(effects: tuple[Effect, ...]) -> list[str]:
 
 
 class Talk:
-    """A coordinator and a clock that only goes on when told."""
+    """A coordinator with a clock that the test advances."""
 
     def __init__(self) -> None:
         self.now_us = 0
@@ -242,7 +242,11 @@ TOLD_FIRST = plan(action(1, "notify", "n1"), action(2, "demote", "n1", (1,)), ac
 
 
 def voided_once() -> tuple[Talk, ExecuteAction]:
-    """An agent writes a score as soon as it is told that it will be demoted: the plan is made anew, and it does so again."""
+    """Return a coordinator whose transition is paused, and the notify action that is still running.
+
+    The agent writes a score on each pre-demote notification. The first score aborted the transition, and the second has paused
+    the new one.
+    """
     talk = Talk()
     talk.it.on_became_coordinator(0)
     (told,) = starts(talk.planned(1, TOLD_FIRST))

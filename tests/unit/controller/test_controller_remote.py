@@ -133,7 +133,7 @@ def test_remote_failure_reported_while_nodes_synchronise_the_cib_is_still_recove
     while is_on_its_way():
         rig.now_us = rig.heap[0][0]
         rig.next()
-    rig.now_us -= 1  # before the members have agreed
+    rig.now_us -= 1  # go back to before the members have synchronized the CIB
     if next_round == "a view":
         rig.install(1, 2)
     else:
@@ -316,7 +316,7 @@ def test_guest_node_and_its_service_recover_when_its_virtual_machine_restarts() 
 
     rig.far.ran.clear()
     rig.far.running.clear()
-    rig.restart_daemon()  # the machine has crashed
+    rig.restart_daemon()  # the virtual machine has crashed
     rig.running.clear()
     rig.run(8)
     assert "n1 Dummy stop" in rig.ran, "its monitor fails, and it is started anew"
@@ -405,7 +405,7 @@ TARGET_ROLE = '<meta_attributes id="web-m"><nvpair id="web-r" name="target-role"
 
 
 def with_stopped_web() -> FreezingRemoteRig:
-    """n2 has the connection to the remote node on which `web` is to run, once somebody starts it."""
+    """Return a cluster in which n2 holds the remote connection, and `web` is stopped but prefers the remote node."""
     rig = FreezingRemoteRig(3)
     web = f'<primitive id="web" class="ocf" provider="pacemaker" type="Dummy">{TARGET_ROLE.format("Stopped")}</primitive>'
     rig.configure_all(

@@ -10,7 +10,7 @@ from tests.unit.controller.remote_rig import FAR, WEB, WEB_ON_FAR, RemoteRig
 
 
 class FencedRemoteRig(RemoteRig, FencedRig):
-    """A power switch for the remote host, too."""
+    """A rig whose fence device can also power off the remote host."""
 
     def happen(self, what: Any) -> None:
         if what == ("cut off", "far"):
@@ -20,7 +20,7 @@ class FencedRemoteRig(RemoteRig, FencedRig):
 
 
 def with_fenced_far(start_s: int) -> FencedRemoteRig:
-    """A cluster with fencing that runs `web` on the remote node."""
+    """Return a cluster that has fencing enabled and runs `web` on the remote node."""
     rig = FencedRemoteRig()
     rig.configure("n1", "crm_config", options(stonith_enabled="true", no_quorum_policy="ignore"))
     operations = (

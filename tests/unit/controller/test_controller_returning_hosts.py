@@ -14,7 +14,7 @@ GROUP = f'<group id="g">{VIP}{DUMMY}</group>'
 
 
 def grouped(count: int = 2, *, policy: str = "ignore", vip: bool = True) -> Rig:
-    """A group of an address and a service, on n1."""
+    """Return a cluster in which n1 runs a service, grouped with an address if `vip` is set."""
     rig = Rig(count)
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy=policy))
     rig.configure("n1", "resources", GROUP if vip else DUMMY, "create")
@@ -32,7 +32,7 @@ def cable(rig: Rig, name: str, *, is_in: bool) -> None:
 
 
 def stops(rig: Rig, name: str) -> list[str]:
-    """What was stopped on a host, addresses included."""
+    """Return the log lines of the service stops and address removals on the named host."""
     return [line for line in rig.ran if line.startswith((f"{name} -", f"{name} Dummy stop"))]
 
 
@@ -89,8 +89,8 @@ def test_service_running_in_both_partitions_stays_on_its_original_node_after_the
 
 
 def test_host_stops_its_services_when_corosync_or_etcd_is_down_even_if_quorum_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Corosync or etcd has stopped on that host only. The policy `ignore` assumes that a lost host is dead, but this one is
-    not.
+    """Corosync or etcd has stopped on one host only. The policy `ignore` assumes that a lost host is dead, but this host is
+    alive.
     """
     rig = grouped(vip=False)
     counted = rig.quorum
@@ -143,7 +143,7 @@ def test_view_that_only_loses_a_node_is_not_treated_as_a_partition_merge() -> No
 
 
 def refused() -> Rig:
-    """Nobody could start the address: a stranger answers for it."""
+    """Return a cluster in which the address failed to start on both nodes, because a foreign host answers for it."""
     rig = Rig()
     rig.segment.stranger = "172.16.0.100"
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))

@@ -91,7 +91,7 @@ def test_scheduler_that_lost_its_cib_copy_receives_it_again_and_plans() -> None:
     assert rig.holders() == []
 
 
-# ---- alone -------------------------------------------------------------------------------------------------------------
+# ---- SchedulerRequests and precomputed plans, without a cluster --------------------------------------------------------
 
 
 LOST = '<node_state id="3" in_ccm="false" crmd="offline"/>'
@@ -100,14 +100,14 @@ BACK = '<node_state id="3" in_ccm="true" crmd="online"/>'
 
 @dataclass
 class Machine:
-    """As much of the replicated machine as is looked at here."""
+    """A stub for `ReplicatedCib` with only the attributes that `SchedulerRequests` reads."""
 
     cib: Cib
     is_synced: bool = True
 
 
 class LogReport:
-    """A document, and what the scheduler is told of it."""
+    """Drives `SchedulerRequests` with a CIB. Each action returns the type names of the messages sent to the scheduler."""
 
     def __init__(self) -> None:
         self.machine = Machine(Cib.parse(etree.tostring(settled(3, 9))))
@@ -193,7 +193,7 @@ def test_plan_request_fails_after_one_retry_if_the_scheduler_cannot_load_the_cib
         (2, (1, 2, 3), 3, 1),
         (3, (1, 2, 3), 3, 0),
         (1, (1,), 1, 0),
-        (1, (1, 2), 2, 2),  # one loss, with and without quorum
+        (1, (1, 2), 2, 2),  # the peer's loss is planned with and without quorum
         (2, (1, 2), 2, 2),
     ],
 )

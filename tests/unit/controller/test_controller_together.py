@@ -24,7 +24,7 @@ def many(name: str = "d") -> str:
 
 
 def started(rig: Rig) -> int:
-    """How many changes of the CIB it takes to probe and start COUNT resources."""
+    """Probe and start `COUNT` resources, and return the number of CIB updates that this took."""
     rig.configure("n1", "crm_config", options(stonith_enabled="false"))
     answer = rig.ask(
         "n1", "cib.apply", operations=[{"kind": "modify", "scope": "resources", "xml": f"<resources>{many()}</resources>"}]

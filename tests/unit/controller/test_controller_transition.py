@@ -71,7 +71,7 @@ PROMOTION = Graph(
         action(7, "monitor", inputs=(6,)),
     )
 )
-"""What an agent hears after its promotion, and what comes after that."""
+"""A promotion, followed by its post-notifications and then a monitor."""
 
 
 @pytest.mark.parametrize("aborted_after", [0, 1])
