@@ -13,7 +13,7 @@ from tests.unit.controller.node_rig import DUMMY, Rig
 
 
 class Manager:
-    """The local API of n1."""
+    """A client for the local API of the manager on n1."""
 
     def __init__(self, rig: Rig) -> None:
         self.rig = rig
@@ -30,7 +30,7 @@ class Manager:
 
 @pytest.fixture
 def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Manager:
-    """With a draft in which an option is set."""
+    """Return the client of a cluster that has a shadow CIB named `draft`, in which one more option is set."""
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path))
     manager = Manager(Rig())
     pair = '<nvpair id="no-fencing" name="stonith-enabled" value="false"/>'

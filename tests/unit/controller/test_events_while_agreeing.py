@@ -12,7 +12,7 @@ from tests.unit.controller.node_rig import VIP, Host, Rig, options
 
 
 class AgreeingRig(Rig):
-    """While `agrees` is set, the members agree anew whenever an address keeper answers."""
+    """A rig that starts a new CIB synchronization just before each address operation completes, while `agrees` is set."""
 
     agrees = False
 

@@ -1,4 +1,4 @@
-"""Single rules of the starts that wait for a lost host or for OpenStack, with stand-ins for the rest of the controller."""
+"""Tests of the rules that delay a start because of a lost host or of OpenStack. The rest of the controller is faked."""
 
 from copy import deepcopy
 from types import SimpleNamespace

@@ -1,7 +1,10 @@
-"""Incidents that administrators meet. Each is made, named by `crm doctor` on every node and on the page, and ended by typing what
-it printed, without an outage that it did not announce. Those that need real hosts are in tests/live/test_live_long_incidents.py.
+"""Tests of `crm doctor` with incidents that administrators meet.
 
-An incident with a `source` is modelled on that public question or report.
+Each test causes an incident, and checks that `crm doctor` on every node and the status page name its cause. The test then runs
+the suggested commands, which must fix the incident without an unannounced outage.
+
+An incident with a `source` is modelled on that public question or report. Incidents that need real hosts are in
+tests/live/test_live_long_incidents.py.
 """
 
 from __future__ import annotations
@@ -28,11 +31,15 @@ SYNTAX = 'nginx: [emerg] invalid parameter "location" in /etc/nginx/nginx.conf:4
 PAF = "https://github.com/ClusterLabs/PAF/issues"
 WHY_NOT = "http://www.beekhof.net/blog/2009/why-wont-the-cluster-start-my-services"
 Step = str | float | Callable[[Site], object]
-"""A command line, seconds that pass, or anything else that happens."""
+"""One step of an incident: a command line to run, a number of seconds to wait, or a function to call."""
 
 
 class Incident(NamedTuple):
-    """The diagnosis begins with `cause`, has `detail`, and prints `typed`. `by_hand` does what it says to do first."""
+    """The steps that cause an incident, and the expected diagnosis.
+
+    The diagnosis must begin with `cause`, contain `detail`, and suggest the commands in `typed`. `by_hand` is the manual
+    repair that the diagnosis asks for before those commands.
+    """
 
     name: str
     steps: tuple[Step, ...]
@@ -269,7 +276,7 @@ INCIDENTS = (
 
 @pytest.fixture(autouse=True)
 def only_the_rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Neither the daemons nor the agents of the machine that runs the tests."""
+    """Keep the tests from using the daemons and resource agents of the machine that runs them."""
     parameters = tuple(map(Parameter, ("ip", "nic")))
     agent_lookup.cached_metadata.cache_clear()
     monkeypatch.setattr(
@@ -292,12 +299,12 @@ def take(site: Site, step: Step) -> None:
 
 
 def is_about_services(problem: dict[str, list[dict[str, str]]]) -> bool:
-    """A node that was lost or put in standby is told too, but it is no part of the incident."""
+    """Return False if the problem only says that nodes are offline or in standby, which is not part of the incident."""
     return not all(each["what"].endswith(("is offline", "is in standby")) for each in problem["findings"])
 
 
 def assert_as_foreseen(site: Site, outcome: str) -> None:
-    """What was to start on a node, or to move there, runs there."""
+    """Assert that each resource runs on the node where `outcome` predicted that it would start or move."""
     places = site.where(site.members[0])
     for names, node in re.findall(r"([^;]+) (?:starts? on|moves? from n\d to) (n\d)(?=;|$)", outcome):
         assert {places[name] for name in re.split(", | and ", names.strip()) if name in places} <= {node}, outcome
@@ -335,7 +342,7 @@ def test_doctor_diagnoses_each_incident_and_its_suggested_commands_fix_it(incide
     assert_as_foreseen(site, problem["outcome"])
 
     after = site.doctor(site.members[0])
-    for left in filter(is_about_services, after["problems"]):  # the record of a failure outlasts it
+    for left in filter(is_about_services, after["problems"]):  # A failure stays on record after it is fixed.
         assert after["exit_code"] == WARNING, after
         assert all(" failed on " in each["what"] for each in left["findings"]), after
     runs = {resource for _, resource in site.running}
@@ -413,7 +420,7 @@ def test_doctor_suggests_working_fixes_for_a_hung_manager_that_no_device_can_fen
 
 
 def compared() -> list[list[str]]:
-    """The rows of the table in the manual."""
+    """Return the rows of the table "Compared with Pacemaker" in docs/troubleshooting.md."""
     text = (Path(__file__).parents[3] / "docs/troubleshooting.md").read_text().partition("## Compared with Pacemaker")[2]
     return [line[2:].split(" | ")[:3] for line in text.splitlines() if line.startswith("| ")][1:]
 

@@ -19,18 +19,18 @@ from standfast.controller.node_effects import SaveDroppedCib
 from tests.unit.controller.node_rig import DUMMY, SECOND, Host, Rig, options
 
 CUT_EVERY = 10
-"""Minutes. The changes repeat with this period, so two counts that are a multiple of it apart see the same state."""
+"""Minutes between two partitions. All changes repeat with this period, so measurements whole periods apart are comparable."""
 
 FULL_AFTER = 50
-"""Minutes until caches and short lists are full."""
+"""Minutes until all caches and bounded lists are full."""
 
 MINUTES = int(os.environ.get("SIM_MINUTES", "80"))
 JOURNAL_BYTES = 16 * 1024
-"""Instead of megabytes, so that the journal is begun anew within minutes."""
+"""The size at which the journal is compacted. The real limit is megabytes, which a test of minutes would not reach."""
 
 
 class LivingCluster(Rig):
-    """Two nodes that go on alone when they are cut off, and one service."""
+    """A cluster with one service and two nodes, each of which keeps running when it is partitioned from the other."""
 
     def __init__(self) -> None:
         self.minute = self.journal_bytes_max = self.files = 0
@@ -39,7 +39,9 @@ class LivingCluster(Rig):
         self.configure("n1", "resources", DUMMY.replace('interval="10s"', 'interval="50s"'), "create")
 
     def confirm(self) -> None:
-        """No address depends on the confirmations here, and two each second would take most of the test's time."""
+        """Confirm only every 30 seconds. No address needs the confirmations here, and two a second would dominate the run
+        time.
+        """
         super().confirm()
         self.confirmed_us += 30 * SECOND
 
@@ -67,7 +69,7 @@ class LivingCluster(Rig):
         assert self.configure(node, "crm_config", given)["ok"]
 
     def _cut_while_a_service_moves(self) -> None:
-        """The coordinator never hears how the start ended. Both sides change the configuration."""
+        """Partition the cluster during a start, so that the coordinator misses its result. Change the CIB on both sides."""
         self._prefer("n1")
         self.hang.add(("Dummy", "start"))
         self._prefer("n2")
@@ -84,8 +86,11 @@ class LivingCluster(Rig):
 
 
 def in_memory(host: Host) -> Counter[str]:
-    """What the manager and its scheduler keep: references by the class that holds them, and the elements of the CIB. A
-    configuration's ancestry (`Past`, `Hello`) is left out: it takes hours to reach the limit that its `check` asserts."""
+    """Count the object references that the manager and its scheduler hold, by owning class, and the elements of the CIB.
+
+    The configuration's ancestry (`Past`, `Hello`) is not counted. It takes hours to reach its limit, which its own `check`
+    asserts.
+    """
     found, seen = Counter[str](), set[int]()
     rest: list[tuple[object, str]] = [(host.node, ""), (host.scheduler.cib_replica, "")]
     while rest:

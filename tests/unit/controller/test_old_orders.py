@@ -25,7 +25,7 @@ def primitive(name: str, value: str, agent: str = 'provider="heartbeat" type="Du
 
 
 def tell(rig: Rig, name: str, value: str) -> None:
-    """A person starts or stops a resource, and waits for nothing."""
+    """Set a resource's target-role as an administrator would, without waiting for the result."""
     xml = f'<primitive id="{name}">{role(name, value)}</primitive>'
     rig.ask("n1", "cib.apply", wait=False, operations=[{"kind": "modify", "scope": "resources", "xml": xml}])
 
@@ -56,7 +56,7 @@ def test_resumed_manager_does_not_start_a_service_that_has_moved_to_another_host
 
 
 SERVICES = [f"s{number}" for number in range(10)]
-"""More than a host starts at once."""
+"""More services than a host starts in parallel, so that some starts are queued."""
 
 
 def start_many_on_n2() -> FreezingRig:
@@ -108,7 +108,7 @@ def test_queued_starts_still_run_when_an_unrelated_host_dies(after_ms: int) -> N
 
 
 def with_far(value: str) -> FreezingRemoteRig:
-    """`web` runs on the remote node, to which n2 has the connection."""
+    """Return a cluster in which `web` prefers the remote node `far`. n2 runs the connection, whose target-role is `value`."""
     rig = FreezingRemoteRig(3)
     server = '<instance_attributes id="far-i"><nvpair id="far-s" name="server" value="172.16.0.150"/></instance_attributes>'
     rig.configure_all(

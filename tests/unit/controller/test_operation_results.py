@@ -19,7 +19,7 @@ FOUND_NOTHING = (("monitor", 0, "7"),)
 
 
 def cib(history: tuple[tuple[str, int, str], ...], node: str = "1", crmd: str = "online") -> etree._Element:
-    """The resource d has this history on a node."""
+    """Return a CIB in which the resource `d` has the given operation history on one node."""
     entries = "".join(
         f'<lrm_rsc_op id="{n}" operation="{task}" interval="{interval_ms}" call-id="{n}" rc-code="{rc}" op-status="0"/>'
         for n, (task, interval_ms, rc) in enumerate(history, 1)

@@ -14,7 +14,7 @@ SCORE = "master-db"
 
 
 def said_by_agent(rig: Rig, host: str, about: int, **values: str) -> None:
-    """What `crm_attribute -l reboot` does, called by an agent on that host."""
+    """Set transient attributes of node `about`, as an agent on `host` does with `crm_attribute -l reboot`."""
     pairs = "".join(f'<nvpair id="status-{about}-{k}" name="{k.replace("_", "-")}" value="{v}"/>' for k, v in values.items())
     sets = f'<instance_attributes id="status-{about}">{pairs}</instance_attributes>'
     state = f'<transient_attributes id="{about}">{sets}</transient_attributes>'
@@ -101,7 +101,7 @@ def test_primary_stays_promoted_when_the_replicas_host_rejoins(pair: Rig, change
     assert promotions(pair) == ["n2 Stateful promote"]
     pair.install(1)
     pair.install(2)
-    said_by_agent(pair, "n1", 2, master_db="-INFINITY")  # as an old primary says it of the one that took over
+    said_by_agent(pair, "n1", 2, master_db="-INFINITY")  # An old primary marks its successor as lacking data.
     pair.configure(changed_on, "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore", x="1"))
     pair.run(5)
     pair.install(1, 2)
@@ -110,7 +110,7 @@ def test_primary_stays_promoted_when_the_replicas_host_rejoins(pair: Rig, change
 
 
 def take_over(pair: Rig) -> None:
-    """n2 has the primary and is cut off, and n1 promotes its replica."""
+    """Promote the database on n2, then partition the cluster, so that n1 promotes its replica too."""
     said_by_agent(pair, "n1", 1, master_db="5")
     pair.configure("n1", "resources", STATEFUL, "create")
     pair.run(5)
@@ -118,7 +118,7 @@ def take_over(pair: Rig) -> None:
     pair.install(2)
     pair.run(5)
     assert promotions(pair) == ["n2 Stateful promote", "n1 Stateful promote"]
-    said_by_agent(pair, "n1", 1, master_db="2000")  # as agents do after a promotion
+    said_by_agent(pair, "n1", 1, master_db="2000")  # Agents raise their score after a promotion.
     pair.ran.clear()
 
 

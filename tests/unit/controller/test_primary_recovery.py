@@ -1,5 +1,7 @@
-"""A primary goes on, or is back soon, whatever becomes of the other instance: a replica that takes long to start, an old primary
-that can be neither demoted nor stopped."""
+"""A primary keeps running, or is recovered quickly, whatever happens to the other instance of the database.
+
+The other instance is a replica that starts slowly, or an old primary that can be neither demoted nor stopped.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ PROMOTED = {("n1", "db"): "promoted"}
 
 
 def with_database(*before: str) -> NotingRig:
-    """It is promoted where its score is the higher one; `before` is typed first."""
+    """Return a cluster with a promotable database. Each item of `before` is a list of `crm_attribute` arguments to run first."""
     rig = NotingRig()
     options = ("-t crm_config -n stonith-enabled -v false", "-t crm_config -n no-quorum-policy -v ignore")
     for words in (*options, *before):
@@ -29,14 +31,14 @@ def with_database(*before: str) -> NotingRig:
 
 
 def takes(rig: NotingRig, node: str, operation: str, seconds: float) -> None:
-    """The next such operation there."""
+    """Make the next `operation` of the database on `node` take this many seconds."""
     rig.orders[node, "db", operation] = Order("db", operation, seconds=seconds)
     rig.left[node, "db", operation] = 1
 
 
 @pytest.fixture
 def starting() -> NotingRig:
-    """The primary is on n1, and n2 is about to start its replica."""
+    """Return a cluster with the primary on n1. The replica on n2 will start slowly once n2 leaves standby."""
     rig = with_database("-N n1 -n master-db -l reboot -v 10", "-N n2 -n standby -v on")
     assert rig.states == PROMOTED
     takes(rig, "n2", "start", STARTS_S)

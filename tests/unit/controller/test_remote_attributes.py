@@ -16,7 +16,7 @@ STATEFUL = (
 
 
 def said_by_agent(rig: RemoteRig, host: str, **values: str) -> None:
-    """What `crm_attribute -N far -l reboot` does there."""
+    """Set transient attributes of the remote node, as `crm_attribute -N far -l reboot` does on `host`."""
     named = {key.replace("_", "-"): value for key, value in values.items()}
     pairs = "".join(f'<nvpair id="status-far-{key}" name="{key}" value="{value}"/>' for key, value in named.items())
     sets = f'<instance_attributes id="status-far">{pairs}</instance_attributes>'
@@ -25,7 +25,7 @@ def said_by_agent(rig: RemoteRig, host: str, **values: str) -> None:
 
 
 def deleted(rig: RemoteRig, host: str, name: str) -> None:
-    """`attrd_updater -D`."""
+    """Delete a transient attribute of the remote node, as `attrd_updater -D` does on `host`."""
     path = f"/cib/status/node_state[@id='far']/transient_attributes/instance_attributes/nvpair[@name='{name}']"
     assert rig.ask(host, "cib.apply", operations=[{"kind": "delete", "xpath": path}])["ok"]
 
@@ -35,11 +35,11 @@ def attributes(rig: RemoteRig, host: str) -> dict[str, str]:
 
 
 def part(rig: RemoteRig, changed_on: str) -> None:
-    """n2 is cut off, and one side's configuration becomes the newer one."""
+    """Isolate n2, and give `changed_on` the newer configuration."""
     rig.blind = {"n2"}
     rig.install(1)
     rig.install(2)
-    for _ in range(2):  # n1 has changes of its own by now: one alone would be no newer configuration
+    for _ in range(2):  # n1 has changes of its own, so one change would not make n2's configuration newer.
         values = {"stonith_enabled": "false", "no_quorum_policy": "ignore", "x": str(rig.tie)}
         rig.configure(changed_on, "crm_config", options(**values))
 

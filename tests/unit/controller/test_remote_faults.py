@@ -1,5 +1,7 @@
-"""A remote node through whatever happens to its host, to its connection and to the members: in the end its service runs there,
-once, and is watched."""
+"""Tests of a remote node under random faults of its host, its connection and the cluster members.
+
+In the end, the service must run on the remote node and nowhere else, and must be monitored.
+"""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ GROUP = f'<group id="g">{VIP}{DUMMY}</group>'
 
 
 def rename(rig: Rig, before: str = VIP, after: str = NEW, more: tuple[dict[str, str], ...] = ()) -> None:
-    """As `crm configure rename` does it: in one change."""
+    """Rename a resource in a single CIB change, as `crm configure rename` does."""
     gone = {"kind": "delete", "scope": "resources", "xml": before}
     made = {"kind": "create", "scope": "resources", "xml": after}
     assert rig.ask("n1", "cib.apply", operations=[gone, made, *more])["ok"]
@@ -23,7 +23,7 @@ def maintenance(rig: Rig, *, is_on: bool) -> None:
 
 
 def renamed(rig: Rig) -> str:
-    """It never went away; the resource's new place."""
+    """Assert that the address never left n1, and return the node that runs the renamed resource."""
     assert rig.ran == [], "the address stayed where it was"
     assert rig.holders() == ["n1"]
     assert rig.ask("n1", "status")["situation"]["failures"] == []

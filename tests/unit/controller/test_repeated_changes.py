@@ -91,7 +91,7 @@ def changed_apart() -> Rig:
 
 
 def meet_and_part(rig: Rig) -> None:
-    """They part again the moment that n1 has taken the document of n2."""
+    """Let the two partitions merge, and drop the messages in transit as soon as n1 has adopted the CIB of n2."""
     told = rig.host("n1").told
     told.clear()
     rig.install(1, 2, wait=False)
@@ -163,7 +163,7 @@ def warnings_of(rig: Rig, host: str) -> list[str]:
 
 
 def upgrade(rig: Rig, node: NodeId) -> None:
-    """The host boots this release, with a journal that holds only what 0.2.0 wrote."""
+    """Reboot the host into the current release, with a journal that holds only the fields that release 0.2.0 wrote."""
     known = recover_newest_record(rig.hosts[node].disk.durable)
     assert known is not None
     del rig.view[node]

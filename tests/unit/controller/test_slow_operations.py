@@ -20,7 +20,7 @@ ORDER = '<rsc_order id="o" first="slow" then="after"/>'
 
 
 def fail(rig: Rig, resource: str) -> str:
-    """It ends by itself, where it runs."""
+    """Make the resource die, and return the node on which it ran."""
     node = rig.where()[resource]
     rig.running.remove((node, resource))
     rig.ran.clear()
@@ -28,7 +28,7 @@ def fail(rig: Rig, resource: str) -> str:
 
 
 def recovered_after_s(rig: Rig, resource: str) -> float:
-    """How long it does not run after it has failed."""
+    """Make the resource die, and return the seconds until it runs again."""
     node, began_us = fail(rig, resource), rig.now_us
     while (node, resource) not in rig.running and rig.now_us < began_us + 100 * SECOND:
         rig.run(0.1)
@@ -49,7 +49,9 @@ def test_failed_service_is_recovered_without_waiting_for_a_reconnect_to_a_dead_r
 
 @pytest.fixture
 def with_slow() -> Rig:
-    """`slow` takes until its timeout to start, `after` waits for it, and `dummy` runs."""
+    """Return a cluster in which the start of `slow` hangs until its timeout, `after` is ordered after `slow`, and `dummy`
+    runs.
+    """
     rig = Rig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
     rig.hang.add(("Slow", "start"))
@@ -105,7 +107,7 @@ def plans(draw: st.DrawFn) -> Graph:
 
 
 def reaches(graph: Graph, first: int, then: int) -> bool:
-    """Whether `then` waits for `first`, perhaps through others."""
+    """Return True if action `then` depends on action `first`, directly or indirectly."""
     inputs = {action.id: action.inputs for action in graph.actions}
     return first == then or any(reaches(graph, first, needed) for needed in inputs[then])
 

@@ -12,21 +12,21 @@ MAINTENANCE = options(stonith_enabled="false", no_quorum_policy="ignore", mainte
 
 
 def signal(rig: Rig, name: str, times: int = 1, *, apart_s: float = 0.0) -> None:
-    """`kill`, so often."""
+    """Send the stop signal to the node's manager `times` times."""
     for _ in range(times):
         rig.step(rig.host(name), fx.Terminate())
         rig.run(apart_s)
 
 
 def others_go_on(rig: Rig, name: str) -> None:
-    """Those that are left have a view without the node, if it has said that it leaves."""
+    """If the node has announced that it leaves, install a view without it. Then let the cluster run."""
     if rig.host(name).left:
         rig.install(*(host.id for host in rig.hosts.values() if host.name != name))
     rig.run(3)
 
 
 def serving_dummy() -> tuple[Rig, str]:
-    """The address and a service; and which node has the service."""
+    """Return a cluster that runs a failover IP and a service, and the name of the node that runs the service."""
     rig = served()
     rig.configure("n1", "resources", DUMMY, "create")
     rig.run(1)

@@ -1,5 +1,8 @@
-"""What agents call in each monitor is the same by the client in C (packaging/tool_client.c) as by the tools in Python: what is
-printed, the exit code, and what becomes of the attributes. Both ask a real manager's rooms over a real socket."""
+"""The C client (packaging/tool_client.c) must behave like the Python tools for the commands that agents run in each monitor.
+
+The tests compare the output, the exit code and the resulting attributes. Both implementations talk to the real manager logic
+over a real socket.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +25,8 @@ from tests.unit.controller.node_rig import DUMMY, Rig, options
 
 BUILD = Path(__file__).parents[3] / "packaging/tool_client"
 CONFIRM_S = 6
-TIME = re.compile(r"\d\d:\d\d:\d\d")  # each manager's own virtual one
-ADMINS = 990  # haclient's number, in the rig
+TIME = re.compile(r"\d\d:\d\d:\d\d")  # Each manager has its own virtual clock.
+ADMINS = 990  # The id of the group haclient in the rig.
 RULES = """
 <acls>
   <acl_role id="reader">
@@ -117,7 +120,7 @@ PIPED = (
     "head -3",
     "cat >/dev/null",
 )
-"""What becomes of the CIB on its way into crm_mon."""
+"""Shell filters that change the CIB before crm_mon reads it."""
 BY_AN_AGENT = "OCF_RESOURCE_INSTANCE=dummy "
 LEFT = (
     "crm_attribute -n stonith-timeout -v 70",
@@ -166,7 +169,7 @@ LEFT = (
     "crm_resource -W",
     "crm_attribute -n stonith-enabled -G -d " + "long" * 2000,
 )
-"""What is left to the tools in Python."""
+"""Commands that the C client passes on to the Python tools."""
 OTHERS = (
     "crm_attribute -N n1 -l reboot -n load -v value++",
     "crm_attribute -N n1 -l reboot -n 'a b' -v 8",
@@ -180,11 +183,11 @@ OTHERS = (
     "CIB_shadow=none crm_attribute -N n1 -l reboot -n load -v 5",
     "CIB_user=nobody crm_attribute -N n1 -l reboot -n load -v 5",
 )
-"""What the manager refuses, and what depends on where the answer goes, or on the environment."""
+"""Commands that the manager refuses, or whose result depends on the environment or on where the output goes."""
 
 
 class Manager:
-    """A node's rooms behind a real socket, and the tools that ask there. `asked` has the verbs."""
+    """A simulated manager behind a real socket, for the tools to connect to. `asked` records the verb of each request."""
 
     def __init__(self, run_dir: Path) -> None:
         self.rig = Rig()
@@ -214,13 +217,13 @@ class Manager:
         self.asked.append(request["verb"])
         verb = "unknown" if self.is_old and request["verb"] == "tool.call" else request["verb"]
         answer = self.rig.ask("n1", verb, **given)
-        if not answer:  # a disk is waited for
+        if not answer:  # The answer waits for a slow disk.
             self.rig.run(CONFIRM_S)
             answer = self.rig.host("n1").answers[self.rig.requests][0]
         self._server.send(caller.connection, {**answer, "id": request["id"]})
 
     def attributes(self) -> str:
-        """All attributes of nodes."""
+        """Return the XML of the CIB sections that hold the permanent and the transient node attributes."""
         return "".join(self.rig.ask("n1", "cib.query", scope=scope)["xml"] for scope in ("nodes", "status"))
 
     def close(self) -> None:
@@ -246,14 +249,16 @@ RESOURCES = {
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the client under the names of the tools."""
+    """Build the C client, and return the folder in which it is installed under the names of the tools."""
     return built(tmp_path_factory.mktemp("client"), Path(sys.executable).parent)
 
 
 @pytest.fixture(scope="module")
 def caller(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same beside stand-ins for the tools, which only say how they were called. It waits a second for the manager, not a
-    minute."""
+    """Build a C client that falls back to fake tools, which only print their arguments.
+
+    This client waits one second for the manager instead of a minute.
+    """
     tools = tmp_path_factory.mktemp("stand-ins")
     for name in {line.removeprefix(BY_AN_AGENT).split()[0] for line in LEFT}:
         (tools / name).write_text('#!/bin/sh\necho "${0##*/}" "$@"\n')
@@ -272,7 +277,7 @@ def built(folder: Path, tools: Path, *flags: str) -> Path:
 
 @pytest.fixture
 def managers(tmp_path: Path) -> Iterator[tuple[Manager, Manager]]:
-    """Two that begin alike: one is asked by the tools in Python, one by the client."""
+    """Yield two identical managers: one for the Python tools and one for the C client."""
     made = (Manager(tmp_path / "python"), Manager(tmp_path / "client"))
     yield made
     for manager in made:
@@ -286,7 +291,10 @@ def say(folder: Path, run_dir: Path, line: str, more: dict[str, str]) -> tuple[s
 
 
 def compare(client: Path, managers: tuple[Manager, Manager], lines: tuple[str, ...], more: dict[str, str]) -> Iterator[list[str]]:
-    """Type each line at both; yields the verbs that the client's manager was asked for."""
+    """Run each line with the Python tools and with the C client, and assert equal results.
+
+    For each line, yield the verbs that the C client's manager received.
+    """
     python, ours = managers
     for line in lines:
         ours.asked.clear()

@@ -33,7 +33,7 @@ def cib(policy: str = "stop", expected: str = "member") -> Any:
 
 
 class Setting:
-    """Nodes 2 and 3 go on without 1, which may be up until 1000."""
+    """A partition of nodes 2 and 3. The lost node 1 may still run services until the clock reads 1000 microseconds."""
 
     def __init__(self, *flags: str) -> None:
         self.woken: list[Any] = []
@@ -89,7 +89,7 @@ def test_isolated_host_takes_over_no_service_even_if_quorum_is_ignored(flags: tu
     assert setting.wait.delay_if_needed(cib("ignore"), held)
     setting.wait.check()
     assert setting.wait.release_due_starts() == ()
-    setting.wait.set_isolated(is_cut_off=False)  # it hears somebody, and the view with him is being made
+    setting.wait.set_isolated(is_cut_off=False)  # The host hears a peer again, but their common view is not installed yet.
     assert setting.wait.release_due_starts() == ()
     setting.wait.check()
     (wake,) = setting.woken

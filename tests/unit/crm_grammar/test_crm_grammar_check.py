@@ -1,4 +1,4 @@
-"""The semantic checks, as a table of configurations and what is said about them."""
+"""Tests of the semantic checks, with a table of configurations and their expected findings."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def test_fencing_enabled_without_a_device_produces_a_warning() -> None:
     ],
 )
 def test_unfenced_shared_disk_produces_a_warning(parameters: str, is_exposed: bool) -> None:
-    """As `crm cluster init` leaves the cluster: without fencing, and each of two hosts may go on alone."""
+    """`crm cluster init` leaves a cluster like this: fencing is off, and each of the two hosts may keep running alone."""
     disk = f"primitive data Filesystem params directory=/srv {parameters}"
     found = [sentence for sentence in said(disk) if "which destroys the data" in sentence]
     assert len(found) == is_exposed
@@ -143,10 +143,10 @@ RACE = (
     [
         (TWO + BOTH.format("", ""), True),
         (TWO + BOTH.format(" pcmk_delay_base=0", ""), True),
-        (TWO + BOTH.format(" pcmk_delay_base=5s", " pcmk_delay_base=5s"), True),  # both wait alike
-        (TWO + BOTH.format(" pcmk_delay_base=5s pcmk_delay_max=5s", " pcmk_delay_base=5s"), True),  # no time is left to chance
+        (TWO + BOTH.format(" pcmk_delay_base=5s", " pcmk_delay_base=5s"), True),  # equal delays
+        (TWO + BOTH.format(" pcmk_delay_base=5s pcmk_delay_max=5s", " pcmk_delay_base=5s"), True),  # no random delay
         (TWO + "primitive f stonith:fence_x params pcmk_host_check=none\n", True),
-        (TWO + "primitive f stonith:fence_x params port=1\n", True),  # only its agent knows whom it fences
+        (TWO + "primitive f stonith:fence_x params port=1\n", True),  # only the agent knows its targets
         (TWO + "rsc_template t stonith:fence_x params pcmk_host_check=none\nprimitive f @t\n", True),
         (TWO + BOTH.format(" pcmk_delay_base=5s", ""), False),
         (TWO + BOTH.format(" pcmk_delay_max=5s", ""), False),
@@ -154,7 +154,7 @@ RACE = (
         (TWO + BOTH.format("", "") + "property priority-fencing-delay=5s\n", False),
         (TWO + BOTH.format("", "") + "property stonith-enabled=false\n", False),
         (TWO + "node 3: n3\n" + BOTH.format("", ""), False),
-        (TWO + "primitive f1 stonith:fence_x params pcmk_host_list=n1\n", False),  # nobody can shoot n2
+        (TWO + "primitive f1 stonith:fence_x params pcmk_host_list=n1\n", False),  # no device can fence n2
         (TWO + GOOD, False),
     ],
 )

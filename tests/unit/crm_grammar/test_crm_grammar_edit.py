@@ -1,6 +1,6 @@
-"""Edits of a configuration as conversations: what is defined, loaded, deleted, renamed, and what follows from it.
+"""Tests of configuration edits (define, load, delete, rename) and of their effects on other objects.
 
-Every edit is cut short by a mistake somewhere, too: then the configuration is as it was.
+An edit that fails partway must leave the configuration unchanged.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ def test_deleting_a_group_or_clone_keeps_its_members_and_their_constraints() -> 
     ],
 )
 def test_new_group_appears_only_once_in_a_resource_set_that_listed_its_members(constraint: str, left: str) -> None:
-    """A group named twice has its members on two hosts."""
+    """A constraint that names a group twice would put the group's members on two hosts."""
     before = made("".join(f"primitive {name} Dummy\n" for name in "abxy") + constraint)
     after, notices = told(before, "group g a b")
     assert (shown(after, "k") if after.find("k") else "") == left
@@ -101,7 +101,7 @@ def test_new_group_appears_only_once_in_a_resource_set_that_listed_its_members(c
 
 
 def test_grouping_resources_warns_if_it_drops_part_of_an_order_constraint() -> None:
-    """Nothing comes between the members of a group."""
+    """No other resource can be ordered between two members of a group."""
     before = made("primitive a Dummy\nprimitive b Dummy\nprimitive x Dummy\norder o Mandatory: a x b\n")
     after, notices = told(before, "group g a b")
     assert shown(after, "o") == "order o Mandatory: x g"
@@ -251,7 +251,7 @@ def test_semantically_invalid_text_is_refused_and_changes_nothing(text: str, wor
 
 
 def test_groups_and_clones_can_swap_members_in_one_edit() -> None:
-    """Each text is right as a whole, whichever container is put first."""
+    """Each text is valid as a whole, regardless of which group or clone it defines first."""
     loose = "".join(f"primitive p{number} Dummy\n" for number in range(1, 5))
     before, _ = load(made(), parse_text(f"{loose}group g1 p1 p2\ngroup g2 p3 p4\nclone c1 g1"), LoadMethod.UPDATE)
     for text in ("group g1 p3 p2\ngroup g2 p1 p4", "group g2 p2 p1\ngroup g1 p3 p4", "clone c1 p1\ngroup g1 p2 p3\ngroup g2 p4"):
@@ -262,7 +262,7 @@ def test_groups_and_clones_can_swap_members_in_one_edit() -> None:
 
 
 def test_loading_truncated_text_never_alters_unrelated_objects() -> None:
-    """The text cut after each character: loaded whole or refused, never half."""
+    """Cut the text after each character. Every prefix must be either loaded completely or refused."""
     text = "primitive x IPaddr2 params ip=1.2.3.4 op monitor interval=10s\ncolocation k inf: x d\n"
     before = made()
     for end in range(len(text)):
@@ -382,7 +382,7 @@ def test_commit_operations_cover_only_the_changed_objects() -> None:
 
 
 def test_properties_written_by_the_cluster_cause_no_merge_conflict() -> None:
-    """It learns of a watchdog while somebody types options in."""
+    """The cluster detects a watchdog while an administrator is editing the options."""
     base = made("property o: have-watchdog=false stonith-enabled=true")
     mine = made("property o: have-watchdog=false stonith-enabled=false")
     theirs = made("property o: have-watchdog=true stonith-enabled=true")
@@ -395,7 +395,7 @@ def test_properties_written_by_the_cluster_cause_no_merge_conflict() -> None:
 @pytest.mark.parametrize(
     ("before", "mine", "theirs", "after"),
     [
-        (  # what a cluster writes in its first seconds, while a whole configuration is loaded
+        (  # A new cluster writes its own properties while a whole configuration is being loaded.
             "",
             "property cib-bootstrap-options: stonith-enabled=false dc-version=1.1.18",
             "property cib-bootstrap-options: dc-version=2.1.5-standfast have-watchdog=true cluster-name=c",
@@ -408,14 +408,14 @@ def test_properties_written_by_the_cluster_cause_no_merge_conflict() -> None:
             "node 3: a attributes watchdog-reset-s=10",
             "node 3: a attributes standby=on watchdog-reset-s=10",
         ),
-        (  # a person's word counts where the cluster only fills a gap, and the cluster's where it has taken something back
+        (  # The administrator's value overrides the cluster's default. A property that the cluster deleted stays deleted.
             "property o: have-watchdog=true",
             "property o: have-watchdog=true cluster-name=mine",
             "property o: cluster-name=default",
             "property o: cluster-name=mine",
         ),
         ("property o: have-watchdog=false", "", "property o: have-watchdog=true", ""),
-        (  # the last attribute of a person goes with its set, into which the cluster has just written
+        (  # The administrator deletes the last attribute, and so its set, just after the cluster has added to that set.
             "node 3: a attributes standby=on",
             "node 3: a",
             "node 3: a attributes standby=on watchdog-reset-s=10",

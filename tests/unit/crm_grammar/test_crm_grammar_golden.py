@@ -37,7 +37,10 @@ def loaded(name: str) -> Configuration:
 
 
 def canonical(configuration: Configuration) -> str:
-    """The configuration with sorted attributes; objects sorted by tag and id, their parts by tag, one element a line."""
+    """Return the configuration in a comparable form, with one element on each line.
+
+    Attributes are sorted by name, objects by tag and id, and the children of an object by tag.
+    """
     lines: list[str] = []
 
     def walk(element: etree._Element, depth: int) -> None:
