@@ -1,5 +1,8 @@
-"""The incidents of tests/unit/controller/test_incidents.py that need real hosts: a disk, a key, a port, a firewall,
-a process that hangs."""
+"""Check the diagnoses and remedies of `crm doctor` for incidents that need real hosts.
+
+They involve a disk, a key, a port, a firewall or a hung process. tests/unit/controller/test_incidents.py has the other
+incidents.
+"""
 
 from __future__ import annotations
 
@@ -52,9 +55,15 @@ print(html.unescape(browser.open(root).read().decode()))
 
 
 class Incident(NamedTuple):
-    """`fault` is typed on the second host, while it is down if it `reboots`. Its doctor names the `causes`, one after the other
-    as they are ended; `elsewhere` is what the first host says. The pages say the same. The commands are typed on the second
-    host, or on the first if it `is_ended_elsewhere`."""
+    """A fault on the second host, and the diagnoses that it must produce.
+
+    `fault` is the shell command that causes it. If `reboots` is set, the command runs while the host's daemons are down.
+
+    `crm doctor` on the second host must name the `causes` in order, each after the previous one is fixed. On the first host it
+    must print `elsewhere`. The web pages must show the same texts.
+
+    The suggested commands are run on the second host, or on the first if `is_ended_elsewhere` is set.
+    """
 
     name: str
     fault: str
@@ -104,7 +113,7 @@ INCIDENTS = (
 
 @pytest.fixture(scope="module")
 def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """One cluster for all of them: each incident ends with a cluster that is well."""
+    """Yield one cluster that the incidents share. Each test leaves it healthy."""
     with Lab(NAMES) as made:
         stack = PlayStack(made)
         if request.param == "IPv6":
@@ -120,7 +129,7 @@ def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
 
 
 def diagnosis(host: Host, words: str) -> dict[str, Any]:
-    """As soon as it has these words."""
+    """Wait until the output of `crm doctor` contains `words`, and return the parsed diagnosis."""
     said = [""]
 
     def has_them() -> bool:
@@ -136,7 +145,10 @@ def diagnosis(host: Host, words: str) -> dict[str, Any]:
 
 
 def assert_on_page(host: Host, words: str) -> None:
-    """As its service does, the page runs without the right to listen on the wire."""
+    """Wait until the host's web page shows `words`.
+
+    Like its systemd service, the web server runs without capabilities, so it cannot capture packets.
+    """
     start = "setsid setpriv --bounding-set=-all standfast-web --listen 127.0.0.1:0 </dev/null &"
     host.type(f"exec >/dev/null 2>&1; crm web status || {start}")
     read = f"{sys.executable} -c {shlex.quote(READ_PAGE)} $(crm web open 2>/dev/null)"
@@ -144,7 +156,7 @@ def assert_on_page(host: Host, words: str) -> None:
 
 
 def type_on(lab: Lab, host: Host, command: str) -> None:
-    """The lab's hosts have no ssh server, so the test stands in for ssh and scp."""
+    """Run `command` on `host`. Emulate ssh and scp, because the lab's hosts have no ssh server."""
     hosts = {each.address: each for each in lab.hosts.values()} | {"": host}
     match shlex.split(command):
         case ["scp", "-p", *places]:
@@ -159,7 +171,7 @@ def type_on(lab: Lab, host: Host, command: str) -> None:
 
 
 def follow(lab: Lab, host: Host, found: dict[str, Any]) -> None:
-    """Type all that a diagnosis on that host has printed."""
+    """Run on `host` all the commands that the diagnosis `found` suggests."""
     for command in (command for problem in found["problems"] for command in problem["commands"]):
         type_on(lab, host, command)
 
@@ -173,7 +185,7 @@ def test_doctor_diagnoses_an_incident_and_its_printed_remedy_fixes_it(lab: Lab, 
     diagnosis(two, '"state": "ok"')
     holders = lab.holders()
     if incident.reboots:
-        two.signal_all(signal.SIGSTOP)  # otherwise the engine may outlive its supervisor, and say goodbye
+        two.signal_all(signal.SIGSTOP)  # Otherwise the engine may outlive its supervisor and announce a clean shutdown.
         two.signal_all(signal.SIGKILL)
     two.type(incident.fault, check=False)
     if incident.reboots:

@@ -1,5 +1,7 @@
-"""Beside the real keepalived, with the same files: where the addresses are after what happens to hosts, and how long a dead
-service lasts for a client."""
+"""Compare Standfast with real keepalived on the same configuration files.
+
+The tests compare where the addresses end up after host faults, and how long a client is unserved after a service dies.
+"""
 
 from __future__ import annotations
 
@@ -35,17 +37,23 @@ SHAPES: dict[str, tuple[str, ...]] = {
     "OUTER": ("",),
     "AT_HOME_ON_2": ("",),
 }
-"""The ten shapes that public files have, by instance; INNER and OUTER are a sync group, PLAIN and AT_HOME_ON_2 the last shape."""
+"""The extra settings of each VRRP instance. They model ten patterns found in public keepalived configurations.
+
+INNER and OUTER together form one pattern, a sync group. PLAIN and AT_HOME_ON_2 together form another.
+"""
 GROUP = "vrrp_sync_group BOTH {\n  group {\n    INNER\n    OUTER\n  }\n}\n"
 LVS = "virtual_server 172.16.0.106 80 {\n  delay_loop 6\n  protocol TCP\n}\n"
 ADDRESSES = {f"172.16.0.{101 + place}": name for place, name in enumerate(SHAPES)}
 
 CALM_S = 100.0
-"""A host that was lost gets its services back when it has been calm for a minute (docs/adr/0017)."""
+"""How long to wait for a failback. A lost host gets its services back after it has been stable for a minute (docs/adr/0017)."""
 
 
 def file_of(host: Host, peer: Host) -> str:
-    """All shapes in one file. Without a weight a host gives its addresses up when the check fails."""
+    """Return a keepalived.conf for `host` with all instances of SHAPES.
+
+    The check has no weight, so a host releases its addresses when the check fails.
+    """
     place = pairs.NAMES.index(host.name)
     text = pairs.GLOBAL.format(name=host.name, weight="") + GROUP + LVS
     for number, (address, name) in enumerate(ADDRESSES.items()):
@@ -59,7 +67,7 @@ def file_of(host: Host, peer: Host) -> str:
 
 
 def places(pair: pairs.Pair) -> dict[str, str]:
-    """By instance: who has its address."""
+    """Return, for each VRRP instance, the name of the host that has its address."""
     found = dict.fromkeys(SHAPES, "")
     for host in pair.hosts:
         shown = host.run(["ip", "-o", "addr"]).stdout
@@ -70,7 +78,7 @@ def places(pair: pairs.Pair) -> dict[str, str]:
 
 
 def power_off(pair: pairs.Pair, host: Host) -> None:
-    host.signal_all(signal.SIGKILL)  # first: nobody there notices that the cable is out
+    host.signal_all(signal.SIGKILL)  # Kill first, so that no daemon notices the cut cable.
     pair.lab.cut(host.name)
     host.run(["ip", "addr", "flush", "dev", "eth0"])
     host.run(["ip", "addr", "add", f"{host.address}/24", "brd", "+", "dev", "eth0"])
@@ -81,7 +89,7 @@ def start_web(host: Host) -> None:
 
 
 def last_told(host: Host) -> dict[str, str]:
-    """The last state that the notify script heard of each instance."""
+    """Return, for each VRRP instance, the last state that was passed to the notify script."""
     heard = [line.split() for line in host.read(pairs.TOLD).splitlines()]
     assert all(words[0] == "INSTANCE" and len(words) == 4 for words in heard), heard
     return {words[1]: words[2] for words in heard}
@@ -99,7 +107,7 @@ def test_same_host_holds_each_address_as_under_keepalived_after_each_fault() -> 
         ours.load_imported(ours.hosts[0])
 
         def alike(what: str, timeout_s: float) -> None:
-            time.sleep(8)  # keepalived has noticed, and its addresses are where they stay
+            time.sleep(8)  # Give keepalived time to notice the event and settle.
             wanted = places(theirs)
             assert all(wanted.values()), wanted
             try:
@@ -113,7 +121,7 @@ def test_same_host_holds_each_address_as_under_keepalived_after_each_fault() -> 
                 assert places(ours) == places(theirs), what
             print(what, wanted, flush=True)
             for one, other in zip(theirs.hosts, ours.hosts, strict=True):
-                assert last_told(other).items() <= last_told(one).items(), what  # keepalived calls them at boot as well
+                assert last_told(other).items() <= last_told(one).items(), what  # keepalived also notifies at boot.
 
         alike("the start", 20)
         for pair in (theirs, ours):
@@ -134,10 +142,13 @@ def test_same_host_holds_each_address_as_under_keepalived_after_each_fault() -> 
 
 
 SETTLED_S = 5.0
-"""keepalived takes an address back to its home 2 to 4 s after the check succeeds there."""
+"""How long a pair must be stable before the next fault. keepalived fails back 2 to 4 s after the check succeeds again."""
 ROUNDS = 20
 GOAL_S = 1.3
-"""At the defaults: HAProxy is asked every 2 s, so that it is missed after one on average."""
+"""The highest acceptable median outage with default settings.
+
+HAProxy is checked every 2 s, so its death is noticed after 1 s on average.
+"""
 
 
 def test_outage_after_a_service_dies_is_shorter_than_with_keepalived() -> None:

@@ -1,6 +1,7 @@
-"""A cluster on live hosts that is changed all the time, and cut now and then, does not grow.
+"""A live cluster leaks no memory, descriptors or files under constant changes and occasional network cuts.
 
-LIFE_CHANGES=1440 LIFE_PAUSE_S=60 lets it live for a day with a change each minute. With `-s` it prints what it measures."""
+With LIFE_CHANGES=1440 LIFE_PAUSE_S=60 the test runs for a day, with one change a minute. With `-s` it prints its measurements.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +21,11 @@ from standfast.lab.play_cluster import PlayStack
 CHANGES = int(os.environ.get("LIFE_CHANGES", "240"))
 PAUSE_S = float(os.environ.get("LIFE_PAUSE_S", "0.5"))
 CUT_EVERY = 40
-"""Changes. They repeat with this period, so what is measured at its end sees the same state each time."""
+"""The number of changes between two cuts. The changes repeat with this period, so each measurement sees the same state."""
 
 INPUTS_KEPT = 20
 GROWTH_KIB_MAX = 1024
-"""Of one daemon in the second half: an arena of Python's allocator."""
+"""How much a daemon's memory may grow in the second half of the test: one arena of Python's allocator."""
 
 pytestmark = [
     pytest.mark.live,
@@ -36,13 +37,13 @@ pytestmark = [
 
 class Daemon(NamedTuple):
     pid: int
-    anonymous_kib: int  # unlike PSS, this does not rise when a page that was shared with the parent is copied
+    anonymous_kib: int  # Unlike PSS, this does not rise when a page that is shared with the parent is copied.
     descriptors: int
     threads: int
 
 
 def started_at(pid: int) -> float:
-    """proc(5): field 22 of stat."""
+    """Return the process's start time (field 22 of stat, see proc(5)), or infinity if it has exited."""
     try:
         return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
     except OSError:
@@ -52,7 +53,7 @@ def started_at(pid: int) -> float:
 def daemons(host: Host) -> dict[str, Daemon]:
     found = {}
     for name in ("sf-engine", "sf-keeper", "sf-manager", "sf-planner", "sf-agents"):
-        pid = min(host.named(name), key=started_at)  # a child has the same name for a moment
+        pid = min(host.named(name), key=started_at)  # A newly forked child briefly has the same name.
         status = dict(re.findall(r"(\w+):\s+(\d+)", Path(f"/proc/{pid}/status").read_text()))
         descriptors = sum(1 for _ in Path(f"/proc/{pid}/fd").iterdir())
         found[name] = Daemon(pid, int(status["RssAnon"]), descriptors, int(status["Threads"]))
@@ -65,7 +66,7 @@ def file_bytes(host: Host) -> dict[str, int]:
 
 
 def change(host: Host, number: int) -> None:
-    """Configuration, attributes, a move, and a failure with its cleanup."""
+    """Apply the next change of a cycle: configuration edits, attribute updates, a move, and a failure with its cleanup."""
     commands = (
         f"crm configure property batch-limit={10 + number}",
         f"crm resource param service set fake {number}",
@@ -80,7 +81,7 @@ def change(host: Host, number: int) -> None:
 
 
 def cut(lab: Lab, stack: PlayStack, name: str, number: int) -> None:
-    """Both sides change the configuration meanwhile."""
+    """Cut off the host `name`, change the configuration on both sides, and reconnect the host."""
     lab.cut(name)
     for host in lab.hosts.values():
         wait_until(f"{host.name} is alone", lambda host=host: "OFFLINE" in host.type("crm_mon -1"), 30, 0.5)
@@ -121,7 +122,7 @@ def test_long_running_cluster_leaks_no_memory_file_descriptors_or_files() -> Non
             for name, last in late[-1].items():
                 assert last.pid == early[0][name].pid, f"{name} was started again"
                 assert last.anonymous_kib <= early[-1][name].anonymous_kib + GROWTH_KIB_MAX, name
-                # The least of the later ones: an agent that is running has pipes open.
+                # Use the minimum of the late samples, because a running agent temporarily adds open pipes.
                 assert min(each[name].descriptors for each in late) <= max(each[name].descriptors for each in early), name
                 assert min(each[name].threads for each in late) <= max(each[name].threads for each in early), name
             files = file_bytes(host)

@@ -19,7 +19,7 @@ __all__ = ["switch"]
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
 
 OBSERVATION_S = 10.0
-"""Twice the time that a dead manager has to come back."""
+"""How long to check that no fencing occurs: twice the time within which a dead manager must come back."""
 
 
 @pytest.mark.timed

@@ -1,9 +1,11 @@
-"""Networks as people build them, each after a public report, and played with Standfast and with the real keepalived.
+"""Run Standfast and real keepalived on real-world network setups, most of them taken from public bug reports.
 
-A play builds the network, lets the reported thing happen, and then powers the holder off. After each step a client must be
-served and one host must have the address. The table of networks in docs/failover-ip.md is made of these results.
+A scenario (a "play") builds the network, triggers the reported event, and then powers off the holder. After each step a client
+must be served, and exactly one host must have the address. The table of networks in docs/failover-ip.md comes from these
+results.
 
-The plays with a bond, a VLAN or a VRF are skipped on a kernel without them. test_live_long_networks_uml.py runs those.
+Scenarios with a bond, a VLAN or a VRF are skipped if the kernel lacks that feature. test_live_long_networks_uml.py runs them
+instead.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ while True:
     except OSError: pass
     time.sleep(1)
 """
-"""A router's advertisement of fd00::/64, on-link and for SLAAC (RFC 4861 4.2, 4.6.2)."""
+"""A script that sends router advertisements for fd00::/64, as on-link and for SLAAC (RFC 4861 4.2, 4.6.2)."""
 
 PROXY_ARP = """
 import socket
@@ -64,15 +66,15 @@ while True:
     if frame[21] == 1 and sender != target and (not any(sender) or target == socket.inet_aton("172.16.0.1")):
         s.send(mac + own + frame[12:21] + b"\\2" + own + target + mac + sender)
 """
-"""A gateway that answers every probe. Linux's proxy_arp answers none, so it cannot play this part."""
+"""A script that acts as a gateway that answers every ARP probe. Linux's proxy_arp cannot be used, because it ignores probes."""
 
 PUBLIC_ZONE = """nft 'table inet firewalld { chain filter_INPUT { type filter hook input priority 10;
 iifname lo accept; meta l4proto icmp accept; tcp dport 22 accept; reject with icmpx admin-prohibited; }; }'"""
-"""What firewalld's zone `public` lets in, in the table that it uses, once the connection table has been flushed."""
+"""The input rules of firewalld's zone `public`, in firewalld's own table, as they act after a flush of the conntrack table."""
 
 
 class Play:
-    """Two hosts on one network, with one of the two products."""
+    """One run of a scenario: two hosts on one network, with either Standfast or keepalived."""
 
     def __init__(self, lab: Lab, network: Network, *, is_standfast: bool) -> None:
         self.lab, self.network, self.is_standfast = lab, network, is_standfast
@@ -84,7 +86,7 @@ class Play:
             self.on(host, line)
 
     def on(self, host: Host, line: str) -> None:
-        """`{n}` is the last number of the host's own address."""
+        """Run the shell command `line` on `host`, with `{n}` replaced by the last octet of the host's address."""
         host.type("set -e; " + line.replace("{n}", host.address.rpartition(".")[2]))
 
     def switch(self, line: str) -> None:
@@ -114,7 +116,10 @@ class Play:
         return not self.lab.client.run(["ping", "-c1", "-W1", *source, self.network.address], check=False).returncode
 
     def outcome(self, within_s: float) -> str:
-        """The word "served" as soon as one host has had the address, and answered, three times in a row; or what is wrong."""
+        """Return "served" once three checks in a row find a single holder that answers.
+
+        After `within_s`, return the problem instead: "two holders" or "unserved".
+        """
         end_s, good = time.monotonic() + within_s, 0
         while True:
             count = len(self.holders())
@@ -125,7 +130,11 @@ class Play:
             time.sleep(0.3)
 
     def power_off(self, host: Host) -> None:
-        """The links go down before the processes end, or one of them would see another end, and say goodbye."""
+        """Simulate a power loss on `host`.
+
+        The links go down before the processes are killed. Otherwise one process could see another exit and announce a clean
+        shutdown.
+        """
         host.signal_all(signal.SIGSTOP)
         host.type("for card in $(ls /proc/sys/net/ipv4/conf); do ip link set $card down; ip addr flush dev $card; done; true")
         host.signal_all(signal.SIGKILL)
@@ -134,9 +143,16 @@ class Play:
 
 @dataclass(frozen=True)
 class Network:
-    """`named` is what `crm cluster health` says of it. `keepalived`: how keepalived comes out of it, unchanged. `within_s` is
-    the time allowed after the event. `needs` is a kind of link that not every kernel has. `remedy` is what health advises, and is
-    typed where it does. `client` is the address that the client asks from."""
+    """A network scenario and its expected results.
+
+    `named` is the text that `crm cluster health` must print about the network. `remedy` is the command that it must advise,
+    and the test runs it on each host that does so.
+
+    `keepalived` is the outcome with keepalived, when no remedy is applied. `within_s` is the recovery time allowed after the
+    event.
+
+    `needs` is a required link type that some kernels lack. `client` is the client's source address.
+    """
 
     report: str
     build: Callable[[Play], object]
@@ -153,7 +169,7 @@ class Network:
 
 
 def second_cards(play: Play) -> None:
-    """Both cards of each host lead to the same switch."""
+    """Connect each host's second network card to the same switch as its first."""
     play.switch("; ".join(f"ip link set p1-{host.name} master br0" for host in play.hosts))
     play.each("ip addr flush dev eth1")
 
@@ -191,20 +207,20 @@ INTO_BRIDGE = f"ip link add br1 up type bridge; ip addr flush dev eth0; ip link 
 
 
 def guest_joins(play: Play, holder: Host) -> None:
-    """A bridge takes the lowest MAC of its ports."""
+    """Add a port with a low MAC to the holder's bridge. The bridge's MAC changes, because it uses the lowest MAC of its ports."""
     play.on(holder, "ip link add guest address 00:16:3e:00:00:01 type veth peer name inside; ip link set guest master br1 up")
 
 
 def advertised(play: Play) -> None:
     play.client("ip addr add fd00::200/64 dev eth0 nodad")
     router = subprocess.Popen(play.lab.client.command([sys.executable, "-Sc", ADVERTISE]))
-    play.hosts[0].daemons.append(router)  # to be waited for in the end
+    play.hosts[0].daemons.append(router)  # so that the lab waits for the process at teardown
     for host in play.hosts:
         wait_until("SLAAC", lambda host=host: "fd00::" in host.type("ip -6 addr show dev eth0 -tentative"), 20, 0.2)
 
 
 def keeps_its_source(play: Play, holder: Host) -> None:
-    time.sleep(3)  # longer than a lease, which must not end the route of the advertised prefix
+    time.sleep(3)  # Wait longer than a lease. The route of the advertised prefix must not expire with it.
     assert f"src {VIP6} " not in holder.type("ip -6 route get fd00::200")
     assert "fd00::/64" in holder.type("ip -6 route")
 
@@ -215,10 +231,13 @@ def firewalld_starts(play: Play, _holder: Host) -> None:
 
 
 def drops_all_input(play: Play, holder: Host) -> None:
-    """Its kernel still answers ARP. It gets the lower MAC, with which it would win an ordinary dispute."""
+    """Make the holder's firewall drop all input. Its kernel still answers ARP.
+
+    The holder also gets the lower MAC, which would win an ordinary address conflict.
+    """
     play.on(holder, "ip link set eth0 address 02:00:00:00:00:01; sleep 1")
     play.on(holder, "nft 'table inet closed { chain input { type filter hook input priority 0; policy drop; iif lo accept; }; }'")
-    time.sleep(12)  # until the standby names the firewall
+    time.sleep(12)  # until the standby reports the firewall
 
 
 def two_cards(play: Play) -> None:
@@ -227,7 +246,7 @@ def two_cards(play: Play) -> None:
 
 
 def macvlans(play: Play) -> None:
-    """As containers have them: the parent is not in their namespace."""
+    """Replace each host's eth0 with a macvlan whose parent is in another namespace, as in a container."""
     play.switch("ip link add parent up type veth peer name uplink; ip link set uplink master br0 up")
     play.each("ip link del eth0")
     for host in play.hosts:
@@ -252,7 +271,7 @@ def card_without_address(play: Play) -> None:
 
 
 def suppressing(play: Play) -> None:
-    """Linux's bridge answers for the hosts, and learns the failover IP from their announcements."""
+    """Simulate ARP suppression. The Linux bridge answers for the hosts, and learns the failover IP from their announcements."""
     play.switch("ip addr add 172.16.0.1/24 dev br0; sysctl -qw net.ipv4.conf.br0.arp_accept=1")
     for host in play.hosts:
         mac = host.type("ip -brief link show eth0").split()[2]
@@ -261,7 +280,7 @@ def suppressing(play: Play) -> None:
 
 
 def remembers(play: Play, holder: Host) -> None:
-    """The switch goes on answering for the holder after its death."""
+    """Make the switch keep answering ARP for the holder after the holder has died."""
     mac = holder.type("ip -brief link show eth0").split()[2]
     play.switch(
         f"bridge fdb replace {mac} dev p-{holder.name} master static; ip neigh replace {VIP} lladdr {mac} dev br0 nud stale"
@@ -282,7 +301,7 @@ def on_standby(line: str) -> Callable[[Play, Host], None]:
 
 
 def client_behind_a_router(play: Play) -> None:
-    """Its requests arrive on the second card, and the default route leaves by the first."""
+    """Set up asymmetric routing: the client's requests arrive on the second card, and the default route uses the first."""
     second_cards(play)
     play.each(
         "ip addr add 172.16.91.{n}/24 dev eth1; ip route add default via 172.16.0.200; sysctl -qw net.ipv4.conf.all.arp_ignore=1"
@@ -452,7 +471,7 @@ def playing(network: Network, *, is_standfast: bool) -> Iterator[Play]:
 
 
 def follow_advice(play: Play) -> None:
-    """At least one host names the fault."""
+    """Assert that `crm cluster health` reports the fault on at least one host, and run the advised remedy there."""
     wait_until("both are online", play.stack.is_settled, 60, 0.5)
     said = {host: host.type("crm cluster health", check=False) for host in play.hosts}
     print(*said.values())
@@ -468,7 +487,7 @@ def test_exactly_one_host_serves_the_failover_ip_on_each_kind_of_network(name: s
     network = NETWORKS[name]
     with playing(network, is_standfast=True) as play:
         assert play.outcome(20) == "served"
-        time.sleep(11 if name.endswith("its-mac") else 0)  # the first announcements would hide a missing one
+        time.sleep(11 if name.endswith("its-mac") else 0)  # The initial announcements would mask a missing one.
         network.event(play, play.holders()[0])
         if network.remedy:
             follow_advice(play)
@@ -494,7 +513,7 @@ def test_keepalived_baseline_has_the_recorded_outcome_on_each_kind_of_network(na
     with playing(network, is_standfast=False) as play:
         found = play.outcome(10)
         if found == "served":
-            time.sleep(6 if name.endswith("its-mac") else 0)  # it announces once more after 5 s
+            time.sleep(6 if name.endswith("its-mac") else 0)  # keepalived announces again after 5 s.
             network.event(play, play.holders()[0])
             found = play.outcome(network.within_s)
         if found == "served":

@@ -1,7 +1,7 @@
-"""The plays of test_live_long_networks.py with a bond, a VLAN or a VRF, unchanged, for a kernel that has none of these.
+"""Run the bond, VLAN and VRF scenarios of test_live_long_networks.py in User-mode Linux, if this kernel lacks those features.
 
-User-mode Linux is Debian's kernel as a process. It sees this machine's files, read-only, and has no network to the outside. A
-process takes ten times as long to start there, so a play with both products takes about two minutes.
+User-mode Linux runs Debian's kernel as a process. It sees this machine's files read-only, and has no outside network.
+Processes start ten times more slowly there, so one scenario takes about two minutes for Standfast and keepalived together.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def test_bond_vlan_and_vrf_network_tests_pass_in_a_user_mode_linux_kernel(name: 
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
-        start_new_session=True,  # it signals its whole process group when it halts
+        start_new_session=True,  # User-mode Linux signals its whole process group when it halts.
     ) as kernel:
         try:
             said, _ = kernel.communicate(timeout=800)

@@ -1,4 +1,4 @@
-"""The commands of docs/operations.md that no other live test types, in the order in which a cluster's life needs them."""
+"""Run the commands of docs/operations.md that no other live test covers, in the order in which an operator would need them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VALUE = "crm resource param web show fake"
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    """A pair with an address and the service `web`, and a third host that is still bare."""
+    """Yield a two-node cluster with a failover IP and the service `web`, and a third host that is not yet configured."""
     with Lab(["node1", "node2", "node3"]) as made, reachable_by_ssh(made):
         for host in made.hosts.values():
             host.path = f"{made.folder}:{path_of_commands()}"

@@ -1,4 +1,4 @@
-"""An address that follows Patroni's leader, through what happens to databases; beside it vip-manager, where it is installed."""
+"""A failover IP follows Patroni's leader through database faults. If vip-manager is installed, it is measured for comparison."""
 
 from __future__ import annotations
 
@@ -19,15 +19,18 @@ pytestmark = [
 ]
 
 LOST_SYN_S = 1.0
-"""A client whose first packet meets no host, while the address moves, sends the next one so much later."""
+"""The TCP retransmission delay of a client whose SYN is lost while the address moves."""
 BEHIND_S = 0.9 + LOST_SYN_S
-"""How long after Patroni's choice writes come back: its leader is asked every 0.5 s, and the address moves, on a busy host."""
+"""The longest allowed delay from Patroni's election of a leader to the next successful write.
+
+It covers the leader check, which runs every 0.5 s, the move of the address on a busy host, and one lost SYN.
+"""
 HICCUP_S, OUTAGE_S = 8, 30
-"""How long etcd is away. Patroni bears 10 s (retry_timeout)."""
+"""The lengths of a short and a long etcd outage. Patroni tolerates 10 s (retry_timeout)."""
 
 
 class Story:
-    """What happens to a pair, one after the other; prints a line for each."""
+    """Applies faults to a Patroni pair one after another, and records and prints the outage of each."""
 
     def __init__(self, pair: patroni.PatroniPair) -> None:
         self.pair = pair
@@ -98,7 +101,7 @@ def test_database_accepts_writes_as_soon_as_patroni_has_elected_a_leader() -> No
 
 @pytest.mark.skipif(not patroni.VIP_MANAGER, reason="vip-manager not found: apt-get install vip-manager")
 def test_vip_manager_baseline_yields_an_outage_time_for_each_patroni_fault() -> None:
-    """For the table in docs/databases.md."""
+    """This test supplies the figures for the table in docs/databases.md."""
     with patroni.VipManagerPair() as pair:
         story = Story(pair)
         live_through(story)
@@ -107,7 +110,10 @@ def test_vip_manager_baseline_yields_an_outage_time_for_each_patroni_fault() -> 
 
 AGENT = "crm configure alert patroni {path}/standfast-alert-patroni attributes resource=ha-vip config={conf} patroni={patroni}"
 SOON_S = 15.0
-"""Patroni's ttl is 30 s. The lease of the address, 2 s, Patroni's Python, and a promotion."""
+"""The longest allowed outage, well below Patroni's ttl of 30 s.
+
+It covers the 2 s lease of the address, the startup of Patroni's Python, and a promotion.
+"""
 
 
 def test_patroni_elects_a_new_leader_quickly_once_the_old_one_is_known_to_be_down() -> None:

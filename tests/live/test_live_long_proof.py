@@ -1,4 +1,4 @@
-"""The continuous proof on live hosts: in `crm status` of each node, as an alert and in the exporter."""
+"""On live hosts, the continuous failure prediction appears in `crm status` on each node, as an alert, and in the exporter."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_failure_prediction_works_in_a_cluster_with_nodes_of_an_older_release(tm
     with Lab(["one", "two", "three"]) as lab:
         new, *old = lab.hosts.values()
         stack = PlayStack(lab)
-        stack.prepare()  # a stack gives all hosts this checkout's commands
+        stack.prepare()  # This resets every host's PATH to the commands of this checkout.
         for host in old:
             host.path = earlier_release.install(earlier_release.THIRD, tmp_path_factory.mktemp("release"))
         stack.boot()

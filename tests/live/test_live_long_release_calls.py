@@ -1,4 +1,4 @@
-"""Programs that were written against the last release keep working: its command lines are answered as they were."""
+"""Programs that were written for the last release keep working: the same command lines still get compatible output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Remote hosts that are frozen, or die as a whole, with Debian's daemon and with `standfast remote`: with fencing and without."""
+"""Freeze or kill a remote node, with and without fencing. The node runs Debian's pacemaker-remoted or `standfast remote`."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ DAEMONS = ["pacemaker-remoted", "standfast remote"]
 
 
 class Far:
-    """The remote host. `boot` starts its daemon, as its system does."""
+    """The remote host. `boot` starts its daemon, as its init system would."""
 
     def __init__(self, rig: Rig, daemon: str) -> None:
         self.rig, self.host, self.daemon = rig, rig.lab.others[remote_hosts.NAME], daemon
@@ -82,7 +82,7 @@ class Far:
 
 @pytest.fixture
 def far(request: pytest.FixtureRequest) -> Iterator[Far]:
-    """Two members, and the remote host with its daemon."""
+    """Start two cluster members and the remote host's daemon, and yield the remote host."""
     with Rig(remote_hosts.WithRemoteHost) as rig:
         made = Far(rig, request.param)
         made.boot()
@@ -92,7 +92,7 @@ def far(request: pytest.FixtureRequest) -> Iterator[Far]:
 
 @pytest.fixture
 def switch(far: Far) -> Iterator[Switch]:
-    """A power switch for all hosts."""
+    """Yield a simulated power switch that can fence every host."""
     folder = far.rig.lab.folder / "switch"
     folder.mkdir()
     for host in far.rig.lab.hosts.values():
@@ -104,7 +104,7 @@ def switch(far: Far) -> Iterator[Switch]:
 
 
 def configure(far: Far, more: str = "", fencing: str = "") -> Host:
-    """The first member, once the service runs on the remote host."""
+    """Load the configuration, wait until the service runs on the remote host, and return the first cluster member."""
     first: Host = next(iter(far.rig.lab.hosts.values()))
     first.type(f"crm configure load update - <<'X'\n{fencing}{CONFIGURATION.format(more=more)}X")
     wait_until("the service runs there", partial(runs, first, "far"), 60, 0.3)
@@ -113,13 +113,13 @@ def configure(far: Far, more: str = "", fencing: str = "") -> Host:
 
 
 def runs(first: Host, *nodes: str) -> bool:
-    """Whether `web` runs on one of these nodes, and nowhere else."""
+    """Return True if `web` runs on one of `nodes` and nowhere else."""
     said = first.type("crm_resource -W -r web", check=False)
     return said.count("is running on") == 1 and any(f"is running on: {node}\n" in said for node in nodes)
 
 
 def lost(far: Far, first: Host, fault: Callable[[], None], within_s: float) -> float:
-    """After how long the service runs on a member."""
+    """Apply `fault`, and return the seconds until the service runs on a cluster member."""
     begun_s = time.monotonic()
     fault()
     wait_until("the service runs elsewhere", partial(runs, first, *far.rig.lab.hosts), within_s, 0.2)

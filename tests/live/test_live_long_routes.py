@@ -1,5 +1,8 @@
-"""What the kernel, other programs and people do around a failover IP: routes that have it as their source, a copy on the standby,
-a network manager, a host that cannot fork, a read-only disk, standby on both sides of a cut."""
+"""Test how a failover IP copes with interference by the kernel, other programs and administrators.
+
+The cases are routes that use the IP as their source, a copy of the IP on the standby, and a network manager. Further cases are
+a host that cannot fork, a read-only disk, and standby mode set on both sides of a partition.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ def stack() -> Iterator[Standfast]:
 
 
 def pair(stack: Standfast) -> tuple[Host, Host]:
-    """The holder, and the standby."""
+    """Return the host that holds the address, and the standby."""
     holder, standby = sorted(stack.lab.hosts.values(), key=lambda host: not host.holds())
     return holder, standby
 
@@ -79,7 +82,7 @@ def test_routes_lost_when_the_address_lease_expired_are_restored_after_a_node_re
     holder, _ = grouped(stack, SOURCE, "default")
     time.sleep(1)
     holder.signal_all(signal.SIGSTOP)
-    holder.signal_all(signal.SIGKILL, "sf-keeper")  # first: the supervisor's end wakes its children, and the keeper would tidy up
+    holder.signal_all(signal.SIGKILL, "sf-keeper")  # Kill it first, or the supervisor's exit wakes it and it cleans up.
     holder.signal_all(signal.SIGKILL, "sf-manager")
     holder.signal_all(signal.SIGKILL)
     wait_until("the lease ends", lambda: not holder.holds(), 10, 0.2)
@@ -110,7 +113,7 @@ def test_standby_removes_a_manually_added_failover_ip_and_logs_it(stack: Standfa
 
 
 def test_host_ip_stays_the_source_address_after_it_is_deleted_and_added_again(stack: Standfast) -> None:
-    """As `netplan apply` and `networkctl reconfigure` do. The kernel makes the failover IP the primary address meanwhile."""
+    """`netplan apply` and `networkctl reconfigure` do this. Meanwhile the kernel makes the failover IP the primary address."""
     pair(stack)[0].type("crm -w resource param ha-vip set cidr_netmask 24")
     holder, _ = pair(stack)
     holder.type(f"ip addr del {holder.address}/24 dev eth0; ip addr add {holder.address}/24 dev eth0")
@@ -120,7 +123,7 @@ def test_host_ip_stays_the_source_address_after_it_is_deleted_and_added_again(st
 
 @contextlib.contextmanager
 def without_fork(host: Host) -> Iterator[None]:
-    """pids.max, in a cgroup below the one that the tests run in."""
+    """Make every fork on `host` fail, by setting pids.max in a child of the tests' own cgroup."""
     own = re.search(r"^\d+:pids:(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)
     if own is None:
         pytest.skip("needs the pids controller of cgroups, version 1")

@@ -1,4 +1,4 @@
-"""How long a service is down with the times of `crm cluster init sbd`, on hosts that compute at full speed."""
+"""Measure a service's outage with the timeouts that `crm cluster init sbd` sets, on hosts that run at native speed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The new holder ends the clients' idle TCP connections: 10,000 of them, behind firewalls and routers, and never healthy ones."""
+"""After a failover, the new holder resets the clients' idle TCP connections with tickle ACKs.
+
+This must work for 10,000 connections, and through firewalls and routers. Healthy connections must never be reset.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,7 @@ def test_connections_are_reset_through_stateful_firewalls_on_client_and_server(p
 
 
 def test_all_connections_are_reset_even_if_the_client_rate_limits_tcp_challenge_acks(pair):
-    """Four rounds of challenge ACKs could not end this many connections."""
+    """With this rate limit, four rounds of challenge ACKs are not enough to reset all the connections."""
     pair.lab.client.run(["sysctl", "-w", "net.ipv4.tcp_challenge_ack_limit=100"])
     pair.start()
     clients = pair.connect(VIP, 1500)
@@ -87,7 +90,7 @@ def test_connections_of_clients_behind_a_router_are_reset_after_a_failover(pair,
 
 
 def test_connections_forwarded_by_dnat_are_reset_after_a_failover(pair):
-    """No socket has the failover IP, as with a container's published port."""
+    """No socket is bound to the failover IP, as with a container's published port."""
     for number, host in enumerate(pair.lab.hosts.values(), 1):
         rules = f"ip daddr {VIP} tcp dport 80 dnat ip to {host.address}:{PORT};"
         rules += f"ip6 daddr {VIP6} tcp dport 80 dnat ip6 to [fd00::{number}]:{PORT};"

@@ -1,6 +1,7 @@
-"""A `token` in corosync.conf means what it means in Corosync: a shorter silence costs nothing, and a longer one is a failure.
+"""The `token` timeout in corosync.conf works as in Corosync: a shorter silence is tolerated, and a longer one is a failure.
 
-Every cluster has a failover IP and a service that writes to a shared disk, which shows restarts and two writers.
+Every cluster has a failover IP and a service that writes to a shared disk. The disk's contents reveal restarts and concurrent
+writers.
 """
 
 from __future__ import annotations
@@ -29,10 +30,13 @@ pytestmark = [
 ]
 
 TOKEN_S = 12
-"""This is longer than every wait of the default settings, and than SBD's watchdog timeout and msgwait in these tests."""
+"""The token timeout. It exceeds every default timeout, and also SBD's watchdog timeout and msgwait in these tests."""
 SHORTER_S = 0.8 * TOKEN_S
 HEARTBEAT_S_MAX = TOKEN_S / 4
-"""The token counts from the last sign of life. Corosync holds an idle token for a fifth of this time."""
+"""How much older than the fault the last heartbeat may be. The token timeout runs from that heartbeat.
+
+Corosync holds an idle token for a fifth of the token timeout.
+"""
 TAKEOVER_S_MAX = 90
 SBD_DEVICE = "primitive stonith-sbd stonith:external/sbd params pcmk_delay_max=2\n"
 
@@ -85,7 +89,7 @@ def disk(request: pytest.FixtureRequest) -> Iterator[SharedDisk]:
 
 
 def fenced(disk: SharedDisk) -> list[tuple[float, str]]:
-    """Return when a device or a watchdog took which host down."""
+    """Return the time and host name of each fencing by a device or a watchdog."""
     thrown = [(throw.at_s, throw.target) for throw in disk.thrown if throw.action != "on"]
     return [*thrown, *getattr(disk, "resets", [])]
 
@@ -120,7 +124,8 @@ def test_host_is_fenced_only_if_its_silence_exceeds_the_token_timeout(disk: Shar
         assert len({line.session for line in disk.lines()}) == 1
         assert (watch.holders(), watch.lost_s(holder.name, since_s)) == ([holder.name], None)
 
-    # A pair's devices stay within reach of a silenced host, which could win the race. So its manager is frozen.
+    # In a two-node cluster the silenced host can still reach the fence devices, and could win the fencing race.
+    # Freeze its manager to prevent that.
     silent_s = time.time()
     disk.lab.silence(holder.name)
     if len(disk.lab.hosts) == 2:

@@ -1,6 +1,7 @@
-"""Reads the verdict of a live cluster, then cuts the holder's power and compares. verdict_cases.py has the failures.
+"""Read a live cluster's failure prediction (the verdict), cut the holder's power, and compare the result with the prediction.
 
-Every cluster is healthy at first, and must then be called healthy. Cases that do not disturb each other share a cluster.
+verdict_cases.py defines the faults. Every cluster starts healthy, and must be reported as healthy at that point. Cases that do
+not interfere with each other share a cluster.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ pytestmark = [
 ]
 
 CONTROL = cases.nginx("control", 8000)
-"""A service without a fault. It shows that the cluster has finished its failover, and that the verdict spares what works."""
+"""A control service without a fault. It shows when the failover has finished, and that working services get no warning."""
 NO_FAILOVER_S = 10
-"""How long a cluster that cannot take over is watched. A healthy one takes about two seconds."""
+"""How long to watch a cluster that is expected not to fail over. A healthy one fails over in about two seconds."""
 
 
 @pytest.fixture
@@ -91,7 +92,7 @@ def unserved(hosts: VerdictCluster, services: Sequence[Service], holder: str) ->
 
 
 def missing_causes(hosts: VerdictCluster, table: Sequence[Case]) -> dict[str, str]:
-    """Return what `crm doctor` says instead, for each case whose cause it does not name."""
+    """Return the actual diagnosis of each case for which `crm doctor` does not name the expected cause."""
     print(hosts.two.type("crm cluster readiness; crm what-if all", check=False))
     found = doctor_causes(hosts.two)
     said = {case.service.name: found.get(case.service.name, "") for case in table}

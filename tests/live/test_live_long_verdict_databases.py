@@ -1,6 +1,7 @@
-"""Reads the verdict about real databases whose replication has a fault, then cuts a host's power and compares.
+"""Read the failure prediction for real databases with broken replication, then cut a host's power and compare the result.
 
-Every cluster is healthy at first, and must then raise no alarm. An address in a docstring is a public account of the fault.
+Every cluster starts healthy, and must raise no alarm at that point. A URL in a test's docstring is a public report of the
+fault.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ pytestmark = [
 ]
 
 GALERA_WATCHED_S = 25
-"""Galera's servers notice a loss within about six seconds."""
+"""How long to watch Galera after a power cut. Its servers notice a loss within about six seconds."""
 PATRONI_WATCHED_S = 50
-"""Patroni's leader key expires after 30 s, and a replica acts within its loop of 10 s."""
+"""How long to watch Patroni after a power cut. Its leader key expires after 30 s, and a replica reacts within 10 s more."""
 REJECT_OUTGOING = (
     "nft add table inet f; nft add chain inet f o '{{ type filter hook output priority 0; }}'; "
     "nft add rule inet f o oifname eth0 tcp dport {} reject with tcp reset"

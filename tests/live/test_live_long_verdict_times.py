@@ -1,4 +1,4 @@
-"""Compares the outage times that the verdict prints with those that a client measures."""
+"""Compare the outage times that the failure prediction (the verdict) prints with those that a client measures."""
 
 from __future__ import annotations
 

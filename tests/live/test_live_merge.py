@@ -19,14 +19,14 @@ from tests.live import earlier_release
 pytestmark = pytest.mark.live
 
 FROZEN_S = 5
-"""So long that the host takes the other for lost when it thaws, and goes on alone first."""
+"""A freeze long enough that the thawed host considers its peer lost, and at first continues alone."""
 
 RETURNED_S = 40
-"""Who comes and goes is a member after 10 s (docs/adr/0017), and the machine may be slow."""
+"""How long to wait for a rejoin. A flapping node is readmitted after 10 s (docs/adr/0017), and the machine may be slow."""
 
 
 class Pair(Standfast):
-    """With `two_node: 1`, as `crm cluster init` writes it: each host goes on alone."""
+    """A cluster with `two_node: 1`, as `crm cluster init` writes it, so that each host can continue alone."""
 
     def prepare(self) -> None:
         super().prepare()
@@ -45,7 +45,7 @@ def pair() -> Iterator[Rig]:
 
 
 def configured(host: Host, *names: str) -> bool:
-    """Whether `crm configure show` has all of these."""
+    """Return True if the output of `crm configure show` contains all of `names`."""
     shown = host.type("crm configure show", check=False)
     return all(name in shown for name in names)
 
@@ -75,7 +75,7 @@ def test_config_changes_made_while_the_active_host_is_frozen_are_kept(pair: Rig)
 @pytest.mark.thorough
 @pytest.mark.skipif(not lab_network.is_possible(), reason="network namespaces need root")
 def test_partitions_merge_to_the_same_configuration_if_one_host_runs_release_0_3_0(tmp_path: Path) -> None:
-    """That release lets no standby give way, and each host merges by itself."""
+    """Release 0.3.0 never drops a standby setting during a merge, and each host computes the merge on its own."""
     with Rig(Pair) as rig:
         new, old = rig.lab.hosts.values()
         old.path = earlier_release.install(earlier_release.THIRD, tmp_path)

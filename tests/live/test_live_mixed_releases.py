@@ -1,4 +1,4 @@
-"""A pair with release 0.3.0 is half upgraded, and people go on working: they change corosync.conf, add a host, go back."""
+"""Operate a pair that is half upgraded from release 0.3.0: change corosync.conf, add a host, and downgrade."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ STATE = "ls /run/resource-agents/Dummy-service.state"
 
 
 class Pair:
-    """Hosts one and two; three is bare."""
+    """A cluster of the hosts one and two on an earlier release. Host three is not yet configured."""
 
     def __init__(self, lab: Lab, release: str) -> None:
         self.lab = lab
@@ -82,7 +82,7 @@ def test_half_upgraded_pair_accepts_config_changes_and_a_new_host(pair: Pair) ->
 
 
 def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_peer(pair: Pair, tmp_path: Path) -> None:
-    """It knows no levels, and each of these two may go on alone."""
+    """The first release knows nothing about protocol levels, and in this cluster either node may run alone."""
     pair.upgrade(pair.one)
     pair.upgrade(pair.two)
     first = earlier_release.install(earlier_release.FIRST, tmp_path)
@@ -96,7 +96,7 @@ def test_node_downgraded_to_the_first_release_leaves_the_services_to_its_newer_p
 
 @pytest.mark.parametrize(("commit", "release"), [(earlier_release.FIRST, "0.1.0"), (earlier_release.SECOND, "0.2.0")])
 def test_upgraded_host_waits_while_its_peer_runs_an_unsupported_release(commit: str, release: str, tmp_path: Path) -> None:
-    """The other one runs everything, and sees nobody."""
+    """The peer on the old release keeps running all resources, and does not see the upgraded host."""
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
     with Lab(["one", "two", "three"]) as lab:
