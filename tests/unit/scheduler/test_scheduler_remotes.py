@@ -56,7 +56,7 @@ def cib(resources: str, constraints: str = "", fencing: bool = False) -> etree._
 
 
 def settle(root: etree._Element) -> etree._Element:
-    """Carry plans out until there is nothing left to do."""
+    """Simulate one plan after another until no action is left, and return the resulting CIB."""
     for _ in range(6):
         plan = schedule(root, NOW_S)
         if not plan.graph.actions:
@@ -81,7 +81,7 @@ def lose(root: etree._Element, name: str) -> etree._Element:
 
 
 def fail(root: etree._Element, name: str, resource: str) -> etree._Element:
-    """A recurring monitor of what runs there says: not running."""
+    """Record a failed recurring monitor of `resource` on the node `name`, and return the CIB."""
     history = root.find(f"status/node_state[@uname='{name}']/lrm/lrm_resources/lrm_resource[@id='{resource}']")
     assert history is not None
     key = "9:9:0:01234567-89ab-cdef-0123-456789abcdef"
@@ -160,7 +160,7 @@ def test_guest_node_is_fenced_by_recovering_its_failed_vm() -> None:
 def test_guest_node_is_still_a_guest_after_its_vm_is_removed_from_the_configuration() -> None:
     root = settle(cib(GUEST + WEB, '<rsc_location id="l" rsc="web" node="g1" score="1000"/>'))
     for connection in root.iterfind("status//lrm_resource[@id='g1']"):
-        connection.set("container", "vm")  # as Pacemaker's controller notes it
+        connection.set("container", "vm")  # Pacemaker's controller records this attribute
     (machine,) = root.iterfind("configuration/resources/primitive[@id='vm']")
     resources = machine.getparent()
     assert resources is not None

@@ -1,4 +1,4 @@
-"""The laws of score arithmetic."""
+"""Tests the arithmetic and parsing of scores."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""The order in which the original walks through a table of nodes: what GLib 2.74 itself gave for the same keys, with Pacemaker's
-hash (pcmk__str_hash)."""
+"""Tests that the scheduler iterates over a hash table of nodes in the same order as Pacemaker.
+
+The expected orders were recorded from GLib 2.74 with Pacemaker's hash function (pcmk__str_hash).
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ GIVEN = (
     (["Beta-id", "node2-id"], "node2-id Beta-id"),
     (["alpha", "Beta", "node1", "node2", "node3", "node10"], "Beta node2 node10 node1 node3 alpha"),
     (["knoten-ä", "knoten-ö", "knoten-ü"], "knoten-ü knoten-ä knoten-ö"),
-    # The table grew once.
+    # With this many keys, GLib resizes the table once.
     ([str(number) for number in range(98, 112)], "108 101 107 100 106 99 105 98 104 110 103 109 102 111"),
     (NODES, " ".join(f"node{n}" for n in (10, 13, 3, 16, 6, 9, 11, 1, 14, 4, 7, 12, 2, 15, 5, 8))),
 )

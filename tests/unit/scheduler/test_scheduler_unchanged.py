@@ -1,5 +1,7 @@
-"""What has not changed is left out of a plan, and the plan is the one from scratch all the same: after every kind of change, who
-is left out, and that nobody is left out who must not be."""
+"""Tests that incremental planning skips unchanged resources and still produces the same plan as a full run.
+
+For each kind of change, the tests check how many resources are planned again.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,9 @@ from tests.unit.scheduler.follower_rig import NOW_S, Cluster, lost, remove, wand
 
 NODES, PRIMITIVES = 4, 41
 TOPS = 9 + 4 + 1
-"""Groups, clones, and the fencing device of such a cluster; the device is never skipped, because everybody needs it."""
+"""The number of top-level resources: groups, clones and one fencing device. The device is never skipped, because every
+resource needs it.
+"""
 
 
 def at_rest() -> Cluster:
@@ -27,7 +31,7 @@ def at_rest() -> Cluster:
 
 
 def settle(root: etree._Element) -> Cluster:
-    """A cluster that has done what its configuration asks for."""
+    """Return a cluster with the CIB `root`, after simulating the plans that bring it to its configured state."""
     cluster = Cluster(root)
     for _ in range(6):
         plan = schedule(cluster.cib.root, NOW_S)
@@ -37,7 +41,9 @@ def settle(root: etree._Element) -> Cluster:
 
 
 def planned(cluster: Cluster, *changes: Operation) -> int:
-    """How many resources were looked at in the plan after these changes, which has to be right."""
+    """Apply the changes, assert that the incremental plan is correct, and return how many top-level resources were planned
+    again.
+    """
     cluster.change(*changes)
     assert cluster.is_right(), changes
     return TOPS - cluster.follower.skipped_count
@@ -162,7 +168,7 @@ def test_removing_a_resource_does_not_replan_the_unchanged_resources() -> None:
 
 
 def rich() -> etree._Element:
-    """Every kind of tie between resources, on top of groups and clones."""
+    """Return a CIB with groups, clones, a template, a tag, and location, colocation and order constraints."""
     root = settled(NODES, PRIMITIVES)
     section, constraints = root.find("configuration/resources"), root.find("configuration/constraints")
     assert section is not None
@@ -194,7 +200,7 @@ def rich() -> etree._Element:
 
 
 def heal(cluster: Cluster) -> None:
-    """Everybody is back, what failed is forgotten, and what was to be done is done."""
+    """Bring all nodes online, clear their transient attributes (including fail counts), and simulate the resulting plans."""
     root = etree.fromstring(cluster.cib.to_compact_xml())
     root.set("have-quorum", "1")
     for state in root.iterfind("status/node_state"):

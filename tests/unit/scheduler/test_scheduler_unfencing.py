@@ -13,14 +13,17 @@ NOW_S = 1_782_000_000
 
 
 def resource(name: str, place: str) -> str:
-    """The history of a Dummy that was found running (0) or not (7) on node 1."""
+    """Return the history XML of a Dummy resource whose probe found it running (`place` is "0") or stopped ("7")."""
     keys = f'operation="monitor" operation_key="{name}_monitor_0" transition-key="1:1:7:x" transition-magic="0:{place};1:1:7:x"'
     entry = f'<lrm_rsc_op id="{name}_last_0" {keys} call-id="3" rc-code="{place}" op-status="0" interval="0"/>'
     return f'<lrm_resource id="{name}" class="ocf" provider="heartbeat" type="Dummy">{entry}</lrm_resource>' if place else ""
 
 
 def cluster(places: tuple[str, ...]) -> etree._Element:
-    """One node without access, a device that gives it, and a group: each member running ("0"), stopped ("7") or unknown ("")."""
+    """Return a CIB with one node that needs unfencing, a device that provides unfencing, and a group.
+
+    `places` holds the state of each group member: running ("0"), stopped ("7") or unknown ("").
+    """
     names = [f"r{at}" for at in range(len(places))]
     members = "".join(f'<primitive id="{name}" class="ocf" provider="heartbeat" type="Dummy"/>' for name in names)
     history = "".join(map(resource, names, places))

@@ -1,4 +1,4 @@
-"""Small parsers: times, booleans, dates, node names."""
+"""Tests the scheduler's parsers for intervals, booleans, dates, versions and node names."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_milliseconds_round_to_the_nearest_second_but_never_to_zero() -> None:
 
 
 @given(st.text())
-@example("\x1f0")  # a separator that text.isspace() calls a space, and float() does not
+@example("\x1f0")  # str.isspace() treats this separator as a space, but float() does not
 def test_value_parsers_never_raise_on_arbitrary_text(text: str) -> None:
     parse_bool(text)
     parse_int(text)

@@ -41,9 +41,10 @@ def plan(
     transitions: dict[str, int] | None = None,
     clock_offsets_s: dict[str, int] | None = None,
 ) -> Plan | None:
-    """Return the plan for a cluster in which `runs` says since when each resource runs on each node.
+    """Return the plan that stops duplicate resources. `runs` holds the start time of each resource on each node.
 
-    Each node was its own coordinator, unless `transitions` gives the transition number of one coordinator for each node.
+    By default, each node was the coordinator of its own partition. With `transitions`, all nodes had the same coordinator, and
+    the mapping holds each node's transition number.
     """
     names = [element.get("id") or "" for element in etree.fromstring(f"<r>{resources}</r>").iter("primitive")]
     states = ""
@@ -79,7 +80,7 @@ def plan(
 
 
 def stops(made: Plan | None) -> list[str]:
-    """In the order in which they are carried out."""
+    """Return the plan's actions as "OPERATION_KEY NODE", in execution order."""
     assert made is not None
     assert made.is_first_part
     made.graph.check()
@@ -165,7 +166,7 @@ def test_surplus_copy_of_a_resource_is_stopped_without_fencing() -> None:
 def both_promoted(
     came_with: dict[str, int], *, demoted_on: str = "", demoted_s: int = 5, transitions: dict[str, int] | None = None
 ) -> Plan | None:
-    """A database that both sides promoted, and its address, which the second node has."""
+    """Return the plan for a database that both partitions promoted. Its failover IP runs on the second node."""
     stateful = dummy("db").replace("Dummy", "Stateful")
     meta = '<meta_attributes id="dm"><nvpair id="dm-p" name="promotable" value="true"/></meta_attributes>'
     constraints = (
@@ -195,7 +196,9 @@ def test_dependents_of_a_duplicate_primary_stop_before_it_is_demoted() -> None:
 
 
 def test_demoted_duplicate_primary_is_still_stopped_after_replanning() -> None:
-    """The demotion changed the agent's score. An instance demoted before the other's promotion was notified, and need not
+    """The scheduler plans again because the demotion changed the promotion score.
+
+    An instance that was demoted before the other instance was promoted has been notified of the promotion, so it need not
     stop.
     """
     assert stops(both_promoted({}, demoted_on="n1", demoted_s=6)) == ["db_stop_0 n1"]

@@ -12,7 +12,7 @@ from tests.unit.shell.shell_rig import SESSION, Shell
 
 @pytest.fixture
 def shell() -> Shell:
-    """An address that has run on the first node for a while."""
+    """Return a shell whose cluster has a failover IP running on the first node."""
     made = Shell()
     assert made.file(SESSION, "configure")[0]
     made.session.has_ended = False

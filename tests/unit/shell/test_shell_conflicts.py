@@ -17,7 +17,9 @@ SERVICE = (
 
 
 def manager() -> FakeManager:
-    """A cluster whose nodes were apart, and where `fake` of `web` was set on both."""
+    """Return a fake manager whose CIB was merged after a partition. The two sides set the parameter `fake` of `web` to
+    different values.
+    """
     empty = FakeManager().cib.xml().decode()
     before, here, there = (
         Cib.parse(empty.replace("<resources/>", f"<resources>{SERVICE.replace('VALUE', value)}</resources>").encode())

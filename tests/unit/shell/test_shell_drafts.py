@@ -24,7 +24,7 @@ Run = Callable[..., tuple[bool, str, str]]
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """One session over a file in the cluster's place."""
+    """Return a function that runs crm commands in one session, on a CIB file instead of a live cluster."""
     (tmp_path / "cib.xml").write_text(CIB)
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path / "drafts"))

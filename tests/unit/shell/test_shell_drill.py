@@ -59,7 +59,10 @@ PING = "ping 192.0.2.10"
 
 
 class World:
-    """A second passes from one look to the next. What the cluster has to do takes one of them, in which the address is down."""
+    """A simulated cluster that runs a drill. Each call of `look` advances the time by one second.
+
+    A transition takes one such step. While the failover IP moves, it does not answer.
+    """
 
     def __init__(self, more: str = "") -> None:
         shell = Shell()
@@ -300,7 +303,7 @@ def test_location_constraint_left_by_a_crashed_drill_expires_and_is_then_cleaned
 @pytest.mark.parametrize(
     ("now", "then"),
     [
-        ("2026-10-20T12:00:00+02:00", "2026-10-25T04:00:00+01:00"),  # summer time ends in that night
+        ("2026-10-20T12:00:00+02:00", "2026-10-25T04:00:00+01:00"),  # daylight saving time ends that night
         ("2026-11-01T03:59:59+01:00", "2026-11-01T04:00:00+01:00"),
         ("2026-11-01T04:00:00+01:00", "2026-11-08T04:00:00+01:00"),
     ],

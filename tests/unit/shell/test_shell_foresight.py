@@ -46,7 +46,7 @@ BAN = '<rsc_location id="cli-ban-ha-vip-on-node1" rsc="ha-vip" node="node1" scor
 
 
 def on_file() -> Shell:
-    """A shell that asks what it would ask outside of tests: the file that CIB_file names."""
+    """Return a shell without the fake manager, so that it reads the file named by CIB_file."""
     shell = Shell()
     shell.session.cluster = RunningCluster()
     return shell
@@ -60,7 +60,7 @@ def settled(root: etree._Element) -> etree._Element:
 
 @pytest.fixture
 def cib_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The cluster at rest, ha-vip on node1, in a file that CIB_file names; no decision is kept."""
+    """Write the CIB of a stable cluster, with ha-vip on node1, and point CIB_file at it. No scheduler inputs are archived."""
     path = tmp_path / "cib.xml"
     path.write_bytes(etree.tostring(settled(etree.fromstring(CIB))))
     monkeypatch.setenv("CIB_file", str(path))

@@ -19,7 +19,7 @@ NODES = "".join(f"node {{\nring0_addr: 192.0.2.{n}\nnodeid: {2886729728 + 10 * n
 
 @pytest.fixture
 def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Without names: only the CIB has them."""
+    """Write a corosync.conf whose nodelist has no node names, so that the names are only in the CIB."""
     path = tmp_path / "corosync.conf"
     path.write_text(f"totem {{\nversion: 2\ncluster_name: test\n}}\nnodelist {{\n{NODES}}}\n")
     monkeypatch.setattr(level_corosync, "CONFIG_FILE", str(path))
@@ -51,7 +51,7 @@ def test_corosync_link_commands_work_when_a_remote_node_has_a_non_numeric_id(con
 
 
 class Hosts:
-    """Members n1 (this host) to nN under SBD, and what was stopped."""
+    """Fakes a cluster with SBD and the members n1 (this host) to nN, and records the requests to stop nodes."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.members, self.expected_votes = 2, 2

@@ -39,7 +39,7 @@ CODES = ("is not moved to another host", "is considered eligible to take over", 
 
 
 def configured() -> Shell:
-    """A cluster in which all that is typed is taken, agents that are not installed here included."""
+    """Return a configured shell in force mode, so that it also accepts agents that are not installed here."""
     shell = Shell(is_forced=True)
     assert shell.file(SESSION, "configure")[0]
     shell.session.has_ended = False

@@ -44,7 +44,7 @@ def nobody(_timeout_s: float) -> None:
 
 @pytest.fixture
 def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CommandContext:
-    """A host without a cluster, whose files are in a folder of the test."""
+    """Return the command context of a host without a cluster. Its configuration, key and state are in a temporary directory."""
     for module in (level_corosync, cluster_members):
         monkeypatch.setattr(module, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
     monkeypatch.setattr(cluster_members, "KEYFILE", str(tmp_path / "authkey"))
