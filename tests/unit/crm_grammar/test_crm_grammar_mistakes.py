@@ -1,4 +1,4 @@
-"""What is not right is refused with line and column, and nothing is applied. Then noise: only Refused may come out of it."""
+"""Invalid crm text is refused with its line and column, and changes nothing. Random input may raise only Refused."""
 
 from __future__ import annotations
 
@@ -97,7 +97,9 @@ def test_random_text_never_crashes_the_parser(text: str) -> None:
 
 
 def only_refusals(text: str) -> None:
-    """Parsing, loading and printing raise Refused with a place, or work; and what works prints what reads back."""
+    """Assert that loading the text either succeeds or raises Refused with a position, and that `show` of the result loads
+    again.
+    """
     before = configuration()
     reports: tuple[Report, ...] = ()
     after = before
@@ -122,7 +124,7 @@ GOLDEN_LINES = sorted(
 
 @st.composite
 def mutations(draw: st.DrawFn) -> str:
-    """Lines of the golden texts with words taken out, doubled, exchanged or cut."""
+    """Draw lines of the golden texts in which words are dropped, duplicated, swapped, truncated or replaced."""
     lines = draw(st.lists(st.sampled_from(GOLDEN_LINES), min_size=1, max_size=4))
     for _ in range(draw(st.integers(1, 3))):
         index = draw(st.integers(0, len(lines) - 1))

@@ -1,4 +1,4 @@
-"""Round trips: any configuration that the grammar can say prints as a text that says it; tricky values keep every character."""
+"""Property tests: every configuration that crm syntax can express survives `show` and `load`, with its values unchanged."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ def test_token_positions_lie_inside_the_source_text(text: str) -> None:
 @pytest.mark.slow
 @given(configurations())
 def test_every_object_classified_as_simple_round_trips_as_crm_text(before: Configuration) -> None:
-    """The short cut of `show` agrees with the long way."""
+    """`show` skips its round-trip check for simple objects, so all of them must be able to pass that check."""
     style = FormatContext(nodes=2)
     used = used_ids(before.root)
     for item in before.objects():

@@ -1,4 +1,4 @@
-"""The rule of evidence in the verdict: against, for, or none."""
+"""Tests of how evidence decides the failover verdict: a failover is known to fail, known to work, or unproven."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads real nftables rulesets, each loaded into a network namespace of its own."""
+"""Tests of the firewall analysis with real nftables rulesets, each loaded into its own network namespace."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Runs the real readiness tests for two nodes on files of its own, and reads the verdict and the findings.
+"""Tests that run the real readiness tests of two nodes on temporary files, and check the verdict and the findings.
 
-Both nodes use the same folder. A test runs the holder's tests, changes the folder as the standby would differ, and runs the
-standby's tests.
+Both nodes use the same folder. Each test runs the readiness tests of the active node first. It then changes the folder to
+match the standby, and runs those of the standby.
 """
 
 from __future__ import annotations

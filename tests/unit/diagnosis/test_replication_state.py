@@ -1,6 +1,6 @@
-"""Judges the answers of real servers: MariaDB 10.11 with Galera 4, RabbitMQ 3.10 and Patroni 3.0.
+"""Tests of the replication checks with output of real servers: MariaDB 10.11 with Galera 4, RabbitMQ 3.10 and Patroni 3.0.
 
-replication_answers/ has what they said on live hosts. Galera's counters are left out.
+The output in replication_answers/ was recorded on live hosts. Galera's counters were removed from it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ UNUSABLE, UNKNOWN = ProblemCode.REPLICA_UNUSABLE, ProblemCode.REPLICATION_UNKNOW
 
 
 def answer(name: str, *edit: str) -> str:
-    """Return a recorded answer. `edit` is a text in it and its replacement, for a state that was not recorded."""
+    """Return a recorded answer. To simulate a state that was not recorded, pass an old text and its replacement as `edit`."""
     text = (ANSWERS / name).read_text()
     assert not edit or edit[0] in text
     return text.replace(*edit) if edit else text
@@ -79,7 +79,9 @@ def test_replication_state_is_unknown_if_the_server_does_not_answer(output: str)
 
 
 def patroni_texts(monkeypatch: pytest.MonkeyPatch, leader: str, replica: str = "null", path: str = "/primary") -> list[str]:
-    """Run the readiness test of a check whose own Patroni gives the answers in `leader`."""
+    """Return the problems that the readiness test finds for a Patroni health check. `leader` holds the local Patroni's
+    replies.
+    """
 
     def get_json(api, asked: str, kind: type):
         found = json.loads(leader)[asked.strip("/")] if api.host == "127.0.0.1" else json.loads(replica)

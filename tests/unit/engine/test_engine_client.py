@@ -157,10 +157,10 @@ def test_two_node_lease_starts_at_the_latest_heartbeat_that_the_peer_acknowledge
 @pytest.mark.parametrize(
     ("votes", "needed", "since_us"),
     [
-        ((1, 1, 1), 2, 800),  # A and the freshest other
-        ((1, 1, 1), 3, 600),  # quorum needs all
+        ((1, 1, 1), 2, 800),  # A and the peer with the latest ack
+        ((1, 1, 1), 3, 600),  # quorum needs all nodes
         ((3, 1, 1), 3, 900),  # A alone is the majority
-        ((1, 1, 1), 9, 600),  # not quorate at all: everybody
+        ((1, 1, 1), 9, 600),  # no quorum, so all nodes must ack
     ],
 )
 def test_three_node_lease_needs_heartbeat_acks_from_peers_with_enough_votes(

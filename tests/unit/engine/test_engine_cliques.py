@@ -15,7 +15,7 @@ Hears = dict[NodeId, frozenset[NodeId]]
 
 
 def graph(nodes: int, *cuts: tuple[int, int]) -> Hears:
-    """Everybody hears everybody but for the cuts, which work both ways."""
+    """Return a graph in which every node hears every other, except across `cuts`. A cut blocks both directions."""
     gone = {*cuts, *((b, a) for a, b in cuts)}
     return {
         NodeId(a): frozenset(NodeId(b) for b in range(1, nodes + 1) if b != a and (a, b) not in gone) for a in range(1, nodes + 1)
@@ -48,10 +48,10 @@ def test_clique_with_more_votes_beats_one_with_more_nodes() -> None:
 @pytest.mark.parametrize(
     ("views", "expected"),
     [
-        ((9, 7, 7), (2, 3)),  # 1 is back for 3, not for 2 yet: who is together stays together
-        ((7, 7, 9), (1, 3)),  # 3 is back for 1 only: no clique has two that share a view, the lowest ids decide
-        ((7, 7, 7), (1, 3)),  # all were together: the same
-        ((0, 0, 0), (1, 3)),  # nobody is in a view yet
+        ((9, 7, 7), (2, 3)),  # 1 is reachable again only from 3. Nodes 2 and 3 share a view, so they stay together.
+        ((7, 7, 9), (1, 3)),  # 3 is reachable again only from 1. No clique shares a view, so the lowest ids win.
+        ((7, 7, 7), (1, 3)),  # All nodes share a view, so the lowest ids win.
+        ((0, 0, 0), (1, 3)),  # No node is in a view yet.
     ],
 )
 def test_existing_membership_is_not_split_for_a_fully_connected_group_of_equal_size(

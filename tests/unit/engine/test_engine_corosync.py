@@ -57,11 +57,11 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 MS = 1000
 TIMES = CorosyncTimes()
 REJOIN_US = REJOIN_DELAY_MS * MS
-"""Who was barred waits before it comes in anew: what was said before must not be taken for what is said now."""
+"""How long an excluded manager waits before it rejoins, so that its old messages cannot be mistaken for new ones."""
 
 
 class Host:
-    """One node: its daemon's place in a ring, and a manager's process with what is on its way to it."""
+    """A simulated node: the ring that its Corosync is in, its manager process, and the events queued for that process."""
 
     def __init__(self, world: World, node: NodeId) -> None:
         self.world, self.node = world, node
@@ -108,7 +108,7 @@ class Host:
         self.world.say_quorum(self)
 
     def stop(self, reason: CpgChangeReason) -> None:
-        """The process ends (kill -9, or a polite leave)."""
+        """End the manager process, as a kill or a clean leave does."""
         process = self.process
         self.group, self.is_joined, self.is_frozen, self.timer_us, self.rejoin_us = None, False, False, None, None
         for queue in (self.inbox, self.quorum, self.casts):
@@ -133,7 +133,7 @@ class Host:
                 case QueryRingStats():
                     pass
                 case ToClient(said):
-                    self.world.now_us += 1  # every event at an instant of its own
+                    self.world.now_us += 1  # Give each event a distinct timestamp.
                     self.life.events.append((self.world.now_us, said))
                 case SetTimer(at_us):
                     self.timer_us = at_us
@@ -166,21 +166,25 @@ class Host:
 
 
 class World:
-    """Corosync's part, played: total order in each ring, virtual synchrony when rings change."""
+    """A simulated Corosync, with total order within each ring and virtual synchrony across ring changes."""
 
     def __init__(self, nodes: tuple[NodeId, ...], seed: int = 1) -> None:
         self.chance = Random(seed)
         self.now_us = 1_000_000
         self.pids = 100
         self.ring_seq = 4
-        self.stands_still = False  # a member has died, and Corosync looks for the others
+        self.stands_still = False  # True while the ring is stalled because Corosync is re-forming it after a death.
         self.history = History(COROSYNC_GUARANTEES, TIMES.lease_ms * MS)
         self.hosts = {node: Host(self, node) for node in nodes}
         self.part(*((node,) for node in nodes))
         self.part(nodes)
 
     def part(self, *rings: tuple[NodeId, ...]) -> None:
-        """The nodes are in these rings now. What is ordered in a ring reaches all of it before: messages not yet ordered wait."""
+        """Split or merge the nodes into these rings.
+
+        Messages that are already ordered reach the whole old ring first. Messages that are not ordered yet wait for the new
+        ring.
+        """
         for ring in rings:
             self.ring_seq += 4
             here = [process for node in ring if (process := self.joined(node))]
@@ -198,7 +202,7 @@ class World:
             for node in ring:
                 self.hosts[node].ring, self.hosts[node].ring_seq = ring, self.ring_seq
                 self.say_quorum(self.hosts[node])
-        # every ring of one call has a number of its own
+        # Give each of the new rings a distinct sequence number.
         for nth, ring in enumerate(rings):
             for node in ring:
                 self._renumber(self.hosts[node], (ring[0], self.ring_seq), (ring[0], self.ring_seq + 4 * nth))
@@ -244,7 +248,7 @@ class World:
         return found
 
     def move(self) -> bool:
-        """One thing happens, drawn by chance; False when nothing is left to happen at this instant."""
+        """Process one randomly chosen pending event. Return False if none is pending."""
         moves = self.moves()
         if not moves:
             return False
@@ -262,7 +266,7 @@ class World:
         return True
 
     def run(self, span_us: int) -> None:
-        """Until the instant, with all timers."""
+        """Advance the time by `span_us`, and process all events and timers that become due."""
         end_us = self.now_us + span_us
         while True:
             while self.move():
@@ -299,7 +303,7 @@ def told(host: Host, kind: type) -> list[Any]:
     return [event for _, event in host.told.events if isinstance(event, kind)]
 
 
-# ---- what the contract promises ---------------------------------------------------------------------------------------
+# ---- the engine's guarantees ----
 
 
 def test_three_managers_form_one_quorate_view_and_deliver_in_the_same_order() -> None:
@@ -324,7 +328,7 @@ def test_message_larger_than_a_frame_is_delivered_intact() -> None:
 def test_message_in_flight_during_a_group_change_is_delivered_once_in_the_next_view() -> None:
     world = cluster()
     world.hosts[C].stop(CpgChangeReason.LEAVE)
-    payload = world.hosts[A].say()  # A has not heard of the change yet
+    payload = world.hosts[A].say()  # A does not know of the change yet.
     world.run(100 * MS)
     assert world.views() == {A: (A, B), B: (A, B)}
     for node in (A, B):
@@ -345,7 +349,7 @@ def test_membership_is_confirmed_only_while_peers_answer() -> None:
 
 
 def lapses(world: World, host: Host, span_ms: int) -> bool:
-    """Whether its membership is not confirmed at some moment of this time."""
+    """Run for `span_ms`, and return True if the host's membership lease was expired at any point."""
     is_confirmed = True
     for _ in range(span_ms // 50):
         world.run(50 * MS)
@@ -435,7 +439,7 @@ def test_manager_that_stays_down_is_announced_absent_and_rejoins_the_same_view()
     assert told(world.hosts[C], ClientAbsent) == absent
     payload = world.hosts[A].say()
     world.run(100 * MS)
-    assert told(world.hosts[A], Stable)[-1].seq == 2  # nobody waits for B
+    assert told(world.hosts[A], Stable)[-1].seq == 2  # Messages become stable without B.
     world.hosts[B].start()
     world.run(500 * MS)
     assert len(told(world.hosts[A], ViewInstalled)) == views
@@ -485,7 +489,7 @@ def test_frozen_manager_is_declared_absent_and_is_told_so_when_it_resumes() -> N
     assert [event.node for event in told(world.hosts[B], ClientAbsent)] == [B]
     world.hosts[A].say()
     world.run(100 * MS)
-    assert told(world.hosts[A], Stable)[-1].seq == 2  # B counts again
+    assert told(world.hosts[A], Stable)[-1].seq == 2  # B takes part in acknowledging again.
     world.history.check()
 
 

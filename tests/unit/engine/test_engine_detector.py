@@ -33,7 +33,7 @@ def alive_until(d: FailureDetector, until_ms: int, every_ms: int = 100) -> int:
 
 
 def lost_after(d: FailureDetector, since_us: int) -> int:
-    """How long it takes until the peer is not counted in, called exactly when the detector asks for it; in ms."""
+    """Fire the detector's timers until the peer is declared down, and return the milliseconds since `since_us`."""
     for _ in range(1000):
         now_us = d.next_deadline_us
         d.run_timers(now_us)
@@ -54,7 +54,10 @@ def test_silent_peer_is_probed_and_declared_down_at_the_minimum_timeout() -> Non
 
 
 def answering(d: FailureDetector, since_us: int, until_us: int) -> int:
-    """The peer says nothing, its kernel answers every question until then; when it is lost, in ms since it was heard last."""
+    """Simulate a silent peer whose kernel answers pings until `until_us`.
+
+    Return the milliseconds from `since_us` until the peer is declared down.
+    """
     for _ in range(1000):
         now_us = d.next_deadline_us
         for node, wants in d.run_timers(now_us):
@@ -155,7 +158,7 @@ def test_peer_timeout_is_not_raised_by_a_stall_longer_than_the_maximum_timeout()
 
 
 def answer(d: FailureDetector, now_us: int, echo_us: int, held_us: int = 0, queued_us: int = 0) -> None:
-    """A heartbeat comes from a peer whose clock is an hour ahead."""
+    """Deliver a heartbeat from a peer whose clock is an hour ahead."""
     d.on_heartbeat(now_us, P, Heartbeat(False, now_us - queued_us + 3_600_000 * MS, echo_us, held_us, NO_VIEW, NO_VIEW, 0))
 
 
@@ -168,7 +171,7 @@ def test_log_reports_how_long_a_lost_peer_was_silent_and_whether_it_stalled(*, i
     assert [report.as_one_line() for report in told] == ["p is lost: silent for 375 ms (limit: 375 ms)"]
     back_us = last_us + 412 * MS
     d.on_packet(back_us, P, 7)
-    held_us = 0 if is_stall else 380 * MS  # what it answers has waited for its process, or came before the cut
+    held_us = 0 if is_stall else 380 * MS  # A stalled peer read our packet late. A cut-off peer got it before the cut.
     answer(d, back_us, last_us + 30 * MS, held_us)
     answer(d, back_us + 1, last_us + 200 * MS, max(0, held_us - 170 * MS))
     assert len(told) == 1, "more may be learnt of what was sent meanwhile"
@@ -320,7 +323,7 @@ def test_local_stall_does_not_count_as_peer_silence() -> None:
 
 
 def heard_until_counted(d: FailureDetector, since_us: int, boot: int = 7) -> int:
-    """Heard each 100 ms; the first time at which the peer is counted in."""
+    """Deliver a packet every 100 ms until the detector accepts the peer as reachable, and return that time."""
     now_us = since_us
     d.on_packet(now_us, P, boot)
     while not d.hears:
@@ -331,7 +334,7 @@ def heard_until_counted(d: FailureDetector, since_us: int, boot: int = 7) -> int
 
 
 def stays(d: FailureDetector, since_us: int, for_ms: int) -> int:
-    """Heard each 100 ms for so long."""
+    """Deliver a packet every 100 ms for `for_ms`, and return the time of the last one."""
     for n in range(0, for_ms, 100):
         d.run_timers(since_us + n * MS)
         d.on_packet(since_us + n * MS, P, 7)
@@ -339,7 +342,10 @@ def stays(d: FailureDetector, since_us: int, for_ms: int) -> int:
 
 
 def lost_and_back(d: FailureDetector, now_us: int, stayed_ms: int) -> tuple[int, int]:
-    """Lost, silent for 2 s, heard again: when it is counted in and how long that took in ms, after it had stayed for so long."""
+    """Keep the peer alive for `stayed_ms`, then lose it, and bring it back 2 s later.
+
+    Return the time at which the peer is accepted again, and the length of its hold-down in milliseconds.
+    """
     now_us = stays(d, now_us, stayed_ms)
     heard_us = now_us + lost_after(d, now_us) * MS + 2_000 * MS
     back_us = heard_until_counted(d, heard_us)
@@ -364,7 +370,7 @@ def test_constantly_flapping_peer_still_rejoins_after_ten_seconds() -> None:
         now_us, _ = lost_and_back(d, now_us, 3_000)
     now_us += lost_after(d, now_us) * MS
     first_us = now_us = now_us + 1_500 * MS
-    while not d.hears:  # heard for 2 s, silent for 1 s
+    while not d.hears:  # The peer sends for 2 s, then is silent for 1 s.
         if (now_us - first_us) // MS % 3_000 < 2_000:
             d.on_packet(now_us, P, 7)
         now_us += 100 * MS
@@ -405,7 +411,7 @@ def test_peer_that_is_not_flapping_rejoins_without_delay() -> None:
     for absence_ms in (100, 1_000):
         now_us += lost_after(d, now_us) * MS
         now_us = stays(d, heard_until_counted(d, now_us + absence_ms * MS), 61_000)
-    now_us += (lost_after(d, now_us) + 1) * MS  # lost within that millisecond
+    now_us += (lost_after(d, now_us) + 1) * MS  # Add 1 ms because `lost_after` rounds down.
     assert heard_until_counted(d, now_us + 1_000 * MS) == now_us + 1_000 * MS
 
 

@@ -44,7 +44,7 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
 class Ears:
-    """Everything that managers and disks were told, with the world's time."""
+    """A record of every effect of every engine, with its simulation time."""
 
     def __init__(self, world: CheckedEngines) -> None:
         self.heard: list[tuple[int, NodeId, EngineEffect]] = []
@@ -224,7 +224,7 @@ def test_engine_that_restarts_soon_after_a_crash_is_never_dropped_from_the_view(
     if crashed not in world.hosts:
         return
     if count == 4:
-        world.kill(NodeId(4), power=True)  # that one is not waited for again
+        world.kill(NodeId(4), power=True)  # The restart must not wait for a node that is long dead.
         world.run(5 * US_PER_S)
         ears.heard.clear()
     before = {node: life.view for node, life in world.checks.lives.items()}
@@ -274,7 +274,7 @@ def test_membership_lease_is_renewed_regularly_only_while_peers_hear_this_node()
     world.run(10 * US_PER_S)
     confirmations = [at for at, node, _ in ears.events(MembershipConfirmed) if node == A]
     assert 24 <= len(confirmations) <= 30
-    world.network.cut(1, 2, 0)  # A is not heard any more, but hears
+    world.network.cut(1, 2, 0)  # A still receives, but its packets are lost.
     cut_us = world.now_us
     ears.heard.clear()
     world.run(250 * US_PER_MS)

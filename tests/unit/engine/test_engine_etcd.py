@@ -43,7 +43,7 @@ PREFIX = "/standfast/test"
 
 
 class Host:
-    """One node's manager, and what is on its way between it and etcd."""
+    """A simulated node: its manager, and the requests, replies and watch events in transit between that manager and etcd."""
 
     def __init__(self, world: World, node: NodeId) -> None:
         self.world, self.node = world, node
@@ -70,7 +70,7 @@ class Host:
         self.life = self.world.history.begin(self.node)
 
     def open(self) -> None:
-        """A session: a lease, the key, all that there is, and what changes from here."""
+        """Open a session: take a lease, write the node's key, read all keys, and start watching for changes."""
         self.has_session = True
         self.lease_us = self.world.now_us + TTL_S * 1_000_000
         self.world.write(etcd_effects.node_key(PREFIX, self.node), etcd_effects.encode(etcd_effects.NodeRecord(self.boot)))
@@ -104,7 +104,7 @@ class Host:
                 case RenewLease() | ProposeView() | PutMessageBatch():
                     self.asks.append((effect, self.world.now_us))
                 case RevokeLease():
-                    for life in self.world.history.lives:  # whatever an earlier life left behind goes with it
+                    for life in self.world.history.lives:  # Revoking the lease also ends the node's earlier incarnations.
                         if life.node == self.node:
                             life.left_us = life.left_us or self.world.now_us
                     self.world.expire(self)
@@ -132,7 +132,7 @@ class Host:
 
 
 class World:
-    """etcd, played: one history of revisions; leases; a watch for each node that lags as it likes."""
+    """A simulated etcd with a single revision history, leases, and for each node a watch that lags by a random amount."""
 
     def __init__(self, nodes: tuple[NodeId, ...] = (A, B, C), seed: int = 1) -> None:
         self.chance = Random(seed)
@@ -153,7 +153,7 @@ class World:
                 host.watch.append(KeyChange(key, value, self.revision))
 
     def expire(self, host: Host) -> None:
-        """The lease is gone, and the key with it where it is still this life's."""
+        """End the host's lease, and delete its node key if that key still belongs to the current incarnation."""
         key = etcd_effects.node_key(PREFIX, host.node)
         if key in self.keys and etcd_effects.decode(etcd_effects.NodeRecord, self.keys[key][0]).boot == host.boot:
             self.write(key, None)
@@ -163,7 +163,9 @@ class World:
         return self.keys.get(key, (b"", 0))[1]
 
     def serve(self, host: Host) -> None:
-        """One request reaches etcd, and its answer is on its way; or it is lost, and asked again, as the client does."""
+        """Process the host's next request and queue the reply. Sometimes lose the reply to a write, so that the client
+        retries.
+        """
         ask, sent_us = host.asks.popleft()
         view_key = etcd_effects.view_key(PREFIX)
         match ask:
@@ -182,7 +184,7 @@ class World:
                 if taken:
                     self.write(etcd_effects.message_key(PREFIX, host.node), value)
                 if self.chance.randrange(8) == 0:
-                    host.asks.appendleft((ask, sent_us))  # the answer got lost
+                    host.asks.appendleft((ask, sent_us))  # The reply was lost, so the client retries.
                 else:
                     host.answers.append(MessageBatchWriteAnswered(taken))
 
@@ -329,7 +331,7 @@ def test_etcd_write_whose_reply_was_lost_is_delivered_exactly_once() -> None:
 
 def test_message_in_flight_during_a_view_change_is_delivered_once_in_the_new_view() -> None:
     world = cluster()
-    world.hosts[A].is_cut = True  # its write waits on the way
+    world.hosts[A].is_cut = True  # This delays the write of A.
     payload = world.hosts[A].say()
     world.hosts[C].step(Requested(Leave()))
     world.run(500 * MS)

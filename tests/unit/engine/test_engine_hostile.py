@@ -1,8 +1,9 @@
-"""A member that has the key and lies, sends giant lists or floods: bounded, named in the log, and the others keep view and
-confirmation.
+"""Tests with a hostile member that has the key, and forges records, sends huge lists or floods its peers.
 
-The liar is node 3 of three (or node 1, the coordinator): its engine runs as it should, and whoever holds its key and its address
-sends more in its name. So everything below goes through the seals, as it would on a wire.
+Resource usage must stay bounded, and the log must name the sender. The honest members must keep their view and their leases.
+
+The liar is node 3 of three, or the coordinator, node 1. Its engine runs normally, while an attacker with its key and its
+address sends extra packets in its name. These packets pass through real authentication, as they would on a network.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
 class Scene:
-    """Three nodes that stand in one view; everything the honest ones say and are told is kept."""
+    """Three nodes in one view, of which one is the liar. All effects of the engines are recorded."""
 
     def __init__(self, liar: NodeId = C) -> None:
         self.world = CheckedEngines(11, 3)
@@ -91,7 +92,7 @@ class Scene:
         return write_packet(self.life(self.liar).boot, [write_record(record) for record in records])
 
     def send(self, receiver: NodeId, packet: bytes) -> None:
-        """In the liar's name, sealed by the liar's own links."""
+        """Send a packet in the liar's name, authenticated by the liar's own links."""
         engine = self.world.hosts[self.liar].engine
         assert engine is not None
         now_us = self.world.hosts[self.liar].to_host_time_us(self.world.now_us)
@@ -100,7 +101,7 @@ class Scene:
             self.world.give(receiver, DatagramReceived(datagram.link, source, datagram.data))
 
     def say(self, *records: Record) -> None:
-        """To all honest nodes."""
+        """Send the records to all honest nodes in the liar's name."""
         for node in self.honest:
             self.send(node, self.packet(records))
 
@@ -111,7 +112,7 @@ class Scene:
         return [e.event for at, e in self.effects if at == node and isinstance(e, ToClient) and isinstance(e.event, kind)]
 
     def unharmed(self, for_us: int = 3 * US_PER_S) -> None:
-        """The honest ones stay together, know that they are counted in, and their messages go through."""
+        """Assert that the honest nodes keep their view, get their membership confirmed, and still deliver messages."""
         for node in self.honest:
             self.effects = [(at, effect) for at, effect in self.effects if at != node or isinstance(effect, LogReport)]
         self.world.run(for_us)
@@ -128,7 +129,7 @@ class Scene:
 
 
 def impossible(scene: Scene) -> dict[str, Record]:
-    """Records that no honest member 3 of view 1,2,3 can send, each alone."""
+    """Return records that an honest node 3 can never send in a view of nodes 1, 2 and 3. Each is a violation by itself."""
     view, a, b, c = scene.id, scene.life(A), scene.life(B), scene.life(C)
     high = ViewId(view.seq + 1, A)
     far = ViewId(VIEW_NUMBER_MAX, C)
@@ -204,7 +205,7 @@ def test_gossip_with_many_invented_boot_numbers_keeps_memory_and_packet_size_bou
     tracemalloc.start()
     before, _ = tracemalloc.get_traced_memory()
     for turn in range(60):
-        # Each packet hangs another hundred lives, of boots that never were, behind those of the last one.
+        # Each packet adds a chain of a hundred more invented incarnations.
         chain = [Incarnation(NodeId(1 + n % 2), 10_000 + turn * 100 + n) for n in range(101)]
         rows = {life: ReachabilityRow(life, turn + 1, (following,)) for life, following in pairwise(chain)}
         rows[me] = ReachabilityRow(me, 1000 + turn, (chain[0],))
@@ -220,7 +221,8 @@ def test_gossip_with_many_invented_boot_numbers_keeps_memory_and_packet_size_bou
         lives = {life for row in rows_known for life in (row.incarnation, *row.hears)}
         assert len(lives) <= REACHABILITY_ROWS_MAX
         engine.check()
-    # The liar has said that it hears nobody who lives: it is out, by its own word. The others stay together.
+    # The liar has claimed to hear no real node, so it is excluded.
+    # The other nodes must stay together.
     scene.world.run(5 * US_PER_S)
     assert scene.world.checks.unsettled((A, B)) == ""
 
@@ -264,7 +266,7 @@ def test_flood_of_authenticated_packets_is_rate_limited_logged_and_harmless() ->
     engine = scene.world.hosts[B].engine
     assert engine is not None
     assert dict(engine.status(0).counters)["flood"] >= 1900
-    scene.world.run(2 * US_PER_S)  # its own heartbeats are taken again as soon as it is quiet
+    scene.world.run(2 * US_PER_S)  # The liar's real heartbeats are accepted again once the flood ends.
     scene.unharmed()
 
 
@@ -277,7 +279,7 @@ def test_flood_of_fragments_uses_at_most_four_megabytes() -> None:
     now_us = scene.world.hosts[C].to_host_time_us(scene.world.now_us)
     for number in range(40):
         cut = liar._links.send(now_us, B, number.to_bytes(4, "big") + bytes(300_000))
-        for datagram in cut[:-1]:  # never whole
+        for datagram in cut[:-1]:  # Omit the last fragment, so that the packet is never complete.
             scene.world.give(B, DatagramReceived(datagram.link, scene.world.address(C, 0), datagram.data))
     assert engine._links._peers[C].assembly.held_bytes <= 4 << 20
     assert dict(engine.status(0).counters)["incomplete"] > 0

@@ -19,7 +19,7 @@ RETURN_US_MAX = 15 * US_PER_S
 
 
 class Rig:
-    """A watch whose links are as `fault` says."""
+    """A LostNodeWatch with two peers. Its link checks report `fault`, which is empty for healthy links."""
 
     def __init__(self, *, is_wanted: bool = True) -> None:
         self.output = StepOutput()
@@ -43,7 +43,7 @@ class Rig:
         self.watch.update_missing_nodes(now_us, (P, Q), [node for node in (P, Q) if node not in nodes])
 
     def told(self, now_us: int) -> list[LostNodes]:
-        """What the manager hears, when time has passed until then."""
+        """Run the timers at `now_us`, and return the LostNodes events that are sent to the manager."""
         self.watch.run_timers(now_us, self.peers, self.output)
         out: list[LostNodes] = []
         effects: list[EngineEffect] = self.output.drain()[0]

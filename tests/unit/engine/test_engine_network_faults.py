@@ -15,7 +15,7 @@ A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
 class World(CheckedEngines):
-    """Its engines' reports are kept."""
+    """A simulated cluster that records the log reports of its engines."""
 
     def __init__(self, nodes: int, links: int = 1, *, two_node: bool = False) -> None:
         super().__init__(3, nodes, links, quorum=QuorumSettings(two_node=two_node))

@@ -38,7 +38,7 @@ def view(seq: int, *members: NodeId, quorate: bool = True) -> ViewInstalled:
 
 
 class Layer:
-    """What the manager on node A is told, in order."""
+    """A ClusterLayerOutage on node A. `told` records the events that it sends to the manager."""
 
     def __init__(self) -> None:
         self.now_us, self.timer_us, self.is_connected = 0, 0, True
@@ -82,7 +82,7 @@ def test_brief_daemon_outage_keeps_the_membership_valid_until_a_new_one_forms() 
     assert reaches == sorted(reaches)
     assert len(reaches) == len(layer.told) > 4
     layer.is_connected = True
-    layer.step(LayerEventReceived(view(2, A, quorate=False)))  # a ring of itself, as every daemon begins
+    layer.step(LayerEventReceived(view(2, A, quorate=False)))  # Every daemon starts in a single-node ring.
     assert len(reaches) == len(layer.told)
     layer.step(LayerEventReceived(view(3, A, B)))
     assert layer.told[-2:] == ["etcd is back", view(3, A, B)]

@@ -20,7 +20,7 @@ NAMES = {ONE: "node1", TWO: "node2"}
 
 
 class Line:
-    """The order of a view, as a list: what one says is delivered to both when the test says so."""
+    """The reload protocols of two nodes. Their messages are collected in a list, and the test decides when to deliver each."""
 
     def __init__(self) -> None:
         self.words: list[tuple[NodeId, bytes]] = []

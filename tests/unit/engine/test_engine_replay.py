@@ -1,9 +1,11 @@
-"""Every datagram of a real conversation again, at any age: after restarts of either side, after a rotation, from anywhere.
+"""Tests of replay attacks: recorded datagrams are resent at any age, after restarts and key rotations, and from other
+addresses.
 
-Two engines talk in a world; every datagram that arrives is recorded. Then the attacker gives each of them again to the node that
-it was for. Nothing that matters may change. Nothing may be said in answer but a challenge, to a greeting that this life of the
-node has not seen: nobody can tell that from a new one. Every refusal is counted; the log names the source, once a minute and
-kind.
+Two simulated engines talk, and every datagram that arrives is recorded. The attacker then sends each one to its receiver
+again. This must not change the receiver's view, quorum or sessions.
+
+The only permitted reply is a challenge to a greeting that the receiver has not seen since it started. Such a greeting cannot
+be told from a new one. Every rejection is counted. The log names the source once a minute for each kind of rejection.
 """
 
 from __future__ import annotations
@@ -26,12 +28,12 @@ from tests.sim.world.checked_engines import CheckedEngines
 
 A, B = NodeId(1), NodeId(2)
 OLD_AGE_US = 11 * US_PER_S
-"""Older than what may be on its way, so that it is worth a word."""
+"""An age at which a datagram can no longer be merely delayed, so that its rejection is logged."""
 
 
 @dataclass(frozen=True)
 class Recorded:
-    """A datagram as it arrived."""
+    """A recorded datagram, with its receiver, link and source address."""
 
     receiver: NodeId
     link: int
@@ -40,7 +42,7 @@ class Recorded:
 
 
 class Tapped(CheckedEngines):
-    """A world with somebody on the wire."""
+    """A simulated pair of engines with an eavesdropper, who records every datagram that arrives."""
 
     def __init__(self) -> None:
         self.tape: list[Recorded] = []
@@ -80,7 +82,7 @@ class Tapped(CheckedEngines):
             self.run(200 * US_PER_MS)
 
     def inject(self, recorded: Recorded, source: tuple[str, int] | None = None) -> tuple[EngineEffect, ...]:
-        """One recorded datagram, and what it leads to beyond what was due anyway."""
+        """Replay one recorded datagram, and return the effects that it causes, except timers."""
         host = self.hosts[recorded.receiver]
         now_us = host.to_host_time_us(self.now_us)
         assert now_us < host.timer_us, "something is due: the world has to run first"
@@ -90,7 +92,7 @@ class Tapped(CheckedEngines):
 
 
 def state(world: CheckedEngines) -> dict[NodeId, object]:
-    """What must not change: views, quorum, who is heard and since when, sessions, what is ordered."""
+    """Return the state that a replay must not change: views, quorum, peer liveness, sessions and ordered messages."""
     found: dict[NodeId, object] = {}
     for node, host in world.hosts.items():
         engine = host.engine
@@ -119,7 +121,10 @@ def counted(world: CheckedEngines) -> Counter[str]:
 
 
 def replayed(world: Tapped, tape: list[Recorded], source: tuple[str, int] | None = None) -> tuple[Counter[str], list[str], int]:
-    """All of it at one moment: (new counts, codes of the log, challenges given). Fails when anything else came of it."""
+    """Replay the whole tape at one instant, and assert that it causes nothing except log entries and challenges.
+
+    Return the increase of each counter, the logged codes, and the number of challenges.
+    """
     before, counts = state(world), counted(world)
     codes: list[str] = []
     challenges = 0
@@ -167,7 +172,8 @@ def test_datagrams_replayed_after_a_restart_are_rejected(restarted: tuple[NodeId
     world.run(OLD_AGE_US)
     for _ in range(2):
         counts, codes, challenges = replayed(world, tape)
-        # Who has restarted cannot know a greeting of the other's former life: it asks for a proof, and nobody has one.
+        # A restarted node cannot recognize an old greeting, so it replies with a challenge.
+        # The attacker cannot answer that challenge.
         greetings = [r for r in tape if r.data[3] == LinkDatagramKind.HELLO and r.receiver in restarted]
         assert challenges <= len(greetings)
         assert counts.total() == len(tape) - challenges
@@ -216,7 +222,8 @@ def test_datagrams_replayed_during_and_after_a_key_rotation_are_rejected() -> No
         world.run(2 * US_PER_S)
         tapes.append(list(world.tape))
     world.run(600 * US_PER_S)
-    # The old key comes back, as after a mistake: what was sealed under it is still old.
+    # Bring the old key back, as an administrator might after a mistake.
+    # Datagrams that were recorded under that key must still be rejected.
     for keys in (KeyRing(new, old), KeyRing(old, new)):
         world.rotate(A, B, keys=keys)
         for tape in tapes:

@@ -1,5 +1,8 @@
-"""What each node knows of who hears whom: cheap to take in, the same as when it is done the plain way, and on its way to
-everybody as long as one telling in a few comes through."""
+"""Tests of the reachability table, in which each node tracks which nodes hear each other.
+
+The optimized merge must match a simple reference implementation. Every row must reach every node, as long as one of every few
+gossip messages arrives.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ steps = st.lists(
 
 
 class Plain:
-    """The rules of reachability.py without a thought about what they cost."""
+    """A reference implementation of the rules in reachability.py, without any optimization."""
 
     def __init__(self) -> None:
         self.rows = {ME: ReachabilityRow(ME, 0, ())}
@@ -130,10 +133,10 @@ def test_every_node_learns_each_reachability_report_despite_lost_gossip(data: st
     count, losses = data.draw(st.integers(3, 8)), data.draw(st.integers(0, 3))
     lives = [Incarnation(NodeId(n), 1) for n in range(1, count + 1)]
     votes = {life.node: 1 for life in lives}
-    pairs = {(n, data.draw(st.integers(0, n - 1))) for n in range(1, count)}  # a tree: as far as it can be from end to end
+    pairs = {(n, data.draw(st.integers(0, n - 1))) for n in range(1, count)}  # A tree gives the longest paths.
     wires = {(a, b) for one, other in pairs for a, b in ((one, other), (other, one))}
     extra = st.tuples(st.integers(0, count - 1), st.integers(0, count - 1)).filter(lambda pair: pair[0] != pair[1])
-    wires |= set(data.draw(st.lists(extra, max_size=3)))  # one way
+    wires |= set(data.draw(st.lists(extra, max_size=3)))  # The extra links are one-way.
     nodes = [ReachabilityTable(life, votes) for life in lives]
     for n, node in enumerate(nodes):
         node.set_reachable_peers(tuple(lives[a] for a, b in sorted(wires) if b == n))
@@ -171,7 +174,7 @@ def test_gossip_stays_within_its_size_limit_when_restarted_nodes_join_the_member
     me, friend, *rest = (Incarnation(NodeId(n), 1) for n in range(1, most + 1))
     rows = ReachabilityTable(me, votes)
     rows.set_reachable_peers((friend,))
-    # The friend names the others, each by a life that is over and one that may never have been.
+    # The friend's row lists each other node twice, with an old and an invented incarnation.
     old = tuple(Incarnation(life.node, boot) for life in rest for boot in (1, 2))
     assert rows.merge(Gossip((ReachabilityRow(friend, 1, tuple(sorted((me, *old)))),)), friend)
     rows.set_view(ViewId(2, me.node), tuple(sorted((me, friend, *(Incarnation(life.node, 3) for life in rest)))))

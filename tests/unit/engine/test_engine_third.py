@@ -29,21 +29,24 @@ NAMES = {A: "a", B: "b"}
 
 
 class LockVouches(EngineInvariants):
-    """As everywhere, but who has the lock needs no member of the old view to vouch for it: see the tests below."""
+    """The usual invariants, except that the lock holder needs no member of the old view to vouch for it.
+
+    The tests in this file cover that case themselves.
+    """
 
     def _parted(self, node: NodeId, view: View, quorum: Quorum | None) -> int | None:
         return None
 
 
 class WithDevice(CheckedEngines):
-    """A world whose engines have a quorum device."""
+    """A simulated cluster whose engines have a quorum device."""
 
     def make_checks(self) -> EngineInvariants:
         return LockVouches(self)
 
 
 class Pair:
-    """The world, with what a manager on each node knows: its view, its quorum, how far its confirmation reaches."""
+    """Two simulated engines with a fake Neutron. Tracks the view size, quorum and lease end that each manager would see."""
 
     def __init__(self, latency_us: int = 80 * US_PER_MS) -> None:
         self.world = WithDevice(7, 2, quorum=QuorumSettings(two_node=True, device_votes=1))
@@ -79,7 +82,7 @@ class Pair:
             case ToClient(QuorumChanged(quorum)):
                 self.quorate[node].append((now_us, quorum.quorate))
                 self.reason = quorum.reason
-            case ToClient(MembershipConfirmed(until_us)) if self.quorate[node][-1][1]:  # else it may hold nothing by it
+            case ToClient(MembershipConfirmed(until_us)) if self.quorate[node][-1][1]:  # A lease counts only with quorum.
                 self.confirmation_us[node] = self.world.hosts[node].to_simulation_time_us(until_us)
             case _:
                 pass
@@ -115,7 +118,7 @@ class Pair:
         self.world.network.cut(2, 1, 0)
 
     def holds(self, node: NodeId) -> bool:
-        """Whether its manager may act: quorum, and a confirmation that has not ended."""
+        """Return True if the node's manager may run resources, which needs quorum and an unexpired lease."""
         return self.quorate[node][-1][1] and self.confirmation_us[node] > self.world.now_us
 
 

@@ -1,4 +1,4 @@
-"""Tests of how corosync.conf sets the waits, and of the inequalities between them for every permitted value."""
+"""Tests of the timeouts derived from corosync.conf, and of the inequalities that must hold between them for every valid value."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Single rules of the membership protocol and the lease, each on the smallest part that has it."""
+"""Tests of individual rules of the membership protocol and the lease, each against the smallest component that implements it."""
 
 import pytest
 
@@ -49,7 +49,7 @@ NOW_US = 100 * US_PER_S
 
 
 class RestOfEngine:
-    """Stands in for the ordering and the protocol level: nothing is ever sent in a view, and the level never changes."""
+    """A stub for message ordering and protocol level negotiation. No message is ever broadcast, and the level never changes."""
 
     in_use = newest = NEWEST_PROTOCOL_LEVEL
 
