@@ -23,7 +23,7 @@ NOW_S = 1_800_000_000
 
 
 class Join:
-    """One member, and hosts that talk to it in virtual time."""
+    """A join server on one cluster member, and the hosts that join through it, in virtual time."""
 
     def __init__(self, seed: int = 1, loss: int = 0) -> None:
         self.chance = SeededRandom(seed, "join")
@@ -41,7 +41,7 @@ class Join:
         return parse_token(token.text())
 
     def to_server(self, source: tuple[str, int], data: bytes) -> list[bytes]:
-        """What comes back."""
+        """Deliver a datagram to the join server, and return its replies."""
         out: list[bytes] = []
         for effect in self.server.step(self.now_us, self.now_s, Received(source, data)):
             if isinstance(effect, SendTo):
@@ -55,7 +55,7 @@ class Join:
         return out
 
     def run(self, token: JoinToken, host: bytes = b"a" * 16, source: tuple[str, int] = NEW) -> JoinPackage:
-        """One host, from its token to the end. Raises Refused."""
+        """Run the whole join of one host, and return the package that it receives. Raise Refused if the join fails."""
         request = JoinRequest(host, "node-2", ("172.16.0.20/24",), is_replacing=False, part=0)
         client = JoinClient(self.now_us, token, request, self.chance.bytes)
         arrived: list[bytes] = []
@@ -83,7 +83,7 @@ def test_joining_host_receives_authkey_and_configuration_despite_packet_loss(los
 
 
 def test_handshake_matches_the_noise_protocol_test_vector() -> None:
-    """Vector of the test suite of cacophony (public domain), for Noise_NNpsk0_25519_AESGCM_SHA256."""
+    """The Noise_NNpsk0_25519_AESGCM_SHA256 vector comes from the test suite of cacophony (public domain)."""
     psk = b"This is my Austrian perspective!"
     keys = (
         "893e28b9dc6ca8d611ab664754b8ceb7bac5117349a4439a6b0569da977c464a",

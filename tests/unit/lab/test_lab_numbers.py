@@ -1,4 +1,4 @@
-"""The arithmetic behind the numbers: gaps, overlaps, medians, and what counts as a missed goal."""
+"""Tests how the benchmarks compute outages, overlaps and medians, and when a goal counts as missed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TWO = next(measure for measure in MEASURES if measure.key == "freeze_two")
 
 @pytest.fixture
 def without_processes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Probe and watch as they are, fed by hand."""
+    """Keep `Probe` and `HolderWatch` from starting processes, so that a test can supply their data."""
 
     class Silent:
         stdout: tuple[str, ...] = ()
@@ -67,7 +67,9 @@ def test_client_probe_lists_the_answering_hosts_in_order_without_consecutive_rep
 
 @pytest.mark.usefixtures("without_processes")
 def test_client_probe_does_not_count_a_delayed_reply_from_the_old_host_as_a_switch_back() -> None:
-    """Asked of a before the fault at 1.0, and sent when the cable came back, between two answers of b."""
+    """The request reached host a before the fault at 1.0. The reply came after the link was restored, between two replies of
+    b.
+    """
     probe = probe_of((0.9, "a"), (1.5, "b"))
     probe._answers += [Answered(2.0, 0.95, "a"), Answered(2.1, 2.1, "b")]
     assert probe.served_by(1.0) == ["b"]

@@ -1,4 +1,4 @@
-"""The nftables rules that the lab's switch derives from Neutron's ports."""
+"""Tests the nftables rules that the lab's switch derives from Neutron's ports."""
 
 from __future__ import annotations
 

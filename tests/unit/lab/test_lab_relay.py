@@ -1,4 +1,4 @@
-"""The relay of the lab, on a Unix socket and loopback: what goes through it, and that it closes without a word."""
+"""Tests that the lab's relay forwards traffic from a Unix socket to loopback, and closes without logging warnings."""
 
 from __future__ import annotations
 

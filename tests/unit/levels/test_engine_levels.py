@@ -1,4 +1,4 @@
-"""Engines of different releases in one cluster: when the level rises, that it does not fall, and who is refused."""
+"""Tests clusters of mixed releases: when the protocol level rises, that it never falls, and which nodes are refused."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from tests.sim.world.checked_engines import CheckedEngines
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 SETTLED_US = 3 * US_PER_S
 NEXT = LOWEST_PROTOCOL_LEVEL + 1
-"""The level of a later release, with which the tests exercise a rise of the level."""
+"""The protocol level of a later release. The tests use it to raise the cluster's level."""
 
 UNSUPPORTED = pytest.mark.parametrize("levels", [FIRST_RELEASE_PROTOCOL_LEVELS, ProtocolLevels(2, 2)], ids=["0.1.0", "0.2.0"])
 
 
 class Cluster(CheckedEngines):
-    """Three hosts, all of the oldest release that can take part at the beginning."""
+    """Three hosts that start, by default, with the oldest supported release."""
 
     def __init__(self, seed: int = 1, newest: int = LOWEST_PROTOCOL_LEVEL) -> None:
         super().__init__(seed)
@@ -44,14 +44,14 @@ class Cluster(CheckedEngines):
         return self.installed[node]
 
     def install(self, node: NodeId, newest: int) -> None:
-        """Another release, and the engine starts again."""
+        """Restart the node's engine with a release whose highest protocol level is `newest`."""
         self.kill(node)
         self.installed[node] = newest
         self.start(node)
         self.run(SETTLED_US)
 
     def wipe(self, node: NodeId) -> None:
-        """Another host takes its place."""
+        """Erase the node's disk, as if a new host had replaced it."""
         self.hosts[node].disk.clear()
         self.checks._level_of.pop(node)
 
@@ -79,7 +79,7 @@ def test_protocol_level_rises_when_the_last_node_is_upgraded() -> None:
 
 
 def test_single_node_uses_the_newest_protocol_level() -> None:
-    """As after `crm cluster init`: there is no peer to ask."""
+    """This is the state after `crm cluster init`, when the node has no peer to negotiate with."""
     world = CheckedEngines(1, 1)
     world.start(A)
     world.run(SETTLED_US)
@@ -132,7 +132,7 @@ def test_peer_with_an_unsupported_release_is_refused(levels: ProtocolLevels) -> 
 
 @UNSUPPORTED
 def test_node_does_not_form_its_own_cluster_while_a_peer_runs_an_unsupported_release(levels: ProtocolLevels) -> None:
-    """That one runs the services already, where a pair is upgraded one after the other."""
+    """In a rolling upgrade of two nodes, the peer with the old release is still running the resources."""
     cluster = CheckedEngines(1, 2)
     for node in (A, B):
         cluster.start(node)
@@ -162,11 +162,11 @@ def test_upgraded_cluster_restarts_at_the_newest_protocol_level_despite_a_stored
 def test_quorum_loss_caused_by_an_outdated_node_suggests_upgrading_that_node() -> None:
     cluster = Cluster(newest=LOWEST_PROTOCOL_LEVEL)
     cluster.kill(C, power=True)
-    cluster.leave(B)  # in order, as for another installation
+    cluster.leave(B)  # a clean shutdown, as before a reinstallation
     cluster.run(SETTLED_US)
     engine = cluster.hosts[A].engine
     assert engine is not None
-    engine._links._peers[B].advertised_level = 1  # the first release answers whoever greets it, and knows nothing of levels
+    engine._links._peers[B].advertised_level = 1  # the first release has no levels and answers every handshake
     cluster.run(10 * US_PER_S)
     faults = {fault.code: fault for fault in cluster.faults(A)}
     assert faults["links.old-release"].node == B

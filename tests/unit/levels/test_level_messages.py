@@ -1,4 +1,6 @@
-"""A level is what its release speaks: the messages are read here, and written here as that release writes them."""
+"""Tests that messages recorded from an earlier release can be decoded, and are encoded again in a form which that release
+reads.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from standfast.engine import packet_format
 
 LINES = (Path(__file__).parent / "level_2.txt").read_text().splitlines()
 LEVEL_2 = [(kind, name, bytes.fromhex(data)) for kind, name, data in (line.split() for line in LINES if line[0] != "#")]
-"""What release 0.2.0 wrote: what kind of message, its name, its bytes."""
+"""The messages that release 0.2.0 wrote, as (kind, name, bytes)."""
 
 ADDED_IN_LEVEL_3 = (manager_messages.RemoteOrder, manager_messages.RemoteOperationEnded)
 
@@ -25,7 +27,7 @@ def of_kind(kind: str) -> list[Any]:
 
 
 def holds(ours: object, released: object) -> bool:
-    """Whether everything that the released message says is in ours, which may say more: an older reader passes over that."""
+    """Return True if `ours` contains everything in `released`. Extra fields are allowed, because an older reader ignores them."""
     if isinstance(released, dict):
         return isinstance(ours, dict) and all(key in ours and holds(ours[key], value) for key, value in released.items())
     if isinstance(released, list):
@@ -57,7 +59,7 @@ def test_cib_changes_of_earlier_releases_round_trip_byte_for_byte(written: bytes
 
 
 def test_every_new_message_type_declares_its_minimum_protocol_level() -> None:
-    """A record or an event that stands in no list here reaches a node that drops the whole packet for it."""
+    """A new record or event without a minimum level would be sent to older nodes, which would drop the whole packet."""
     kinds = {data[0] for kind, _, data in LEVEL_2 if kind == "record"}
     new = [record for record, (kind, _) in packet_format._WRITERS.items() if kind not in kinds]
     assert [

@@ -1,4 +1,6 @@
-"""What an earlier release has stored opens, whole. The files were written by the code of the release that names their folder."""
+"""Tests that files stored by earlier releases are still read completely. Each folder is named after the release that wrote its
+files.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ def test_journal_in_format_version_1_is_still_readable() -> None:
 
 
 def test_journal_of_release_0_2_0_is_readable_although_it_has_no_state_history() -> None:
-    """The journal stays version 1: what it says of the past is new in 0.3.0, and missing in older records."""
+    """The journal format is still version 1. The state history was added in 0.3.0, so older records lack it."""
     found = recover_newest_record((SECOND / "journal").read_bytes())
     assert found is not None
     assert (found.lineage, found.serial, found.agreed, found.past, found.reports) == (72, 3, (0, 3), None, ())
@@ -48,8 +50,9 @@ def test_journal_of_release_0_2_0_is_readable_although_it_has_no_state_history()
 
 
 def test_corosync_conf_digests_match_those_of_release_0_2_0() -> None:
-    """Each value as it is compared when all nodes are given another corosync.conf: one more or less, and a node of that release
-    refuses every change, also a new member."""
+    """Nodes compare these digests when a new corosync.conf is distributed. If one is added or missing, a 0.2.0 node refuses
+    every change, including a new member.
+    """
     config = parse_config((SECOND / "corosync.conf").read_text())
     compared = [f"{name} {mark}" for name, mark in setting_digests(config, is_whole=True)]
     assert compared == (SECOND / "compared.txt").read_text().splitlines()

@@ -59,7 +59,7 @@ def test_simultaneous_handshakes_establish_one_session_on_each_side() -> None:
         both += lab.flights(flight.receiver, lab.deliver(flight).replies)
     assert lab.say(A, B, b"1") == [b"1"]
     assert lab.say(B, A, b"2") == [b"2"]
-    assert sorted(lab.established) == [(A, B), (B, A)]  # once each, although the challenges crossed
+    assert sorted(lab.established) == [(A, B), (B, A)]  # one session each, although the challenges crossed
 
 
 @pytest.mark.parametrize("size", [0, 1, 1352, 1353, 1354, 65_536, (1 << 20) + (64 << 10)])

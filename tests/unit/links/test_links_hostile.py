@@ -29,7 +29,7 @@ from tests.unit.links.links_lab import KEY_1, KEY_2, RING_1, A, B, C, Flight, La
 
 
 def busy() -> Lab:
-    """Two nodes with two links that have met, talked on both, and sent something large."""
+    """Return two connected nodes that have exchanged heartbeats on two links, and one large message."""
     lab = pair(link_count=2)
     for number in range(20):
         lab.say(A, B, b"beat %d" % number, all_links=True)
@@ -66,7 +66,7 @@ def test_datagrams_replayed_after_a_restart_are_ignored(restarted: tuple[NodeId,
     sessions = [lab.nodes[node].session(peer) for node, peer in ((A, B), (B, A))]
     for flight in old:
         for reply in lab.flights(flight.receiver, lab.deliver(flight).replies):
-            # The attacker even carries the answers: to the node that lives now, who never asked in these words.
+            # The attacker also delivers the replies, but their receiver never sent the matching request in this boot.
             lab.deliver(reply)
     assert len(lab.messages) == heard
     assert [lab.nodes[node].session(peer) for node, peer in ((A, B), (B, A))] == sessions
@@ -92,12 +92,12 @@ def test_datagrams_from_earlier_boots_replayed_in_random_order_are_ignored() -> 
 def test_replayed_hello_gets_only_a_challenge_and_changes_no_session_state() -> None:
     lab = busy()
     hello = lab.recorded[0]
-    lab.boot(B)  # the one that had heard it would know it again
+    lab.boot(B)  # without a restart, B would recognize the HELLO as a replay
     before = snapshot(lab.nodes[B])
     inbound = lab.deliver(hello)
     assert [reply.data[3] for reply in inbound.replies] == [LinkDatagramKind.CHALLENGE]
     after = snapshot(lab.nodes[B])
-    # The one thing that moved is the counter of the challenge that went out.
+    # Only the handshake counter has changed, because a challenge was sent.
     assert _without_handshake_counter(before) == _without_handshake_counter(after)
 
 
@@ -132,7 +132,7 @@ def _assert_ignored(lab: Lab, flights: list[Flight]) -> None:
 
 
 def _fresh(lab: Lab) -> list[Flight]:
-    """Genuine datagrams of each kind from node 1 to node 2 that node 2 has not seen."""
+    """Return genuine HELLO, ANSWER and DATA datagrams from node 1 that node 2 can still accept."""
     a, b = lab.nodes[A], lab.nodes[B]
     (hello, _) = lab.flights(A, a.hello_datagrams(lab.now_us, B))
     (challenge,) = lab.flights(B, b.receive(lab.now_us, 0, hello.source, hello.data).replies)
@@ -151,7 +151,7 @@ def test_datagram_with_any_one_bit_flipped_is_ignored() -> None:
     ]
     assert len(forged) > 4_000
     _assert_ignored(lab, forged)
-    assert all(lab.deliver(flight).reports == () for flight in genuine)  # the true ones still open
+    assert all(lab.deliver(flight).reports == () for flight in genuine)  # the genuine datagrams are still accepted
 
 
 def _flipped(data: bytes, bit: int) -> bytes:

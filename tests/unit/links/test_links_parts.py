@@ -258,7 +258,7 @@ def test_random_fragments_raise_malformed_or_keep_the_reassembly_buffer_within_i
             whole = assembly.add(0, fragment)
         except Malformed:
             whole = None
-        assert whole is None  # nobody guesses a hash
+        assert whole is None  # random fragments never match the message's hash
         assembly.check()
 
 

@@ -22,7 +22,7 @@ ALLOWED = 1400
 
 
 class Wire:
-    """A path that carries `carries` bytes; its peer is heard with each beat, and answers within 1 ms."""
+    """A simulated path with an MTU of `carries` bytes. The peer sends regular heartbeats, and answers probes within 1 ms."""
 
     def __init__(self, carries: int, allowed: int = ALLOWED, loss: float = 0.0) -> None:
         self.carries, self.loss = carries, loss
@@ -99,7 +99,7 @@ def test_mtu_decrease_is_detected_after_a_single_lost_large_datagram() -> None:
     wire = Wire(carries=1500)
     wire.run(BEAT_US)
     wire.carries = 1300
-    wire.use()  # the last answer is young: no probe goes with it
+    wire.use()  # the MTU was verified recently, so no probe is sent
     wire.run(MTU_REVERIFY_AFTER_US + 6 * BEAT_US)
     assert wire.path.usable <= 1300
 
@@ -156,7 +156,7 @@ def test_probe_rejected_by_the_local_kernel_fails_without_waiting() -> None:
     assert wire.path.next_probe_size(wire.now_us, 0) == ALLOWED
     wire.path.on_probe_too_large(ALLOWED)
     assert wire.path.probed_size == GUARANTEED_PAYLOAD_BYTES
-    wire.path.on_probe_too_large(ALLOWED)  # late: of a probe that nobody waits for
+    wire.path.on_probe_too_large(ALLOWED)  # a late error for a probe that is no longer pending
     assert wire.path.probed_size == GUARANTEED_PAYLOAD_BYTES
 
 

@@ -1,4 +1,8 @@
-"""The third opinion: transcripts of one node, every step interrupted, and a model of two nodes that must never both hold."""
+"""Tests the quorum lock in Neutron, which gives a two-node cluster its third vote.
+
+The first tests drive one node, and interrupt each of its steps. A random simulation then checks that two nodes never hold the
+lock at once.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,7 @@ def cloud() -> FakeCloud:
 
 @dataclass
 class Talk:
-    """One arbiter in front of a cloud that answers after 20 ms."""
+    """Drives one arbiter against a fake cloud that replies after 20 ms."""
 
     cloud: FakeCloud = field(default_factory=cloud)
     node: str = "a"
@@ -276,7 +280,7 @@ def test_node_takes_over_the_quorum_lock_of_a_dead_peer_despite_an_interrupted_r
 
 
 class Side:
-    """A node of the model: membership by the engine's promises, an arbiter, a clock of its own rate."""
+    """A simulated node with an arbiter and a drifting clock. Its membership follows the guarantees of the engine."""
 
     def __init__(self, model: Model, name: str, rate: float) -> None:
         self.model, self.name, self.rate, self.lives = model, name, rate, 0
@@ -309,14 +313,14 @@ class Side:
         self.arbiter.check()
 
     def may_act(self, at_us: int) -> bool:
-        """Whether this node goes on using or begins to use the address: what the engine makes of views and opinions."""
+        """Return True if the arbiter's vote allows this node, while it is alone, to take or keep the address."""
         now_us = self.clock(at_us)
         if self.is_pair:
-            return False  # in a common view the manager sees to one holder; see `keeps`
+            return False  # in a common view the manager picks the one holder; see `keeps`
         return self.opinion.until_us > now_us and self.opinion.from_us <= now_us
 
     def keeps(self, at_us: int) -> bool:
-        """Whether what it had from the common view may still be in use."""
+        """Return True if this node may still be using the address, under its membership lease or the arbiter's vote."""
         now_us = self.clock(at_us)
         given = self.opinion
         is_given = given.until_us > now_us and (given.is_first or given.from_us <= now_us)
@@ -324,7 +328,9 @@ class Side:
 
 
 class Model:
-    """Two sides and a Neutron whose requests arrive late, twice never, and whose answers get lost."""
+    """Two nodes and a simulated Neutron. Requests may be delayed or lost, but never duplicated. Replies may be delayed or lost
+    too.
+    """
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -344,7 +350,9 @@ class Model:
         self.wire.append((self.now_us + delay_us, self.serial, kind, what))
 
     def delay_us(self, method: str = "") -> int:
-        """Mostly quick; but one in ten is very late, and of the requests that delete, half."""
+        """Return a random network delay. Most are short, but half of the DELETE requests and a tenth of the other messages are
+        very late.
+        """
         if self.chance.random() < (0.5 if method == "DELETE" else 0.1):
             return int(self.chance.uniform(0.5, 12) * US_PER_S)
         return int(self.chance.expovariate(1 / 0.08) * US_PER_S)
@@ -358,7 +366,9 @@ class Model:
     # ------------------------------------------------------------------
 
     def join(self) -> None:
-        """Both promise the common view (lone confirmations stop), and install it each at its own time."""
+        """Reunite the nodes. Both agree to the common view and stop renewing their leases alone, then each installs it after a
+        delay.
+        """
         if not self.is_cut or any(side.is_dead or not self.runs(side) for side in self.sides):
             return
         self.is_cut = False
@@ -370,7 +380,10 @@ class Model:
         self.post(int(self.chance.uniform(0, 0.3) * US_PER_S), "install", self.sides[1])
 
     def cut(self) -> None:
-        """The nodes lose each other; each notices within its bound. Evidence ends now, and there is none before both are in."""
+        """Partition the nodes. Each node notices the partition within its failure timeout.
+
+        The membership lease is last renewed now, and only if both nodes have installed the common view.
+        """
         if self.is_cut:
             return
         self.is_cut = True
@@ -398,7 +411,7 @@ class Model:
         elif chance < 0.6:
             self.is_api_away[side.name] = not self.is_api_away[side.name]
         elif chance < 0.7 and not side.is_dead:
-            side.is_dead = True  # the engine's process; the address lives on by the last confirmation
+            side.is_dead = True  # only the engine dies; the address stays until its lease expires
             side.pair_until_us = max(side.pair_until_us, min(side.clock(self.now_us) + LEASE_US, side.opinion.until_us))
             side.opinion = ThirdVoteAnswer(0, 0, "")
             self.cut()
@@ -456,7 +469,7 @@ class Model:
             side.say(self.now_us, PeerIsMember())
 
     def look(self) -> None:
-        """Never two: who may begin, and another who may still keep."""
+        """Assert that no node may take the address while the other node may still be using it."""
         one, two = self.sides
         for side, other in ((one, two), (two, one)):
             if side.may_act(self.now_us):
@@ -471,7 +484,7 @@ def test_two_nodes_never_hold_the_neutron_quorum_lock_at_once(seed: int) -> None
 
 @pytest.mark.slow
 def test_quorum_lock_simulation_lets_each_node_win_at_least_once() -> None:
-    """Both get to act, by the fast way and by take-over; or the test above would prove nothing."""
+    """The mutual exclusion test above proves nothing unless both nodes win the lock, whether it is free or must be taken over."""
     held: set[str] = set()
     for seed in range(6):
         model = Model(seed)

@@ -1,4 +1,7 @@
-"""Mode exclusive and floating IPs: Neutron lets no address leave a port while one leads to it; they come along all the same."""
+"""Tests that floating IPs follow their address in exclusive mode.
+
+Neutron refuses to remove a fixed IP from a port while a floating IP points to it.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from tests.unit.openstack.cloud_rig import VIP, Rig
 
 
 class Worker:
-    """Asks the cloud at once."""
+    """A stand-in for the cloud worker that calls the fake cloud synchronously."""
 
     def __init__(self, cloud: FakeCloud) -> None:
         self.calls = 0
@@ -36,7 +39,7 @@ def hold(rig: Rig, name: str, mode: AddressAllowMode = AddressAllowMode.EXCLUSIV
 
 
 def lose_answers(rig: Rig, number: int) -> None:
-    """From the write of that number on, whatever is asked is carried out, and the answer does not come."""
+    """Make the cloud execute its `number`-th write from now, but lose the reply."""
     writes = 0
 
     def lost(request: HttpRequest) -> Reply | None:
@@ -51,7 +54,7 @@ def lose_answers(rig: Rig, number: int) -> None:
 
 
 def placed() -> tuple[Rig, Any]:
-    """The address has a port of its own, and a floating IP leads there."""
+    """Return a rig in which the address has its own port, and the floating IP that points to this port."""
     rig = Rig()
     rig.want(VIP)
     rig.run(10)
@@ -188,7 +191,7 @@ def test_floating_ips_that_point_to_other_addresses_are_left_alone() -> None:
 
 
 def attached() -> tuple[Rig, Any]:
-    """Node a's port has the address, and the floating IP leads there."""
+    """Return a rig in which the address is on node a's port, and the floating IP that points to this port."""
     rig, floating = placed()
     hold(rig, "a")
     rig.run(25)

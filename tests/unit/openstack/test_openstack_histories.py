@@ -1,4 +1,6 @@
-"""Over every history: what a running resource has stays allowed, and what somebody else wrote stays as it was."""
+"""Tests on random event sequences that the addresses of running resources stay allowed, and that foreign settings are
+preserved.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ FOREIGN = "10.9.9.9"
 
 
 class Commands:
-    """The cloud as a typed command reaches it, beside the coordinator."""
+    """The cloud connection of a CLI command, which runs independently of the coordinator."""
 
     def __init__(self, rig: Rig) -> None:
         self.calls = 0
@@ -33,8 +35,10 @@ class Commands:
 
 
 class History:
-    """Two nodes on a cloud that judges each write (tests/sim/world/simulated_neutron.py). The resources of RUNNING are on node a
-    throughout."""
+    """Two nodes on a simulated cloud that checks every write (tests/sim/world/simulated_neutron.py).
+
+    The addresses in RUNNING stay on node a throughout.
+    """
 
     def __init__(self, mode: AddressAllowMode, *, is_made_by_hand: bool) -> None:
         self.cloud = WatchedCloud(lambda device: device == "demo", (*RUNNING, *OTHERS))
@@ -59,7 +63,7 @@ class History:
         self.rig.want(*items, mode=self.mode)
 
     def is_right(self) -> bool:
-        """Whether each address of RUNNING gets through, and is reserved."""
+        """Return True if every address in RUNNING is reserved and passes port security."""
         ports = self.cloud.ports
         if any(port["port_security_enabled"] is False for port in ports.values()):
             return True
@@ -69,7 +73,7 @@ class History:
         return reserved and all(set(RUNNING) <= set(self.rig.pairs(name)) for name in self.rig.nodes)
 
     def step(self, what: str, address: str) -> None:
-        """Somebody types a command, edits the configuration, or changes the cloud."""
+        """Apply one event: a CLI command, a configuration change, a change of coordinator, or an outside change to the cloud."""
         cloud, port = self.cloud, self.rig.nodes["b"]
         match what:
             case "allow":

@@ -1,4 +1,4 @@
-"""Clouds as they are built: with DHCP, and with an OVN that answers ARP for ports that are down."""
+"""Tests variants of real clouds: subnets with DHCP, and OVN, which answers ARP for ports that are down."""
 
 from __future__ import annotations
 

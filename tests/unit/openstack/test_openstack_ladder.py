@@ -1,4 +1,4 @@
-"""Fencing through Nova and Neutron: what counts as proof, and what is said where there is none."""
+"""Tests fencing through Nova and Neutron: when it counts as confirmed, and what is reported when it is not."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ NODE = "5e5c0f3a-1111-4222-8333-944444444444"
 
 
 class Nova:
-    """One server with one port. `obeys` are the orders that are carried out (after two looks); the others are only accepted."""
+    """A fake Nova with one server and one port. The actions in `obeys` complete after two polls. Others are accepted but never
+    finish.
+    """
 
     def __init__(self, *obeys: str) -> None:
         self.neutron = FakeCloud()
@@ -149,7 +151,9 @@ def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
 
 
 def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested() -> None:
-    """Nova answers 409 while it gives the guest 60 s to shut down: the guest runs, and its ports have to stay down."""
+    """Nova answers 409 while it gives the guest 60 s to shut down. The guest is still running, so its ports must stay
+    disabled.
+    """
     nova = Nova("os-stop")
     assert run(nova, ServerAction("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"
     nova.due = ["os-stop", 100]
@@ -181,7 +185,7 @@ def test_power_off_succeeds_even_if_nova_takes_a_minute_to_stop_the_server() -> 
 
     def slow(name: str) -> Reply:
         answer = order(name)
-        nova.due[1] = 110  # looks, one every 0.55 s
+        nova.due[1] = 110  # the number of polls, one every 0.55 s
         return answer
 
     nova.order = slow  # type: ignore[method-assign]
@@ -304,7 +308,7 @@ def test_fence_agent_metadata_lists_its_parameters_and_actions() -> None:
 
 
 def test_fencing_fails_if_the_reboot_request_is_lost_and_the_nova_action_log_is_unreadable() -> None:
-    """ACTIVE with no task is also what a server looks like that never heard of the reboot."""
+    """A server that never received the reboot request is also ACTIVE with no task, so that state proves nothing."""
     nova = Nova("reboot", "os-stop")
     nova.cut = lambda request: request.method == "POST" or "os-instance-actions" in request.path
     result = run(nova, ServerAction("reboot", NODE))

@@ -1,4 +1,4 @@
-"""A node's OpenStack room: who it is, what it announces, and what a failover costs."""
+"""Tests a node's OpenStack state machine: how it finds and publishes its identity, and which API calls a failover makes."""
 
 from __future__ import annotations
 

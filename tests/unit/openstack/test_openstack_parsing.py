@@ -1,4 +1,4 @@
-"""What comes in from outside: Neutron's JSON, config drive, metadata, the worker's lines, the CIB."""
+"""Tests the parsing of external input: Neutron's JSON, the config drive, metadata, the cloud worker's replies and the CIB."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ def test_http_responses_map_to_the_expected_result_categories(reply: Reply, mean
 
 
 def test_http_401_from_an_openstack_service_counts_as_forbidden_not_as_bad_credentials() -> None:
-    """keystonemiddleware answers it with 401, as it answers a token that is not good."""
+    """keystonemiddleware can answer a forbidden request with 401, the same status as for an invalid token."""
     reply = Reply(401, {"error": {"message": "The request you have made requires authentication."}})
     assert classify_response(neutron_api.list_servers(["n1"]), reply) is ResponseVerdict.FORBIDDEN
     assert classify_response(DELETE, reply) is ResponseVerdict.FORBIDDEN

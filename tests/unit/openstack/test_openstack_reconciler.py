@@ -1,4 +1,4 @@
-"""The coordinator and its cloud, as conversations in virtual time."""
+"""Tests the coordinator's reconciler against a fake cloud, in virtual time."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_first_reconciliation_creates_the_vip_port_and_adds_address_pairs_on_bot
 def test_healthy_cluster_makes_one_api_call_per_reconciliation_and_logs_nothing() -> None:
     rig = Rig()
     rig.want(VIP)
-    rig.run(1_100)  # the looks that follow a change are over
+    rig.run(1_100)  # wait until the extra checks that follow a change are over
     before, said = len(rig.made), len(rig.reports)
     rig.run(60)
     assert 5 <= len(rig.made) - before <= 6
@@ -115,7 +115,7 @@ def test_address_pairs_are_updated_when_a_node_or_address_is_added_or_an_address
 
 def test_deleting_a_resource_removes_its_vip_port_but_keeps_preexisting_address_pairs() -> None:
     rig = Rig()
-    rig.cloud.set_pairs(rig.nodes["b"], VIP)  # somebody's own, before us
+    rig.cloud.set_pairs(rig.nodes["b"], VIP)  # a foreign pair that predates the cluster
     rig.want(VIP)
     rig.run(10)
     assert rig.pairs("a") == rig.pairs("b") == (VIP,)
@@ -209,7 +209,7 @@ def test_address_pair_is_not_retried_on_a_port_without_port_security() -> None:
 
 
 def test_failover_ip_in_a_slaac_subnet_is_set_up_and_later_cleaned_up() -> None:
-    """In a subnet with SLAAC a port can only have the address that is made from its MAC."""
+    """In a SLAAC subnet, a port can only have the address that is derived from its MAC address."""
     rig = Rig()
     rig.cloud.add_subnet(NET, "2001:db8::/64", "slaac")
     address = "2001:db8::100"
@@ -264,7 +264,7 @@ def test_reconciler_backs_off_during_an_api_outage_and_recovers_within_a_minute(
 
 
 def test_ports_are_reconciled_even_if_nova_refuses_the_credentials() -> None:
-    """A node that says nothing of its ports is looked up in Nova by its name."""
+    """A node that has not published its ports is looked up in Nova by its name."""
     rig = Rig()
     calls = rig.cloud.call
     refused = OUTAGES["401 after renewal"]
@@ -402,7 +402,7 @@ def test_deleted_node_port_does_not_block_the_other_node() -> None:
 
 
 def test_deleted_failover_ip_is_cleaned_up_even_if_neutron_returns_stale_data() -> None:
-    """All reads are those of before `172.16.0.101` was added, while it is added and taken away again."""
+    """While the removal of 172.16.0.101 is pending, Neutron returns stale port lists that lack the VIP ports."""
     for lagged_s in (5, 20, 45, 90, 240):
         rig = Rig()
         rig.want(VIP)
@@ -448,7 +448,7 @@ def test_reconciler_writes_nothing_when_neutron_briefly_returns_an_outdated_port
     rig.cloud.ports[rig.nodes["a"]] = now
     rig.run(40)
     assert rig.codes[-1] == "openstack.back"
-    rig.cloud.ports[rig.nodes["a"]] = dict(old)  # a database that was restored from a backup stays so
+    rig.cloud.ports[rig.nodes["a"]] = dict(old)  # the old revision persists, as after a database restore
     rig.run(120)
     assert rig.pairs("a") == (VIP,)
 
@@ -496,7 +496,7 @@ def test_reconciler_backs_off_if_another_writer_keeps_removing_its_pairs() -> No
 @pytest.mark.parametrize("mode", [AddressAllowMode.PAIRS, AddressAllowMode.EXCLUSIVE])
 @pytest.mark.parametrize("cut", range(1, 14))
 def test_next_coordinator_finishes_the_work_after_a_crash_at_any_api_call(cut: int, mode: AddressAllowMode) -> None:
-    """All the way: an address appears, changes, goes; the coordinator dies after its nth call, with the call's effect."""
+    """An address is added, changed and removed. Each time, the coordinator dies just after its nth API call has taken effect."""
     first = Rig()
     one = DesiredAddress(VIP, "ha-vip", holder="a")
     two = DesiredAddress("172.16.0.150", "ha-vip", holder="b")
@@ -588,7 +588,7 @@ def test_error_suggests_a_wrong_project_when_neutron_lists_none_of_the_nodes_por
 
 
 def test_node_forgets_which_port_owns_each_fixed_ip_when_it_stops_being_coordinator() -> None:
-    """A node that loses quorum and has it again would otherwise start the address by what it was shown minutes ago."""
+    """Otherwise, a node that loses and regains quorum would start the address based on port data that is minutes old."""
     rig = Rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)
     rig.run(20)
@@ -614,7 +614,7 @@ def test_forbidden_fixed_ip_change_keeps_being_reported_until_it_succeeds() -> N
     rig.run(40)
     rig.cloud.forbidden = ("fixed_ips",)
     rig.want(DesiredAddress(VIP, "ha-vip", holder="b"), mode=AddressAllowMode.EXCLUSIVE)
-    for _ in range(20):  # a refused change is tried again every twenty seconds, and said in between too
+    for _ in range(20):  # the change is retried every 20 s, and reported in between too
         rig.run(3)
         assert "update_port:fixed_ips" in rig.owned[-1].why
     rig.cloud.forbidden = ()
@@ -624,7 +624,7 @@ def test_forbidden_fixed_ip_change_keeps_being_reported_until_it_succeeds() -> N
 
 
 def successor(rig: Rig) -> Rig:
-    """Another node coordinates: it knows of the cloud what the cloud shows."""
+    """Return the rig of a new coordinator, which knows only what it can read from the cloud."""
     return Rig(rig.cloud, rig.nodes)
 
 
@@ -632,7 +632,7 @@ def successor(rig: Rig) -> Rig:
 @pytest.mark.parametrize("others", [(), ("172.16.0.101",)])
 def test_exclusive_mode_removes_the_fixed_ip_of_a_deleted_resource(others: tuple[str, ...], is_new: bool) -> None:
     rig = Rig()
-    rig.cloud.ports[rig.nodes["b"]]["fixed_ips"].append({"subnet_id": "", "ip_address": "172.16.0.77"})  # somebody's own
+    rig.cloud.ports[rig.nodes["b"]]["fixed_ips"].append({"subnet_id": "", "ip_address": "172.16.0.77"})  # a foreign address
     rest = [DesiredAddress(ip, "second", holder="a") for ip in others]
     rig.want(DesiredAddress(VIP, "ha-vip", holder="b"), *rest, mode=AddressAllowMode.EXCLUSIVE)
     rig.run(15)

@@ -1,4 +1,4 @@
-"""Mode fenced: what is taken from a lost node, in what order, when it counts, and when it is given back."""
+"""Tests the `fenced` mode: how a lost node's port is blocked, when that counts as done, and when the port is restored."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DONE = BlockedPorts((("b", VIP),))
 
 
 class FencedRig(Rig):
-    """`lose` and `back` say that b is lost, and is back."""
+    """A rig in `fenced` mode. `lose` declares node b lost, and `back` lets it rejoin."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -141,7 +141,7 @@ def test_port_fencing_is_not_reported_done_until_reading_the_port_confirms_the_c
 
 
 def test_delayed_api_write_cannot_give_a_fenced_node_its_address_pair_back() -> None:
-    """The pair was being given back when the node was lost again; the service carries that write out after all that follows."""
+    """The node is lost again while its address pair is being restored. Neutron executes that write after all later ones."""
     rig = FencedRig()
     rig.lose()
     rig.run(5)

@@ -1,4 +1,6 @@
-"""What others do in the cloud, before and meanwhile: addresses they reserve or use, port security that is switched, quotas."""
+"""Tests the reconciler against other users of the cloud, who reserve or use addresses, toggle port security, or exhaust
+quotas.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +12,9 @@ from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
 
 def test_address_pair_is_added_once_port_security_is_switched_back_on() -> None:
-    """It is switched off between our reading and our write: the refusal says so, and counts until the port is changed again."""
+    """Port security is switched off between the read and the write. The write is refused, and not retried until the port
+    changes.
+    """
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]
 
@@ -61,7 +65,7 @@ def test_failover_ip_is_not_used_while_a_foreign_server_has_an_address_pair_for_
 def test_deleting_a_resource_removes_its_allowed_address_pairs_but_not_a_manually_created_port(is_successor: bool) -> None:
     rig = Rig()
     made = rig.cloud.add_port(NET, VIP, owner="")
-    rig.cloud.set_pairs(rig.nodes["b"], VIP)  # this one was there before
+    rig.cloud.set_pairs(rig.nodes["b"], VIP)  # this pair predates the cluster
     rig.want(VIP)
     rig.run(30)
     assert rig.pairs("a") == (VIP,)
@@ -115,7 +119,7 @@ def test_address_in_a_subnet_created_later_gets_its_vip_port() -> None:
 
 
 def test_former_failover_ip_manually_added_to_a_port_is_not_removed_in_exclusive_mode() -> None:
-    """What was once ours on a port is an ordinary address of it later, and is left alone."""
+    """The cluster once put this address on the port, but no longer owns it."""
     rig = Rig()
     rig.want(DesiredAddress(VIP, "ha-vip", holder="a"), mode=AddressAllowMode.EXCLUSIVE)
     rig.run(30)

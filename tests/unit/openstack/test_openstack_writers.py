@@ -1,7 +1,7 @@
-"""Several writers of whole lists on the same ports, in virtual time: two clusters' coordinators, Terraform, the command line.
+"""Tests concurrent writers of a port's address pair list in virtual time: two clusters, Terraform and the OpenStack CLI.
 
-The Neutron here works in steps, and anything may happen between two of them: a request travels, is read and checked, is stored,
-and its answer travels. `has_gap` is the Neutron since Wallaby: a retry of the database stores what was checked before.
+The simulated Neutron handles a request in steps: delivery, revision check, storage and reply. Other writers may act between
+steps. `has_gap` models Neutron since Wallaby, where a database retry stores a write without checking its revision again.
 """
 
 from __future__ import annotations
@@ -26,7 +26,9 @@ Step = Callable[[], None]
 
 
 class Neutron:
-    """Both clusters, the others, and the ports. `before` is called with the number of each step ahead of it."""
+    """Simulates Neutron's ports, two clusters and the other writers. The `before` hook is called with each step's number
+    before that step.
+    """
 
     def __init__(self, seed: int, *, has_gap: bool = False) -> None:
         self.chance = random.Random(seed)
@@ -95,18 +97,20 @@ class Neutron:
     # ---- the others --------------------------------------------------------------------------------------------------
 
     def terraform(self, name: str, *ips: str) -> None:
-        """The whole list, as its configuration says."""
+        """Overwrite the port's whole list of address pairs, as `terraform apply` does."""
         own = self.ports[name]
         self.foreign[own] = set(ips)
         self.cloud.set_pairs(own, *ips)
 
     def command_line(self, name: str, ip: str) -> None:
-        """`openstack port set --allowed-address`: reads the list now, writes it with one more a while later, unconditionally."""
+        """Act like `openstack port set --allowed-address`: read the list now, and write it back later with `ip` added and no
+        If-Match.
+        """
         own = self.ports[name]
         read = self.cloud.pairs(own)
 
         def write() -> None:
-            self.foreign[own] = (set(read) - set(ADDRESSES.values())) | {ip}  # what came between is undone by *its* write
+            self.foreign[own] = (set(read) - set(ADDRESSES.values())) | {ip}  # this write undoes all changes since the read
             self.cloud.set_pairs(own, *read, ip)
 
         self.later(write, 600 * US_PER_MS)
@@ -197,7 +201,7 @@ def test_concurrent_port_updates_converge_on_the_correct_allowed_address_pairs(s
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(25))
 def test_allowed_address_pairs_converge_even_if_neutron_ignores_if_match(seed: int) -> None:
-    """What Neutron itself overwrites nobody can bring back but its owner; nothing of that is lasting."""
+    """Only its owner can restore a pair that Neutron overwrote. The lists are correct again once every owner has written."""
     model = races(seed, has_gap=True)
     model.run(60)
     for name in model.ports:
@@ -209,7 +213,9 @@ def test_allowed_address_pairs_converge_even_if_neutron_ignores_if_match(seed: i
 
 
 def races(seed: int, *, has_gap: bool) -> Neutron:
-    """Forty seconds of writes by all four, at times that the seed says."""
+    """Return a model after about forty seconds of writes by both clusters, Terraform and the CLI, at times that `seed`
+    determines.
+    """
     model = begun(seed, has_gap=has_gap)
     for number in range(20):
         name = model.chance.choice("ab")
@@ -225,6 +231,6 @@ def races(seed: int, *, has_gap: bool) -> Neutron:
 
 @pytest.mark.slow
 def test_simulated_concurrent_port_updates_really_cause_conflicts_and_lost_address_pairs() -> None:
-    """Refused writes occur, and lists that Neutron overwrites; or the tests above would prove nothing."""
+    """The tests above prove nothing unless some writes are refused with 412 and Neutron overwrites some lists."""
     assert sum(races(seed, has_gap=False).conflicts for seed in range(12)) > 5
     assert sum(races(seed, has_gap=True).overwritten for seed in range(12)) > 0

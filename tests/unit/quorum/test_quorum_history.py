@@ -1,4 +1,4 @@
-"""No sequence of cuts leaves two quorate partitions, whichever option lets less than a majority continue."""
+"""Tests that no sequence of network splits leaves two quorate partitions, even with options that let a minority continue."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def quorate_views(cluster: Cluster, views: dict[NodeId, tuple[int, tuple[NodeId,
 def test_random_membership_changes_never_leave_two_quorate_partitions(
     nodes: int, settings: QuorumSettings, restarts: bool
 ) -> None:
-    """Any nodes form a view at any time. The others stay in their old views, and some members never get the Install."""
+    """Random subsets of nodes form views. The other nodes stay in their old views, and some members miss the Install message."""
     for seed in range(150):
         chance = random.Random(seed)
         cluster = cluster_of(nodes, settings)

@@ -1,4 +1,4 @@
-"""A polite leave without allow_downscale changes no vote: who is gone does not count, whatever it said last."""
+"""Tests that a node's vote no longer counts after it leaves cleanly, without allow_downscale."""
 
 from standfast.base.ids import NodeId
 from standfast.engine.quorum.votequorum import VoteQuorum, mark_leaving

@@ -1,4 +1,4 @@
-"""The original's answers (vqsim.txt) are ours too, step by step."""
+"""Tests that quorum matches Corosync's at each step of the scenarios recorded in vqsim.txt."""
 
 from __future__ import annotations
 

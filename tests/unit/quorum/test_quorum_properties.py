@@ -1,4 +1,4 @@
-"""What must hold in every history: never two quorate partitions, and never less quorum for more votes."""
+"""Property tests of quorum: two partitions are never quorate at once, and more votes never lose quorum."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _VOTES = st.lists(st.integers(0, 3), min_size=1, max_size=7).filter(any)
 
 
 def _wander(cluster: Cluster, data: st.DataObject, *, restarts: bool) -> None:
-    """One random step: a node dies, starts or moves, partitions join."""
+    """Take one random step: a node dies or starts, nodes change partition, two partitions merge, or time passes."""
     live = sorted(cluster.nodes)
     dead = sorted(node for node in cluster.votes if node not in cluster.nodes)
     verbs = ["move", "join", "wait", *(["down"] if len(live) > 1 else []), *(["up"] if dead and restarts else [])]
@@ -38,7 +38,7 @@ def _wander(cluster: Cluster, data: st.DataObject, *, restarts: bool) -> None:
 @given(st.data(), _VOTES, st.booleans())
 @settings(max_examples=examples(300), deadline=None)
 def test_random_splits_never_give_two_quorate_partitions(data: st.DataObject, votes: list[int], wait_for_all: bool) -> None:
-    """With majority alone, whatever dies, restarts, splits and heals, in any order."""
+    """Quorum is a plain majority here. Nodes die and restart, and partitions split and merge, in any order."""
     cluster = Cluster(dict(enumerate(votes, 1)), QuorumSettings(wait_for_all=wait_for_all))
     for _ in range(data.draw(st.integers(1, 12))):
         _wander(cluster, data, restarts=True)
@@ -49,7 +49,7 @@ def test_random_splits_never_give_two_quorate_partitions(data: st.DataObject, vo
 @given(st.data(), st.integers(1, 3), st.sampled_from(["lowest", "highest"]))
 @settings(max_examples=examples(300), deadline=None)
 def test_tie_breaker_never_leaves_both_halves_quorate(data: st.DataObject, half: int, which: str) -> None:
-    """auto_tie_breaker with wait_for_all, from a whole cluster into two parts."""
+    """A complete cluster with auto_tie_breaker and wait_for_all splits into two partitions."""
     nodes = range(1, 2 * half + 1)
     rules = QuorumSettings(auto_tie_breaker=True, auto_tie_breaker_node=which, wait_for_all=True)  # type: ignore[arg-type]
     cluster = Cluster(dict.fromkeys(nodes, 1), rules)
@@ -78,8 +78,11 @@ def test_adding_members_never_loses_quorum(data: st.DataObject, votes: list[int]
 def test_all_nodes_of_a_partition_become_quorate_if_one_of_them_is(
     data: st.DataObject, votes: list[int], wait_for_all: bool, tracking: bool
 ) -> None:
-    """Whoever shares a view with a quorate node says the same after the next view of the same members. Not so with
-    last_man_standing: as in Corosync, a node that changes sides after the need was lowered keeps the lower one for itself."""
+    """The nodes agree after the next view with the same members.
+
+    This does not hold with last_man_standing. As in Corosync, a node that changes partition keeps its lowered quorum
+    threshold.
+    """
     rules = QuorumSettings(wait_for_all=wait_for_all, expected_votes_tracking=tracking)
     cluster = Cluster(dict(enumerate(votes, 1)), rules)
     for _ in range(data.draw(st.integers(1, 10))):

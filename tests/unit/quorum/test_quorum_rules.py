@@ -1,4 +1,4 @@
-"""The arithmetic by tables, each rule's life as a conversation, and the sentences that people read."""
+"""Tests the vote arithmetic, the behaviour of each votequorum option over time, and the explanations shown to users."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def test_wait_for_all_applies_again_after_a_node_has_lost_all_its_peers() -> Non
     cluster.down(1)
     assert cluster.shown() == "3-"
     cluster.up(2)
-    assert cluster.shown() == "2- 3-"  # both would have a majority, but all were lost: wait for node 1
+    assert cluster.shown() == "2- 3-"  # a majority, but node 3 lost quorum, so both wait for node 1
     cluster.up(1)
     assert cluster.shown() == "1+ 2+ 3+"
 
@@ -153,7 +153,7 @@ def test_cancelling_wait_for_all_makes_a_majority_quorate() -> None:
 
 @pytest.mark.parametrize("cut_at", range(6))
 def test_node_that_restarts_while_isolated_is_never_quorate(cut_at: int) -> None:
-    """Interrupted at every step: the node that restarts alone and cut off waits, whatever came before."""
+    """The isolated restart is tried after each step of a sequence of starts and stops."""
     cluster = Cluster(equal(2), QuorumSettings(two_node=True), starts=False)
     steps = ["up 1", "up 2", "down 2", "up 2", "down 1", "up 1"]
     for step in steps[: cut_at + 1]:
@@ -351,7 +351,6 @@ def test_operator_may_change_the_votes_of_a_node() -> None:
 
 
 def test_member_that_announced_no_votes_counts_with_its_configured_votes() -> None:
-    """A member that has said nothing counts with its configured votes."""
     quorum = VoteQuorum(QuorumSettings(), NodeId(1), {NodeId(1): 1, NodeId(2): 2, NodeId(3): 1})
     assert quorum.on_view(0, (NodeId(1), NodeId(2)), {}).votes == 3
 

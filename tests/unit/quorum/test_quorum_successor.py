@@ -1,4 +1,6 @@
-"""An engine that follows one that crashed: what wait_for_all waits for has come before, while that one's confirmation lasts."""
+"""Tests that an engine restarted after a crash skips wait_for_all while the crashed engine's quorate membership is still
+valid.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The daemon of a remote host, with the member's own half of the protocol at the other end, and agents that answer as told."""
+"""Tests the remote node's daemon against the cluster member's side of the protocol, with scripted agents."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def request(action: str, resource: str = "web") -> Request:
 
 
 class Host:
-    """The daemon, its agents, and time."""
+    """A remote host with the real daemon logic, scripted agents and a virtual clock."""
 
     def __init__(self) -> None:
         self.daemon = RemoteDaemon(Settings("host"), "token", lambda _: {"nodes": 2})
@@ -111,7 +111,7 @@ class Host:
 
 
 class Member:
-    """A member of ours that is connected."""
+    """A Standfast cluster member that is connected to the daemon."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host, self.number = host, number
@@ -120,7 +120,7 @@ class Member:
         self.events = self.talk()
 
     def talk(self) -> list[Any]:
-        """Say what there is to say, and hear everything."""
+        """Exchange data with the daemon until neither side has more to send. Return the session's events."""
         events: list[Any] = []
         while True:
             for part in self.session.take_outgoing_records():
@@ -132,7 +132,7 @@ class Member:
 
 
 class Pacemaker:
-    """What a cluster node of Pacemaker sends, and hears, as XML."""
+    """A Pacemaker cluster node that exchanges raw XML messages with the daemon."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host, self.number = host, number
@@ -263,7 +263,7 @@ def test_daemon_without_a_cluster_exits_at_once_on_shutdown() -> None:
 
 
 def type_command(host: Host, member: Member, **asked: Any) -> Any:
-    """Ask the local API; the member answers out of CIB. Gives the reply."""
+    """Send a request to the daemon's local API, and return the reply. The member answers forwarded queries from `CIB`."""
     tools = ToolSessions("far")
     host.step(LocalRequestReceived(3, {"id": 1, **asked}, "root"))
     while said := [event for event in member.talk() if isinstance(event, ToolMessage)]:

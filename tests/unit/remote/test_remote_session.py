@@ -1,4 +1,4 @@
-"""The protocol of pacemaker-remoted, against what Debian's daemon really sent."""
+"""Tests the pacemaker-remoted protocol against traffic recorded from Debian's daemon."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def request(action: str, resource: str = "d", agent: Agent = DUMMY) -> Request:
 def test_recorded_daemon_stream_is_parsed_the_same_however_it_is_split(seed: int) -> None:
     draw, records_of_a = random.Random(seed), [data for name, data in RECORDED if name == "A"]
     session = RemoteSession()
-    events = session.on_data(b"".join(records_of_a[:4]))  # the registration, and whether the daemon knows this cluster
+    events = session.on_data(b"".join(records_of_a[:4]))  # registration, and the check whether the daemon knows this cluster
     session.ping()
     session.execute(7, request("start"))
     session.execute(8, request("monitor"))

@@ -1,4 +1,4 @@
-"""What Pacemaker's commands ask on a remote host, as they were recorded, and what they are told."""
+"""Tests the replies to Pacemaker's command-line tools on a remote host, partly with recorded requests."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def recorded() -> list[ToolMessage]:
 
 
 def request(server: str, attributes: dict[str, str], wants_reply: bool = True) -> tuple[Any, Any]:
-    """A command that has connected, and what becomes of its request."""
+    """Connect a tool to `server` and send one request. Return the sessions and the effects of the request."""
     sessions = ToolSessions("far")
     assert sessions.on_message(1, ToolMessage("new", server, "s", 0, False, "", None)) == ()
     out = sessions.on_message(2, ToolMessage("request", "", "s", 5, wants_reply, "root", etree.Element("message", attributes)))
@@ -50,7 +50,7 @@ def test_crm_node_on_a_remote_node_gets_the_name_of_that_node() -> None:
 
 
 def test_cib_query_result_is_sent_as_an_ipc_event_unless_the_call_is_synchronous() -> None:
-    """cibadmin waits for an event, crm_attribute (a sync call) for the response."""
+    """cibadmin waits for an IPC event. crm_attribute makes a synchronous call, and waits for the response."""
     query = {"cib_op": "cib_query", "cib_callid": "3", "cib_section": "nodes"}
     for options, is_response in (("0", False), ("4096", True)):
         sessions, (question,) = request("cib_rw", {**query, "cib_callopt": options})

@@ -1,4 +1,4 @@
-"""Agents call the quick client in C wherever there is one."""
+"""Tests that agents use the fast C client for cluster commands if it is installed."""
 
 from __future__ import annotations
 

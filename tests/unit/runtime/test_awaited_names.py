@@ -1,4 +1,4 @@
-"""Names of other nodes that become known while the engine runs."""
+"""Tests peer host names that resolve only after the engine has started."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def unknown(node: NodeConfig) -> NodeConfig:
 
 
 def test_engine_gets_each_node_address_as_soon_as_its_name_resolves() -> None:
-    moved = replace(A, addresses=(("10.9.9.9", 5405),))  # edited, and not agreed on by the members
+    moved = replace(A, addresses=(("10.9.9.9", 5405),))  # a local edit that the members have not agreed on
     half_written = Refused(error("config.syntax", "half written"))
     answers: list[tuple[NodeConfig, ...] | Refused] = [
         (A, unknown(B), unknown(C)),

@@ -1,4 +1,4 @@
-"""What pcs does to Pacemaker's cib.xml (backup, restore, destroy) takes effect, and no configuration is lost by mistake."""
+"""Tests that backup, restore and destroy by pcs work through Pacemaker's cib.xml, and never lose a configuration by mistake."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Host:
         self.told = []
 
     def start(self) -> str | None:
-        """Start a node, and return the resource that its journal then has."""
+        """Start the node, and return the id of the resource in its journal, or None if it has no journal."""
         self.stamp = ClusterIdentityFile(self.state, self.file, self.name, self.key)
         self.stamp.forget_engine_state_if_destroyed()
         self.copy = CibFileCopy(self.stamp, self.state / "journal", lambda report: self.told.append(report.code))

@@ -1,6 +1,7 @@
-"""Each stored file is truncated, garbled and deleted. Either its reader copes, or doctor names it and a command that works.
+"""Tests each stored file after it is truncated, garbled or deleted.
 
-The history and the secrets have such tests next to their other tests.
+Either the node still starts, or doctor names the file and gives a command that repairs it. Damage to the history and the
+secrets is tested with those modules.
 """
 
 from __future__ import annotations

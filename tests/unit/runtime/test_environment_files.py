@@ -1,4 +1,4 @@
-"""Variables of /etc/default and /etc/sysconfig: read as systemd reads them, and handed on to agents."""
+"""Tests that variables in /etc/default and /etc/sysconfig are parsed as systemd parses them, and passed on to agents."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ ADDRESS = "192.0.2.9"
 
 
 class Host:
-    """A host whose server was the primary. What the programs of PostgreSQL say there is written in files."""
+    """A host that ran the PostgreSQL primary. Its fake PostgreSQL programs print the contents of files."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -53,7 +53,7 @@ class Host:
         (self.folder / "control").write_text(CONTROL.format(state=state, checkpoint=checkpoint, timeline=timeline))
 
     def server(self, host: str, system: str, history: str = "", *, is_replica: bool = False) -> None:
-        """What the server of another host answers, or the one behind the address."""
+        """Set the replies of the PostgreSQL server at `host`, which is a node name or the failover IP."""
         (self.folder / host).mkdir(exist_ok=True)
         for name, text in (("system", system), ("history", history), ("is_replica", "on" if is_replica else "off")):
             (self.folder / host / name).write_text(text)
@@ -70,7 +70,7 @@ class Host:
 
 @pytest.fixture
 def host(tmp_path: Path) -> Host:
-    """After a planned switchover."""
+    """Return the former primary's host after a planned switchover."""
     made = Host(tmp_path)
     made.ended("shut down", "0/3000028")
     made.server(ADDRESS, f"{SAME}|2|0/30001C8|\n", f"00000002.history|{FIRST}")
@@ -87,10 +87,10 @@ def test_former_primary_starts_if_the_new_primary_has_its_shutdown_checkpoint(ho
 @pytest.mark.parametrize(
     ("state", "checkpoint", "timeline"),
     [
-        ("in production", "0/3000028", 1),  # it was killed
+        ("in production", "0/3000028", 1),  # the server was killed
         ("shut down in recovery", "0/3000028", 1),
-        ("shut down", "0/30000A0", 1),  # it ran once more, alone
-        ("shut down", "0/3000028", 2),  # as new as the primary
+        ("shut down", "0/30000A0", 1),  # the server ran again on its own
+        ("shut down", "0/3000028", 2),  # on the same timeline as the new primary
         ("shut down", "nowhere", 1),
     ],
 )
@@ -106,8 +106,8 @@ def test_former_primary_keeps_its_lock_file_unless_it_was_shut_down_safely(
 @pytest.mark.parametrize(
     ("system", "history"),
     [
-        ("7390000000000000002|2|0/30001C8|\n", FIRST),  # other data
-        (f"{SAME}|1|0/30001C8|\n", ""),  # nobody was promoted: two primaries
+        ("7390000000000000002|2|0/30001C8|\n", FIRST),  # a different database system
+        (f"{SAME}|1|0/30001C8|\n", ""),  # no promotion happened: two primaries
         ("", ""),  # no server answers
         (f"{SAME}|2|0/30001C8|\n", "1\t0/3000028\tthe end did not arrive\n"),
         (f"{SAME}|2|0/30001C8|\n", "what is this\n"),
@@ -122,7 +122,7 @@ def test_former_primary_refuses_to_start_if_the_new_primary_may_lack_its_wal(hos
 def test_former_primary_checks_the_wal_position_of_a_replica_if_no_primary_is_running(
     host: Host, position: str, said: str
 ) -> None:
-    """No server has the address then."""
+    """Without a primary, no server answers on the failover IP."""
     host.server(ADDRESS, "")
     host.server("n2", f"{SAME}|1|{position}|\n", is_replica=True)
     assert host.start() == said
@@ -130,7 +130,7 @@ def test_former_primary_checks_the_wal_position_of_a_replica_if_no_primary_is_ru
 
 @pytest.mark.parametrize(("own", "said"), [(FIRST, "start"), (FIRST.replace("A0", "B0"), "refused"), (None, "refused")])
 def test_former_primary_starts_only_if_the_timeline_histories_match(host: Host, own: str | None, said: str) -> None:
-    """Two hosts may each have gone on with a timeline of the same number."""
+    """Two hosts may each have created a different timeline with the same number."""
     host.ended("shut down", "0/FFFFFF98", 2)
     host.server(ADDRESS, f"{SAME}|3|1/90|\n", f"00000003.history|{SECOND}")
     if own is not None:

@@ -1,4 +1,6 @@
-"""The engine's event loop, whose direct readers and direct timer must behave like those of any asyncio loop."""
+"""Tests that the direct readers and the direct timer of the engine's event loop behave like ordinary asyncio readers and
+timers.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,7 @@ def readable():
 
 
 def run_until(loop, done):
-    """Run the loop until `done` is set. Fail if only the time limit made the loop notice that."""
+    """Run the loop until `done` is set. Fail if the loop does not wake up before the time limit."""
     begun_s = time.monotonic()
     loop.run_until_complete(asyncio.wait_for(done.wait(), LIMIT_S))
     assert time.monotonic() - begun_s < LIMIT_S
@@ -50,7 +52,7 @@ def test_new_timer_replaces_the_previous_one_and_fires_once_when_due(loop):
 
 @pytest.mark.parametrize("is_direct", [True, False])
 def test_waiting_datagram_is_read_before_a_timer_that_is_due(loop, readable, is_direct):
-    """After a stall, a heartbeat in the socket must count before the peer's timeout does."""
+    """After a stall, a heartbeat waiting in the socket must be handled before the peer's timeout."""
     order, done = [], asyncio.Event()
     (loop.direct if is_direct else loop).add_reader(readable, lambda: order.append("read"))
     loop.direct.set_timer(0, lambda: (order.append("timer"), done.set()))

@@ -1,4 +1,4 @@
-"""The kernel's settings of an interface: their names for people, and the one that makes this host a router."""
+"""Tests the sysctl names and paths of an interface, and the detection of IPv6 forwarding."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def test_disk_error_during_a_rewrite_is_not_mistaken_for_a_full_disk(tmp_path: P
 
 
 def test_journal_append_leaks_no_ctypes_library_objects(tmp_path: Path) -> None:
-    """A manager rarely runs a full collection, so cyclic garbage would pile up."""
+    """The manager rarely runs a full garbage collection, so cyclic garbage would pile up."""
     journal = JournalFile(tmp_path / "journal")
     journal.rewrite(b"first")
     gc.collect()

@@ -21,7 +21,7 @@ WORD = Answer(1, {})
 
 
 class SlowJournal(JournalFile):
-    """Each write waits until it is allowed."""
+    """A journal whose writes block until the test releases `allowed`."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(path)
@@ -42,7 +42,7 @@ class SlowJournal(JournalFile):
 async def until(condition: object) -> None:
     assert callable(condition)
     async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110  (it is the writer that is looked at, not something that could tell)
+        while not condition():  # noqa: ASYNC110  (the writer has no event to wait for)
             await asyncio.sleep(0.001)
 
 
@@ -54,7 +54,7 @@ def test_outgoing_message_waits_only_for_the_journal_writes_queued_before_it(tmp
         assert said == ["at once"]
         writer.store(Store(b"1", rewrite=False))
         writer.run_after_writes_synced(WORD, lambda: said.append("after 1"))
-        for number in b"234":  # changes go on and on: what waits for the first must not wait for the last
+        for number in b"234":  # the first message must not wait for these later writes
             writer.store(Store(bytes([number]), rewrite=False))
             writer.run_after_writes_synced(WORD, lambda number=number: said.append(f"after {number:c}"))  # type: ignore[misc]
         assert said == ["at once"]

@@ -1,4 +1,4 @@
-"""When a listener that reads no confirmations counts as hung."""
+"""Tests when a listener that stops reading the engine's membership confirmations counts as hung."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ import pytest
 from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
 CONFIRMATIONS_S = [0.375 * n for n in range(1, 9)]
-"""After the last renewal, at the default settings."""
+"""The times at which confirmations are sent after the last lease renewal, at the default settings."""
 
 
 def ended_s(times_s: Sequence[float], reads: int = 0) -> float | None:
-    """When the line is given up, if the listener reads so many bytes between two frames."""
+    """Return the time at which the connection is dropped, or None. The listener reads `reads` bytes after each frame."""
 
     async def play() -> float | None:
         ours, listener = socket.socketpair()

@@ -1,4 +1,4 @@
-"""Engines at one address, such as a machine's and its copy's that were started at the same moment."""
+"""Tests several engines with the same IP address, such as a virtual machine and its clone that start at the same moment."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLACE = Interface("eth0", 2, b"\x02\0\0\0\0\1", is_up=True, carrier=True)
 
 
 class Wire:
-    """Engines with one address. Each hears what the others say of it; an announcement has two forms."""
+    """Engines that share one IP address and receive each other's ARP frames. Each announcement consists of two frames."""
 
     def __init__(self, engines: int, monkeypatch: pytest.MonkeyPatch) -> None:
         self.now_s = 100.0
@@ -47,7 +47,7 @@ class Wire:
         self._frames += [(engine, "announcement")] * 2
 
     def say(self, engine: int, kind: str) -> int:
-        """How many announcements follow when this one's host says something."""
+        """Send an ARP frame of type `kind` from this engine's host, and return the number of announcements that it triggers."""
         before = self.announced
         self._frames.append((engine, kind))
         while self._frames and self.announced < before + 100:

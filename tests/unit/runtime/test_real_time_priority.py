@@ -1,4 +1,4 @@
-"""Real-time priority where the kernel gives each cgroup a budget for it (CONFIG_RT_GROUP_SCHED)."""
+"""Tests real-time priority on kernels that give each cgroup a real-time budget (CONFIG_RT_GROUP_SCHED)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from standfast.runtime import local_host
 
 
 class Kernel:
-    """It refuses the priority until the process is in the root group of the cpu controller."""
+    """A fake kernel that denies real-time priority until the process is in the root cgroup of the cpu controller."""
 
     def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.root, self.is_given = root, False

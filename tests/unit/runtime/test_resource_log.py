@@ -1,4 +1,4 @@
-"""The verb `resource.log`: which lines it selects, what it masks, whom it refuses, and how it reaches another node."""
+"""Tests the `resource.log` request: line selection, masking of secrets, access control, and forwarding to another node."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ FENCE = RunAgent(-1, ("/f",), (), b"action=off\npassword=lrm://\n", secrets_of="
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """Two secrets, the first with the line end that editors add."""
+    """Return a folder with two secrets. The first ends in a newline, as if written with an editor."""
     for owner, value in (("db", "hush=1\n"), ("ipmi", "off!")):
         (tmp_path / owner).mkdir()
         (tmp_path / owner / "password").write_text(value)
