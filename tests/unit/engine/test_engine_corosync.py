@@ -303,7 +303,7 @@ def told(host: Host, kind: type) -> list[Any]:
     return [event for _, event in host.told.events if isinstance(event, kind)]
 
 
-# ---- the engine's guarantees ----
+# ---- the engine's guarantees ------------------------------------------------------------------------------------------
 
 
 def test_three_managers_form_one_quorate_view_and_deliver_in_the_same_order() -> None:

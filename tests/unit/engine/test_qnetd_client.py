@@ -18,7 +18,7 @@ ALONE = Membership(Ring(1, 9), (A,), (A, B))
 
 
 class Node:
-    """Node A. What it sends is answered at once while `is_heard`."""
+    """The qnetd client of node A with a simulated server. The server replies immediately while `is_heard` is set."""
 
     def __init__(self, hold_ms: int = 2_000, tie_breaker: TieBreaker = LOWEST_NODE, tls: TlsMode = "off") -> None:
         self.client = QnetdClient(ClientIdentity("demo", A, tls, tie_breaker), "qnetd", hold_ms)

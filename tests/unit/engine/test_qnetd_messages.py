@@ -25,7 +25,7 @@ ALL = f"{OPTIONS}000500300000000100020003000400050006000700080009000a000b000c000
 TOGETHER, ONE, TWO = Ring(1, 8), Ring(1, 9), Ring(2, 9)
 
 SAID = (
-    # (client, what it sends, what it is answered, what the other is told meanwhile)
+    # Columns: client, request, recorded request, reply to that client, message to the other client.
     (
         A,
         messages.encode_preinit(1, "demo"),
@@ -84,7 +84,7 @@ SAID = (
     (B, messages.encode_vote_info_reply(1), "000f000000080000000400000001", "", ""),
     (A, messages.encode_echo_request(5), "0008000000080000000400000005", "0009000000080000000400000005", ""),
     (
-        B,  # the two are parted, and this one's checks have passed
+        B,  # The nodes are partitioned, and the heuristics of B have passed.
         messages.encode_membership(6, TWO, (B,), Heuristics.PASSED),
         "000a0000002e00000004000000060012000102000d000c0000000200000000000000090016000101001100080009000400000002",
         "000b0000002200000004000000060012000102000d000c0000000200000000000000090013000104",
@@ -101,7 +101,7 @@ SAID = (
         "",
     ),
     (
-        A,  # only now the winner hears of it
+        A,  # The winner gets the vote only after the loser has acknowledged its loss.
         messages.encode_vote_info_reply(3),
         "000f000000080000000400000003",
         "",
@@ -146,12 +146,12 @@ def test_qnetd_replies_fed_byte_by_byte_decode_the_same() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        "00ff00000000",  # no such type
-        "000900010000",  # longer than any answer
-        "0009000000030000ff",  # an option that is cut off
-        "000b000000050013000107",  # no such vote
+        "00ff00000000",  # unknown message type
+        "000900010000",  # longer than any reply
+        "0009000000030000ff",  # truncated option
+        "000b000000050013000107",  # unknown vote value
         "000b000000060013000200 01",  # a vote of two bytes
-        "000b00000008000d000400000001",  # half a ring
+        "000b00000008000d000400000001",  # truncated ring id
     ],
 )
 def test_invalid_qnetd_replies_are_malformed(data: str) -> None:

@@ -18,7 +18,10 @@ STEP_US = 10 * US_PER_MS
 
 
 class Pair:
-    """The world, with what a manager on each node knows. `serving` holds the failover IP, as far as the server is told."""
+    """Two simulated engines with a qnetd server. Tracks the view size, quorum and lease end that each manager would see.
+
+    The node `serving` tells the server that it holds the failover IP.
+    """
 
     def __init__(self, seed: int = 7, serving: NodeId | None = None, *, is_old: bool = False, token_ms: int = 0) -> None:
         times = EngineTimeouts(token_ms=token_ms, promised_ms=token_ms) if token_ms else None
@@ -47,11 +50,11 @@ class Pair:
                 self.confirmation_us[node] = self.world.hosts[node].to_simulation_time_us(until_us)
 
     def holds(self, node: NodeId) -> bool:
-        """Whether it may go on with what it runs."""
+        """Return True if the node may keep its resources running, which needs quorum and an unexpired lease."""
         return self.quorate[node] and self.confirmation_us[node] > self.world.now_us
 
     def begins(self, node: NodeId) -> bool:
-        """Whether it may take over what the other had."""
+        """Return True if the node may take over the resources of its peer."""
         return self.holds(node) and self.members[node] == 1
 
     def part(self) -> None:
@@ -59,7 +62,10 @@ class Pair:
         self.world.network.cut(2, 1, 0)
 
     def watch(self, for_us: int) -> list[tuple[bool, bool, bool, bool]]:
-        """Every 10 ms: A holds, B holds, A begins, B begins. What one had in common may never be begun by the other."""
+        """Run for `for_us`, and assert that neither node may take over while the other may still run its resources.
+
+        Return a sample for every 10 ms: the results of `holds` for A and B, then those of `begins` for A and B.
+        """
         seen = []
         for _ in range(for_us // STEP_US):
             self.world.run(STEP_US)
@@ -70,7 +76,7 @@ class Pair:
 
 
 def first(seen: list[bool]) -> int:
-    """When it became true, in ms."""
+    """Return the time of the first true sample, in milliseconds."""
     return seen.index(True) * STEP_US // US_PER_MS
 
 

@@ -1,4 +1,7 @@
-"""Whole managers on a simulated etcd under faults drawn by a seed: no service on two hosts, and nothing confirmed is lost."""
+"""Tests of complete managers on a simulated etcd under seeded random faults.
+
+No service may run on two hosts, and no confirmed change may be lost.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ STEPS = 12
 
 
 class Trouble:
-    """Faults, one after the other or at once, and the changes that somebody makes meanwhile."""
+    """Injects random faults, which may overlap, and makes configuration changes between them."""
 
     def __init__(self, cluster: EtcdCluster, seed: int) -> None:
         self.cluster, self.chance = cluster, Random(f"{seed}/faults")
@@ -30,7 +33,7 @@ class Trouble:
         await asyncio.sleep(self.chance.choice((0.05, 1, 4, 9)))
 
     def end(self) -> None:
-        """All that is wrong is over."""
+        """Repair all faults."""
         self.cluster.etcd.is_full, self.cluster.etcd.file_bytes = False, USED_BYTES
         for host in self.cluster.hosts.values():
             if not host.is_up:

@@ -1,4 +1,7 @@
-"""Whole managers on an etcd that is restored, lost, full, silent or far away: no service on two hosts, and nobody is left out."""
+"""Tests of complete managers on an etcd that is restored from a backup, unreachable, full, silent or slow.
+
+No service may run on two hosts, and every host must be able to rejoin.
+"""
 
 from __future__ import annotations
 
@@ -119,7 +122,7 @@ def test_etcd_outage_shorter_than_a_lease_stops_no_service(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("busy", [0, 40])
 def test_cluster_continues_after_etcd_is_restored_from_a_backup(tmp_path: Path, busy: int) -> None:
-    """`busy`: so many writes of others follow the restore at once, and revisions are soon as high as before."""
+    """Other clients make `busy` writes right after the restore, which can bring the revision back to its old level."""
 
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -160,7 +163,7 @@ def test_starting_node_joins_despite_concurrent_etcd_writes(tmp_path: Path, seed
 
 @pytest.mark.parametrize("seed", range(3))
 def test_nodes_switch_to_the_last_reachable_etcd_server_in_time(tmp_path: Path, seed: int) -> None:
-    """One has stopped, and the host of another is lost."""
+    """Of three servers, one has stopped and another is unreachable."""
 
     async def story() -> None:
         cluster = EtcdCluster(tmp_path, seed, delay_ms=20, servers=3)
@@ -199,7 +202,7 @@ def test_full_etcd_is_reported_and_stops_no_service(tmp_path: Path) -> None:
         served = cluster.where()
         cluster.etcd.call(
             0, "/v3/kv/put", {"key": encode_base64("/registry/pods"), "value": ""}
-        )  # others' history is not ours to compact
+        )  # The cluster must not compact an etcd that holds other applications' keys.
         cluster.etcd.fill()
         answer = await cluster.hosts["n1"].configure("rsc_defaults", '<meta_attributes id="later"/>')
         assert not answer["ok"]
@@ -279,5 +282,5 @@ def test_nearly_full_etcd_is_reported_if_the_etcd_user_may_not_defragment_it(tmp
 
 
 async def host_status(cluster: EtcdCluster, name: str) -> EngineStatus:
-    """What the tools on that host are told."""
+    """Return the engine status that the tools on that host would get."""
     return await cluster.hosts[name].layer.status()

@@ -58,8 +58,8 @@ def test_every_exit_code_and_status_has_a_description() -> None:
     ("status", "rc", "expected", "failed"),
     [
         (OpStatus.DONE, 0, 0, False),
-        (OpStatus.DONE, 7, 7, False),  # a probe of what is not there
-        (OpStatus.DONE, 0, 7, True),  # a probe of what should not be there
+        (OpStatus.DONE, 7, 7, False),  # a probe finds the resource stopped, as expected
+        (OpStatus.DONE, 0, 7, True),  # a probe finds the resource running unexpectedly
         (OpStatus.DONE, 7, 0, True),
         (OpStatus.TIMEOUT, 0, 0, True),
         (OpStatus.ERROR, 0, 0, True),

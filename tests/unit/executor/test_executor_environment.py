@@ -1,4 +1,4 @@
-"""What an agent is started with, name by name, and what is refused."""
+"""Tests of the arguments and environment variables that an agent is started with, and of the requests that are refused."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ def test_any_agent_name_resolves_inside_the_agent_directories_or_is_refused(
         assert folder == "/etc/init.d" or folder == f"/usr/lib/ocf/resource.d/{provider}"
         assert file == kind
         assert "/" not in kind
-        assert folder == "/etc/init.d" or "/" not in provider  # an init script has none
+        assert folder == "/etc/init.d" or "/" not in provider  # An init script has no provider.
         for variable, text in made.environment:
             assert "\0" not in variable + text
             assert "=" not in variable

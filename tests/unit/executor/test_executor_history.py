@@ -1,4 +1,6 @@
-"""The history of operations, held against what Pacemaker 2.1.5 writes: golden values, and crm_simulate where installed."""
+"""Tests that compare the operation history with that of Pacemaker 2.1.5, using recorded values and, if installed,
+crm_simulate.
+"""
 
 from __future__ import annotations
 
@@ -117,7 +119,7 @@ def test_only_a_successful_health_check_monitor_deletes_its_last_failure_entry()
 
 
 @pytest.mark.parametrize(
-    ("value", "md5"),  # found by asking crm_simulate 2.1.5 for op-digest of a="x" + value + "y"
+    ("value", "md5"),  # Each md5 is the op-digest that crm_simulate 2.1.5 writes for a="x" + value + "y".
     [
         ("<", "d8bd8c71626601d1f98f1181bc4b4945"),
         (">", "ce3214ab56149701399497cafeef2afd"),
@@ -166,7 +168,7 @@ def test_restart_digest_covers_only_non_reloadable_parameters() -> None:
         (entry,) = lrm_rsc_op.history_entries_for_result(result(), "n1", metadata)
         assert " state " in (entry.get("op-force-restart") or "")
         assert entry.get("op-restart-digest") == state_only
-    # monitors are not reloadable, and a stop needs no meta-data
+    # Monitors are not reloadable, and a stop needs no meta-data.
     assert (
         lrm_rsc_op.history_entries_for_result(result("monitor", interval_ms=10_000), "n1", OLD)[0].get("op-force-restart") is None
     )
@@ -221,7 +223,7 @@ CIB = """<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" epoch="5" n
 
 
 def simulate(folder: Path, parameters: tuple[tuple[str, str], ...], entries: str = "", *arguments: str) -> tuple[str, str]:
-    """The CIB and the text that crm_simulate makes."""
+    """Run crm_simulate, and return the resulting CIB and the printed output."""
     pairs = "".join(f'<nvpair id="z{i}" name="{n}" value={quoteattr(v)}/>' for i, (n, v) in enumerate(parameters))
     resource = f'<lrm_resource id="d" class="ocf" provider="heartbeat" type="Dummy">{entries}</lrm_resource>' if entries else ""
     (folder / "in.xml").write_text(CIB.format(pairs=pairs, history=resource))
@@ -236,7 +238,7 @@ needs_pacemaker = pytest.mark.skipif(shutil.which("crm_simulate") is None, reaso
 @needs_pacemaker
 @pytest.mark.parametrize("failing", [(), ("-F", "d_monitor_10000@n1=7"), ("-F", "d_start_0@n1=1")])
 def test_history_entries_match_those_that_crm_simulate_writes(tmp_path: Path, failing: tuple[str, ...]) -> None:
-    """Each entry that crm_simulate writes is made by us from the same result, attribute for attribute."""
+    """For the same operation result, Standfast must produce each entry that crm_simulate writes, with equal attributes."""
     parameters = (*PARAMETERS, ("a", "tab\there é"))
     xml, _ = simulate(tmp_path, parameters, "", *failing)
     theirs = etree.fromstring(xml.encode()).findall(".//lrm_rsc_op")

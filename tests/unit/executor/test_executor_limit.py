@@ -1,4 +1,4 @@
-"""How many operations a node runs at a time: the cluster's options, the node's own limit, and the load of its processors."""
+"""Tests of the limit on a node's parallel operations, which depends on cluster options, the node's own setting and CPU load."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def judged(load: float, *, processors: int = 2, threshold: float = 80.0) -> Acti
     [(1.9, 4), (2.0, 2), (2.6, 1), (3.3, 1)],
 )
 def test_high_load_lowers_the_action_limit_as_in_pacemaker(load: float, most: int) -> None:
-    """80 % of two processors is 1.6: a half above 1.92, a quarter above 2.56, one at a time above 3.2."""
+    """80 % of two processors is a load of 1.6. The limit is halved above 1.92, quartered above 2.56, and is 1 above 3.2."""
     assert judged(load).current_limit(LOAD_EVALUATION_INTERVAL_US) == most
 
 

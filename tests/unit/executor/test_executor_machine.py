@@ -510,7 +510,7 @@ def test_executor_produces_the_expected_effects_for_each_scripted_scenario(name:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(SCRIPTS))
 def test_executor_becomes_idle_no_matter_at_which_step_a_scenario_is_interrupted(name: str) -> None:
-    """Cut the conversation after each input; then every process ends and every timer fires: nothing stays in hand."""
+    """Stop the scenario after each input, then end every process and fire every timer. No operation may remain."""
     inputs = [line for line in trimmed(SCRIPTS[name]).splitlines() if line.startswith(">")]
     for cut in range(len(inputs) + 1):
         lab = Lab()
@@ -536,7 +536,7 @@ def test_one_shot_and_recurring_operations_have_separate_concurrency_limits() ->
         lab.step(request(name, "monitor", 1_000))
     ran = [lab.step(request(name, "start")) for name in ("x", "y", "z")]
     assert [any(isinstance(e, RunAgent) for e in effects) for effects in ran] == [True, True, False]
-    assert lab.executor.throttled_resource_count == 2  # c and z wait; a stop that comes last goes first
+    assert lab.executor.throttled_resource_count == 2  # c and z are waiting. A later stop overtakes them.
     lab.step(request("w", "stop"))
     runs = [e for e in lab.step(AgentExited(3, 0, b"", b"")) if isinstance(e, RunAgent)]
     assert [run.argv[1] for run in runs] == ["stop"]
@@ -591,7 +591,7 @@ def test_results_within_one_second_get_increasing_timestamps() -> None:
 
 
 def test_operation_gets_a_grace_period_after_the_host_was_frozen() -> None:
-    """SIGSTOP of the manager for a minute: the timer comes first, the agent's answer right behind it."""
+    """The manager is stopped with SIGSTOP for a minute. On resuming, it sees the timeout just before the agent's result."""
     lab = Lab()
     lab.step(request("d", "start", timeout_ms=20_000))
     effects = lab.step(TimerFired(), 60_000)
@@ -625,7 +625,7 @@ def test_cancel_of_an_unknown_operation_is_answered_with_its_transition_key() ->
 
 
 def stopped_with(lab: Lab, parameters: tuple[tuple[str, str], ...]) -> str | None:
-    """The directory that the agent's stop is given when the configuration has these parameters by then."""
+    """Stop the resource with these configured parameters, and return the directory that the agent actually receives."""
     (run,) = [e for e in lab.step(replace(request(action="stop"), parameters=parameters)) if isinstance(e, RunAgent)]
     lab.step(AgentExited(run.run, 0, b"", b""))
     return dict(run.environment).get("OCF_RESKEY_directory")
@@ -635,7 +635,7 @@ def stopped_with(lab: Lab, parameters: tuple[tuple[str, str], ...]) -> str | Non
 def test_stop_uses_the_parameters_with_which_the_resource_was_started(action: str, interval_ms: int) -> None:
     old, new = (("directory", "/old"),), (("directory", "/new"),)
     lab = Lab()
-    for parameters in (old, new) if interval_ms else (new, old):  # a repeated monitor may ask with newer ones than the start
+    for parameters in (old, new) if interval_ms else (new, old):  # A recurring monitor may use newer parameters than the start.
         asked = replace(request(action=action, interval_ms=interval_ms), parameters=parameters)
         (run,) = [e for e in lab.step(asked) if isinstance(e, RunAgent)]
         lab.step(AgentExited(run.run, 0, b"", b""))
@@ -661,7 +661,7 @@ def test_overdue_timer_is_set_to_the_current_time_instead_of_the_past() -> None:
 
 
 def test_first_monitor_to_find_a_resource_demoted_after_a_pre_demote_notify_is_ignored() -> None:
-    """MariaDB's agent ends writes as soon as it hears of it. If nobody demotes it, that is a failure the next time."""
+    """MariaDB's agent stops accepting writes as soon as it is notified. If no demotion follows, the next monitor is reported."""
     lab = Lab()
     told = (("notify_operation", "demote"), ("notify_type", "pre"))
     lab.step(request(action="monitor", interval_ms=5_000), 0)

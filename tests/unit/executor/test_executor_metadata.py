@@ -1,4 +1,4 @@
-"""Agents' meta-data: what is read, what is refused."""
+"""Tests of parsing agent meta-data, and of rejecting invalid meta-data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A start that has waited for its turn is given back, and begins when it is ordered again."""
+"""The executor hands back a start that had to wait in its queue, and runs that start only if it is requested again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Whatever is asked and however agents behave: one at a time per resource, one answer for each request, nothing left behind."""
+"""A property test of the executor with arbitrary requests and agent behaviour.
+
+Each resource runs one operation at a time, each request gets one answer, and no operation is left over.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ AGENTS = st.sampled_from([DUMMY, Agent(AgentClass.SYSTEMD, "", "u"), Agent(Agent
 
 
 class Host(RuleBasedStateMachine):
-    """An executor whose world is this class: agents live until they are ended and agree to go."""
+    """A state machine that simulates the executor's host. An agent runs until a rule ends it, even after a kill signal."""
 
     @initialize(parallel_max=st.integers(1, 3))
     def begin(self, parallel_max: int) -> None:
@@ -128,7 +131,7 @@ class Host(RuleBasedStateMachine):
             self.lab.executor.check()
 
     def teardown(self) -> None:
-        """Everything ends at last, and then each request has its answer."""
+        """End all operations, and assert that every request has been answered."""
         if not hasattr(self, "lab"):
             return
         for resource in ("a", "b", "c"):

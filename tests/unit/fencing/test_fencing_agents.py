@@ -1,4 +1,4 @@
-"""Every agent of fence-agents is asked for what its meta-data offers, and for nothing else."""
+"""Each agent of the package fence-agents is run only with the actions and parameters that its meta-data advertises."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ HERE = "helper"
 
 
 def carry_out(agent: str, said: Said, action: str, target: str = "lost") -> tuple[list[dict[str, str]], FencingJobResult]:
-    """What the agent is asked on this node until the job is over; it succeeds, and a status says "off"."""
+    """Run a fencing job, and return the input of each agent call and the job's result.
+
+    The simulated agent always succeeds, and its status action reports "off".
+    """
     runner = FencingJobRunner(HERE, (), "boot")
     job = Job("1.1", "device", agent, (("pcmk_host_map", f"{target}:7"),), target, action, 20_000, 0)
     asked: list[dict[str, str]] = []
@@ -63,7 +66,7 @@ def test_unfencing_runs_only_on_nodes_where_the_agent_supports_it(agent: str, sa
 
 
 def ask(agent: str) -> Said:
-    """What an installed agent says: its meta-data alone, and where there is no network."""
+    """Read the meta-data of an installed agent. The agent runs without a network, so that it cannot contact a device."""
     command = ["unshare", "--map-root-user", "--net", f"/usr/sbin/{agent}", "-o", "metadata"]
     root = etree.fromstring(subprocess.run(command, check=True, capture_output=True, timeout=120).stdout.strip())
     actions = {

@@ -50,7 +50,7 @@ def test_devices_are_ordered_by_priority_and_then_those_with_a_host_list_come_fi
 
 
 def test_host_names_are_matched_case_insensitively() -> None:
-    """fenced_commands.c: targets are compared by pcmk__str_casei, aliases are kept in a pcmk__strikey_table."""
+    """Pacemaker does the same in fenced_commands.c: pcmk__str_casei for targets, and a pcmk__strikey_table for aliases."""
     listed, mapped = device("listed", pcmk_host_list="Node-1.Example.com"), device("mapped", pcmk_host_map="NODE-1.example.com:7")
     assert names(FencingConfiguration((listed, mapped)), "node-1.example.com") == [[("listed", "reboot")], [("mapped", "reboot")]]
     order = Job("1", "d", "fence_x", (("pcmk_host_map", "NODE-1:7"),), "node-1", "off", 1_000, 0)

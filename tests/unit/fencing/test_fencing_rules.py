@@ -1,4 +1,4 @@
-"""Single rules of the choice of fence devices, and of the coordinator's record of fencing jobs."""
+"""Tests of individual rules for choosing fence devices, and for the coordinator's tracking of fencing jobs."""
 
 from dataclasses import replace
 

@@ -37,7 +37,7 @@ def metadata(*actions: str) -> bytes:
 
 
 class Bench:
-    """A runner, and agents that answer as `says` has it: action -> (rc, stdout), None for one that hangs."""
+    """A job runner with simulated fence agents. `says` maps an action to its (rc, stdout), or to None if the action hangs."""
 
     def __init__(self, *actions: str, **says: tuple[int, bytes] | None) -> None:
         self.runner = FencingJobRunner("n2", (), "boot")
@@ -45,7 +45,7 @@ class Bench:
         self.now_us = 0
         self.asked: list[str] = []
         self.read = b""
-        """What the last agent was given."""
+        """The standard input of the most recent agent."""
         self.ran: list[FencingJobResult] = []
         self.running: dict[int, str] = {}
         self.timer_us: int | None = None
@@ -97,7 +97,7 @@ def test_off_action_is_verified_with_a_status_check() -> None:
 
 
 def test_reboot_falls_back_to_off_if_the_fence_agent_has_no_reboot_action() -> None:
-    """What it cuts off may still be running: stonith_device_execute in fenced_commands.c."""
+    """No `on` follows, because the cut-off node may still be running. See stonith_device_execute in fenced_commands.c."""
     bench = Bench("on", "off", "status", status=(2, b""))
     bench.feed(RunFencingJob(job("reboot")))
     assert bench.asked == ["metadata", "off", "status"]
@@ -296,7 +296,7 @@ def test_updated_fencing_record_keeps_its_earliest_start_time() -> None:
 
 
 def test_fence_agent_gets_the_node_name_in_the_letter_case_of_its_own_host_list() -> None:
-    """sbd writes names in small letters, and fence_sbd finds no others."""
+    """sbd stores node names in lower case, and fence_sbd finds no other spelling."""
     bench = Bench("on", "off", "reboot", "list", list=(0, b"other\nn1\n"))
     bench.feed(RunFencingJob(replace(job(pcmk_host_check="dynamic-list"), target="N1")))
     assert bench.ran == [FencingJobResult("j1", ok=True)]

@@ -1,4 +1,4 @@
-"""Fencing by the nodes' own watchdogs: who can be fenced so, when it is tried, and how long the others wait."""
+"""Tests of watchdog fencing: which nodes it covers, when it is tried, and how long the other nodes wait."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ SECOND = 1_000_000
 
 
 class Member:
-    """A node with its store, as runtime/manager/record_history.py uses the exchange."""
+    """A node with an in-memory store. It uses the exchange in the same way as runtime/manager/record_history.py."""
 
     def __init__(self, node: NodeId) -> None:
         self.node = node
@@ -41,7 +41,7 @@ class Member:
 
 
 def run(groups: list[list[Member]], now_us: int, seconds: int) -> int:
-    """Each group is a view of its own; what one says, all of it hear, in the same order. Returns how much was said."""
+    """Run each group as its own view, in which all members get all messages in the same order. Return the number of messages."""
     count = 0
     for group in groups:
         for member in group:

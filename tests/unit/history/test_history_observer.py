@@ -22,7 +22,7 @@ VIP = "172.16.0.100"
 
 
 class Watched:
-    """One node's observer, fed in milliseconds; `said` are its entries."""
+    """The history observer of one node. Times are given in milliseconds, and `said` collects the resulting entries."""
 
     def __init__(self, local: str, *members: str) -> None:
         self.observer = HistoryObserver(local)
@@ -75,7 +75,7 @@ def lost_peer() -> Watched:
 
 
 def test_move_caused_by_another_resources_crash_is_recorded_as_a_failure() -> None:
-    """A group of an address and a database, whose stop takes its time."""
+    """The group has an address and a database, and the database is slow to stop."""
     node = Watched("b", "a", "b")
     node.ended(1000, "a", "monitor", "db", rc=7, interval_ms=10_000, active_on=("a",))
     node.begun(1100, "a", "stop", "db")
@@ -110,7 +110,7 @@ def test_outage_of_a_lost_node_is_measured_from_its_last_heartbeat() -> None:
 
 
 def test_takeover_from_a_node_whose_manager_is_down_is_recorded_as_a_failover() -> None:
-    """Its keeper gives the address up. Nothing stops the database."""
+    """That node's address keeper releases the address, but nothing stops the database."""
     node = Watched("b", "a", "b")
     node.take(0, (PendingHistoryEntry("taken", {"resource": "vip", "address": VIP, "on": "a"}),))
     node.said[0] = node.said[0].attributed_to_remote_node()
@@ -129,7 +129,7 @@ def test_takeover_from_a_node_whose_manager_is_down_is_recorded_as_a_failover() 
 
 
 def test_outage_is_measured_from_the_membership_change_if_the_last_heartbeat_is_unknown() -> None:
-    """A provider that cannot tell, and a node that is back already when the engine is asked."""
+    """Either the cluster layer cannot report heartbeats, or the node is already back when the engine is asked."""
     for signs in (NodeLossTimestamps(), NodeLossTimestamps(heard_us=5000 * MS, lost_us=0)):
         node = Watched("b", "a", "b")
         node.signs["a"] = signs
@@ -153,7 +153,7 @@ def test_outage_of_a_planned_move_is_measured_from_the_stop_request() -> None:
 
 
 def test_live_migration_adds_no_downtime_to_the_history() -> None:
-    """A virtual machine, or the connection to a remote node."""
+    """Virtual machines and connections to remote nodes migrate like this."""
     for here in ("a", "b"):
         node = Watched(here, "a", "b")
         for at_ms, where, operation in ((1000, "a", "migrate_to"), (9000, "b", "migrate_from"), (9100, "a", "stop")):
@@ -242,7 +242,7 @@ def test_failed_monitor_on_a_paused_node_starts_no_outage_if_the_peer_has_the_ad
 
 
 def test_stale_failure_reported_by_a_rejoining_node_is_not_an_outage() -> None:
-    """Its cable was out. The failed monitor is told before the CIB is agreed, and so before it shows who has taken over."""
+    """The node was unplugged. It reports the failed monitor before the CIB is synchronized and shows the takeover."""
     node = Watched("a", "a", "b")
     node.ended(1000, "a", "monitor", rc=7, interval_ms=10_000, reason="eth0 has no carrier", active_on=("a",))
     node.action(1100, "a", "stop", "vip", ("a", "b"), state="started")
@@ -370,7 +370,7 @@ def test_durations_are_formatted_in_human_readable_units() -> None:
 
 
 def test_stopping_a_service_that_also_runs_on_the_peer_does_not_start_an_outage() -> None:
-    """When the other one is lost later, the service has run there until then."""
+    """If the peer is lost later, the outage starts only then, because the service was still running there."""
     node = Watched("a", "a", "b")
     node.action(1000, "a", "stop", "web", active_on=("a", "b"), state="started")
     node.action(1100, "a", "stop", "web", active_on=("b",), state="done", rc=0, reason="")

@@ -17,7 +17,7 @@ LOST = {"cause": "node-lost", "unserved_ms": 500.0, "phases": [["served", 500.0]
 
 
 def record(*said: tuple[float, str, str, dict[str, Any]]) -> tuple[Entry, ...]:
-    """(second, node, kind, facts), in order."""
+    """Build history entries from tuples of (second, node, kind, facts), given in chronological order."""
     return tuple(Entry(node, number, int(at_s * S), kind, facts) for number, (at_s, node, kind, facts) in enumerate(said, 1))
 
 
@@ -71,7 +71,7 @@ def test_failover_counts_as_an_outage_if_the_isolated_node_released_the_ip() -> 
 
 
 def test_takeover_from_a_fenced_host_counts_as_an_outage() -> None:
-    """Its part of the status is forgotten then: who takes the address up does not know from whom."""
+    """Fencing erases the host's status, so the node that starts the address does not know the previous holder."""
     fenced = {"node": "a", "operation": "reboot", "state": "success", "delegate": "b", "client": "crmd"}
     loss = (10.0, "b", "view", view("b", left=("a",)))
     entries = record(*BEGINNING, loss, (13.0, "b", "fencing", fenced), (13.5, "b", "taken", VIP))
@@ -106,7 +106,7 @@ def test_outage_duration_includes_the_recorded_time_to_detect_the_node_failure(
 
 
 def test_outage_is_timed_from_the_release_on_one_node_to_the_start_on_another() -> None:
-    """Let go on b while the cut heals, started on a then: neither of the two could measure it."""
+    """b releases the address while the partition heals, and a starts it afterwards. Neither node sees the whole outage."""
     let_go = {"resource": "vip", "code": "ip.suspended", "severity": "error", "text": "vip: it was held here unseen"}
     entries = record(
         *BEGINNING,
@@ -195,7 +195,7 @@ def test_move_whose_start_fails_is_recorded_as_a_failure() -> None:
 
 
 def test_restarting_one_clone_instance_is_not_an_outage() -> None:
-    """The host of the other one was away for a moment, and its instance went on."""
+    """The host of the other instance was absent briefly, but that instance kept running."""
     db = {"resource": "db", "cause": "started"}
     together = {**view("a", "b"), "joined": ("a",)}
     back = record(

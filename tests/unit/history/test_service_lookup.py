@@ -1,4 +1,4 @@
-"""What the record needs to know of a resource, as the CIB has it."""
+"""Tests of looking up in the CIB the facts that the history needs about a resource."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from standfast.history.history_observer import ResourceFacts, resource_facts_of
 
 
 def record(resource: str, *operations: tuple[str, int, int]) -> str:
-    """A resource's history on one node: (operation, call, exit code)."""
+    """Return the XML of a resource's history on one node. Each operation is a tuple of (name, call id, exit code)."""
     ended = "".join(
         f'<lrm_rsc_op id="{resource}_{call}" operation="{operation}" call-id="{call}" rc-code="{rc}" op-status="0"/>'
         for operation, call, rc in operations
