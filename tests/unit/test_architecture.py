@@ -1,6 +1,6 @@
-"""Rules of the architecture: decision logic does no I/O, and only the runtime catches every exception.
+"""Tests the architecture rules: decision logic does no I/O, and only the runtime catches every exception.
 
-Import directions are import-linter's (pyproject.toml); this looks at what an import contract cannot see.
+import-linter checks the import directions (see pyproject.toml). These tests cover what an import contract cannot express.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ FORBIDDEN_MODULES = {
 FORBIDDEN_CALLS = {"open", "input", "print", "eval", "exec", "__import__"}
 FORBIDDEN_ATTRIBUTES = {("datetime", "now"), ("datetime", "today"), ("datetime", "utcnow"), ("date", "today")}
 ALLOWED = {
-    # the one seeded source of chance
+    # The simulator's only source of randomness, which is seeded.
     "sim/seeded_random.py",
 }
 ALLOWED_LINES = {
-    "base/dataclass.py": "exec()",  # what the standard library's dataclass does, too
-    "openstack/port_reconciler.py": "from random",  # with a seed
-    "executor/exit_status.py": "import signal",  # the names of signals, nothing else
-    "web/page_frame.py": "from urllib.parse",  # quotes, without IO
-    "agents/check/health_checks.py": "from urllib.parse",  # takes a text apart
+    "base/dataclass.py": "exec()",  # generates methods, like the standard library's dataclass
+    "openstack/port_reconciler.py": "from random",  # uses a seeded generator
+    "executor/exit_status.py": "import signal",  # only looks up signal names
+    "web/page_frame.py": "from urllib.parse",  # only quotes URLs
+    "agents/check/health_checks.py": "from urllib.parse",  # only parses URLs
 }
 
 
@@ -70,7 +70,7 @@ def tree(path: Path) -> ast.Module:
 
 @cache
 def nodes(path: Path) -> tuple[ast.AST, ...]:
-    """All that a file's syntax tree holds: walked once, for all rules."""
+    """Return all nodes of a file's syntax tree. The result is cached, so that all rules share one walk."""
     return tuple(ast.walk(tree(path)))
 
 
@@ -80,7 +80,7 @@ LOOKED_AT = (ast.Import, ast.ImportFrom, ast.Call, ast.Attribute, ast.For, ast.c
 def offences(path: Path) -> Iterator[str]:
     for node in nodes(path):
         if not isinstance(node, LOOKED_AT):
-            continue  # to match each of a million nodes against each case takes seconds
+            continue  # matching a million nodes against every case would take seconds
         where = f"{name(path)}:{getattr(node, 'lineno', 0)}"
         match node:
             case ast.Import(names):
@@ -123,7 +123,7 @@ REASON_PARSERS = {
 
 
 def is_reason(node: ast.AST) -> bool:
-    """Return True if the expression is, by its name, a sentence for people."""
+    """Return True if the expression's name suggests that it holds a human-readable message."""
     match node:
         case ast.Name(id=word) | ast.Attribute(attr=word) | ast.Subscript(slice=ast.Constant(str(word))):
             return word in REASON_NAMES
@@ -192,7 +192,7 @@ def test_each_shared_exit_code_is_defined_only_once() -> None:
         f"{name(path)}: {target.id}"
         for path in files()
         if name(path)
-        not in ("base/exit_codes.py", "tools/corosync/corosync_qdevice_tool.py")  # Corosync's tools have some of their own
+        not in ("base/exit_codes.py", "tools/corosync/corosync_qdevice_tool.py")  # Corosync's tools use different exit codes
         for node in tree(path).body
         if isinstance(node, ast.Assign)
         for target in ast.walk(node.targets[0])
@@ -202,7 +202,7 @@ def test_each_shared_exit_code_is_defined_only_once() -> None:
 
 
 def test_no_documented_constant_is_duplicated_across_files() -> None:
-    """The same name, value and explanation in two files are one fact, of which somebody will change a half."""
+    """If a constant has the same name, value and docstring in two files, somebody will eventually change only one copy."""
     found: dict[tuple[str, str, str], list[str]] = {}
     for path in files():
         for statement, following in pairwise(tree(path).body):
@@ -219,7 +219,7 @@ def test_no_documented_constant_is_duplicated_across_files() -> None:
 
 
 def test_modules_have_no_import_cycles() -> None:
-    graph = grimp.build_graph("standfast", cache_dir=None)  # imports for types alone count, too
+    graph = grimp.build_graph("standfast", cache_dir=None)  # includes imports that only type checking needs
     TopologicalSorter({module: graph.find_modules_directly_imported_by(module) for module in graph.modules}).prepare()
 
 

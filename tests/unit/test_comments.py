@@ -1,4 +1,4 @@
-"""Comments name files, folders and classes that exist: who renames one finds here where it is still spoken of."""
+"""Tests that the files, folders and classes named in comments exist, so that a rename leaves no stale references."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OTHERS = {
     "SysRq", "TigerBeetle", "TimeoutStopSec", "ValidationError", "api/etcdserverpb", "neutron/api/api_common.py",
     "nova/virt/netutils.py", "room/file.py", *dir(builtins),
 }  # fmt: skip
-"""Python's, systemd's, the browsers', etcd's, OpenStack's."""
+"""Names that comments may use although they are defined elsewhere, such as in Python, systemd, browsers, etcd or OpenStack."""
 
 COMMENT = re.compile(r"(?:^|(?<=\s))#\s.*$", re.MULTILINE)
 FILE = re.compile(r"(?<![\w/.$-])(?:[\w-]+/)*[\w-]+\.(?:py|md)\b")
@@ -30,7 +30,7 @@ CLASS = re.compile(r"(?<![\w/.])[A-Z][a-z]+(?:[A-Z][a-z]+)+\b")
 
 @cache
 def parts(path: Path) -> tuple[tuple[tuple[int, str], ...], frozenset[str]]:
-    """The comments and docstrings of a file with their lines, and the words of all else."""
+    """Return a file's comments and docstrings with their line numbers, and the set of words in its code."""
     line, said, words, is_doc = 1, [], set(), True
     for number, part in enumerate(path.read_text().split('"' * 3)):
         if number % 2:
@@ -38,7 +38,7 @@ def parts(path: Path) -> tuple[tuple[tuple[int, str], ...], frozenset[str]]:
         else:
             said += [(line + part.count("\n", 0, match.start()), match[0]) for match in COMMENT.finditer(part)]
             words |= set(re.findall(r"\w+", COMMENT.sub("", part)))
-            is_doc = not part.rpartition("\n")[2].strip()  # else a text that the program uses
+            is_doc = not part.rpartition("\n")[2].strip()  # otherwise it is an ordinary string literal
         line += part.count("\n")
     return tuple(said), frozenset(words)
 
@@ -50,14 +50,14 @@ def sources() -> tuple[Path, ...]:
 
 @cache
 def endings() -> frozenset[str]:
-    """Each file as it can be named, with none, some or all of its folders."""
+    """Return every path suffix by which a comment may name a file, from the bare file name to the full path."""
     files = [*sources(), *ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "packaging").glob("*.md")]
     return frozenset("/".join(path.relative_to(ROOT).parts[-count:]) for path in files for count in range(1, 8))
 
 
 @cache
 def modules() -> dict[str, frozenset[str]]:
-    """The words in each module, by its name; a package's are those of its __init__."""
+    """Return the words in each module's code, by module name. A package has the words of its __init__."""
     found: dict[str, frozenset[str]] = {}
     for path in sources():
         module = path.parent.name if path.stem == "__init__" else path.stem
@@ -71,7 +71,7 @@ def all_words() -> frozenset[str]:
 
 
 def unknown(text: str) -> list[str]:
-    """What a comment names and nobody finds."""
+    """Return the files, folders and classes that the comment `text` names but that do not exist."""
     found = [match[0] for match in FILE.finditer(text) if match[0] not in endings()]
     for match in IN_FOLDER.finditer(text):
         folder = SOURCE / match[1]

@@ -1,4 +1,4 @@
-"""The documents against the code: links lead somewhere, commands and files that are named exist, tables and numbers agree."""
+"""Tests the documentation against the code: links resolve, named commands and files exist, and tables and numbers match."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)")
 TICKED = re.compile(r"`([^`\n]+)`")
 TYPED = re.compile(r"^(?:    |   )?(?:test-node-\d)# (.*)$")
 FILE = re.compile(r"[\w.{}*/-]+/[\w.*-]*|[\w-]+\.(?:py|md|toml)")
-ELSEWHERE = ("/", "etc/", "0.0.0.0/", "dist/")  # the last is there once `./run package` has run
+ELSEWHERE = ("/", "etc/", "0.0.0.0/", "dist/")  # dist/ exists only after `./run package`
 OTHER_COMMANDS = {"cat", "ip", "scp", "systemctl", "echo", "kill", "pkill", "python3", "ln", "install", "printf", "cd", "rm"}
 OTHER_COMMANDS |= {"pg_ctlcluster", "runuser"}
-"""What people type that is not ours."""
+"""Commands that the documentation may use although Standfast does not provide them."""
 
 
 def page_id(path: Path) -> str:
@@ -42,13 +42,13 @@ def page_id(path: Path) -> str:
 
 
 def prose(page: Path) -> str:
-    """A page without its fenced blocks and without what demo and bench printed."""
+    """Return a page's text without its code blocks and without the embedded demo and benchmark output."""
     text = re.sub(r"<!-- (demo|bench) -->.*?<!-- /\1 -->", "", page.read_text(), flags=re.S)
     return re.sub(r"^```.*?^```$", "", text, flags=re.S | re.M)
 
 
 def headings(page: Path) -> set[str]:
-    """The anchors of a page, as forges make them."""
+    """Return the anchors that Git hosting sites generate from a page's headings."""
     found = re.findall(r"^#+ (.*)$", page.read_text(), re.M)
     return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in found}
 
@@ -67,7 +67,7 @@ def test_links_in_the_docs_point_to_existing_pages_and_anchors(page: Path) -> No
 
 
 def typed_commands(page: Path) -> Iterator[str]:
-    """What the page has typed at a prompt, and the commands of ours that it names between ticks."""
+    """Yield the commands that the page shows at a shell prompt, and the Standfast commands that it names in backticks."""
     for line in page.read_text().splitlines():
         if found := TYPED.match(line):
             yield found[1]
@@ -88,7 +88,7 @@ def run_verbs() -> tuple[str, ...]:
 
 
 def complaint(line: str) -> str:
-    """What is wrong with a command line, "" when nothing is."""
+    """Return an error message if the command line uses an unknown command, otherwise ""."""
     for part in re.split(r"\s*(?:\||;|&&)\s*", line.partition("  #")[0].strip()):
         words = [word for word in part.split() if not re.fullmatch(r"[A-Z]+=\S*", word)]
         if not words:
@@ -115,7 +115,7 @@ def crm_complaint(words: list[str]) -> str:
         table = getattr(import_module(module), name).table
         entry = next((e for e in table.values() if word in e.names), None)
         if entry is None:
-            return "" if level == "configure" else f"crm {level} has no {word}"  # configure takes keywords as well
+            return "" if level == "configure" else f"crm {level} has no {word}"  # configure also accepts keywords
         if not entry.level:
             return ""
         level = entry.level
@@ -149,11 +149,11 @@ def is_there(name: str, page: Path) -> bool:
 
 
 EXPECTED_ABSENT = {
-    # named as what is not there (yet, or any more), or as what appears on a running host
+    # Paths that a page names although they are not in the repository: planned, removed, or created on a running host.
     "docs/adr/0001-rooms.md": {"attributes/"},
     "docs/operations.md": {"/var/lib/standfast/dropped/", "/var/lib/standfast/engine/"},
-    "CONTRIBUTING.md": {"../shared/scheduler-suite"},  # what ./run cases writes
-    "README.md": {"dist/", "dist/standfast_*.deb"},  # what ./run package builds
+    "CONTRIBUTING.md": {"../shared/scheduler-suite"},  # created by ./run cases
+    "README.md": {"dist/", "dist/standfast_*.deb"},  # created by ./run package
     "packaging/README.md": {"dist/", "build/hosts/bookworm-base", "build/repository/"},
 }
 
@@ -194,7 +194,7 @@ FOLLOWERS = {
     "resources.watchdog_device": r"watchdog_device",
     "uidgid.uid": r"config\.users",
 }
-"""Keys that could have an effect, and the pattern of code that would follow them."""
+"""Configuration keys that are documented as ignored, each with a pattern that matches code that would read the key."""
 
 
 def test_config_keys_documented_as_ignored_are_not_read_by_the_daemons() -> None:
@@ -296,7 +296,7 @@ def test_documentation_site_includes_every_markdown_page() -> None:
 
 
 def words_of_manual(page: str) -> set[str]:
-    """The words of a manual page as it is shown."""
+    """Render a manual page with groff, and return its words."""
     command = ["groff", "-man", "-ww", "-Kutf8", "-Tutf8", "-P-cbou"]
     shown = subprocess.run(command, input=page, capture_output=True, text=True, check=True)
     assert shown.stderr == ""

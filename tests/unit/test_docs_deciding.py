@@ -1,4 +1,4 @@
-"""docs/deciding.md: what its commands print is what they print."""
+"""Tests that the example commands in docs/deciding.md print the output shown there."""
 
 from __future__ import annotations
 

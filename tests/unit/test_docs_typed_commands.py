@@ -15,8 +15,8 @@ from tests.unit.documented_commands import ROOT, DocumentedCommand, commands_on_
 PAGES = ("README.md", "docs/tutorial.md", "docs/from-pacemaker.md", "docs/from-keepalived.md")
 TYPING_FILES = (
     "tests/live/test_live_long_documented_commands.py",
-    "tests/packages/*.py",  # They have systemd and apt.
-    "tests/machines/test_machines_sbd.py",  # Its hosts have a shared disk and a watchdog.
+    "tests/packages/*.py",  # The hosts of these tests have systemd and apt.
+    "tests/machines/test_machines_sbd.py",  # The hosts of this test have a shared disk and a watchdog.
     ".ci/run",
 )
 CHECKED_WITHOUT_TYPING = {

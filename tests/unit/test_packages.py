@@ -1,4 +1,4 @@
-"""What the Debian packages do to a host's units when they are removed, and which systemd they need."""
+"""Tests of the packaging: the build and install scripts, the systemd units, and the apt repository."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PACKAGES = {
 
 
 def removed(package: str, tmp_path: Path) -> list[str]:
-    """What the prerm script calls on a host with systemd."""
+    """Run the package's prerm script as on a host with systemd, and return the helper commands that it calls."""
     calls = tmp_path / "calls"
     calls.touch()
     for name in ("deb-systemd-invoke", "deb-systemd-helper", "py3clean"):
@@ -52,14 +52,14 @@ def test_removing_a_package_stops_and_disables_its_systemd_units(package: str, t
 
 
 def test_package_declares_the_systemd_version_that_its_units_need() -> None:
-    """StopPropagatedFrom= came with 249; an older one passes over it, and would leave the manager up without its engine."""
+    """StopPropagatedFrom= needs systemd 249. Older versions ignore it and would leave the manager running without its engine."""
     assert "StopPropagatedFrom=" in (PACKAGING / "systemd" / "standfast.service").read_text()
     assert "Breaks: systemd (<< 249~)" in (PACKAGING / "debian" / "control").read_text()
     assert "systemd 249" in (PACKAGING / "README.md").read_text()
 
 
 def test_wheel_build_succeeds_while_pycache_folders_are_created_and_deleted(tmp_path: Path) -> None:
-    """The build runs in a copy of the checkout, and pip is left out."""
+    """The build runs in a copy of the checkout, with a stub instead of pip."""
     shutil.copytree(PACKAGING, tmp_path / "packaging")
     for name in ("README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "pyproject.toml"):
         (tmp_path / name).touch()
@@ -93,7 +93,7 @@ def test_sbd_command_and_unit_are_linked_only_if_no_other_package_provides_them(
     assert str(command.readlink()) == "../lib/standfast/bin/sbd"
     assert unit.read_text() == (PACKAGING / "sbd.service").read_text()
 
-    command.unlink()  # the package sbd is installed over them
+    command.unlink()  # simulate installing Debian's sbd package over both files
     command.write_text("their program")
     unit.write_text("Description=Shared-storage based fencing daemon")
     for verb in ("offer", "withdraw"):
@@ -102,7 +102,7 @@ def test_sbd_command_and_unit_are_linked_only_if_no_other_package_provides_them(
         assert drop_in.exists() is (verb == "offer")
 
     offer(tmp_path, "offer")
-    command.unlink()  # and removed
+    command.unlink()  # simulate removing Debian's sbd package
     unit.unlink()
     offer(tmp_path, "offer")
     assert command.is_symlink()
@@ -122,7 +122,10 @@ def test_sbd_command_and_unit_are_linked_only_if_no_other_package_provides_them(
     ],
 )
 def test_sbd_systemd_unit_starts_only_if_a_disk_is_configured(tmp_path: Path, device: str, options: str, has_task: bool) -> None:
-    """Its installation enables its unit, which the cluster's services require. Without a disk it would wait for a Corosync."""
+    """Installing Debian's sbd package enables its unit, and the cluster's services then require that unit.
+
+    Without a disk, that sbd would wait for Corosync.
+    """
     environment = {"PATH": "/usr/bin:/bin", "DPKG_ROOT": str(tmp_path), "SBD_DEVICE": device, "SBD_OPTS": options}
     done = subprocess.run([PACKAGING / "offer_sbd", "has-task"], check=False, env=environment, capture_output=True, text=True)
     assert (done.returncode == 0, "names no disk" in done.stdout) == (has_task, not has_task)
@@ -130,7 +133,7 @@ def test_sbd_systemd_unit_starts_only_if_a_disk_is_configured(tmp_path: Path, de
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can install")
 def test_reinstalling_replaces_old_files_and_removes_obsolete_ones(tmp_path: Path) -> None:
-    """`./run install` again: with the same files, and with one less."""
+    """`./run install` is repeated, first with the same file names and then with one command renamed."""
     host = tmp_path / "usr/lib/standfast"
     functions = (PACKAGING / "install").read_text().partition("\nif [ $# -gt 0 ]")[0]
     functions = functions.replace('"$(dirname "$(readlink -f "$0")")/.."', "/").replace("home=/usr/lib/standfast", f"home={host}")
@@ -147,7 +150,9 @@ def test_reinstalling_replaces_old_files_and_removes_obsolete_ones(tmp_path: Pat
 
 
 def test_commands_that_resource_agents_call_are_installed_with_a_faster_python_launcher(tmp_path: Path) -> None:
-    """All of them, wherever their modules are: what is written as pip does takes half as long again."""
+    """Every such command needs the fast launcher, whichever module implements it. The launcher that pip writes takes 50%
+    longer.
+    """
     scripts = tomllib.loads((PACKAGING.parent / "pyproject.toml").read_text())["project"]["scripts"]
     for name, target in scripts.items():
         module, _, function = target.partition(":")

@@ -1,4 +1,4 @@
-"""`./run test` groups the tests, repeats only timeouts, and names every skip."""
+"""Tests that `./run test` groups the tests, retries only those that timed out, and reports every skip."""
 
 import os
 import shutil

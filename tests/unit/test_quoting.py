@@ -1,4 +1,4 @@
-"""Text from users and agents stays text in suggested shell commands and on the terminal."""
+"""Tests that text from users and agents cannot inject shell syntax into suggested commands, or escape codes into a terminal."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ ARGUMENT = r" (?!(?:at|is|of|ended|failed|has|was|says|shows|there|on) )[^\s,;:(
 UNFINISHED_COMMAND = re.compile(rf"(?:{BEFORE_COMMAND})(?:{PROGRAMS})(?:{ARGUMENT})* [^\s,;:()`]*\Z")
 SAFE_VALUE = re.compile(
     r"quote"  # The value is quoted here, or its name says that it is quoted already.
-    r"|(?:^|\.)[A-Z_]+$|__version__$|^(?:verb|subcommand|flags?|example|choices)$"  # The program's own words.
+    r"|(?:^|\.)[A-Z_]+$|__version__$|^(?:verb|subcommand|flags?|example|choices)$"  # Constants and other fixed words.
     r"|xml_id$"  # The schema allows no special characters in an id.
     r"|(?:_s|_bytes|votes|level|pid)$"  # Numbers.
 )

@@ -1,6 +1,6 @@
-"""Every setting that Standfast adds to the originals has a test that sees its effect.
+"""Every setting that only Standfast has must have a test that checks its effect.
 
-A setting can be parsed, documented and do nothing. So a new one fails here until its test is named below.
+A setting can be parsed and documented, and still do nothing. A new setting therefore fails here until TESTS names its test.
 """
 
 import re
@@ -44,7 +44,7 @@ TESTS = {
     "test_cloud_worker_queries_the_url_in_standfast_metadata_url": "STANDFAST_METADATA_URL",
     "test_practice_cluster_accepts_commands_and_faults_from_another_terminal": "STANDFAST_PLAY_DIR",
 }
-"""For each test, the settings whose effect it sees."""
+"""For each test, the settings whose effect it checks."""
 
 
 def own_settings() -> set[str]:

@@ -1,4 +1,4 @@
-"""A copy of Standfast that is not a release names its commit, however it was installed."""
+"""Tests that a development version of Standfast includes its commit hash, regardless of how it was installed."""
 
 import shutil
 import subprocess

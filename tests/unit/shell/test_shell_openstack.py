@@ -29,7 +29,7 @@ ALL = ("allowed-address-pairs", "port-security", "standard-attr-revisions", "rev
 
 
 class Worker:
-    """The cloud worker without a process."""
+    """A stand-in for the cloud worker process that sends requests directly to the fake cloud."""
 
     def __init__(self, cloud: FakeCloud) -> None:
         self.cloud = cloud
@@ -47,7 +47,7 @@ class Worker:
 
 
 class Rig:
-    """A running cluster of two nodes on a cloud, and the shell."""
+    """A fake two-node cluster on a fake cloud, with a shell to run `crm openstack`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.cloud = FakeCloud()
@@ -111,7 +111,7 @@ def test_allowing_or_revoking_one_address_keeps_the_other_addresses_reserved(rig
     assert rig.shell.run("configure", "property", f"openstack-mode={mode}")[0]
     assert rig.run(f"allow ha-vip {SECOND}")[0]
     held = rig.cloud.ports[rig.nodes[0]]
-    held["description"] = "[standfast has 172.16.0.130]"  # the coordinator gave it this one in mode exclusive
+    held["description"] = "[standfast has 172.16.0.130]"  # the coordinator assigned this address in exclusive mode
     held["fixed_ips"].append({"subnet_id": rig.cloud.subnets[0]["id"], "ip_address": "172.16.0.130"})
     rig.run(line)
 
@@ -583,7 +583,7 @@ def test_cib_operations_for_a_property_escape_quotes_and_skip_a_needless_deletio
 
 
 def test_a_property_that_is_set_twice_is_changed_in_both_places() -> None:
-    """Both must change, because the scores of their sets decide which one takes effect."""
+    """Both values must change, because the scores of their property sets decide which value takes effect."""
     pair = '<nvpair id="{0}1" name="openstack-dvr" value="auto"/>'
     sets = "".join(f'<cluster_property_set id="{name}">{pair.format(name)}</cluster_property_set>' for name in "ab")
     root = etree.fromstring(f"<cib><configuration><crm_config>{sets}</crm_config></configuration></cib>")

@@ -28,7 +28,7 @@ SBD = ("stonith", "", "fence_sbd")
 
 
 class World:
-    """Disks by path with their times, the hosts' files, and what was done, in order."""
+    """Fakes the SBD disks with their timeouts and the settings files of two hosts. `done` logs the operations in order."""
 
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.file = folder / "sbd"
@@ -96,7 +96,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
 
 @pytest.fixture
 def guarded(world: World) -> World:
-    """With one disk, set up."""
+    """Return a fake cluster in which SBD is already set up with one disk."""
     good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
     assert good, err
     world.done.clear()
@@ -142,7 +142,7 @@ def test_host_joining_a_cluster_with_sbd_is_told_which_command_sets_up_sbd(world
     told = sbd_setup.missing_sbd_warning(world.root, "three")
     assert told is not None
     assert told.remedy == f"type on three: crm cluster init sbd -s {A}"
-    world.file.write_text("")  # as on the new host itself
+    world.file.write_text("")  # the new host has no SBD settings yet
     told = sbd_setup.missing_sbd_warning(world.root, "three")
     assert told is not None
     assert "init sbd -s DISK (SBD_DEVICE in /etc/default/sbd of another node" in told.remedy
@@ -286,7 +286,7 @@ def test_health_sbd_fix_repairs_inconsistent_timeouts(guarded: World, monkeypatc
 
 
 def faults_of(world: World) -> Callable[..., tuple[SbdFault, ...]]:
-    """As the client finds them, of the disks of this test."""
+    """Return a replacement for `sbd_faults_with_fixes` that checks the timeouts of the fake disks."""
 
     def found(root: etree._Element, *, has_third_vote: bool) -> tuple[SbdFault, ...]:
         disks = [SbdDiskTimeouts(path, times["watchdog"], times["msgwait"]) for path, times in world.disks.items()]
@@ -323,7 +323,7 @@ def test_sbd_command_ends_maintenance_mode_left_over_from_an_interrupted_change(
 
 
 def killed_after(change: Callable[..., bool]) -> Callable[..., bool]:
-    """The first change is made, and nothing else by this process."""
+    """Wrap `change` so that it applies only the first CIB change and then exits, as if the process were killed."""
     made: list[bool] = []
 
     def killed(edit: Callable[..., object]) -> bool:

@@ -1,5 +1,7 @@
-"""`crm script`, `configure template`, `assist`, `rsctest`: what they make is a configuration that verifies, and nothing that was
-there already changes."""
+"""Tests of `crm script`, `configure template`, `assist` and `rsctest`.
+
+The generated configuration must be valid, and existing resources must not change.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +79,7 @@ def ids(shell: Shell) -> set[str]:
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")))
 def test_each_built_in_script_creates_its_resources_and_is_idempotent(name: str) -> None:
-    shell = configured(is_forced=True)  # the agents are not installed where this is tested
+    shell = configured(is_forced=True)  # the agents need not be installed on the test machine
     asked = [path for path, parameter in parameters_of(ScriptFiles().load(name)) if parameter.is_required]
     given = [
         f"{path}={VALUES[path.rpartition(':')[2]]}" for path in asked if not (name == "apache" and path.startswith("filesystem"))
@@ -298,11 +300,11 @@ def test_assist_weak_bond_colocates_resources_with_a_dummy() -> None:
     assert "colocation place-constraint-1 inf: ( a b ) place-dummy-1" in shell.run("configure", "show")[1]
 
 
-# ---- resources by hand ---------------------------------------------------------------------------------------------------
+# ---- rsctest -------------------------------------------------------------------------------------------------------------
 
 
 class Agent:
-    """Resources that start and stop at once, but for `stuck`."""
+    """A fake agent that starts and stops resources immediately. Only the resource named by `stuck` fails to start."""
 
     def __init__(self, stuck: str = "") -> None:
         self.running: set[str] = set()

@@ -24,7 +24,7 @@ Run = Callable[..., tuple[bool, str, str]]
 
 @pytest.fixture
 def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Each command in a session of its own, on a file in the cluster's place."""
+    """Return a function that runs each crm command in a new session, on a CIB file instead of a live cluster."""
     (tmp_path / "cib.xml").write_text(CIB)
     monkeypatch.setenv("CIB_file", str(tmp_path / "cib.xml"))
     monkeypatch.setenv("CIB_shadow_dir", str(tmp_path / "drafts"))
@@ -92,7 +92,7 @@ def test_empty_argument_in_a_statement_is_ignored(run: Run) -> None:
         ("resource param web set fake 'root'", "root"),
         ("node attribute test-node-1 set fake 'db'", "db"),
         ("configure set web.fake 'x=\"y\"'", 'x="y"'),
-        ("resource param web set fake it's", "it's"),  # a shell took the quotes around it
+        ("resource param web set fake it's", "it's"),  # a shell has already removed the enclosing quotes
         ("""resource param web set fake {"a":"b"}""", '{"a":"b"}'),
     ],
 )
@@ -106,7 +106,7 @@ def test_quotes_that_no_shell_has_removed_are_parsed_by_crm(run: Run, tmp_path: 
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        (["a", "'say \"b\" c'"], ["a", "'say \"b\" c'"]),  # has a blank: a shell has unquoted it
+        (["a", "'say \"b\" c'"], ["a", "'say \"b\" c'"]),  # the space shows that a shell has already unquoted this word
         (["xml", "<a", 'id="x"/>'], ["xml", "<a", 'id="x"/>']),
         (["x='never", "closed"], ["x='never", "closed"]),
         (['$id="o"', "''", "y=''"], ["$id=o", "", "y="]),

@@ -19,7 +19,7 @@ IN_CIB = "resources//primitive[@id='ha-vip']/instance_attributes/nvpair[@name='p
 
 @pytest.fixture
 def elsewhere(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What was done on other nodes."""
+    """Fake the remote commands and file copies, and return the list that records them."""
     done: list[str] = []
 
     def run(nodes: tuple[str, ...], _: str, command: str) -> list[NodeResult]:
@@ -49,7 +49,7 @@ def in_cib(shell: Shell) -> str | None:
 
 def test_stash_and_unstash_move_a_value_between_cib_and_secret_files(shell: Shell, elsewhere: list[str], tmp_path: Path) -> None:
     secrets = ResourceSecrets(shell.session, tmp_path)
-    shell.session.options.is_forced = True  # a failover IP has no password
+    shell.session.options.is_forced = True  # IPaddr2 has no password parameter
     assert shell.run("resource", "param", "ha-vip", "set", "password", "hush")[0]
 
     secrets.stash("ha-vip", "password")

@@ -1,4 +1,4 @@
-"""The session of the tutorial, command by command, as an administrator types it."""
+"""Tests the tutorial's crm session, command by command, as an administrator types it."""
 
 from __future__ import annotations
 

@@ -16,7 +16,10 @@ ACCEPTED = [
     line.split() for line in (Path(__file__).parent / "short_forms.txt").read_text().splitlines() if not line.startswith("#")
 ]
 MEAN_MORE = {("0.1.0", "node", "status"), ("0.2.0", "configure", "u"), ("0.2.0", "history", "transition")}
-"""What is the full name of a command by now, one of crmsh's own; and what meant another command in the release before."""
+"""The abbreviations that are allowed to have a different meaning now, as (release, level, abbreviation).
+
+Each has either become the full name of a crmsh command, or meant another command in the previous release.
+"""
 
 
 def levels(above: type[Level] = Level) -> Iterator[type[Level]]:

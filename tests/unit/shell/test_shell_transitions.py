@@ -1,4 +1,4 @@
-"""`crm history transition`, `transitions`, `show PE`, `diff` and `limit`, as people know them from crmsh."""
+"""Tests of the crmsh-compatible commands `crm history transition`, `transitions`, `show PE` and `diff`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ CIB = (Path(__file__).parents[1] / "tools" / "three_nodes.xml").read_text()
 
 @pytest.fixture(autouse=True)
 def kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Three decisions; before the second somebody stopped `vip`, before the third db1 left."""
+    """Save three scheduler inputs, and return their directory. In the second, the cluster is renamed. In the third, db1 is
+    also offline.
+    """
     folder = tmp_path / "pengine"
     folder.mkdir()
     stopped = CIB.replace('name="cluster-name" value="', 'name="cluster-name" value="new-')

@@ -329,7 +329,7 @@ def test_invalid_link_change_leaves_corosync_conf_unchanged(conf: Path, words: s
 
 @pytest.fixture
 def commands(conf: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What is run on both nodes."""
+    """Fake the remote commands and file copies, and return the list that records them."""
     assert conf.exists()
     found: list[str] = []
 

@@ -15,7 +15,7 @@ ANSWER = {"address": "http://localhost:7630/", "fingerprint": "", "ticket": "k7d
 
 @pytest.fixture
 def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
-    """The options and the certificate."""
+    """Redirect the options file and the certificate to a temporary directory, and return both paths."""
     made = tmp_path / "options", tmp_path / "standfast" / "web.pem"
     monkeypatch.setattr(level_web, "OPTIONS_FILE", made[0])
     monkeypatch.setattr(level_web, "CERTIFICATE", made[1])
@@ -41,6 +41,6 @@ def test_web_enable_creates_a_certificate_for_a_non_loopback_address(files: tupl
     assert (options.read_text(), certificate.exists()) == ('OPTIONS="--listen 127.0.0.1:80"\n', False)
     assert Shell().run("web", "enable", "::")[0]
     assert (options.read_text(), certificate.exists()) == ('OPTIONS="--listen [::]:7630"\n', True)
-    assert Shell().run("web", "enable", "0.0.0.0")[0]  # the certificate stays
+    assert Shell().run("web", "enable", "0.0.0.0")[0]  # succeeds although a certificate already exists
     good, _, err = Shell().run("web", "enable", "here:there")
     assert (good, "is not an address" in err) == (False, True)

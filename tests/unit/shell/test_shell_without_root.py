@@ -1,4 +1,4 @@
-"""Commands that need root tell a member of haclient so, instead of crashing or claiming that there is nothing to show."""
+"""Tests that commands which need root say so to a member of haclient, instead of crashing or showing an empty result."""
 
 from __future__ import annotations
 

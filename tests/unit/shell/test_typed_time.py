@@ -1,4 +1,4 @@
-"""Times as people type them, and as they copy them from a log or from crmsh's manual."""
+"""Tests the parsing of times that users type, or copy from a log or from crmsh's manual."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands with which `standfast migrate` installs packages. tests/packages runs them against the real apt-get."""
+"""Tests the commands that `standfast migrate` uses to install packages. tests/packages runs them with the real apt-get."""
 
 from standfast.tools.migrate.apt_commands import install_command
 

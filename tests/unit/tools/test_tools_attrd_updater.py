@@ -18,7 +18,7 @@ PINGD = ["-n", "pingd", "-B", "0", "-d", "5s", "-N"]
 
 @pytest.fixture
 def cib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Manager:
-    """Two nodes; the first has pingd=100."""
+    """Return a manager client for a CIB file with two nodes. The first node has pingd=100."""
     path = tmp_path / "cib.xml"
     path.write_text((Path(__file__).parent / "two_nodes.xml").read_text())
     monkeypatch.setenv("CIB_file", str(path))
@@ -26,12 +26,12 @@ def cib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Manager:
 
 
 def meanwhile(monkeypatch: pytest.MonkeyPatch, happens: Callable[[float], None]) -> None:
-    """Have something happen while the tool waits."""
+    """Make the tool call `happens` instead of sleeping during the dampening delay."""
     monkeypatch.setattr(time, "sleep", happens)
 
 
 def in_force(cib: Manager) -> dict[str, str]:
-    """pingd by node."""
+    """Return the effective value of pingd on each node."""
     return {node: value for node, value, _ in attribute_values_by_node(cib, "pingd")}
 
 

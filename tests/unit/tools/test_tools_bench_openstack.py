@@ -1,4 +1,4 @@
-"""The table of `./run bench openstack`: medians, goals, and what is shown of them."""
+"""Tests the result table of `./run bench openstack`: medians, goals and formatting."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The scheduler's bench: it measures what it says, and shows it as a table, as JSON and as a picture."""
+"""Tests the scheduler benchmark: its timings, its goals, and its JSON and chart output."""
 
 from __future__ import annotations
 
