@@ -14,7 +14,7 @@ from standfast.engine.embedded.links.links import Links, LinksConfig
 from standfast.engine.embedded.links.sessions import ProtocolLevels, read_levels
 from tests.unit.links.links_lab import KEY_1, KEY_2, RING_1, A, B, C, Lab, pair
 
-# ---- the ordinary life ----------------------------------------------------------------------------------------------
+# ---- normal operation -----------------------------------------------------------------------------------------------
 
 
 def test_handshake_establishes_a_session_on_both_sides_in_four_datagrams() -> None:
@@ -81,7 +81,7 @@ def test_session_id_of_messages_changes_when_the_sender_restarts() -> None:
     assert second.session == lab.nodes[B].session(A)
 
 
-# ---- the handshake, cut short ---------------------------------------------------------------------------------------
+# ---- interrupted handshakes -----------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("lost", range(12))
@@ -219,7 +219,7 @@ def test_node_never_reuses_a_nonce_across_its_handshakes_with_several_peers() ->
     assert len(nonces) == len(set(nonces)) > 20
 
 
-# ---- rotation -------------------------------------------------------------------------------------------------------
+# ---- key rotation ---------------------------------------------------------------------------------------------------
 
 _BOTH_OLD = KeyRing(KEY_1, KEY_2)
 _BOTH_NEW = KeyRing(KEY_2, KEY_1)
@@ -300,7 +300,7 @@ def test_rotating_back_to_an_old_key_never_repeats_a_nonce() -> None:
     assert len(seen) == 12
 
 
-# ---- links ----------------------------------------------------------------------------------------------------------
+# ---- link selection -------------------------------------------------------------------------------------------------
 
 
 def test_message_sent_on_all_links_arrives_on_each_and_marks_each_link_as_heard() -> None:
@@ -362,7 +362,7 @@ def test_link_on_which_the_peer_has_no_address_is_not_used() -> None:
     assert [(sent.link, sent.address) for sent in a.hello_datagrams(0, B)] == [(1, ("10.1.0.2", 5406))]
 
 
-# ---- what the configuration may not say -----------------------------------------------------------------------------
+# ---- invalid configurations -----------------------------------------------------------------------------------------
 
 
 def test_config_that_gives_two_nodes_the_same_address_is_refused() -> None:

@@ -119,7 +119,7 @@ def test_replayed_handshake_datagrams_get_no_reply_before_or_after_a_restart() -
     assert lab.deliver(challenge).replies == ()
 
 
-# ---- forged, cut, flipped, random -----------------------------------------------------------------------------------
+# ---- forged, truncated, corrupt and random datagrams ----------------------------------------------------------------
 
 
 def _assert_ignored(lab: Lab, flights: list[Flight]) -> None:
@@ -222,7 +222,7 @@ def _sealed_by_key_holder(lab: Lab, kind: LinkDatagramKind, content: bytes) -> b
     )
 
 
-# ---- whose datagram is it -------------------------------------------------------------------------------------------
+# ---- sender, receiver and link of a datagram ------------------------------------------------------------------------
 
 
 def test_datagram_decrypts_only_for_its_own_receiver_sender_and_link() -> None:
@@ -255,7 +255,7 @@ def test_equivalent_spellings_of_the_source_address_are_accepted(spelling: str) 
     assert len(lab.nodes[B].receive(lab.now_us, 0, (spelling, 5405), data.data).messages) == 1
 
 
-# ---- what people are told -------------------------------------------------------------------------------------------
+# ---- log messages ---------------------------------------------------------------------------------------------------
 
 
 def _two_that_differ(keys: KeyRing, cluster_name: str) -> Lab:

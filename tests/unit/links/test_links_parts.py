@@ -82,7 +82,7 @@ def test_traffic_key_depends_on_every_derivation_input() -> None:
     assert len(tags) == 8
 
 
-# ---- header and seal ------------------------------------------------------------------------------------------------
+# ---- header and encryption ------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("kind", LinkDatagramKind)

@@ -276,7 +276,7 @@ def test_node_takes_over_the_quorum_lock_of_a_dead_peer_despite_an_interrupted_r
     assert talk.opinions[-1].from_us <= talk.now_us
 
 
-# ---- two nodes, a bad network, pauses, deaths ------------------------------------------------------------------------
+# ---- simulation of two nodes with network faults, pauses and crashes -------------------------------------------------
 
 
 class Side:
@@ -362,8 +362,7 @@ class Model:
             return
         self.post(self.delay_us(request.method), "arrives", (side, side.lives, number, request))
 
-    # ---- membership, as engine/embedded/membership_lease.py promises it
-    # ------------------------------------------------------------------
+    # ---- membership, with the guarantees of engine/embedded/membership_lease.py --------------------------------------
 
     def join(self) -> None:
         """Reunite the nodes. Both agree to the common view and stop renewing their leases alone, then each installs it after a

@@ -131,7 +131,7 @@ def test_node_attribute_with_the_nic_list_survives_a_round_trip(text: str) -> No
     assert openstack_effects.parse_nics_attribute(openstack_effects.format_nics_attribute(nics)) == nics
 
 
-# ---- the worker's lines -------------------------------------------------------------------------------------------------
+# ---- the cloud worker's JSON lines --------------------------------------------------------------------------------------
 
 
 def test_worker_request_is_one_json_line_without_credentials() -> None:
@@ -149,7 +149,7 @@ def test_json_replies_of_the_cloud_worker_are_parsed() -> None:
     assert openstack_effects.parse_worker_identity_reply({"server": UUID, "nics": [["eth0", "m", ""]]}).nics[0].name == "eth0"
 
 
-# ---- the table of answers -----------------------------------------------------------------------------------------------
+# ---- classification of HTTP responses -----------------------------------------------------------------------------------
 
 GET = neutron_api.list_ports("id", ["x"])
 DELETE = HttpRequest(Service.NETWORK, "DELETE", "/v2.0/ports/x")
@@ -190,7 +190,7 @@ def test_http_responses_map_to_the_expected_result_categories(reply: Reply, mean
 
 
 def test_http_401_from_an_openstack_service_counts_as_forbidden_not_as_bad_credentials() -> None:
-    """keystonemiddleware can answer a forbidden request with 401, the same status as for an invalid token."""
+    """keystonemiddleware answers 401 to a request outside the credential's access rules, as it does to an invalid token."""
     reply = Reply(401, {"error": {"message": "The request you have made requires authentication."}})
     assert classify_response(neutron_api.list_servers(["n1"]), reply) is ResponseVerdict.FORBIDDEN
     assert classify_response(DELETE, reply) is ResponseVerdict.FORBIDDEN
@@ -212,7 +212,7 @@ def test_server_names_are_escaped_in_the_regex_filter() -> None:
     assert neutron_api.list_servers(["a.b", "c-1"]).query == (("name", r"^(a\.b|c-1)$"),)
 
 
-# ---- pacing -------------------------------------------------------------------------------------------------------------
+# ---- back-off and rate limits -------------------------------------------------------------------------------------------
 
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])

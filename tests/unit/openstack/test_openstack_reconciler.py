@@ -228,7 +228,7 @@ def test_failover_ip_in_a_slaac_subnet_is_set_up_and_later_cleaned_up() -> None:
     assert [port for port in rig.cloud.ports.values() if port["device_owner"] == "standfast:vip"] == []
 
 
-# ---- the table of errors ------------------------------------------------------------------------------------------------
+# ---- API errors ---------------------------------------------------------------------------------------------------------
 
 OUTAGES = {
     "no answer": Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"),
@@ -522,7 +522,7 @@ def addresses(rig: Rig, name: str) -> list[Any]:
     return [fixed["ip_address"] for fixed in rig.cloud.ports[rig.nodes[name]]["fixed_ips"]]
 
 
-# ---- mode exclusive -----------------------------------------------------------------------------------------------------
+# ---- exclusive mode -----------------------------------------------------------------------------------------------------
 
 
 def test_exclusive_mode_assigns_the_fixed_ip_only_to_the_current_holder() -> None:

@@ -63,7 +63,7 @@ class Neutron:
                     self.timers[cluster] = at_us
         machine.check()
 
-    # ---- a request's way ---------------------------------------------------------------------------------------------
+    # ---- the steps of a request --------------------------------------------------------------------------------------
 
     def later(self, step: Step, wait_us: int | None = None) -> None:
         self.serial += 1
@@ -94,7 +94,7 @@ class Neutron:
     def answers(self, cluster: str, number: int, reply: Reply) -> None:
         self.later(lambda: self.say(cluster, CloudApiReplied(RECONCILER_CALL_TAG, number, reply)))
 
-    # ---- the others --------------------------------------------------------------------------------------------------
+    # ---- Terraform and the OpenStack CLI -----------------------------------------------------------------------------
 
     def terraform(self, name: str, *ips: str) -> None:
         """Overwrite the port's whole list of address pairs, as `terraform apply` does."""

@@ -297,7 +297,7 @@ def test_clean_leave_with_allow_downscale_lowers_expected_votes_to_the_configure
     assert (after.expected_votes, after.votes_needed) == (3, 2)
 
 
-# ---- operators ------------------------------------------------------------------------------------------------------
+# ---- operator commands ----------------------------------------------------------------------------------------------
 
 
 def test_lowering_expected_votes_makes_the_remaining_nodes_quorate() -> None:
@@ -404,7 +404,7 @@ def test_invalid_quorum_settings_are_refused(settings: QuorumSettings, votes: di
     assert refused.value.reports[0].remedy
 
 
-# ---- what is remembered and sent ------------------------------------------------------------------------------------
+# ---- stored state and messages --------------------------------------------------------------------------------------
 
 
 def test_raised_expected_votes_survive_a_restart_only_with_expected_votes_tracking() -> None:

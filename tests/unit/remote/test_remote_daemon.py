@@ -259,7 +259,7 @@ def test_daemon_without_a_cluster_exits_at_once_on_shutdown() -> None:
     assert host.take(ExitDaemon)
 
 
-# ---- commands typed on the host -------------------------------------------------------------------------------------
+# ---- commands run on the remote host --------------------------------------------------------------------------------
 
 
 def type_command(host: Host, member: Member, **asked: Any) -> Any:

@@ -1,4 +1,6 @@
-"""Alert agents as processes: their environment, their end, mail and webhook against servers of the test's own on loopback."""
+"""Tests alert agents as real processes: their environment, their exit status, and mail and webhook delivery to loopback
+servers.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ def script(folder: Path, text: str) -> str:
     path.chmod(0o755)
     for parent in (folder, *folder.parents[:3]):
         if str(parent).startswith("/tmp/"):
-            parent.chmod(0o777)  # agents run as hacluster where there is one
+            parent.chmod(0o777)  # agents run as hacluster if that user exists
     return str(path)
 
 
@@ -47,7 +49,7 @@ def test_reason_is_reported_when_an_alert_agent_fails_or_hangs(tmp_path: Path) -
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 def test_alert_agent_never_runs_as_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where no package has made the user hacluster."""
+    """The hacluster user does not exist here, because no package has created it."""
     find = pwd.getpwnam
 
     def without_hacluster(name: str) -> pwd.struct_passwd:
@@ -147,7 +149,7 @@ def test_alert_email_describes_the_event_in_its_subject(
     listener.close()
     assert "Subject: node b is lost" in heard
     assert "03:12:00  a took over vip" in heard
-    assert "rcpt to:<ops@example.com>" in [line.lower() for line in heard]  # each Python writes it in its own way
+    assert "rcpt to:<ops@example.com>" in [line.lower() for line in heard]  # the case depends on the Python version
     assert alert_mail.main([]) == 1
     assert f"127.0.0.1:{port} does not accept mail for ops@example.com" in capsys.readouterr().err
 

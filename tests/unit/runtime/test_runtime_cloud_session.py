@@ -19,7 +19,7 @@ exceptions = pytest.importorskip("keystoneauth1.exceptions")
 def test_keystone_exceptions_map_to_the_matching_http_fault(
     monkeypatch: pytest.MonkeyPatch, raised: str, meant: HttpFault
 ) -> None:
-    """NotFound (404) is what it says of an application credential that was deleted."""
+    """Keystone answers NotFound (404) for an application credential that was deleted."""
 
     def refuse(*_: object) -> None:
         raise getattr(exceptions, raised)("Could not find Application Credential")
@@ -31,7 +31,10 @@ def test_keystone_exceptions_map_to_the_matching_http_fault(
 
 
 class PagingNeutron:
-    """An adapter and its session: lists come in pages of two (neutron/api/api_common.py, get_limit_and_marker)."""
+    """A fake keystoneauth adapter and session that returns lists in pages of two.
+
+    The paging follows get_limit_and_marker in neutron/api/api_common.py.
+    """
 
     auth = None
 
@@ -57,7 +60,7 @@ class PagingNeutron:
 def test_paginated_request_returns_all_pages_or_an_error(
     monkeypatch: pytest.MonkeyPatch, count: int, fails_at: int, status: int, found: int
 ) -> None:
-    """Another server that uses the address may stand on the last page."""
+    """A partial list is unsafe, because another server that uses the address may be on the last page."""
     neutron = PagingNeutron(count, fails_at)
     monkeypatch.setattr(CloudApiClient, "_adapter", lambda *_: neutron)
     query = [("network_id", "net")]

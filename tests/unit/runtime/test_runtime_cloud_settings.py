@@ -13,7 +13,7 @@ from standfast.openstack.openstack_effects import HttpFault
 from standfast.runtime.cloud_worker import CloudApiClient
 
 pytest.importorskip("openstack.config")
-pytestmark = pytest.mark.filterwarnings("ignore")  # of the libraries
+pytestmark = pytest.mark.filterwarnings("ignore")  # the OpenStack libraries emit warnings
 
 SECRET = "hunter2"
 GOOD = f"""

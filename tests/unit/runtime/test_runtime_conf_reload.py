@@ -1,4 +1,4 @@
-"""The files and permissions on one host during a cluster-wide change of corosync.conf."""
+"""Tests the files and permissions on one host during a cluster-wide change of corosync.conf."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ VERSION = FileVersion(FileChange(ViewId(7, NodeId(2)), 1), NO_FILE_CHANGE)
 
 
 class Host:
-    """One host's file, and the engine as a list of what it was told."""
+    """One host's corosync.conf and its reloader. Inputs for the engine are collected in `events`."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "corosync.conf"
@@ -78,7 +78,7 @@ def host(tmp_path: Path) -> Host:
 
 
 def test_unnamed_nodelist_entry_does_not_get_the_local_host_name() -> None:
-    """Else one would refuse what another one has applied."""
+    """Otherwise each node would see a different nodelist, and one could refuse a change that another has applied."""
     config = parse_config(OLD.replace("nodeid: 1", "nodeid: 1\n    name: a").encode(), "corosync.conf")
     assert [node.name for node in engine_nodes(config)] == ["a"]
     assert [node.name for node in engine_nodes(parse_config(OLD.encode(), "corosync.conf"))] == [""]
@@ -196,7 +196,7 @@ def test_node_that_requested_a_reload_logs_the_user_and_the_changed_settings(hos
 
 
 def test_reload_that_hits_a_bug_does_not_block_the_next_reload(host: Host) -> None:
-    """Whoever asks next is not told that another one is under way."""
+    """The next request must not be refused on the grounds that a reload is still in progress."""
     answers: list[str] = []
 
     def broken(_text: str) -> ClusterConfig:

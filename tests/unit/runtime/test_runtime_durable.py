@@ -42,7 +42,7 @@ def test_write_file_keeps_the_old_contents_if_any_step_fails(tmp_path: Path, mon
 
 @pytest.fixture
 def full_disk(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No new file can be made, and no blocks are free."""
+    """Simulate a full disk: creating a new file fails with ENOSPC."""
     ordinary = os.open
 
     def refuse(path: Path, flags: int, *rest: int) -> int:
@@ -87,7 +87,7 @@ def test_journal_refuses_writes_after_a_rewrite_fails_to_sync_the_directory(
         with pytest.raises(OSError, match="No space left"):
             journal.rewrite(b"a")
     with pytest.raises(OSError, match="not trusted any more"):
-        journal.append(b"b")  # into a file that has no name any more
+        journal.append(b"b")  # this would go to the old, unlinked file
     journal.close()
 
 
@@ -129,7 +129,7 @@ def test_read_file_refuses_an_oversized_or_unreadable_file(tmp_path: Path) -> No
 
 
 def test_a_file_system_that_became_read_only_is_noticed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """ext4 calls the fsync a success then, and keeps what was written in memory."""
+    """On a read-only file system, ext4 reports a successful fsync but keeps the written data only in memory."""
     journal = JournalFile(tmp_path / "journal")
     real = os.fstatvfs
 

@@ -24,7 +24,7 @@ def asked(local: str = "127.0.0.1") -> PingSocket:
 
 
 def wrapped(icmp: bytes) -> bytes:
-    """As a raw IPv4 socket gives it: with the header."""
+    """Prepend an IPv4 header, which a raw IPv4 socket returns with each packet."""
     return b"\x45" + bytes(19) + icmp
 
 

@@ -1,4 +1,4 @@
-"""Both ends of TLS with a shared key, or with certificates, over a pair of sockets."""
+"""Tests the client and the server side of TLS over a socket pair, with a pre-shared key or with certificates."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from standfast.base.report import Refused
 from standfast.runtime.remote_tls import Certificates, GnuTls, TlsCredentials, TlsFailed, TlsSession
 
-KEY = bytes(range(256)) * 16  # 4,096 bytes, as Pacemaker's documentation makes it
+KEY = bytes(range(256)) * 16  # 4,096 bytes, as in Pacemaker's documentation
 
 KEY_WORDS = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 
@@ -36,7 +36,7 @@ class Pair:
             end.close()
 
     def shake_hands(self) -> list[str]:
-        """What each side says that cannot go on; one that fails hangs up."""
+        """Run the handshake, and return the error messages of both sides. A side that fails shuts down its socket."""
         open_ends, said = [self.client, self.server], []
         for _ in range(10):
             for session in tuple(open_ends):
@@ -68,7 +68,7 @@ def test_tls_handshake_fails_with_a_different_pre_shared_key() -> None:
 
 @pytest.fixture(scope="module")
 def issued(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Certificates]:
-    """Those of a server and a client by one authority, and a stranger's."""
+    """Return server and client certificates from one CA, and a "stranger" certificate from another CA."""
     if shutil.which("openssl") is None:
         pytest.skip("certificates are made by openssl, which is not here")
     folder = tmp_path_factory.mktemp("certificates")

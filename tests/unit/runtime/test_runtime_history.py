@@ -25,7 +25,7 @@ def test_history_entries_survive_a_process_restart(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     store.add(rows("a", 1, 2, 3), 3)
     store.add(rows("b", 7), 7)
-    again = HistoryStore(tmp_path)  # while the first is still open: it was killed, not closed
+    again = HistoryStore(tmp_path)  # the first store is left open, as if its process was killed
     assert again.last_entry_number_by_node() == {"a": 3, "b": 7}
     assert again.rows_after("a", 1, 10) == tuple(rows("a", 2, 3))
     assert [row[1] for row in again.rows_between(2, 8, 2)] == [3, 7]
@@ -68,7 +68,7 @@ def test_oversized_history_entry_is_truncated_to_the_row_limit() -> None:
 
 
 def test_output_of_a_failed_agent_is_logged(tmp_path: Path) -> None:
-    """Not what a probe prints that finds nothing."""
+    """The output of a probe that finds the resource stopped is not logged."""
     told: list[Report] = []
     node: Any = SimpleNamespace(controller=SimpleNamespace(identity=SimpleNamespace(name="a")))
     recorder = HistoryRecorder(node, (tmp_path, tmp_path), lambda _: None, told.append)

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax", "sqlite3", "rich", "prompt_toolkit", "yaml")
-"""Of the standard library and ours; each brings others along."""
+"""Modules that no daemon may import. Each of them pulls in many more."""
 
 
 @pytest.mark.slow

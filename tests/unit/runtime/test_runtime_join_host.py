@@ -1,4 +1,4 @@
-"""A member's side of joins by token: the file that keeps its invitations."""
+"""Tests the file in which a cluster member stores the invitations for its join tokens."""
 
 from __future__ import annotations
 

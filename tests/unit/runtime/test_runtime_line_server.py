@@ -1,4 +1,4 @@
-"""JSON lines over a socket: several clients, several requests, and everything that a bad client can do."""
+"""Tests the JSON lines socket server with several clients, several requests, and misbehaving clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Json = dict[str, Any]
 
 
 def run(folder: Path, talk: Callable[[Path], Awaitable[None]]) -> list[str]:
-    """Serve an echo while `talk` talks; returns what the server noticed."""
+    """Run an echo server while `talk` acts as its client. Return the requests and disconnects that the server saw."""
     seen: list[str] = []
 
     async def serve() -> None:

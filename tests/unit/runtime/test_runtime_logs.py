@@ -46,7 +46,7 @@ class Rig:
         self.log = Log(config, "MAIN", self.output)
 
     def done(self) -> str:
-        """Close everything and give what stderr saw."""
+        """Close all log targets, and return the text that was written to stderr."""
         assert self.output.flush()
         self.output.close()
         self.syslog.close()
@@ -80,7 +80,9 @@ def test_log_line_is_written_later_if_the_writer_thread_cannot_be_started(
 
 
 def test_log_line_is_not_duplicated_in_the_systemd_journal(tmp_path: Path) -> None:
-    """Under systemd both stderr and syslog lead there; what syslog does not take goes to stderr."""
+    """Under systemd, both stderr and syslog go to the journal. So a line is written to stderr only if syslog does not accept
+    it.
+    """
     rig = Rig(tmp_path, "timestamp: off")
     status = os.fstat(rig.err_fd)
     output = LogOutput(
@@ -224,7 +226,7 @@ def test_hung_log_disk_blocks_no_caller_and_the_queue_stays_bounded(tmp_path: Pa
 @pytest.mark.timed
 @pytest.mark.slow
 def test_a_flood_of_lines_to_a_slow_disk_delays_no_timer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A daemon that renews something every 5 ms, and logs 100 lines each time, to a disk that takes 20 ms for one."""
+    """The daemon has a 5 ms timer, and logs 100 lines on each tick. The disk takes 20 ms for each line."""
     rig = Rig(tmp_path, "to_logfile: yes", "debug: on", "to_syslog: no", "to_stderr: no")
     real, is_slow = os.write, [True]
 

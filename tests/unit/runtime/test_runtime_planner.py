@@ -26,7 +26,7 @@ BY_HAND = Origin("root", "test", "node1", 1_782_000_000)
 
 
 class Talk:
-    """A worker and a document that it follows."""
+    """A real scheduler process, and the CIB that it tracks."""
 
     def __init__(self, kept: Path | None = None) -> None:
         self.planner = fork_scheduler_process(kept)
@@ -128,7 +128,7 @@ def test_scheduler_answers_while_precomputing_and_the_precomputed_plan_is_correc
 def follower(monkeypatch: pytest.MonkeyPatch) -> IncrementalPlanner:
     monkeypatch.setattr(
         "standfast.runtime.manager.scheduler_process.NICE", 0
-    )  # of lowest priority, it waits for minutes on a busy machine
+    )  # at the lowest priority, the child waits for minutes on a busy machine
     made = IncrementalPlanner()
     made.load_cib(Cib.parse(etree.tostring(settled(3, 9))).to_compact_xml())
     return made

@@ -1,4 +1,4 @@
-"""When the failure proof runs, how much CPU time it may use, and how its verdict reaches users."""
+"""Tests when the background failure analysis runs, how much CPU time it may use, and how its verdict reaches users."""
 
 from __future__ import annotations
 
@@ -84,7 +84,10 @@ def test_failure_analyses_use_under_one_percent_cpu_during_a_day_of_changes(cost
 
 
 def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path | None = None) -> list[FailureProofUpdated]:
-    """What a shell script proves first. The CIB changes after each proof; a transition runs when `busy_at` is there."""
+    """Run `script` as the failure analysis, and return the first `count` updates that the job publishes.
+
+    The CIB changes after each current verdict. If `busy_at` is given, a transition runs as soon as that file exists.
+    """
     monkeypatch.setattr(proof_process, "FIRST_PROOF_DELAY_S", 0.0)
     monkeypatch.setattr(proof_process, "QUIET_PERIOD_S", 0.0)
 

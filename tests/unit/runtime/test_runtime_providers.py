@@ -44,7 +44,7 @@ def test_hung_blocking_call_times_out_and_holds_back_later_calls_until_it_return
 
 
 def talk(serve: Serve, story: Callable[[EtcdClient], Awaitable[None]], access: EtcdCredentials | None = None) -> None:
-    """Play the story against a server."""
+    """Run the coroutine `story` with an etcd client that talks to a loopback server. `serve` handles the server's connections."""
 
     async def run() -> None:
         async def guarded(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,7 +62,7 @@ def talk(serve: Serve, story: Callable[[EtcdClient], Awaitable[None]], access: E
         finally:
             endpoint.close()
             server.close()
-            await asyncio.sleep(0.05)  # what was hung up on is closed by then
+            await asyncio.sleep(0.05)  # give the closed connections time to shut down
 
     asyncio.run(run())
 

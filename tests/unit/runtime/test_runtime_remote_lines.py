@@ -10,7 +10,7 @@ from standfast.runtime.remote_tls import RECORD_BYTES_MAX, SocketWait, TlsConnec
 
 
 class Tls:
-    """Takes one record of those that are offered, as GnuTLS does."""
+    """A fake TLS session. Like GnuTLS, it accepts at most one record's worth of data in each call of `send`."""
 
     def __init__(self) -> None:
         self.offered: list[int] = []

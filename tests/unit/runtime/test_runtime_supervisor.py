@@ -1,4 +1,4 @@
-"""The supervisor as a person would try it: kill a child, configure it wrongly, ask it to stop. Real processes, no network."""
+"""Tests the supervisor with real processes and no network: killed children, bad configurations and stop signals."""
 
 from __future__ import annotations
 
@@ -69,7 +69,10 @@ class Supervised:
         self.lines: list[str] = []
 
     def until(self, what: str) -> str:
-        """The next line with `what` in it. The children speak in any order, so others wait in `lines` for their turn."""
+        """Return the next output line that contains `what`.
+
+        The children print in any order, so the lines that do not match are kept in `lines` for later calls.
+        """
         assert self.process.stdout is not None
         for line in self.lines:
             if what in line:
@@ -159,7 +162,7 @@ def test_child_with_a_bad_configuration_stops_the_supervisor_with_exit_code_78()
         assert it.process.wait(20) == 78
         assert it.process.stdout is not None
         said = [*it.lines, *it.process.stdout]
-        # the engine may be ended before it has said anything; whoever spoke is gone
+        # The engine may be stopped before it prints anything, so check only the children that printed their pid.
         assert any(line.startswith("started wrong") for line in said)
         assert all(gone(int(line.split()[-1])) for line in said if line.startswith("started"))
 
@@ -176,7 +179,7 @@ def test_stop_signal_makes_the_supervisor_stop_both_children_cleanly(sign: signa
 
 @pytest.mark.slow
 def test_ctrl_c_stops_the_manager_before_the_engine() -> None:
-    """The kernel signals all processes of the terminal's foreground group; and people press it twice."""
+    """The kernel sends SIGINT to every process in the terminal's foreground group. Users also often press Ctrl-C twice."""
     with Supervised("engine", "slow") as it:
         engine, _ = it.pid_of("engine"), it.pid_of("manager")
         os.killpg(it.process.pid, signal.SIGINT)

@@ -1,4 +1,4 @@
-"""The segments that make a client repeat its last acknowledgement."""
+"""Tests TCP tickle packets, which make a client repeat its last acknowledgement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A daemon whose host has no address yet: it waits, and says why once."""
+"""Tests that a daemon waits while its host has no address yet, and logs the reason once."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_freebind_socket_binds_to_an_address_the_host_does_not_have_yet(family: 
 
 def test_second_node_process_on_the_same_host_is_refused(tmp_path: Path) -> None:
     def elsewhere(call: str) -> str:
-        """The lock is a process's own: another one has to ask."""
+        """Evaluate `call` in another process and return its output. A process never conflicts with its own lock."""
         code = f"import pathlib; from standfast.host import node_lock; print(node_lock.{call})"
         done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, timeout=60)
         return done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""The bytes are those that `sbd create`, `allocate` and `message` of Debian 12 leave on a loop device."""
+"""Tests the SBD disk format against the bytes that Debian 12's `sbd create`, `allocate` and `message` wrote to a loop device."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ SETTIMEOUT = 0xC0045706
 
 
 class Driver:
-    """A watchdog that counts in steps."""
+    """A fake watchdog driver that rounds its timeout up to a multiple of `step_s`. With a step of 0 it rejects every timeout."""
 
     def __init__(self, folder: Path, step_s: int = 1) -> None:
         self.path = folder / "watchdog"
@@ -51,12 +51,12 @@ def test_watchdog_is_fed_with_zero_bytes_and_disarmed_with_the_magic_close(tmp_p
     device.feed()
     device.disarm()
     assert driver.heard() == b"\0\0V"
-    device.feed()  # it is closed: nothing to feed
+    device.feed()  # feeding a closed device does nothing
     assert driver.heard() == b""
 
 
 def test_vanished_watchdog_is_rearmed_when_it_reappears(tmp_path: Path) -> None:
-    """Its driver was removed while the watcher had it open, and loaded anew."""
+    """The driver is unloaded while the watcher has the device open, and then loaded again."""
     driver = Driver(tmp_path)
     device = driver.device()
     device.arm()
@@ -77,7 +77,9 @@ def test_vanished_watchdog_is_rearmed_when_it_reappears(tmp_path: Path) -> None:
 def test_watchdog_is_fed_through_the_old_descriptor_if_reopening_it_fails_with_ebusy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It refused once (EIO of a management board); a watchdog can be opened by one only, and that is still us."""
+    """One write fails with EIO, as on a management board. Reopening fails because the watcher itself still has the device
+    open.
+    """
     driver = Driver(tmp_path)
     device = driver.device()
     device.arm()
@@ -151,7 +153,7 @@ def test_hung_disk_does_not_prevent_the_host_reset(tmp_path: Path, monkeypatch: 
 def test_watchdogs_are_found_without_opening_them(tmp_path: Path) -> None:
     assert find_watchdogs(tmp_path) == ()
     (tmp_path / "dev").mkdir()
-    (tmp_path / "dev/watchdog0").touch()  # a plain file has the number 0:0
+    (tmp_path / "dev/watchdog0").touch()  # a plain file has the device number 0:0
     place = tmp_path / "sys/dev/char/0:0"
     place.mkdir(parents=True)
     (place / "identity").write_text("iTCO_wdt\n")

@@ -1,4 +1,4 @@
-"""The command on plain files: the texts that fence_sbd, crmsh and users' scripts read, and the exit codes."""
+"""Tests the sbd command on plain files: its exit codes, and the output that fence_sbd, crmsh and users' scripts parse."""
 
 from __future__ import annotations
 
@@ -149,7 +149,9 @@ def test_invalid_sbd_command_exits_with_an_error_message(line: str, code: int, s
 def test_booting_host_waits_for_an_sbd_disk_that_appears_late(
     disk: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """After a power failure storage takes minutes, and hosts seconds. Started by a person, a watcher gives up."""
+    """After a power failure, storage takes minutes to start and hosts only seconds. A watcher started long after boot gives up
+    instead.
+    """
     late = disk.with_name("late")
     settings = SbdSettings(devices=(str(late),), disk_wait_s=0)
     monkeypatch.setattr(sbd_watch, "BOOT_S", 0)
@@ -162,7 +164,7 @@ def test_booting_host_waits_for_an_sbd_disk_that_appears_late(
 
 
 def test_accessing_sbd_disks_leaves_no_child_processes_behind(disk: Path) -> None:
-    """A watcher that waits for its disk looks once a second."""
+    """A watcher that waits for its disk retries once a second, so leftover children would pile up."""
     children = Path(f"/proc/self/task/{threading.get_native_id()}/children")
     before = children.read_text()
     assert [outcome.is_done for outcome in run_on_disks((str(disk), "/nonexistent"), lambda _: "", 10)].count(True) == 1

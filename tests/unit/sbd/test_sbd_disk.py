@@ -1,4 +1,4 @@
-"""A plain file as the disk."""
+"""Tests SBD disk access, with a plain file as the disk."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_posted_message_is_verified_by_reading_it_back(disk: SbdDisk, monkeypatc
     slot = disk.allocate("n1")
     disk.write_mailbox(slot, Mailbox(Message.RESET, "n2"))
     assert disk.read_mailbox(slot) == Mailbox(Message.RESET, "n2")
-    monkeypatch.setattr(disk, "write", lambda *_: None)  # a device that says yes and keeps nothing
+    monkeypatch.setattr(disk, "write", lambda *_: None)  # a device that accepts writes but discards them
     with pytest.raises(OSError, match="off was written, and reset read back"):
         disk.write_mailbox(slot, Mailbox(Message.OFF, "n2"))
 

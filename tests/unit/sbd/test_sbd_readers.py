@@ -1,4 +1,4 @@
-"""The disk's and the manager's readers, round by round, without their threads."""
+"""Tests the loops that poll the SBD disk and the manager, one round at a time and without their threads."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ HEADER = Header(512, allocate_s=0, loop_s=0, uuid=bytes(16))
 
 
 class Enough(Exception):
-    """So many rounds were asked for."""
+    """Raised to end a polling loop after the requested number of events."""
 
 
 class Rounds:
-    """Takes what a reader tells, and ends it after some rounds."""
+    """A callback that collects a reader's events, and raises `Enough` after `count` of them."""
 
     def __init__(self, count: int) -> None:
         self.count = count
@@ -47,7 +47,7 @@ def disk(tmp_path: Path) -> SbdDisk:
 
 
 def messages(disk: SbdDisk, *, keeps: bool) -> list[int]:
-    """What is told of two rounds."""
+    """Poll the mailbox for two rounds, and return the messages that the reader reports."""
     tell = Rounds(2)
     with pytest.raises(Enough):
         DiskReader(0, disk.path, "n1", HEADER, tell, lambda: keeps)._poll_mailbox(disk)
@@ -86,7 +86,7 @@ def test_reader_stops_watching_a_disk_whose_header_was_rewritten(disk: SbdDisk) 
 
 
 def test_watcher_learns_from_the_manager_that_this_host_is_being_fenced(tmp_path: Path) -> None:
-    """A fencing of before this process began is over: the host has booted since."""
+    """A fencing that finished before this process started is ignored, because the host has rebooted since."""
     record = {"id": "2", "action": "reboot", "phase": "pending"}
     old = {"id": "1", "action": "off", "phase": "success"}
     answers: list[dict[str, object]] = [

@@ -1,4 +1,4 @@
-"""The watcher in virtual time: when the watchdog is fed, and when the host is reset."""
+"""Tests in virtual time when the SBD watcher feeds the watchdog, and when it resets the host."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DISKLESS = WatcherSettings()
 
 
 class Host:
-    """A host whose disks, engine and manager can be taken away, and a watchdog that counts."""
+    """A simulated host with a watchdog. Its disks, engine and manager can be made to fail."""
 
     def __init__(self, rules: WatcherSettings) -> None:
         self.now_us = 1000 * S
@@ -61,7 +61,7 @@ class Host:
         self.watcher.check(self.now_us)
 
     def run(self, seconds: float, then: Callable[[], None] = lambda: None) -> float:
-        """Let time pass; returns after how many seconds the host went down, 0 when it did not."""
+        """Advance time by up to `seconds`. Return the seconds until the host went down, or 0 if it stayed up."""
         begun_us = self.now_us
         while self.now_us < begun_us + seconds * S and not self.is_down:
             self.now_us += S // 10
@@ -100,7 +100,7 @@ def test_sbd_watcher_never_resets_a_healthy_host(rules: WatcherSettings) -> None
 
 
 def test_shortening_the_membership_lease_at_runtime_does_not_reset_the_host() -> None:
-    """standfast.lease_ms was lowered, and the engines were started again one after the other."""
+    """The operator has lowered standfast.lease_ms, and restarted the engines one after the other."""
     host = Host(DISKLESS)
     host.confirmation_us = 20 * S
     assert host.run(20) == 0
@@ -239,7 +239,7 @@ def test_diskless_host_is_not_reset_after_a_clean_cluster_stop() -> None:
     host.run(20)
     host.is_running = host.is_confirmed = host.answers = False
     assert host.run(300) == 0
-    host.is_running = True  # and starts again, without the others
+    host.is_running = True  # the cluster starts again, without the other nodes
     assert host.run(300) == 0
 
 
@@ -314,8 +314,10 @@ def test_disk_read_validity_period_is_derived_from_msgwait_unless_that_is_too_sh
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100))
 def test_fenced_host_is_always_down_within_msgwait(seed: int) -> None:
-    """Whatever fails and comes back, in whichever order: once more than half of the disks hold the message, or the cluster fences
-    the host, it is down within msgwait; and it is never reset while disks and cluster are there."""
+    """Disks and cluster fail and recover at random, and the host is never reset while they are healthy.
+
+    Once a majority of the disks hold the fencing message, or the cluster fences the host, the host is down within msgwait.
+    """
     chance = random.Random(seed)
     disks = chance.choice([0, 1, 2, 3])
     watchdog_s = chance.choice([3, 5, 10, 30])
@@ -343,7 +345,7 @@ def test_fenced_host_is_always_down_within_msgwait(seed: int) -> None:
     written = chance.sample(range(disks), disks // 2 + 1) if disks else []
     for disk in written:
         host.mail[disk] = Message.RESET
-    host.disks = [chance.random() < 0.4 for _ in host.disks]  # the message may be where this host can no longer read it
+    host.disks = [chance.random() < 0.4 for _ in host.disks]  # the message may be on disks that this host cannot read
     host.is_fenced, host.answers = True, chance.random() < 0.5
     assert 0 < host.run(3 * watchdog_s) <= 2 * watchdog_s
 

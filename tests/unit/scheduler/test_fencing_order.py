@@ -1,4 +1,4 @@
-"""What the scheduler orders around a fencing or a shutdown. These cases do not need Pacemaker's suite."""
+"""Tests how the scheduler orders actions around a fencing or a shutdown. These cases do not need Pacemaker's test suite."""
 
 from lxml import etree
 
@@ -22,7 +22,7 @@ def prefers(resource: str, node: str, score: str = "100", more: str = "") -> str
 
 
 def cluster(resources: str = "", constraints: str = "", more: str = "") -> etree._Element:
-    """Return three nodes with a fence device, before anything has started. n1 is the coordinator."""
+    """Return the CIB of three nodes and a fence device, before any resource has started. n1 is the coordinator."""
     nodes = "".join(f'<node id="{name}" uname="{name}"/>' for name in NODES)
     state = '<node_state id="{0}" uname="{0}" in_ccm="true" crmd="online" join="member" expected="member"/>'
     return etree.fromstring(f"""<cib have-quorum="1" dc-uuid="n1" crm_feature_set="3.16.1"><configuration><crm_config/>

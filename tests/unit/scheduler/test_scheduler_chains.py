@@ -14,7 +14,10 @@ NOW_S = 1_782_000_000
 
 
 def chain(length: int, constraint: str, active: bool = False) -> etree._Element:
-    """`length` primitives on two nodes; `constraint` is filled with `after` (one's id) and `before` (the previous one's)."""
+    """Return a CIB with two nodes and a chain of `length` primitives.
+
+    `constraint` is a template that links each primitive (`after`) to the previous one (`before`).
+    """
     resources = "".join(f'<primitive id="r{i}" class="ocf" provider="pacemaker" type="Dummy"/>' for i in range(length))
     constraints = "".join(constraint.format(number=i, before=f"r{i - 1}", after=f"r{i}") for i in range(1, length))
     ran = "".join(

@@ -35,7 +35,7 @@ EMPTY = """
 
 
 class World:
-    """A CIB that a test grows line by line."""
+    """A CIB that a test builds up through chained calls."""
 
     def __init__(self) -> None:
         self.root = etree.fromstring(EMPTY)
@@ -62,13 +62,13 @@ class World:
         return self.add("configuration/constraints", xml)
 
     def run(self) -> World:
-        """Carry the plan out."""
+        """Compute and execute three plans in a row, so that the cluster settles."""
         for _ in range(3):
             self.root = execute(self.root, schedule(self.root, NOW_S).graph, NOW_S).cib
         return self
 
     def failed(self, name: str, node: str, count: str = "INFINITY", task: str = "start", rc: int = 1) -> World:
-        """The history of an operation that failed, as a controller leaves it."""
+        """Add the history entry and the fail count of a failed operation, as the controller would."""
         state = self.root.xpath(f"status/node_state[@uname='{node}']")[0]
         for tag in ("lrm", "lrm_resources"):
             state = state.find(tag) if state.find(tag) is not None else etree.SubElement(state, tag, id=node)
@@ -94,7 +94,7 @@ class World:
         entry = etree.SubElement(history, "lrm_rsc_op")
         for attribute, value in values.items():
             entry.set(attribute, value)
-        if task == "start":  # and then it was stopped
+        if task == "start":  # a failed start is followed by a stop
             stopped = {"id": f"{name}_last_0", "operation_key": f"{name}_stop_0", "operation": "stop", "rc-code": "0"}
             key = f"4:2:0:{'0' * 8}"
             stopped |= {"call-id": "8", "transition-key": key, "transition-magic": f"0:0;{key}", "exit-reason": ""}
@@ -157,7 +157,7 @@ def test_resource_banned_on_both_nodes_is_explained_with_a_clear_command() -> No
 
 
 def test_suggested_clear_command_names_the_banned_group_member_not_the_group() -> None:
-    """`crm resource clear` of its group would find nothing to remove."""
+    """`crm resource clear` on the group would find no constraint to remove."""
     world = World().add(
         "configuration/resources", '<group id="shop"><primitive id="db" class="ocf" provider="heartbeat" type="Dummy"/></group>'
     )

@@ -1,6 +1,6 @@
-"""What a plan costs grows with the cluster, not with its square; and what is worked out once is what step by step comes to.
+"""Tests that the cost of a plan grows linearly with the number of resources, and that cached scores do not change the plan.
 
-Work is counted in calls of functions, which no other load on the machine changes.
+Cost is measured in function calls, so other load on the machine does not affect it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ Rows = dict[int, str]
 
 
 def cib(resources: str, constraints: str, nodes: int = 3, rows: Rows | None = None, options: str = "") -> etree._Element:
-    """A cluster without a fence device; `rows` are histories by node number."""
+    """Return the CIB of a cluster without a fence device. `rows` maps node numbers to their operation history."""
     states = "".join(
         f'<node_state id="{n}" uname="n{n}" in_ccm="true" crmd="online" join="member" expected="member">'
         f'<lrm id="{n}"><lrm_resources>{(rows or {}).get(n, "")}</lrm_resources></lrm></node_state>'
@@ -49,7 +49,7 @@ def primitive(name: str, meta: str = "") -> str:
 
 
 def row(name: str, rc: int = 0) -> str:
-    """The history of one that was started here, or (7) looked for and not found."""
+    """Return the history XML of a resource that was started on the node, or, if `rc` is 7, probed and found stopped."""
     task = "start" if rc == 0 else "monitor"
     key = f"1:1:{rc}:00000000-0000-0000-0000-000000000001"
     return (
@@ -104,7 +104,7 @@ SHAPES = {
 
 
 def calls(root: etree._Element) -> int:
-    """How many calls of functions a plan from scratch takes."""
+    """Return the number of function calls needed to compute a plan from scratch."""
     counted = 0
 
     def count(_frame: FrameType, event: str, _arg: object) -> None:
@@ -147,7 +147,7 @@ SCORES = ("INFINITY", "INFINITY", "INFINITY", "-INFINITY", "1000", "-1000", "7",
 
 
 def network(random: Random) -> etree._Element:
-    """Primitives and groups, colocated at random (now and then in rings), with locations, histories and priorities."""
+    """Return a random CIB of primitives and groups, with colocations (sometimes cyclic), locations, histories and priorities."""
     names = [f"r{i}" for i in range(random.randint(3, 12))]
     texts = {name: primitive(name, meta(random, name)) for name in names}
     resources, tops = [], []

@@ -43,7 +43,7 @@ CIB = """
 
 
 def settled() -> etree._Element:
-    """Both nodes came, the ticket was granted, everything was started."""
+    """Return the CIB after both nodes have joined, the ticket was granted and all resources have started."""
     request = Scenario(EventsToInject(nodes_up=("n1", "n2"), tickets_granted=("east",)))
     return simulate(etree.fromstring(CIB), request, NOW_S).result
 

@@ -57,7 +57,7 @@ def cib() -> etree._Element:
 
 
 def running() -> etree._Element:
-    """The cluster after its first plan was carried out: ha-vip runs on n1."""
+    """Return the CIB after the first plan was executed, with ha-vip running on n1."""
     root = cib()
     return execute(root, schedule(root, NOW_S).graph, NOW_S).cib
 
@@ -423,7 +423,7 @@ MUTATIONS = st.lists(
 
 
 def mutate(root: etree._Element, steps: list[tuple[str, int, int, str]]) -> etree._Element:
-    """An odd CIB: elements dropped, doubled or renamed, attributes changed or lost."""
+    """Return a damaged copy of the CIB, with elements dropped, duplicated or renamed, and attributes changed or removed."""
     root = deepcopy(root)
     for kind, where, which, value in steps:
         elements = [e for e in root.iter() if isinstance(e.tag, str) and e.getparent() is not None]
@@ -447,7 +447,7 @@ def mutate(root: etree._Element, steps: list[tuple[str, int, int, str]]) -> etre
 
 
 def rich() -> etree._Element:
-    """A CIB with a bit of everything, as a start for mutations."""
+    """Return a CIB with many kinds of resources and constraints, as the starting point for mutations."""
     root = running()
     result(root, "n1", "monitor", 1, interval_ms=10_000)
     transient(root, "n1", **{"fail-count-ha-vip#monitor_10000": "2", "last-failure-ha-vip#monitor_10000": str(NOW_S)})
@@ -484,7 +484,7 @@ def test_randomly_mutated_cib_gives_a_valid_plan_without_crashing(steps: list[tu
     plan.graph.check()
     assert etree.tostring(root) == before
     names = [node.get("uname") for node in root.iterfind("configuration/nodes/node")]
-    # Two nodes of one name cannot be told apart by it.
+    # Scores identify nodes by name, so skip the names that two nodes share.
     banned = {(s.resource, s.node) for s in plan.scores if s.points <= -INFINITY and names.count(s.node) < 2}
     for action in plan.graph.actions:
         if action.operation == "start" and action.kind == ActionKind.RSC_OP:
