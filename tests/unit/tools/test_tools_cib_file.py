@@ -1,4 +1,4 @@
-"""CIB_file: the tools and the shell on a CIB in a file, reading and writing it, without a cluster."""
+"""Tests that the tools and the shell read and write the file named by CIB_file, without a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Each command prints its help when it is asked in this process: TAB and the manual pages are made from that."""
+"""Tests that each command's help can be captured in-process, because tab completion and the manual pages are generated from
+it.
+"""
 
 from __future__ import annotations
 

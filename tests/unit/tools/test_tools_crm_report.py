@@ -58,7 +58,7 @@ def test_crm_report_creates_an_archive_without_a_cluster_but_never_overwrites_on
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node that has little to tell."""
+    """Make reports fast by collecting only one command's output and a three-line log."""
     monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {"members.txt": ("echo", "user=x pin=1 ip=2")})
     monkeypatch.setattr(crm_report, "log_text", lambda _span, _now_s: "03:12 error everywhere\n03:13 disk full\n03:14 fine\n")
 

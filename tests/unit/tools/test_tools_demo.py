@@ -22,7 +22,9 @@ DETAILS = (
 
 
 def played(kind: type[Demonstration]) -> Demonstration:
-    """A story with its own titles; every other step has a detail, long ones too."""
+    """Return a fake finished demo with the real step titles of `kind`. Every second step has a detail text, and some of these
+    texts are long.
+    """
     titles = [title for title, _ in kind._demo_steps(cast("Demonstration", _AnyMethod()))]
     steps = []
     for at, title in enumerate(titles):

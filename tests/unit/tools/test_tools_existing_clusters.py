@@ -1,4 +1,4 @@
-"""Configurations from vendors' guides and from newer Pacemaker, Corosync and pcs are accepted, and mean what they say."""
+"""Tests that configurations from vendor guides and from newer Pacemaker, Corosync and pcs are accepted and take effect."""
 
 from __future__ import annotations
 

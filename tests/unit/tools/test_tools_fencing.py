@@ -1,4 +1,4 @@
-"""stonith_admin and the fencing history in the original's words."""
+"""Tests that stonith_admin and the fencing history use Pacemaker's wording and formats."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_fencing_event_xml_has_pacemakers_attributes() -> None:
 
 
 class Daemon:
-    """Answers as a manager would."""
+    """A fake manager client that records requests and returns preset replies."""
 
     def __init__(self, **replies: Any) -> None:
         self.replies = replies

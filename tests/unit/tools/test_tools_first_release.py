@@ -1,7 +1,7 @@
-"""Scripts written for earlier releases go on: their own transcripts, played with the tools of today.
+"""Tests that scripts written for earlier releases still work, by replaying those releases' transcripts with the current tools.
 
-tools_session_VERSION.txt is as that release had it. Each command ends with the same exit code, and prints the same on stdout but
-for what BETTER names; what is said on stderr is for people, and may change.
+tools_session_VERSION.txt is the unchanged transcript of that release. Each command must have the same exit code and stdout,
+except for the listed improvements, such as BETTER_THAN_FIRST. Output on stderr is meant for people and may change.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ __all__ = ["utc"]
 
 
 def heard(lines: list[str]) -> tuple[list[str], int]:
-    """(what went to stdout, the exit code) of one command's part of a transcript."""
+    """Return the stdout lines and the exit code from one command's part of a transcript."""
     code = next((int(line[2:]) for line in lines if line.startswith("= ")), 0)
     return [line for line in lines if line and not line.startswith(("! ", "!", "= ", "#"))], code
 

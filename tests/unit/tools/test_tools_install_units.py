@@ -1,4 +1,4 @@
-"""After an installation with pip, one command installs units that run this installation's commands."""
+"""Tests that `standfast install-units` installs systemd units that run the commands of a pip installation."""
 
 from __future__ import annotations
 

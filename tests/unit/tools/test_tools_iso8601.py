@@ -10,7 +10,7 @@ from standfast.tools.pacemaker.iso8601 import main
 @pytest.mark.parametrize(
     ("length", "told"),
     [
-        ("P-1H", "-3600 seconds (1 hour)"),  # Pacemaker lets the T out where M is not meant
+        ("P-1H", "-3600 seconds (1 hour)"),  # in Pacemaker, only minutes need the T
         ("PT1M", "60 seconds (1 minute)"),
         ("P1M", " 1 month "),
     ],

@@ -22,7 +22,7 @@ def row(name: str) -> str:
 
 @pytest.fixture(autouse=True)
 def cib_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two nodes: a group on the first, a clone on both, and one that is stopped."""
+    """Point CIB_file at a two-node cluster with a group on the first node, a clone on both nodes, and a stopped resource."""
     states = "".join(
         f'<node_state id="{n}" uname="n{n}" in_ccm="true" crmd="online" join="member" expected="member"><lrm id="{n}">'
         f"<lrm_resources>{rows}</lrm_resources></lrm></node_state>"

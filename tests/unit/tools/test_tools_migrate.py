@@ -1,4 +1,4 @@
-"""The findings of `standfast migrate --check`, and the steps of a move against stacks that are only CIBs."""
+"""Tests the findings of `standfast migrate --check`, and the migration steps on fake cluster stacks."""
 
 from __future__ import annotations
 
@@ -136,11 +136,14 @@ def test_bad_arguments_are_refused_before_the_host_is_examined(words: list[str],
     assert command.main(words) == code
 
 
-# ---- the move ------------------------------------------------------------------------------------------------------------
+# ---- migration steps -----------------------------------------------------------------------------------------------------
 
 
 class CibStack(Stack):
-    """A stack on node1 whose cluster is one CIB. node2 has made its offer already, and withdraws it after the load."""
+    """A fake cluster stack on node1 that consists only of a CIB.
+
+    In the `target` fixture, node2 has already published the version of its saved CIB.
+    """
 
     def __init__(self, cib: etree._Element, *, is_up: bool) -> None:
         self.root, self.is_up = cib, is_up
@@ -215,7 +218,7 @@ def test_migration_can_be_rerun_to_completion_after_package_installation_fails(t
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.QUORUM_POLICY_OPTION)) == ("false", "stop")
     assert state.transient_attributes_to_migrate(target.root, "node1") == {"pingd": "1"}
     assert b"standfast-migration" not in etree.tostring(target.root)
-    move.Move(source, target, fail, 5).run()  # A finished move installs nothing again.
+    move.Move(source, target, fail, 5).run()  # Repeating a finished migration installs nothing.
 
 
 def test_migration_leaves_the_cluster_in_maintenance_mode_if_it_was_before(target: CibStack) -> None:
@@ -226,7 +229,7 @@ def test_migration_leaves_the_cluster_in_maintenance_mode_if_it_was_before(targe
 
 
 def test_migration_keeps_maintenance_mode_on_if_ending_it_would_stop_a_resource(target: CibStack) -> None:
-    reboot = move.SAVED_STATUS.unlink  # A reboot loses pingd, without which web may run nowhere.
+    reboot = move.SAVED_STATUS.unlink  # A reboot loses pingd, and web cannot run on a node without pingd.
     with pytest.raises(Refused, match="would Stop web") as refused:
         move.Move(CibStack(running_cib(), is_up=True), target, reboot, 5).run()
     assert refused.value.exit_code == 107

@@ -66,7 +66,7 @@ def run(path: Path, start: str, *words: str) -> int:
     ("calls", "wanted"),
     [
         ([("move", "db2", "force")], [("cli-prefer-web", "db2", ""), ("cli-ban-web-on-db1", "db1", "")]),
-        # the ban had a rule, the new one has none: they are not merged
+        # A permanent ban replaces a ban with a lifetime, and does not inherit its date rule.
         ([("ban", "db1", "P1D"), ("move", "db2", "force")], [("cli-prefer-web", "db2", ""), ("cli-ban-web-on-db1", "db1", "")]),
         ([("ban", "db2", ""), ("move", "db2", "P1D")], [("cli-prefer-web", "db2", "ends")]),
         ([("move", "db2", ""), ("ban", "db2", "P1D")], [("cli-prefer-web", "db2", ""), ("cli-ban-web-on-db2", "db2", "ends")]),

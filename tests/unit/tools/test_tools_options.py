@@ -1,4 +1,6 @@
-"""Every option that the installed originals name in their help is known here, or docs/tables.py says why not."""
+"""Tests that each option in the help of the installed Pacemaker and Corosync tools is supported, or that docs/tables.py
+explains why not.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +54,9 @@ OLD_SPELLINGS = {
     "crm_standby": "--get-value --delete-attr --attr-value --attr-id --uname",
     "crm_ticket": "-x --xml-file",
 }
-"""What Pacemaker 1.1 to 3.0 understand and no help of 2.1 names: old scripts, and those for the next release, use it."""
+"""Options that some Pacemaker version from 1.1 to 3.0 accepts, but that the help of 2.1 does not list. Scripts written for
+older or newer versions use them.
+"""
 
 
 @pytest.mark.parametrize("tool", OLD_SPELLINGS)
@@ -68,7 +72,9 @@ def printed(tool: str, option: str) -> str:
 
 
 def options_in(text: str) -> set[str]:
-    """Of lines such as `  -n, --name=NAME    text`; a letter may have its value's name joined on."""
+    """Return the option names from help lines such as `  -n, --name=NAME    text`. A placeholder attached to a short option is
+    removed.
+    """
     found: set[str] = set()
     for line in text.splitlines():
         if match := re.match(r"\s{0,12}(-.*)", line):

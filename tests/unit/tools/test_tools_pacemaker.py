@@ -1,7 +1,8 @@
-"""The Pacemaker-named tools, as a session: what is typed, what is printed, what it ends with.
+"""Tests the output and exit codes of the Pacemaker-compatible tools.
 
-tools_session.txt is the transcript; each `$` line is a command, then its output (stderr marked with `!`), then `= exit code`
-where it is not 0. Expected outputs are those of Pacemaker 2.1.5 for the same CIB, except where a `!` line is ours.
+tools_session.txt is a transcript. Each `$` line is a command, followed by its output (stderr is marked with `!`) and by `=
+CODE` if the exit code is not 0. The expected output is that of Pacemaker 2.1.5 for the same CIB, except for some `!` lines
+that are specific to Standfast.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What corosync-qdevice-tool and corosync-quorumtool print where corosync-qnetd is asked for a vote."""
+"""Tests the output of corosync-qdevice-tool and corosync-quorumtool in a cluster that gets a vote from corosync-qnetd."""
 
 from __future__ import annotations
 

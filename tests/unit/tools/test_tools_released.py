@@ -1,6 +1,7 @@
-"""What scripts call on files and before an engine ends, and prints, as it did in earlier releases (released_sessions.py).
+"""Tests that tools which work on files or query the engine keep the output and exit codes of earlier releases.
 
-In XML and JSON all is there that was there; new elements and attributes may come in. What a release refused as unknown may work.
+released_sessions.py has the commands. XML and JSON output may gain elements and attributes, but must not lose any. A command
+that an earlier release refused as unknown may work now.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ BETTER = {
         "standfast config check corosync.conf": "its two sentences about timeouts are reworded for people",
     },
 }
-"""Release -> command -> why it answers otherwise now."""
+"""For each release, the commands whose result has changed on purpose since then, with the reason."""
 
 __all__ = ["utc"]
 
@@ -72,7 +73,7 @@ def test_tool_output_and_exit_codes_match_earlier_releases(
 
 
 def _goes_on(then: tuple[str, int], now: tuple[str, int]) -> bool:
-    """Whether a script that read the first reads the second."""
+    """Return True if the current result `now` is compatible with the earlier result `then`. Each is (stdout, exit code)."""
     (old, code), (new, new_code) = then, now
     if code in {USAGE, NOT_THERE} and not old:
         return True
@@ -86,7 +87,7 @@ def _goes_on(then: tuple[str, int], now: tuple[str, int]) -> bool:
 
 
 def _holds_xml(old: ET.Element, new: ET.Element) -> bool:
-    """Whether each old element has its like in the new one, in the same order, with all that it had."""
+    """Return True if `new` contains all attributes, text and descendants of `old`, with the elements in the same order."""
     if old.tag != new.tag or not old.attrib.items() <= new.attrib.items() or (old.text or "").strip() != (new.text or "").strip():
         return False
     there = iter(new)

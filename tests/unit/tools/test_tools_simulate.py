@@ -24,7 +24,7 @@ ORIGINAL = next((path for path in ("/usr/sbin/crm_simulate", shutil.which("crm_s
 
 
 def run(*words: str) -> tuple[int, str, str]:
-    """(exit code, stdout, stderr) of ours."""
+    """Run Standfast's crm_simulate, and return (exit code, stdout, stderr)."""
     out, err = io.StringIO(), io.StringIO()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys, "stdout", out)
@@ -36,14 +36,16 @@ def run(*words: str) -> tuple[int, str, str]:
 
 @pytest.fixture(scope="module")
 def settled(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Both nodes came, the ticket was granted, all was started and promoted; written by -O."""
+    """Return the CIB file that -O saves after both nodes have joined, the ticket is granted, and all resources are started and
+    promoted.
+    """
     path = tmp_path_factory.mktemp("simulate") / "settled.xml"
     code, _, _ = run("-x", str(CLUSTER), "-S", "-u", "node1", "-u", "node2", "-g", "east", "-O", str(path))
     assert code == 0
     return path
 
 
-# ---- what it prints -----------------------------------------------------------------------------------------------------
+# ---- output -------------------------------------------------------------------------------------------------------------
 
 
 def test_simulated_node_failure_prints_the_transition_and_revised_status(settled: Path) -> None:
@@ -189,7 +191,7 @@ def test_crm_simulate_profile_times_each_xml_file_in_a_directory(settled: Path, 
     assert run("-P", str(tmp_path), "-N", "many")[0] == 64
 
 
-# ---- where the CIB comes from, and what is refused ----------------------------------------------------------------------
+# ---- input sources and invalid arguments --------------------------------------------------------------------------------
 
 
 def test_crm_simulate_live_check_only_queries_the_cluster(cluster: Any) -> None:
@@ -280,7 +282,7 @@ def test_crm_simulate_never_crashes_on_random_arguments(words: list[str]) -> Non
     assert code in {0, 64, 65, 105}
 
 
-# ---- beside the installed one -------------------------------------------------------------------------------------------
+# ---- comparison with the installed Pacemaker ----------------------------------------------------------------------------
 
 EVENTS = [
     [],
@@ -306,7 +308,9 @@ EVENTS = [
 
 
 def both(words: list[str]) -> tuple[str, str]:
-    """(the original's, ours), without what 2.1.5 and 3.x are known to say differently."""
+    """Return the output of Pacemaker's and of Standfast's crm_simulate, with the known differences between Pacemaker 2.1.5 and
+    3.x masked.
+    """
     if not ORIGINAL:
         pytest.skip("no crm_simulate is installed to compare with")
     clean = {"TZ": "UTC", "LC_ALL": "C"}
@@ -316,11 +320,11 @@ def both(words: list[str]) -> tuple[str, str]:
 
 def same_words(text: str) -> str:
     for pattern, word in (
-        (r"(fail-count-[^=]*)=\S+", r"\1=N"),  # 2.1.5 shows how it counts (value++)
+        (r"(fail-count-[^=]*)=\S+", r"\1=N"),  # 2.1.5 prints the increment (value++)
         (r"(last-failure-[^=]*)=\d+", r"\1=T"),
         (r"fail-count=\d+", "fail-count=N"),  # 3.x counts a failed start or stop as INFINITY
         (r"last-(failure|rc-change)='[^']*'", r"last-\1=T"),
-        (r"\b\w+_(assign|allocate|assignment|resource):", "assign:"),  # functions have other names
+        (r"\b\w+_(assign|allocate|assignment|resource):", "assign:"),  # function names differ between versions
         (r"request=\"[^\"]*\"|name=\"last-failure[^>]*|value=\"[^\"]*\"", ""),
         (r"(last-failure|last-rc-change|fail-count)=\"[^\"]*\"", r"\1"),
         (r"function=\"[^\"]*\"", ""),
@@ -371,7 +375,7 @@ def test_crm_simulate_dot_file_and_saved_cib_match_the_installed_pacemaker(
 
 
 def history(path: Path) -> list[tuple[str, ...]]:
-    """Every result in a CIB: node, resource, and what was written about it; and the state of the nodes."""
+    """Return the node states and all operation results in a CIB file, as tuples that can be compared."""
     root = etree.parse(path).getroot()
     of_nodes = ("uname", "in_ccm", "crmd", "join", "expected")
     states = [tuple(state.get(name, "") for name in of_nodes) for state in root.iter("node_state")]
@@ -388,7 +392,7 @@ def history(path: Path) -> list[tuple[str, ...]]:
     )
 
 
-# ---- what a history does not say ----------------------------------------------------------------------------------------
+# ---- incomplete operation history in old CIBs ---------------------------------------------------------------------------
 
 OLD_HISTORY = """<?xml version="1.0"?>
 <!-- kept from a cluster of long ago -->

@@ -17,7 +17,7 @@ def test_uninstall_removes_only_the_installed_files(tmp_path: Path) -> None:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("# Standfast" if name in ours else "")
     (tmp_path / "usr/sbin/crm_mon").symlink_to("../lib/standfast/bin/crm_mon")
-    listed = (*ours, "usr/sbin/crm_mon", "usr/share/gone-already", "usr/sbin/ip")  # the last was replaced by a package
+    listed = (*ours, "usr/sbin/crm_mon", "usr/share/gone-already", "usr/sbin/ip")  # a package has since replaced usr/sbin/ip
     (tmp_path / uninstall.INSTALLED_FILES_LIST_PATH).write_text("".join(f"/{name}\n" for name in listed))
     uninstall.remove(tmp_path, uninstall.installed_files(tmp_path))
     assert sorted(str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()) == sorted(others)

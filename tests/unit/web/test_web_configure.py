@@ -1,4 +1,4 @@
-"""Resources and constraints typed on the page: previewed, committed, taken back; and nothing but definitions."""
+"""Tests the web page's configuration form: it previews, commits and undoes definitions, and refuses all other commands."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def send(page: PageRig, text: str, step: str = "") -> tuple[int, str]:
 
 
 def undo(page: PageRig, html: str) -> tuple[int, str]:
-    """A click on the Undo of this page."""
+    """Submit the Undo form in `html`, and return the HTTP status and the response body."""
     token, version = (re.search(rf'name="{name}" value="([^"]*)"', html) for name in ("token", "version"))
     assert token
     assert version
@@ -43,7 +43,7 @@ def changes(page: PageRig) -> int:
 
 
 def test_typed_definitions_can_be_previewed_committed_and_undone(page: PageRig) -> None:
-    status, html = send(page, TYPED.replace("\n", "\r\n"))  # as browsers send it
+    status, html = send(page, TYPED.replace("\n", "\r\n"))  # browsers send CRLF line endings
     assert (status, changes(page)) == (200, 0), words(html)
     assert "vip2 starts on node-2" in words(html)
     assert TYPED in send(page, TYPED, "edit")[1]
@@ -65,7 +65,9 @@ def test_undo_reverts_only_the_last_commit(page: PageRig) -> None:
 
 
 def test_undo_removes_added_objects_but_refuses_conflicting_changes(page: PageRig) -> None:
-    """What was added is taken back, though somebody has stopped it since. What both have changed stays."""
+    """Undo removes an added resource even if another user has stopped it since. Undo is refused if both changed an existing
+    object.
+    """
     token = re.search(r'name="token" value="([^"]*)"', page.ask("GET", "/")[2])
     assert token
     _, html = send(page, TYPED, "commit")
@@ -81,7 +83,7 @@ def test_undo_removes_added_objects_but_refuses_conflicting_changes(page: PageRi
 
 
 class Busy(InMemoryCib):
-    """Somebody else is faster than the first commit."""
+    """An in-memory CIB in which another user adds a constraint just before the first commit."""
 
     def call(self, verb: str, **arguments: Any) -> dict[str, Any]:
         if verb == "cib.apply" and b"theirs" not in self._read_xml_bytes():
@@ -155,7 +157,7 @@ def test_completion_offers_the_words_valid_after_a_partial_line(page: PageRig, l
 
 
 def test_host_addresses_are_found_even_if_netlink_is_forbidden(monkeypatch: pytest.MonkeyPatch) -> None:
-    """RestrictAddressFamilies of standfast-web.service."""
+    """RestrictAddressFamilies in standfast-web.service forbids netlink sockets."""
 
     def forbidden() -> None:
         raise OSError(97, "Address family not supported by protocol")

@@ -1,4 +1,4 @@
-"""The page as a browser gets it: what it shows, what it does, and for whom."""
+"""Tests the web page over HTTP: its content, its actions, and its access control."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def field(html: str, name: str) -> str:
 
 
 def events(page: PageRig) -> Iterator[dict[str, str]]:
-    """What the stream of events brings, from another browser of the same user."""
+    """Open a second connection with the same login, and yield the updates from the page's event stream."""
     connection = http.client.HTTPConnection("localhost", page.port, timeout=20)
     connection.request("GET", "/events", headers={"Cookie": page.cookie})
     answer = connection.getresponse()
@@ -70,7 +70,7 @@ def events(page: PageRig) -> Iterator[dict[str, str]]:
             yield json.loads(line[6:])
 
 
-# ---- what it shows ------------------------------------------------------------------------------------------------------
+# ---- content ------------------------------------------------------------------------------------------------------------
 
 
 def test_overview_shows_address_holders_and_node_states(page: PageRig) -> None:
@@ -94,7 +94,7 @@ def test_status_change_is_pushed_to_a_connected_browser(page: PageRig) -> None:
     page.call(page.cluster.lose, "node-1")
     news = next(news for news in stream if "node-1 is offline" in news.get("troubles", ""))
     assert "Started on node-2" in words(news["services"])
-    assert time.monotonic() - begun_s < 5  # a busy machine; tests/live measures
+    assert time.monotonic() - begun_s < 5  # allows for a busy machine; tests/live measures the real delay
 
 
 @pytest.mark.slow
@@ -119,7 +119,7 @@ def test_history_entries_that_arrive_late_update_the_page(page: PageRig) -> None
     page.cluster.on_their_way = ["node-2"]
     stream = events(page)
     assert "No failover has been recorded" in next(news for news in stream if news)["failovers"]
-    time.sleep(2.5 * SETTLE_S)  # nothing else changes any more
+    time.sleep(2.5 * SETTLE_S)  # let pending refreshes finish
     facts: dict[str, Any] = {"resource": "ha-vip", "from": "node-1", "cause": "node-lost", "unserved_ms": 430.0}
     page.cluster.entries.append(entry("taken", int(time.time() * 1e6), **facts))
     page.cluster.on_their_way = []
@@ -144,7 +144,7 @@ def test_ip_suspended_on_an_isolated_node_is_shown_as_not_served(page: PageRig) 
 
 
 def test_page_explains_an_outage_from_the_current_status_not_a_cached_one(page: PageRig) -> None:
-    """The configuration is the same as when the page was last shown."""
+    """Only the status changes between the two page loads. The configuration stays the same."""
     page.call(page.cluster.change, "//constraints", '<rsc_location id="no-2" rsc="ha-vip" node="node-2" score="-INFINITY"/>')
     assert "All services are running" in words(page.ask("GET", "/")[2])
     page.call(page.cluster.lose, "node-1")
@@ -225,7 +225,7 @@ def test_agent_messages_are_html_escaped(page: PageRig) -> None:
     assert "<img" not in html
 
 
-# ---- what it does -------------------------------------------------------------------------------------------------------
+# ---- actions ------------------------------------------------------------------------------------------------------------
 
 
 def test_ip_move_is_previewed_then_applied_and_pushed_to_connected_browsers(page: PageRig) -> None:
@@ -270,7 +270,7 @@ def test_preview_of_an_action_that_crm_would_refuse_returns_409(page: PageRig, q
     assert page.ask("GET", f"/preview?{query}")[0] == 409
 
 
-# ---- for whom -----------------------------------------------------------------------------------------------------------
+# ---- login and access control -------------------------------------------------------------------------------------------
 
 
 def test_pages_reveal_nothing_without_a_login(rig: PageRig) -> None:
@@ -284,7 +284,7 @@ def test_pages_reveal_nothing_without_a_login(rig: PageRig) -> None:
 @pytest.mark.slow
 def test_login_ticket_works_only_once(rig: PageRig) -> None:
     ticket = web_page.log_in()["ticket"]
-    assert rig.ask("POST", "/login", ticket=ticket.upper())[0] == 303  # as a phone's keyboard may have it
+    assert rig.ask("POST", "/login", ticket=ticket.upper())[0] == 303  # a phone's keyboard may capitalize it
     assert rig.ask("POST", "/login", ticket=ticket)[0] == 403
 
 
@@ -315,7 +315,7 @@ def test_web_page_enforces_the_acls_of_the_logged_in_user(page: PageRig) -> None
     assert "Started on node-1" in words(first["services"])
     assert "hidden" in first["failovers"]
     page.call(page.cluster.lose, "node-1")
-    assert next(news for news in stream if "node-1 is offline" in news.get("troubles", ""))  # asked for, without events
+    assert next(news for news in stream if "node-1 is offline" in news.get("troubles", ""))  # the server polls instead
     token = field(page.ask("GET", "/")[2], "token")
     status, _, html = page.ask("POST", "/do", token=token, action="standby", node="node-2")
     assert (status, "Permission denied" in words(html)) == (409, True)
@@ -338,7 +338,7 @@ def test_page_is_marked_stale_while_the_status_is_unavailable(page: PageRig) -> 
     page.call(page.cluster.tell, "cib")
     assert "The state is unknown: this page is stale" in next(news["state"] for news in stream if "state" in news)
     page.cluster.denied = set()
-    assert "All services are running" in next(news["state"] for news in stream if "state" in news)  # asked again without an event
+    assert "All services are running" in next(news["state"] for news in stream if "state" in news)  # the server retries by itself
 
 
 def test_every_response_has_security_headers(rig: PageRig) -> None:

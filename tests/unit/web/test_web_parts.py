@@ -1,4 +1,4 @@
-"""Tickets and sessions, HTML that keeps text as text, actions as commands of crm, addresses."""
+"""Tests the web server's building blocks: logins, HTML escaping, refresh delays, actions, listen addresses and certificates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The list of services: what is stopped on purpose, what waits for it, start and stop, long lists."""
+"""Tests the web page's service list: deliberately stopped resources, their dependents, start and stop actions, and long lists."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_service_list_offers_to_clear_a_manual_move(page: PageRig) -> None:
     ],
 )
 def test_page_headline_reports_a_promotable_clone_that_has_no_promoted_instance(page: PageRig, role: str, headline: str) -> None:
-    """The agent of this cluster without one gives no node a score for promotion."""
+    """The fake cluster runs no agent, so no node gets a promotion score."""
     pairs = {"promotable": "true", "target-role": role}
     meta = "".join(f'<nvpair id="pgs-{name}" name="{name}" value="{value}"/>' for name, value in pairs.items())
     inside = '<primitive id="pg" class="ocf" provider="pacemaker" type="Stateful"/>'
@@ -149,7 +149,7 @@ def test_failover_without_an_outage_is_displayed_as_having_no_downtime(page: Pag
     assert "ha-vip: served all along" in words(page.ask("GET", link[1])[2])
 
 
-# ---- who holds the address, and since when --------------------------------------------------------------------------------
+# ---- which node holds the failover IP, and since when ---------------------------------------------------------------------
 
 
 def section_of(html: str, ident: str) -> str:
