@@ -150,9 +150,7 @@ def test_reinstalling_replaces_old_files_and_removes_obsolete_ones(tmp_path: Pat
 
 
 def test_commands_that_resource_agents_call_are_installed_with_a_faster_python_launcher(tmp_path: Path) -> None:
-    """Every such command needs the fast launcher, whichever module implements it. The launcher that pip writes takes 50%
-    longer.
-    """
+    """Every such command needs the fast launcher, whichever module implements it. pip's launcher takes 50% longer."""
     scripts = tomllib.loads((PACKAGING.parent / "pyproject.toml").read_text())["project"]["scripts"]
     for name, target in scripts.items():
         module, _, function = target.partition(":")

@@ -41,9 +41,7 @@ def settle(root: etree._Element) -> Cluster:
 
 
 def planned(cluster: Cluster, *changes: Operation) -> int:
-    """Apply the changes, assert that the incremental plan is correct, and return how many top-level resources were planned
-    again.
-    """
+    """Apply the changes, check the incremental plan, and return how many top-level resources were planned again."""
     cluster.change(*changes)
     assert cluster.is_right(), changes
     return TOPS - cluster.follower.skipped_count

@@ -1,6 +1,4 @@
-"""Tests that each command's help can be captured in-process, because tab completion and the manual pages are generated from
-it.
-"""
+"""Tests that each command's help can be captured in-process, which tab completion and the manual pages rely on."""
 
 from __future__ import annotations
 

@@ -72,9 +72,7 @@ def printed(tool: str, option: str) -> str:
 
 
 def options_in(text: str) -> set[str]:
-    """Return the option names from help lines such as `  -n, --name=NAME    text`. A placeholder attached to a short option is
-    removed.
-    """
+    """Return the option names from help lines such as `  -n, --name=NAME    text`, without any attached placeholder."""
     found: set[str] = set()
     for line in text.splitlines():
         if match := re.match(r"\s{0,12}(-.*)", line):

@@ -36,9 +36,7 @@ def run(*words: str) -> tuple[int, str, str]:
 
 @pytest.fixture(scope="module")
 def settled(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the CIB file that -O saves after both nodes have joined, the ticket is granted, and all resources are started and
-    promoted.
-    """
+    """Return the CIB file that -O saves once both nodes are up, the ticket is granted, and resources are started and promoted."""
     path = tmp_path_factory.mktemp("simulate") / "settled.xml"
     code, _, _ = run("-x", str(CLUSTER), "-S", "-u", "node1", "-u", "node2", "-g", "east", "-O", str(path))
     assert code == 0
