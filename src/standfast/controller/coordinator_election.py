@@ -443,7 +443,7 @@ class CoordinatorRole:
 
         In a direct handover, the old and the new node agree between themselves on the moment of the move
         (agents/ip/direct_handover.py). The start on the new node must follow the stop at once, and must not probe for address
-        conflicts. OpenStackNodeMachine rules a direct handover out, because a start there may have to wait for the cloud.
+        conflicts. OpenStack rules a direct handover out, because a start there may have to wait for the cloud.
         """
         if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.level < DIRECT_HANDOVER_PROTOCOL_LEVEL:
             return 0

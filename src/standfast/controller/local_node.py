@@ -188,7 +188,7 @@ class LocalNode:
             self._out.propose(report.operations, event=report.operation_ended, expected=True, may_wait=may_wait)
 
     def _record_node_info_in_cib(self, event: PublishCloudIdentity | SetAttribute | node_effects.WatchdogStatus) -> None:
-        """Record a fact about this node in the CIB: its OpenStackNodeMachine identity, a health check result, or its
+        """Record a fact about this node in the CIB: its OpenStack identity, a health check result, or its
         watchdog state."""
         if isinstance(event, SetAttribute):
             self.attributes.on_health_check_result(event.name, event.value)
