@@ -16,9 +16,9 @@ from functools import partial
 from tests.sim.world.simulated_remote_host import SimulatedRemoteHost
 
 from standfast.remote.remote_effects import ConnectionClosed, ConnectionDataReceived, ConnectionOpened, FromLine
-from standfast.remote.remote_session import PORT
-from standfast.runtime.remote_daemon_process import RemoteListener, listen
-from standfast.runtime.remote_tls import Certificates, read_credentials
+from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT
+from standfast.runtime.remote_daemon_process import ClusterNodeTlsListener, listen
+from standfast.runtime.remote_tls import CertificatePaths, read_credentials
 
 
 def main(argv: list[str]) -> None:
@@ -43,13 +43,13 @@ class _StandIn:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        proof: bytes | Certificates,
+        proof: bytes | CertificatePaths,
         address: str,
         later: Callable[[int, Callable[[], None]], None],
     ) -> None:
         self._host = SimulatedRemoteHost(later)
-        self._listener = RemoteListener(
-            loop, listen(address, PORT), proof, self._heard, lambda report: print(report.as_one_line())
+        self._listener = ClusterNodeTlsListener(
+            loop, listen(address, DEFAULT_REMOTE_DAEMON_PORT), proof, self._heard, lambda report: print(report.as_one_line())
         )
 
     def _heard(self, event: FromLine, _: str) -> None:

@@ -23,8 +23,8 @@ from standfast.processes.main import quorum_settings
 from standfast.sim import rehearsal
 from standfast.sim.rehearsed_cluster import (
     RehearsedCluster,
+    build_rehearsed_cluster,
     is_fencing_enabled,
-    rehearsed_cluster,
     with_fencing,
     with_quorum_device,
 )
@@ -64,15 +64,15 @@ def replay_failover(
     plays = {}
     for words, cluster in clusters.items():
         has_devices = is_fencing_enabled(cluster) and not cluster.fencing_ms
-        plays[words] = rehearsal.replay(
+        plays[words] = rehearsal.simulate_recorded_failover(
             with_fencing(cluster, record.fencing_ms or DEFAULT_FENCING_DURATION_MS) if has_devices else cluster, record
         )
-    return rehearsal.replay_text(record, plays), rehearsal.replay_json(record, plays)
+    return rehearsal.format_replay_text(record, plays), rehearsal.replay_as_json(record, plays)
 
 
 def _simulated_cluster_from_config(conf: str, root: etree._Element) -> RehearsedCluster:
     config = parse_config(conf.encode(), "corosync.conf", resolve_host_name)
-    return rehearsed_cluster(config, root, quorum_settings(config.quorum))
+    return build_rehearsed_cluster(config, root, quorum_settings(config.quorum))
 
 
 def _with_changed_timing(

@@ -25,7 +25,7 @@ from lxml import etree
 
 from standfast.compat.simulation_text import simulate_and_format
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.verify_configuration import verify
+from standfast.scheduler.verify_configuration import verify_cib
 from standfast.tools.xml_input import parse_or_none
 from tests.differential.drawing.cluster import draw_cluster
 from tests.differential.drawing.settings import NOW_S
@@ -143,7 +143,7 @@ def trouble_with_bytes(raw: bytes) -> str:
     try:
         root = parse_or_none(raw)
         if root is not None:
-            verify(root, NOW_S)
+            verify_cib(root, NOW_S)
             if root.tag == "cib":
                 _decide(root, whole=False)
     except Exception:

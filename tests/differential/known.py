@@ -323,7 +323,7 @@ def _first_colocation_repeated() -> Iterator[None]:
         for _ in more:
             colocation_scores.insert_colocation_by_priority(found, more[0], as_primary)
 
-    with patch.object(colocation_scores, "add_colocations", repeated):
+    with patch.object(colocation_scores, "insert_colocations_by_priority", repeated):
         yield
 
 

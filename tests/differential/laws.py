@@ -11,7 +11,7 @@ from standfast.base.cib_values import INFINITY, parse_score
 from standfast.compat.simulation_text import score_lines
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from tests.differential.drawing.settings import NOW_S
 
 
@@ -66,14 +66,14 @@ def settles(root: etree._Element, rounds: int = 3) -> list[str]:
     """Plan and execute up to `rounds` times, and return the actions that are still planned afterwards. Normally there are
     none.
 
-    Like crm_simulate, `execute` only records results. So this function also does the controller's part. It takes nodes offline
-    after their shutdown, and removes the entries that were deleted, cancelled or cleared.
+    Like crm_simulate, `simulate_graph_execution` only records results. So this function also does the controller's part. It
+    takes nodes offline after their shutdown, and removes the entries that were deleted, cancelled or cleared.
     """
     for _ in range(rounds):
         graph = compute_plan(unpack(root, NOW_S)).graph
         if not graph.actions:
             return []
-        root = execute(root, graph, NOW_S).cib
+        root = simulate_graph_execution(root, graph, NOW_S).cib
         for action in graph.actions:
             _forget(root, action)
     return [f"{a.operation_key} {a.node}".strip() for a in compute_plan(unpack(root, NOW_S)).graph.actions]

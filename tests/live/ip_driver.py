@@ -18,7 +18,7 @@ from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     AdoptAddress,
-    Announce,
+    AnnounceAddress,
     DropAddress,
     EnablePromoteSecondaries,
     IpEffect,
@@ -30,13 +30,13 @@ from standfast.agents.ip.ip_effects import (
     ResetTcpConnections,
     RunIpOperation,
     SendAddressProbe,
+    SetArpAndNdpListening,
     SurveyReachability,
-    WatchAddressFrames,
 )
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
-from standfast.runtime.keeper.netlink import Network
+from standfast.runtime.keeper.netlink import KernelNetworkIo
 
 KERNEL = (
     PutAddress,
@@ -44,8 +44,8 @@ KERNEL = (
     ResetTcpConnections,
     SendAddressProbe,
     SurveyReachability,
-    Announce,
-    WatchAddressFrames,
+    AnnounceAddress,
+    SetArpAndNdpListening,
     EnablePromoteSecondaries,
     ReadNetworkState,
 )
@@ -59,7 +59,7 @@ class Driver:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.ips = FailoverIps()
-        self.network = Network(loop, self.give, lambda report: self.say("report", text=report.as_one_line()))
+        self.network = KernelNetworkIo(loop, self.give, lambda report: self.say("report", text=report.as_one_line()))
         self.timer: asyncio.TimerHandle | None = None
         self.confirming = True
 
@@ -77,7 +77,7 @@ class Driver:
     def perform(self, effect: IpEffect) -> None:
         if isinstance(effect, KERNEL):
             self.network.perform(effect)
-            if isinstance(effect, PutAddress | DropAddress | Announce):
+            if isinstance(effect, PutAddress | DropAddress | AnnounceAddress):
                 self.say(type(effect).__name__, ip=effect.ip)
         elif isinstance(effect, SetTimer):
             if self.timer is not None:
@@ -85,7 +85,7 @@ class Driver:
             self.timer = self.loop.call_later(max(0, effect.at_us - now_us()) / 1e6, self.give, TimerFired())
         elif isinstance(effect, NativeOperationDone):
             self.say("Done", run=effect.run, rc=effect.rc, reason=effect.reason)
-        elif isinstance(effect, NativeResourceChanged):
+        elif isinstance(effect, NativeResourceStateChanged):
             self.say("Changed", rc=effect.rc, reason=effect.reason)
         elif isinstance(effect, LogReport):
             self.say("Tell", code=effect.report.code, text=effect.report.as_one_line())

@@ -21,12 +21,27 @@ from jeepney import Header, HeaderFields, Message, MessageType, Parser
 from jeepney.low_level import Endianness
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent, OpStatus, ProcessFault, Request, RunAgent
+from standfast.base.operations import (
+    Agent,
+    AgentClass,
+    AgentExited,
+    KillAgent,
+    NoExitCodeReason,
+    OperationRequest,
+    OpStatus,
+    RunAgent,
+)
 from standfast.base.report import Refused
 from standfast.executor import agent_environment
 from standfast.executor.agent_metadata import parse
 from standfast.executor.executor import Executor
-from standfast.executor.executor_effects import OUTPUT_BYTES_MAX, ExecutorInput, Result, RunUnit, WatchProcess
+from standfast.executor.executor_effects import (
+    AGENT_OUTPUT_BYTES_MAX,
+    ExecutorInput,
+    Result,
+    RunSystemdJob,
+    WatchInheritedProcess,
+)
 from standfast.host import installed_agents
 from standfast.runtime.agents.agent_processes import is_session_alive
 from standfast.runtime.agents.agent_runner import fork_agent_runner, read_orphaned_operations
@@ -163,7 +178,7 @@ async def test_huge_agent_output_is_truncated_to_its_head_and_tail(tmp_path: Pat
     async with bench(tmp_path) as b:
         b.start(b.script("echo first >&2; head -c 300000000 /dev/zero | tr '\\0' x >&2; echo ocf-exit-reason:last >&2; exit 1"))
         ended = await b.answer(60)
-        assert len(ended.stderr) <= OUTPUT_BYTES_MAX
+        assert len(ended.stderr) <= AGENT_OUTPUT_BYTES_MAX
         assert ended.stderr.startswith(b"first\nxxx")
         assert b"left out" in ended.stderr
         assert ended.stderr.endswith(b"xocf-exit-reason:last\n")
@@ -172,8 +187,8 @@ async def test_huge_agent_output_is_truncated_to_its_head_and_tail(tmp_path: Pat
 @live
 async def test_agent_output_below_the_limit_is_kept_whole(tmp_path: Path) -> None:
     async with bench(tmp_path) as b:
-        ended = await b.run(f"head -c {OUTPUT_BYTES_MAX - 100} /dev/zero | tr '\\0' x")
-        assert ended.stdout == b"x" * (OUTPUT_BYTES_MAX - 100)
+        ended = await b.run(f"head -c {AGENT_OUTPUT_BYTES_MAX - 100} /dev/zero | tr '\\0' x")
+        assert ended.stdout == b"x" * (AGENT_OUTPUT_BYTES_MAX - 100)
 
 
 @live
@@ -293,14 +308,14 @@ async def test_shutdown_kills_running_agents_without_reporting_a_result(tmp_path
 @pytest.mark.parametrize(
     ("text", "mode", "fault", "words"),
     [
-        (None, 0, ProcessFault.MISSING, "No such file or directory"),
-        ("exit 0", 0o644, ProcessFault.DENIED, "chmod 755"),
-        ("#!/no/such/interpreter\n", 0o755, ProcessFault.MISSING, "interpreter"),
-        ("", 0o755, ProcessFault.MISSING, "#!/bin/sh"),
+        (None, 0, NoExitCodeReason.MISSING, "No such file or directory"),
+        ("exit 0", 0o644, NoExitCodeReason.DENIED, "chmod 755"),
+        ("#!/no/such/interpreter\n", 0o755, NoExitCodeReason.MISSING, "interpreter"),
+        ("", 0o755, NoExitCodeReason.MISSING, "#!/bin/sh"),
     ],
 )
 def test_agent_that_cannot_be_executed_fails_with_the_reason(
-    tmp_path: Path, text: str | None, mode: int, fault: ProcessFault, words: str
+    tmp_path: Path, text: str | None, mode: int, fault: NoExitCodeReason, words: str
 ) -> None:
     async def run() -> None:
         async with bench(tmp_path) as b:
@@ -319,7 +334,7 @@ async def test_agent_with_an_oversized_environment_fails_to_start(tmp_path: Path
     async with bench(tmp_path) as b:
         b.start(b.script("exit 0"), values=tuple((f"V{i}", "x" * 100_000) for i in range(40)))
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, ProcessFault.OTHER)
+        assert (ended.rc, ended.fault) == (None, NoExitCodeReason.OTHER)
         assert "too long" in ended.failure
 
 
@@ -331,7 +346,7 @@ def manager_that_dies(left: Path, script: str) -> None:
     runner = fork_agent_runner(left)
 
     async def start() -> None:
-        serving = asyncio.create_task(runner.serve(lambda _: None))
+        serving = asyncio.create_task(runner.receive_agent_exits(lambda _: None))
         runner.run(RunAgent(1, (script, "start"), (("PATH", "/usr/bin:/bin"),), b"", "web", 10**15))
         runner.run(RunAgent(2, ("/bin/sleep", "2"), (), b"", "", 0))
         await asyncio.wait_for(serving, 30)
@@ -360,7 +375,7 @@ async def test_running_agent_survives_a_manager_crash_and_the_next_operation_wai
 
     answers: asyncio.Queue[AgentExited] = asyncio.Queue()
     successor = OperationProcesses(answers.put_nowait, str(tmp_path / "bus"), str(tmp_path / "units"))
-    successor.perform(WatchProcess(5, operation.pid))
+    successor.perform(WatchInheritedProcess(5, operation.pid))
     (tmp_path / "go").touch()
     assert (await asyncio.wait_for(answers.get(), 10)).run == 5
     assert (tmp_path / "done").exists(), "the agent was not left to finish"
@@ -373,7 +388,7 @@ async def test_running_agent_survives_a_manager_crash_and_the_next_operation_wai
 async def test_agent_runner_process_starts_ends_and_reports_agents(tmp_path: Path) -> None:
     answers: asyncio.Queue[AgentExited] = asyncio.Queue()
     runner = fork_agent_runner(tmp_path / "left")
-    serving = asyncio.create_task(runner.serve(answers.put_nowait))
+    serving = asyncio.create_task(runner.receive_agent_exits(answers.put_nowait))
     runner.run(RunAgent(1, ("/bin/sh", "-c", 'cat; echo "$MARK" >&2; nice; exit 3'), (("MARK", "m"),), b"in"))
     ended = await asyncio.wait_for(answers.get(), 10)
     assert (ended.run, ended.rc, ended.stdout, ended.stderr) == (1, 3, b"in0\n", b"m\n")
@@ -382,7 +397,7 @@ async def test_agent_runner_process_starts_ends_and_reports_agents(tmp_path: Pat
     assert (await asyncio.wait_for(answers.get(), 10)).rc == -signal.SIGTERM
     assert not runner.end(KillAgent(2, force=True))
     runner.run(RunAgent(3, (str(tmp_path / "none"),), ()))
-    assert (await asyncio.wait_for(answers.get(), 10)).fault is ProcessFault.MISSING
+    assert (await asyncio.wait_for(answers.get(), 10)).fault is NoExitCodeReason.MISSING
     runner.close()
     await asyncio.wait_for(serving, 10)
 
@@ -403,7 +418,7 @@ class Whole:
     def feed(self, event: ExecutorInput) -> None:
         for effect in self.executor.step(int(self.loop.time() * 1e6), int(time.time()), event):
             match effect:
-                case RunAgent() | RunUnit() | KillAgent():
+                case RunAgent() | RunSystemdJob() | KillAgent():
                     self.processes.perform(effect)
                 case SetTimer(at_us):
                     if self.timer is not None:
@@ -419,7 +434,7 @@ class Whole:
         return await asyncio.wait_for(self.results.get(), 20)
 
     async def perform(self, agent: Agent, action: str, interval_ms: int = 0, timeout_ms: int = 20_000) -> Result:
-        self.feed(Request("d", agent, action, interval_ms, timeout_ms, (), (), "1:1:0:u"))
+        self.feed(OperationRequest("d", agent, action, interval_ms, timeout_ms, (), (), "1:1:0:u"))
         return await self.result()
 
 
@@ -576,7 +591,7 @@ class Systemd:
 
 def unit(b: Bench, verb: str, name: str = "nginx.service") -> int:
     run = next(b._numbers)
-    b.processes.perform(RunUnit(run, name, verb))
+    b.processes.perform(RunSystemdJob(run, name, verb))
     return run
 
 
@@ -632,11 +647,11 @@ async def test_failed_timed_out_or_endless_systemd_jobs_are_reported_as_failures
         systemd.results["nginx.service"] = "failed"
         unit(b, "start")
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, ProcessFault.OTHER)
+        assert (ended.rc, ended.fault) == (None, NoExitCodeReason.OTHER)
         assert ended.failure == "systemd start job for nginx.service failed with result 'failed'"
         systemd.results["nginx.service"] = "timeout"
         unit(b, "start")
-        assert (await b.answer()).fault is ProcessFault.TIMED_OUT
+        assert (await b.answer()).fault is NoExitCodeReason.TIMED_OUT
         systemd.hang = True
         run = unit(b, "stop")
         await asyncio.sleep(0.1)
@@ -651,14 +666,14 @@ async def test_missing_unit_denied_access_and_unsupported_action_are_reported_as
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         systemd.error = ("org.freedesktop.systemd1.NoSuchUnit", "Unit nginx.service not found.")
         unit(b, "start")
-        assert (await b.answer()).fault is ProcessFault.MISSING
+        assert (await b.answer()).fault is NoExitCodeReason.MISSING
         unit(b, "stop")
         assert (await b.answer()).rc == 0
         systemd.error = ("org.freedesktop.DBus.Error.AccessDenied", "no")
         unit(b, "stop")
-        assert (await b.answer()).fault is ProcessFault.DENIED
+        assert (await b.answer()).fault is NoExitCodeReason.DENIED
         unit(b, "reload")
-        assert (await b.answer()).fault is ProcessFault.UNSUPPORTED
+        assert (await b.answer()).fault is NoExitCodeReason.UNSUPPORTED
 
 
 @live
@@ -669,7 +684,7 @@ async def test_unit_request_is_repeated_when_the_bus_is_absent_or_disconnects(tm
         assert b.answers.empty(), "it is asked again"
         b.processes.perform(KillAgent(run, force=False))
         ended = await b.answer()
-        assert (ended.rc, ended.fault) == (None, ProcessFault.UNANSWERED)
+        assert (ended.rc, ended.fault) == (None, NoExitCodeReason.UNANSWERED)
         assert "is dbus running" in ended.failure
         assert str(tmp_path / "bus") in ended.failure
         unit(b, "start")
@@ -722,7 +737,7 @@ async def test_unit_stuck_in_activating_is_reported_as_timed_out(tmp_path: Path)
         await asyncio.sleep(0.05)
         b.processes.perform(KillAgent(run, force=False))
         ended = await b.answer()
-        assert (ended.fault, ended.failure) == (ProcessFault.TIMED_OUT, "nginx.service is still activating")
+        assert (ended.fault, ended.failure) == (NoExitCodeReason.TIMED_OUT, "nginx.service is still activating")
 
 
 @live
@@ -760,7 +775,7 @@ async def test_without_systemd_a_unit_is_not_installed_and_its_stop_succeeds(tmp
         for verb in ("status", "start"):
             unit(b, verb)
             ended = await b.answer()
-            assert (ended.fault, ended.failure) == (ProcessFault.MISSING, "no systemd runs on this node")
+            assert (ended.fault, ended.failure) == (NoExitCodeReason.MISSING, "no systemd runs on this node")
         unit(b, "stop")
         assert (await b.answer()).rc == 0
 
@@ -777,7 +792,7 @@ async def test_garbage_from_dbus_makes_a_systemd_operation_count_as_unanswered(t
         run = unit(b, "status")
         await asyncio.sleep(0.1)
         b.processes.perform(KillAgent(run, force=False))
-        assert (await b.answer()).fault is ProcessFault.UNANSWERED
+        assert (await b.answer()).fault is NoExitCodeReason.UNANSWERED
 
 
 # ---- without a cluster ----------------------------------------------------------------------------------------------
@@ -788,7 +803,7 @@ def test_installed_ocf_agents_are_listed_resolved_and_described() -> None:
     assert "heartbeat" in installed_agents.providers()
     assert "IPaddr2" in installed_agents.list_agents("ocf", "heartbeat")
     assert installed_agents.resolve_agent_name("IPaddr2") == Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
-    described = installed_agents.parsed_metadata(installed_agents.resolve_agent_name("ocf:heartbeat:Dummy"))
+    described = installed_agents.read_parsed_metadata(installed_agents.resolve_agent_name("ocf:heartbeat:Dummy"))
     assert (described.name, [p.name for p in described.parameters]) == ("Dummy", ["state", "fake"])
 
 
@@ -821,7 +836,7 @@ def _places(folder: Path) -> installed_agents.AgentDirectories:
 
 def test_agents_are_listed_by_class_and_provider(tmp_path: Path) -> None:
     places = _places(tmp_path)
-    assert installed_agents.classes() == ("lsb", "ocf", "service", "stonith", "systemd")
+    assert installed_agents.list_agent_classes() == ("lsb", "ocf", "service", "stonith", "systemd")
     assert installed_agents.providers(places=places) == ("heartbeat", "pacemaker", "standfast", "zeta")
     assert installed_agents.providers("Own", places) == ("zeta",)
     assert installed_agents.list_agents("ocf", "zeta", places) == ("Fails", "Flood", "Leaves", "Noise", "Own", "Slow")
@@ -890,6 +905,6 @@ def test_unavailable_meta_data_is_refused_promptly_with_a_specific_code(tmp_path
     places = _places(tmp_path)
     began = time.monotonic()
     with pytest.raises(Refused) as refused:
-        installed_agents.parsed_metadata(installed_agents.resolve_agent_name(name, places), 1.0, places)
+        installed_agents.read_parsed_metadata(installed_agents.resolve_agent_name(name, places), 1.0, places)
     assert refused.value.reports[0].code == code
     assert time.monotonic() - began < 10

@@ -12,13 +12,13 @@ import pytest
 from standfast.engine.engine_effects import DatagramReceived, EngineInput, PortUnreachable
 from standfast.lab.lab_network import is_possible
 from standfast.runtime.engine import engine_process
-from standfast.runtime.engine.engine_process import EngineHost
+from standfast.runtime.engine.engine_process import EngineProcessRunner
 
 pytestmark = pytest.mark.live
 
 
-class Heard(EngineHost):
-    """An EngineHost that records its input events instead of passing them to an engine."""
+class Heard(EngineProcessRunner):
+    """An EngineProcessRunner that records its input events instead of passing them to an engine."""
 
     def __init__(self) -> None:
         self.told: list[EngineInput] = []

@@ -24,7 +24,7 @@ from standfast.engine.engine_contract import Attach, Broadcast, ClientEvent, Del
 from standfast.engine.etcd.etcd_engine import KEEPALIVE_INTERVAL_US
 from standfast.engine.etcd.etcd_troubles import outdated_version_warning
 from standfast.lab.namespaces import ending_with_parent
-from standfast.runtime.call_with_deadline import Unreachable
+from standfast.runtime.call_with_deadline import DaemonCallFailed
 from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes
 from standfast.runtime.other_engines.etcd_client import EtcdClient, EtcdCredentials, Json, encode_base64
 from standfast.runtime.other_engines.etcd_connection import EtcdConnection
@@ -98,7 +98,7 @@ async def asked(endpoint: EtcdClient, path: str, body: Json) -> Json:
         while True:
             try:
                 return await endpoint.call(path, body, 5)
-            except Unreachable:
+            except DaemonCallFailed:
                 await asyncio.sleep(0.1)
 
 
@@ -148,7 +148,7 @@ async def second_answer(node: EtcdClient, watch: Json) -> Json:
     answers: list[Json] = []
     async with asyncio.timeout(20):
         while len(answers) < 2:
-            with contextlib.suppress(Unreachable):
+            with contextlib.suppress(DaemonCallFailed):
                 async with contextlib.aclosing(node.stream("/v3/watch", watch)) as stream:  # type: ignore[type-var]
                     answers.append(await anext(stream))
     return answers[-1]
@@ -215,7 +215,7 @@ def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_ea
             if stalled.is_set() and path == "/v3/lease/keepalive":
                 await asyncio.sleep(deadline_s)
             if not tells_version and path == "/v3/maintenance/status":
-                raise Unreachable("the election has interrupted the request")
+                raise DaemonCallFailed("the election has interrupted the request")
             return await super().call(path, body, deadline_s, channel)
 
     async def heard_by_both(sender: EtcdConnection) -> None:

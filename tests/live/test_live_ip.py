@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from standfast.agents.ip.address_lease import STALL_THRESHOLD_US
+from standfast.agents.ip.address_lease import EXPIRY_LATENESS_IMPLYING_STALL_US
 
 pytestmark = pytest.mark.live
 
@@ -259,7 +259,7 @@ def test_kernel_removes_the_address_when_a_frozen_nodes_lease_expires(lab: dict[
     gone = until(lambda: not a.addresses())
     measured("expiry_s", round(gone - last, 2))
     assert 1.9 < gone - last < 3.6
-    time.sleep(2 * STALL_THRESHOLD_US / 1e6)  # An expiry that is noticed sooner does not count as a pause.
+    time.sleep(2 * EXPIRY_LATENESS_IMPLYING_STALL_US / 1e6)  # An expiry that is noticed sooner does not count as a pause.
     a.signal(signal.SIGCONT)
     changed = a.wait("Changed")
     assert "paused" in changed["reason"]

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pytest
 
-from standfast.cib.journal import COMPACT_BYTES
+from standfast.cib.journal import COMPACTION_THRESHOLD_BYTES_MIN
 from standfast.lab.lab_network import Host, Lab, is_possible, wait_until
 from standfast.lab.play_cluster import PlayStack
 
@@ -127,4 +127,4 @@ def test_long_running_cluster_leaks_no_memory_file_descriptors_or_files() -> Non
                 assert min(each[name].threads for each in late) <= max(each[name].threads for each in early), name
             files = file_bytes(host)
             assert len(files) < 2 * INPUTS_KEPT + 30, files
-            assert files["/var/lib/standfast/journal"] < 2 * COMPACT_BYTES
+            assert files["/var/lib/standfast/journal"] < 2 * COMPACTION_THRESHOLD_BYTES_MIN

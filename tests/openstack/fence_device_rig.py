@@ -25,4 +25,4 @@ def server(cloud: OpenStackLab, name: str = "node-b") -> str:
 
 def reboots(cloud: OpenStackLab, own: str) -> int:
     body = cloud.owner.call(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}/os-instance-actions"))
-    return sum(item["action"] == "reboot" for item in neutron_api.object_list_field(body, "instanceActions"))
+    return sum(item["action"] == "reboot" for item in neutron_api.parse_object_list_field(body, "instanceActions"))

@@ -10,9 +10,9 @@ from typing import Any
 
 from standfast.lab.lab_network import wait_until
 from standfast.openstack import neutron_api
-from standfast.openstack.cloud_reports import CloudCache, RoundOutcome
+from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome
 from standfast.openstack.neutron_api import Port
-from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service, parse_worker_reply
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest, Json, Service, parse_worker_reply
 from standfast.openstack.reconcile_round import ReconcileRound
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.runtime.cloud_worker import CloudApiClient
@@ -35,7 +35,7 @@ class Session:
         self.wire: list[str] = []
         self._threads = ThreadPoolExecutor(4)
 
-    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
         import requests as http
 
         original = http.Session.send
@@ -57,7 +57,7 @@ class Session:
         assert 200 <= reply.status < 300, (str(request), reply)
         return reply.body or {}
 
-    def _one(self, request: HttpRequest) -> Reply:
+    def _one(self, request: HttpRequest) -> HttpReply:
         given = {
             "service": str(request.service),
             "method": request.method,
@@ -86,8 +86,8 @@ class OpenStackLab:
     def ports(self) -> dict[str, Port]:
         """Return the nodes' ports by server name."""
         if not self._servers:
-            self._servers = dict(neutron_api.parse_servers(self.owner.call(neutron_api.list_servers(NODES))))
-        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("device_id", list(self._servers))))
+            self._servers = dict(neutron_api.parse_servers(self.owner.call(neutron_api.list_servers_request(NODES))))
+        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports_request("device_id", list(self._servers))))
         return {self._servers[port.device]: port for port in found}
 
     def vip(self, ip: str = VIP) -> Port | None:
@@ -97,7 +97,9 @@ class OpenStackLab:
     def vips(self) -> list[Port]:
         """Return the ports that Standfast created in the nodes' network."""
         networks = {port.network for port in self.ports().values()}
-        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("device_owner", [neutron_api.VIP_DEVICE_OWNER])))
+        found = neutron_api.parse_ports(
+            self.owner.call(neutron_api.list_ports_request("device_owner", [neutron_api.VIP_DEVICE_OWNER]))
+        )
         return [port for port in found if port.network in networks]
 
     def set_pairs(self, port: Port, *ips: str) -> None:
@@ -113,7 +115,7 @@ class OpenStackLab:
                 (now,) = [p for p in self.ports().values() if p.id == port.id]
                 self.owner.call(neutron_api.set_port_addresses_request(now, "", None, own))
         for port in self.vips():
-            self.owner.call(neutron_api.delete_port(port))
+            self.owner.call(neutron_api.delete_port_request(port))
 
     def desired(self, *addresses: DesiredAddress, cluster: str = "test-1", **fields: Any) -> DesiredState:
         return DesiredState("lab-owner", cluster, tuple(DesiredNode(name) for name in NODES), addresses, **fields)
@@ -136,14 +138,14 @@ class OwnNetwork(OpenStackLab):
         return self
 
     def __exit__(self, *_: object) -> None:
-        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("network_id", [self._network])))
+        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports_request("network_id", [self._network])))
         for port in (port for port in found if not port.owner.startswith("network:")):  # Neutron deletes these with the network
-            (reply,) = self.owner.ask((neutron_api.delete_port(port),))
+            (reply,) = self.owner.ask((neutron_api.delete_port_request(port),))
             assert reply.status in (204, 404), reply  # 404: a cluster's last call was still in flight
         self.owner.call(HttpRequest(Service.NETWORK, "DELETE", f"/v2.0/networks/{self._network}"))
 
     def ports(self) -> dict[str, Port]:
-        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports("network_id", [self._network])))
+        found = neutron_api.parse_ports(self.owner.call(neutron_api.list_ports_request("network_id", [self._network])))
         names = dict(zip(ADDRESSES, NODES, strict=True))
         return {names[port.addresses[0]]: port for port in sorted(found, key=lambda p: p.addresses) if port.addresses[0] in names}
 
@@ -151,11 +153,13 @@ class OwnNetwork(OpenStackLab):
         return self.owner.call(HttpRequest(Service.NETWORK, "POST", f"/v2.0/{kind}", body=body))
 
 
-def go(session: Session, desired: DesiredState, memory: CloudCache | None = None, *, is_thorough: bool = True) -> RoundOutcome:
+def go(
+    session: Session, desired: DesiredState, memory: CloudCache | None = None, *, is_thorough: bool = True
+) -> ReconcileRoundOutcome:
     """Run one reconciliation round, and return its outcome."""
     return run_request_generator(
         session,
-        ReconcileRound(desired, memory if memory is not None else CloudCache(), is_thorough=is_thorough).request_batches(),
+        ReconcileRound(desired, memory if memory is not None else CloudCache(), is_thorough=is_thorough).run_as_request_batches(),
     )
 
 

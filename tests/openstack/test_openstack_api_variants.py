@@ -145,4 +145,4 @@ def test_keystone_access_rule_for_a_plain_path_fails_if_the_api_url_has_a_prefix
     rules = [{"service": "network", "method": "GET", "path": "/v2.0/ports"}]
     for paths, status in ((PATHS["plain"], 200), (PATHS["prefix"], 401)):
         with variant(tmp_path, paths, rules) as name:
-            assert Session(name).ask((neutron_api.list_neutron_collection("ports"),))[0].status == status
+            assert Session(name).ask((neutron_api.list_neutron_collection_request("ports"),))[0].status == status

@@ -28,7 +28,7 @@ def test_expired_api_certificate_is_reported_and_requests_work_after_its_renewal
         (tmp_path / "clouds.yaml").write_text(f"{settings}    cacert: {trusted}\n")
         monkeypatch.setenv("OS_CLIENT_CONFIG_FILE", str(tmp_path / "clouds.yaml"))
         api.break_down("certificate")
-        (reply,) = Session("tls").ask((neutron_api.list_neutron_collection("extensions"),))
+        (reply,) = Session("tls").ask((neutron_api.list_neutron_collection_request("extensions"),))
         assert reply.fault is HttpFault.TLS
         assert "expired" in reply.detail
         # The server records the attempt when its side of the handshake ends, which may be after the client's side.
@@ -37,7 +37,7 @@ def test_expired_api_certificate_is_reported_and_requests_work_after_its_renewal
             time.sleep(0.01)
         assert [method for _, method, _ in api.requests] == ["TLS"], "nothing was sent to whoever that is"
         api.break_down("")
-        (reply,) = Session("tls").ask((neutron_api.list_neutron_collection("extensions"),))
+        (reply,) = Session("tls").ask((neutron_api.list_neutron_collection_request("extensions"),))
         assert reply.status == 401, "the service was asked, without a token here"
 
 

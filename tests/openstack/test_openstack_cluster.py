@@ -106,7 +106,7 @@ def test_neutron_ports_are_updated_when_nodes_or_resources_change(cloud: OpenSta
             changes(cloud, rig, relay, third.id)
     finally:
         relay.close()
-        cloud.owner.call(neutron_api.delete_port(third))
+        cloud.owner.call(neutron_api.delete_port_request(third))
 
 
 def changes(cloud: OpenStackLab, rig: Rig, relay: Relay, third: str) -> None:
@@ -117,11 +117,11 @@ def changes(cloud: OpenStackLab, rig: Rig, relay: Relay, third: str) -> None:
     every = {*both, third}
 
     def allowing(ip: str) -> set[str]:
-        ports = neutron_api.parse_ports(cloud.owner.call(neutron_api.list_ports("id", sorted(every))))
+        ports = neutron_api.parse_ports(cloud.owner.call(neutron_api.list_ports_request("id", sorted(every))))
         return {port.id for port in ports if port.has_address_pair_for(ip)}
 
     for host, port in zip((one, two, three), (*both, third), strict=True):
-        (found,) = neutron_api.parse_ports(cloud.owner.call(neutron_api.list_ports("id", [port])))
+        (found,) = neutron_api.parse_ports(cloud.owner.call(neutron_api.list_ports_request("id", [port])))
         prepare(host, found.mac, relay)
     assert rig.cold() is not None
     one.type("crm configure property openstack-cloud=lab-owner")

@@ -81,7 +81,7 @@ def story(cloud: OpenStackLab, rig: Rig, api: FaultyApi, faults: tuple[str, ...]
         extra = f"172.16.0.{150 + number}"  # An address in the subnet gets its own port, which marks its pair as ours to remove.
         start_s, before = time.monotonic(), len(api.requests)
         api.break_down(fault, old)
-        old = cloud.owner.call(neutron_api.list_neutron_collection("ports"))[
+        old = cloud.owner.call(neutron_api.list_neutron_collection_request("ports"))[
             "ports"
         ]  # Stale reads lag by one whole address change.
         one.type(f"crm configure property openstack-allow={extra}")  # Force a write during the fault.

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from standfast.openstack.cloud_reports import CloudCache, RoundOutcome
+from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome
 from standfast.openstack.neutron_api import Port
 from standfast.openstack.port_changes import fencing_mark_of
 from standfast.openstack.reconcile_round import ReconcileRound
@@ -25,8 +25,10 @@ def wanted(cloud: OpenStackLab, *lost: str, is_sure: bool = True) -> DesiredStat
     return replace(desired, nodes=tuple(replace(node, is_fenced=node.name in lost) for node in desired.nodes))
 
 
-def go(session: Session, desired: DesiredState, memory: CloudCache) -> RoundOutcome:
-    return run_request_generator(session, ReconcileRound(desired, memory, is_thorough=False, local="node-a").request_batches())
+def go(session: Session, desired: DesiredState, memory: CloudCache) -> ReconcileRoundOutcome:
+    return run_request_generator(
+        session, ReconcileRound(desired, memory, is_thorough=False, local="node-a").run_as_request_batches()
+    )
 
 
 def node_b(cloud: OpenStackLab) -> Port:
@@ -89,10 +91,10 @@ def test_fencing_a_lost_nodes_port_fails_and_is_reported_with_read_only_credenti
 def test_node_whose_port_was_fenced_first_does_not_fence_the_other_nodes_port_in_return(cloud: OpenStackLab) -> None:
     go(cloud.owner, wanted(cloud), CloudCache())
     first = run_request_generator(
-        cloud.owner, ReconcileRound(wanted(cloud, "node-b", is_sure=False), CloudCache(), local="node-a").request_batches()
+        cloud.owner, ReconcileRound(wanted(cloud, "node-b", is_sure=False), CloudCache(), local="node-a").run_as_request_batches()
     )
     second = run_request_generator(
-        cloud.owner, ReconcileRound(wanted(cloud, "node-a", is_sure=False), CloudCache(), local="node-b").request_batches()
+        cloud.owner, ReconcileRound(wanted(cloud, "node-a", is_sure=False), CloudCache(), local="node-b").run_as_request_batches()
     )
     assert first.closed is not None
     assert second.closed is not None

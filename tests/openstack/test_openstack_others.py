@@ -54,7 +54,7 @@ def reserved(cloud: OpenStackLab, admin: Session) -> Iterator[Port]:
     network = next(iter(cloud.ports().values())).network
     made = make_port(admin, network_id=network, fixed_ips=[{"ip_address": VIP}], project_id=NEIGHBOURS)
     yield made
-    admin.call(neutron_api.delete_port(made))
+    admin.call(neutron_api.delete_port_request(made))
 
 
 def test_address_of_another_projects_port_is_reported_and_gets_no_address_pair(cloud: OpenStackLab, reserved: Port) -> None:
@@ -75,12 +75,12 @@ def test_address_in_another_servers_address_pairs_is_reported_and_not_added_to_t
         assert other.id in trouble.report.why
         assert not any(port.has_address_pair_for(VIP) for port in cloud.ports().values())
     finally:
-        cloud.owner.call(neutron_api.delete_port(other))
+        cloud.owner.call(neutron_api.delete_port_request(other))
 
 
 def test_full_port_quota_is_reported_but_address_pairs_are_still_added(cloud: OpenStackLab, admin: Session) -> None:
     project = next(iter(cloud.ports().values())).project
-    used = len(neutron_api.parse_ports(cloud.owner.call(neutron_api.list_neutron_collection("ports"))))
+    used = len(neutron_api.parse_ports(cloud.owner.call(neutron_api.list_neutron_collection_request("ports"))))
     admin.call(HttpRequest(Service.NETWORK, "PUT", f"/v2.0/quotas/{project}", body={"quota": {"port": used}}))
     try:
         done = run_request_generator(cloud.owner, reconcile_until_stable(cloud.desired(HA, is_whole=False)))
@@ -102,7 +102,9 @@ def test_doctor_reports_an_unmanaged_address_that_neutron_blocks(cloud: OpenStac
 
 def test_doctor_reports_a_floating_ip_on_a_node_port_only_once(cloud: OpenStackLab) -> None:
     port = cloud.ports()["node-a"]
-    outside = cloud.owner.call(neutron_api.list_neutron_collection("networks", ("router:external", "true")))["networks"][0]["id"]
+    outside = cloud.owner.call(neutron_api.list_neutron_collection_request("networks", ("router:external", "true")))["networks"][
+        0
+    ]["id"]
     body: Json = {"floatingip": {"floating_network_id": outside, "port_id": port.id}}
     made = cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.FLOATING_IPS_PATH, body=body))["floatingip"]["id"]
     try:

@@ -120,7 +120,7 @@ def test_deleting_an_ip_resource_removes_its_address_pairs_even_if_its_port_was_
         assert not any(port.pairs for port in cloud.ports().values())
         assert cloud.vips() == []
     finally:
-        cloud.owner.call(neutron_api.delete_port(made))
+        cloud.owner.call(neutron_api.delete_port_request(made))
 
 
 def test_users_without_write_permission_cannot_change_neutron_ports(cloud: OpenStackLab) -> None:
@@ -201,7 +201,9 @@ def test_exclusive_mode_moves_the_floating_ip_with_its_address(cloud: OpenStackL
     go(cloud.owner, cloud.desired(DesiredAddress(VIP, "ha-vip")), memory)
     vip = cloud.vip()
     assert vip is not None
-    outside = cloud.owner.call(neutron_api.list_neutron_collection("networks", ("router:external", "true")))["networks"][0]["id"]
+    outside = cloud.owner.call(neutron_api.list_neutron_collection_request("networks", ("router:external", "true")))["networks"][
+        0
+    ]["id"]
     body = {"floatingip": {"floating_network_id": outside, "port_id": vip.id, "fixed_ip_address": VIP, "description": "web"}}
     made = cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.FLOATING_IPS_PATH, body=body))["floatingip"]["id"]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import wait_until
@@ -42,7 +42,7 @@ class Contender:
         self.name = name
         self.created = 0
         self.refused = 0
-        self.opinions: list[tuple[int, ThirdVoteAnswer]] = []
+        self.opinions: list[tuple[int, QuorumDeviceAnswer]] = []
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
@@ -89,7 +89,7 @@ class Contender:
                         self.say(CloudApiReplied(owner, number, reply))
                     case SetTimer(at_us):
                         timer_us = at_us
-                    case ThirdVoteAnswer():
+                    case QuorumDeviceAnswer():
                         self.opinions.append((now_us(), effect))
             self._arbiter.check()
 

@@ -64,7 +64,7 @@ def new_port(cloud: OpenStackLab, network: str, ip: str, ends: contextlib.ExitSt
     port = neutron_api.parse_port_from_write_response(
         cloud.owner.call(HttpRequest(Service.NETWORK, "POST", neutron_api.PORTS_PATH, body={"port": fields}))
     )
-    ends.callback(cloud.owner.call, neutron_api.delete_port(replace(port, revision=None)))
+    ends.callback(cloud.owner.call, neutron_api.delete_port_request(replace(port, revision=None)))
     return port
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.openstack.neutron_api import PORTS_PATH, list_ports
+from standfast.openstack.neutron_api import PORTS_PATH, list_ports_request
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpRequest, Service
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.repeats import repeats
@@ -44,7 +44,7 @@ class Asker:
         return reply.status, reply.fault, reply.body
 
     def reads(self) -> HttpRequest:
-        return list_ports("id", [self.neutron.ports[ONE]])
+        return list_ports_request("id", [self.neutron.ports[ONE]])
 
     def writes(self, *ips: str) -> HttpRequest:
         own = self.neutron.ports[ONE]

@@ -9,7 +9,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_effects import ChangeSettled, EngineEffect, OperatorCommand, Persist, ReadFile, ReloadEnded
-from standfast.runtime.engine.corosync_conf_reload import ConfigSource, recover_interrupted_change
+from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile, recover_interrupted_change
 from standfast.sim.simulated_engine import EngineHost
 from tests.sim.test_sim_nodelist import Listing
 
@@ -20,7 +20,7 @@ class CrashingHost(Listing):
     """Two nodes, of which `victim` keeps real files in `folder`, and loses power after `writes_left` more writes."""
 
     def __init__(self, folder: Path, victim: NodeId) -> None:
-        self.source = ConfigSource(folder / "corosync.conf", None, None)
+        self.source = CorosyncConfFile(folder / "corosync.conf", None, None)
         self.source.path.write_text("1,2#")
         self.victim = victim
         self.writes_left = -1
@@ -38,8 +38,8 @@ class CrashingHost(Listing):
         if node == self.victim:
             self.source.path.write_text(text)
 
-    def persist(self, host: EngineHost, name: str, data: bytes) -> None:
-        super().persist(host, name, data)
+    def write_to_disk(self, host: EngineHost, name: str, data: bytes) -> None:
+        super().write_to_disk(host, name, data)
         if host.id == self.victim:
             self.source.path.with_name(name).write_bytes(data)
 

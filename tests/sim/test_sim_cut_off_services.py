@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.controller.lost_host_start_delay import LostHostStartGate
+from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.engine.engine_effects import PingAnswered
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.repeats import repeats
@@ -98,7 +98,7 @@ def test_newly_booted_coordinator_waits_for_the_isolated_host_to_stop_its_servic
 
 
 def test_invariant_checker_detects_a_service_started_before_the_isolated_host_stopped_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(LostHostStartGate, LostHostStartGate.delay_if_needed.__name__, lambda *_: False)
+    monkeypatch.setattr(StartDelayAfterHostLoss, StartDelayAfterHostLoss.delay_start_if_needed.__name__, lambda *_: False)
     cluster = Cluster(1, QUIET)
     with pytest.raises(InvariantViolated, match="S17"):
         cluster.cut_off_often()

@@ -30,7 +30,7 @@ from standfast.engine.engine_effects import (
     ToClient,
 )
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.sim.engine_world import PORT
+from standfast.sim.engine_world import ENGINE_UDP_PORT
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
 from tests.repeats import repeats
@@ -92,7 +92,8 @@ class Listing(CheckedEngines):
 
     def nodes(self, listed: tuple[NodeId, ...]) -> tuple[NodeConfig, ...]:
         return tuple(
-            NodeConfig(node, f"node{node}", ((self.moved.get(node, self.address(node, 0)[0]), PORT),)) for node in listed
+            NodeConfig(node, f"node{node}", ((self.moved.get(node, self.address(node, 0)[0]), ENGINE_UDP_PORT),))
+            for node in listed
         )
 
     @staticmethod
@@ -107,7 +108,7 @@ class Listing(CheckedEngines):
     def move(self, node: int, address: str, *, leads_to: int) -> None:
         """Give `node` a new address in the next file. Packets to it reach `leads_to`, which differs if the address is wrong."""
         self.moved[NodeId(node)] = address
-        self._targets[0, (address, PORT)] = self.hosts[NodeId(leads_to)]
+        self._targets[0, (address, ENGINE_UDP_PORT)] = self.hosts[NodeId(leads_to)]
 
     def _draft(self, text: str) -> ReloadedSettings:
         listed = listed_in(text)
@@ -122,7 +123,7 @@ class Listing(CheckedEngines):
                 self.ended.append((node, effect))
                 if effect.is_applied:
                     self.files[node] = self._drafts[node]
-                    self._sources[node, 0] = self.moved.get(node, self.address(node, 0)[0]), PORT
+                    self._sources[node, 0] = self.moved.get(node, self.address(node, 0)[0]), ENGINE_UDP_PORT
             case ShowFile(number, asker):
                 self.give(node, FileFound(number, asker, self.files[node], ""))
             case PeerFileReceived():

@@ -25,7 +25,7 @@ from standfast.processes.main import quorum_settings
 from standfast.sim.cluster.cluster_world import WALL_CLOCK_START_S
 from standfast.sim.rehearsal_faults import Fault, FaultSimulation
 from standfast.sim.rehearsal_world import simulate_partitions
-from standfast.sim.rehearsed_cluster import rehearsed_cluster
+from standfast.sim.rehearsed_cluster import build_rehearsed_cluster
 from standfast.tools.rehearse import _parse_crm_text
 from tests.sim.readiness_rig import NAMES, UNFENCED, cluster, with_reports
 
@@ -96,7 +96,7 @@ def test_failure_prediction_omits_the_outage_duration_if_node_loss_was_not_simul
 def test_predicted_outage_matches_a_full_simulation_of_each_power_loss(nodes: int, quorum: str, text: str) -> None:
     """Predict from the state of a simulated cluster whose agents take 0.7 s. Then simulate each power loss and compare."""
     config = conf(nodes, quorum)
-    whole = rehearsed_cluster(config, _parse_crm_text((text + UNFENCED).encode(), "text"), quorum_settings(config.quorum))
+    whole = build_rehearsed_cluster(config, _parse_crm_text((text + UNFENCED).encode(), "text"), quorum_settings(config.quorum))
     cib = FaultSimulation(whole, 700)._world.cib_of_largest_partition()
     assert cib is not None
     question = SchedulerInput(cib.root, WALL_CLOCK_START_S + 60)

@@ -6,7 +6,7 @@ import pytest
 
 from standfast.agents.ip.isolation_check import NEIGHBOUR_PING_INTERVAL_US
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, FailoverIpClient
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT, FailoverIpClient
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
@@ -18,7 +18,7 @@ class Pair:
     def __init__(self, *, answers_echo: bool = True) -> None:
         self.world = world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, clients=1))
         world.segment.switch = "ovn"
-        self.client: FailoverIpClient = world.segment.clients[FIRST_CLIENT_PORT]
+        self.client: FailoverIpClient = world.segment.clients[FIRST_CLIENT_SWITCH_PORT]
         self.client.answers_echo = answers_echo
         for node in world.hosts:
             world.boot(node)

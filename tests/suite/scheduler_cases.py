@@ -10,16 +10,17 @@ import pytest
 from lxml import etree
 
 from standfast.scheduler.iso8601_dates import parse_date
-from standfast.scheduler.simulate import Scenario, Simulation, simulate
+from standfast.scheduler.simulate import Scenario, SimulationResult, simulate
 
 SUITE = Path(__file__).resolve().parents[3] / "shared" / "scheduler-suite"
 NOW_S = 1_782_000_000
+"""The time at which cases without an execution date are run. They were saved for "now", so any later second will do."""
 needs_suite = pytest.mark.skipif(
     not SUITE.is_dir(), reason="Pacemaker's scheduler cases are not here (../shared/scheduler-suite)"
 )
 
 
-def simulated(name: str, arguments: list[str]) -> tuple[etree._Element, Simulation]:
+def simulated(name: str, arguments: list[str]) -> tuple[etree._Element, SimulationResult]:
     """Return a case's CIB, and the result of simulating it like `crm_simulate -S`."""
     root = etree.parse(SUITE / "xml" / f"{name}.xml").getroot()
     before = etree.tostring(root)

@@ -15,7 +15,7 @@ from standfast.compat.simulation_text import simulation_lines
 from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 from standfast.scheduler.plan import compute_plan, invariant_violations, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
-from standfast.scheduler.simulate import Simulation, execution_date
+from standfast.scheduler.simulate import SimulationResult, execution_date
 from tests.repeats import repeats
 from tests.suite.scheduler_cases import NOW_S, index, needs_suite, simulated
 
@@ -75,7 +75,7 @@ COMES_AGAIN = {
 }
 
 
-def second_plan(found: Simulation) -> Graph:
+def second_plan(found: SimulationResult) -> Graph:
     """Return the graph that the scheduler plans for the CIB that results from a simulation."""
     date = execution_date(found.result)
     return compute_plan(unpack(found.result, NOW_S if date is None else date, sanitized=True)).graph

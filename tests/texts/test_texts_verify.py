@@ -14,7 +14,7 @@ import pytest
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Report
-from standfast.scheduler.verify_configuration import verify
+from standfast.scheduler.verify_configuration import verify_cib
 from standfast.tools.pacemaker import crm_verify
 from standfast.tools.xml_input import parse_or_none
 from tests.texts.ask import Answer, read_answers
@@ -44,7 +44,7 @@ def judged(text: bytes) -> tuple[set[str], int]:
     root = parse_or_none(text)
     if root is None:
         return set(), EXIT_CONFIG
-    complaints = verify(root, NOW_S).complaints
+    complaints = verify_cib(root, NOW_S).complaints
     return {_line(r) for r in complaints if not r.code.startswith("cib.")}, EXIT_CONFIG if complaints else 0
 
 
@@ -70,7 +70,7 @@ def _is_schema_matter(name: str, theirs: set[str]) -> bool:
     """Return True if both Pacemaker and Standfast reject the case by its schema. We word schema errors differently."""
     root = parse_or_none(CASES[name].encode())
     assert root is not None
-    verdict = verify(root, NOW_S)
+    verdict = verify_cib(root, NOW_S)
     return not verdict.conforms and all(line.startswith("error: Cannot validate CIB") for line in theirs)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from standfast.agents.ip import address_lease, announcement_schedule, conflict_detection, failover_ip, ipaddr2_parameters
-from standfast.config.cluster_config import DEFAULT_TOKEN_COEFFICIENT_MS, DEFAULT_TOKEN_MS, LEASE_MS
+from standfast.config.cluster_config import DEFAULT_MEMBERSHIP_LEASE_MS, DEFAULT_TOKEN_COEFFICIENT_MS, DEFAULT_TOKEN_MS
 from standfast.config.known_keys import SECTIONS, KeySupportLevel
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.shell.shell_session import LEVELS
@@ -224,7 +224,7 @@ def test_numbers_in_the_docs_match_the_constants_in_the_code() -> None:
     assert f"between {times.floor_ms} ms and" in detection
     assert f"{times.lease_ms / 1000:g} s" in detection
     assert f"{times.lease_ms / 1000:g} s" in promised
-    assert times.lease_ms == LEASE_MS
+    assert times.lease_ms == DEFAULT_MEMBERSHIP_LEASE_MS
     assert f"{ipaddr2_parameters.LEASE_S_DEFAULT} s by default" in address
     assert f"0 to {ipaddr2_parameters.LEASE_S_MAX}, default {ipaddr2_parameters.LEASE_S_DEFAULT}" in promised
     assert f"{conflict_detection.PROBE_INTERVAL_US // 1000} ms apart" in address
@@ -235,7 +235,7 @@ def test_numbers_in_the_docs_match_the_constants_in_the_code() -> None:
     assert f"fails after {bound_s:g} s" in promised
     assert f"more than {failover_ip.DELETED_ADDRESS_RESTORES_MAX} deletions in 10 s" in promised
     assert announcement_schedule.ANNOUNCEMENT_PERIOD_US == 15_000_000
-    assert announcement_schedule.FIRST_BURST_OFFSETS_US[-1] == 11_000_000
+    assert announcement_schedule.INITIAL_ANNOUNCEMENT_OFFSETS_US[-1] == 11_000_000
     assert address_lease.KERNEL_EARLY_EXPIRY_MARGIN_US < 1_000_000
 
 

@@ -20,7 +20,7 @@ import pytest
 
 from standfast.api.request_fields import first_invalid_field_error
 from standfast.base.byte_reader import Malformed
-from standfast.base.operations import Agent, AgentClass, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.client.daemon_connection import Connection
@@ -80,7 +80,7 @@ def encode(*operations: Operation) -> None:
 
 
 def run_agent(*parameters: tuple[str, str]) -> None:
-    request = Request("db", Agent(AgentClass.OCF, "heartbeat", "Dummy"), "start", 0, 1000, parameters, (), "")
+    request = OperationRequest("db", Agent(AgentClass.OCF, "heartbeat", "Dummy"), "start", 0, 1000, parameters, (), "")
     agent_environment.ocf_environment(request, agent_environment.Settings("n1"))
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.quoting import quoted
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.shell.crm_command import main as crm
 from standfast.tools.pacemaker import cibadmin, crm_attribute, crm_resource, crm_ticket
 
@@ -127,7 +127,7 @@ def test_tool_writes_no_control_characters_to_a_terminal(monkeypatch: pytest.Mon
     with open(writing, "w", encoding="utf-8", errors="replace") as terminal, open(reading, "rb", buffering=0) as screen:
         monkeypatch.setattr(sys, "stdout", terminal)
         for text in odd_texts(2, 200):
-            run_tool("tool", lambda words: say(f"{words[0]}END") or 0, [text])
+            run_tool_with_raw_arguments("tool", lambda words: say(f"{words[0]}END") or 0, [text])
             shown = b""
             while not shown.endswith(b"END"):
                 shown += screen.read(4096)
@@ -135,7 +135,7 @@ def test_tool_writes_no_control_characters_to_a_terminal(monkeypatch: pytest.Mon
 
 
 def test_tool_writes_values_to_a_pipe_unchanged(capsys) -> None:
-    run_tool("tool", lambda words: say(words[0]) or 0, ["a\x1b[2J\rb"])
+    run_tool_with_raw_arguments("tool", lambda words: say(words[0]) or 0, ["a\x1b[2J\rb"])
     assert capsys.readouterr().out == "a\x1b[2J\rb"
 
 

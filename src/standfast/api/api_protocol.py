@@ -3,7 +3,7 @@
 A request is `{"id": n, "verb": ..., ...}`, and a successful reply is `{"id": n, "ok": true, ...}`. A failure is `{"id": n,
 "ok": false, "exit_code": c, "reports": [{code, severity, what, why, remedy, where}]}`. Several requests may be open on one
 connection. A streaming verb replies with several lines of the same id, and the last one has `"end": true`. A line has at most
-LINE_BYTES_MAX bytes.
+JSON_LINE_BYTES_MAX bytes.
 
 This module uses only the standard library, so that short-lived tools start quickly.
 
@@ -12,7 +12,7 @@ docs/local-api.md describes each verb with an example. api/request_fields.py dec
 
 from __future__ import annotations
 
-LINE_BYTES_MAX = 32 * 1024 * 1024
+JSON_LINE_BYTES_MAX = 32 * 1024 * 1024
 
 FIELDS_BY_EVENT_KIND = {
     "hello": (),  # "hello" is the first event after a client subscribes; no later event is missed.

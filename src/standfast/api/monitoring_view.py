@@ -14,13 +14,13 @@ from standfast.base import exit_reasons
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.secret_values import SECRET_MASK, masked_node_attribute, masked_text, masked_value
-from standfast.history.history_entries import NO_MANAGER_REASON
+from standfast.history.history_entries import MANAGER_UNRESPONSIVE_REASON
 
 Json = dict[str, Any]
 
 _STATUS_KEYS_WITH_NAME_VALUE_PAIRS = ("meta", "options")
 _FREE_TEXT_HISTORY_FIELDS = ("output", "text")
-_FILTERED_HISTORY_FIELD_KEYS = (b'"reason"', b'"changes"', b'"output"', b'"text"', b'"probes"')
+_SENSITIVE_HISTORY_JSON_KEYS = (b'"reason"', b'"changes"', b'"output"', b'"text"', b'"probes"')
 """The JSON keys of the history fields that may contain secrets.
 
 An entry without any of these keys is passed on without decoding, which saves time with thousands of entries.
@@ -40,7 +40,9 @@ def filter_reply_for_monitoring(reply: Json) -> Json:
     status: Json = msgspec.json.decode(msgspec.json.encode(reply))
     _mask_secrets_in_status(status)
     status["conflicts"] = [conflict | {"text": SECRET_MASK} for conflict in status.get("conflicts") or ()]
-    status["fencing"] = [record | {"reason": _safe_exit_reason(record.get("reason"))} for record in status.get("fencing") or ()]
+    status["fencing"] = [
+        record | {"reason": _exit_reason_without_secrets(record.get("reason"))} for record in status.get("fencing") or ()
+    ]
     return status
 
 
@@ -49,7 +51,7 @@ def _mask_secrets_in_status(status_part: Json) -> None:
         if not value:
             continue
         if name == "exit_reason":
-            status_part[name] = _safe_exit_reason(value)
+            status_part[name] = _exit_reason_without_secrets(value)
         elif name == "attributes":
             status_part[name] = [[key, masked_node_attribute(key, text)] for key, text in value]
         elif name in _STATUS_KEYS_WITH_NAME_VALUE_PAIRS:
@@ -64,7 +66,7 @@ def _mask_secrets_in_status(status_part: Json) -> None:
 
 def _filtered_history_entry_fields(kind: str, raw: msgspec.Raw) -> msgspec.Raw | Json:
     data = bytes(raw)
-    if kind == "view" or not any(mark in data for mark in _FILTERED_HISTORY_FIELD_KEYS):
+    if kind == "view" or not any(mark in data for mark in _SENSITIVE_HISTORY_JSON_KEYS):
         return raw
     try:
         facts = msgspec.json.decode(data, type=dict[str, Any])
@@ -73,7 +75,7 @@ def _filtered_history_entry_fields(kind: str, raw: msgspec.Raw) -> msgspec.Raw |
     facts.pop("probes", None)
     facts |= {name: SECRET_MASK for name in _FREE_TEXT_HISTORY_FIELDS if facts.get(name)}
     if "reason" in facts:
-        facts["reason"] = _safe_exit_reason(facts["reason"])
+        facts["reason"] = _exit_reason_without_secrets(facts["reason"])
     if isinstance(facts.get("changes"), list):
         facts["changes"] = [_change_summary_without_values(str(change)) for change in facts["changes"]]
     return facts
@@ -85,13 +87,13 @@ def _change_summary_without_values(change: str) -> str:
     return f"{before}={SECRET_MASK}" if separator else change
 
 
-def _safe_exit_reason(text: object) -> object:
+def _exit_reason_without_secrets(text: object) -> object:
     """Return an operation's exit reason without any text that might contain a secret.
 
     The reason is unchanged only if Standfast's own code wrote all of it. For a failed health check, the command and its error
     are masked.
     """
-    if not text or text == NO_MANAGER_REASON:
+    if not text or text == MANAGER_UNRESPONSIVE_REASON:
         return text
     codes = exit_reasons.parse(str(text)).codes
     if ReasonCode.CHECK_FAILED in codes:

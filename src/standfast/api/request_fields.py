@@ -16,7 +16,7 @@ import msgspec
 from standfast.base.quoting import is_valid_xml_text
 from standfast.base.report import Report, error
 
-NESTING_MAX = 16
+REQUEST_NESTING_DEPTH_MAX = 16
 """The deepest nesting of lists and objects in a request. No verb needs more than four levels."""
 FIELD_CHARS_MAX = 1024
 """The longest name or XPath in a request."""
@@ -89,8 +89,8 @@ FLAG_FIELD = FieldKind(lambda _value: True, "true or false")
 """The type of a boolean request field. No value is rejected, because anything other than true is read as false."""
 COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**32 - 1), f"a whole number from 0 to {2**32 - 1}")
 LARGE_COUNT_FIELD = FieldKind(lambda value: _is_whole_number(value, 2**62), f"a whole number from 0 to {2**62}")
-SECONDS = FieldKind(lambda value: isinstance(value, int | float), "a number")
-WORDS = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DOCUMENT_LIMITS_TEXT}")
+SECONDS_FIELD = FieldKind(lambda value: isinstance(value, int | float), "a number")
+STRING_LIST_FIELD = FieldKind(_is_string_list, f"a list of strings without control characters and with {_DOCUMENT_LIMITS_TEXT}")
 CIB_OPERATIONS_FIELD = FieldKind(
     _is_valid_cib_operation_list,
     f"a list of objects whose scope and xpath have {_NAME_LIMITS_TEXT}, and whose xml has {_DOCUMENT_LIMITS_TEXT}",
@@ -109,7 +109,7 @@ FIELDS: dict[str, dict[str, FieldKind]] = {
     "fence.history": {"node": NAME, "forget": FLAG_FIELD},
     "history": {"since_us": LARGE_COUNT_FIELD, "until_us": LARGE_COUNT_FIELD, "limit": LARGE_COUNT_FIELD},
     "history.add": {"kind": NAME, "facts": HISTORY_ENTRY_FIELD},
-    "network.look": {"hosts": WORDS, "port": COUNT_FIELD, "wait": FLAG_FIELD},
+    "network.look": {"hosts": STRING_LIST_FIELD, "port": COUNT_FIELD, "wait": FLAG_FIELD},
     "node.figures": {},
     "node.forget": {"node": NAME},
     "node.local": {},
@@ -127,8 +127,8 @@ FIELDS: dict[str, dict[str, FieldKind]] = {
     "resource.log": {"resource": NAME, "node": NAME},
     "secrets": {},
     "status": {},
-    "tool.call": {"words": WORDS, "node": NAME, "resource": NAME, "cib": DOCUMENT_FIELD},
-    "wait": {"timeout_s": SECONDS},
+    "tool.call": {"words": STRING_LIST_FIELD, "node": NAME, "resource": NAME, "cib": DOCUMENT_FIELD},
+    "wait": {"timeout_s": SECONDS_FIELD},
     "engine.adjust": {"adjust": NAME, "node": COUNT_FIELD, "value": COUNT_FIELD},
     "engine.change": {"text": DOCUMENT_FIELD, "confirm_s": COUNT_FIELD},
     "engine.files": {},
@@ -143,7 +143,7 @@ FIELDS: dict[str, dict[str, FieldKind]] = {
 def first_invalid_field_error(request: Mapping[str, object]) -> Report | None:
     """Return an error that names the first invalid field of the request, or None if all fields are valid."""
     if is_nested_too_deeply(request):
-        return error("api.usage", f"the request is nested more than {NESTING_MAX} levels deep")
+        return error("api.usage", f"the request is nested more than {REQUEST_NESTING_DEPTH_MAX} levels deep")
     for name, kind in (COMMON_FIELDS | FIELDS.get(str(request.get("verb")), {})).items():
         if name in request and not kind.accepts(request[name]):
             return error("api.usage", f"{name}: {kind.required} is required")
@@ -151,9 +151,9 @@ def first_invalid_field_error(request: Mapping[str, object]) -> Report | None:
 
 
 def is_nested_too_deeply(value: object) -> bool:
-    """Return True if the JSON value has more than NESTING_MAX levels of lists and objects."""
+    """Return True if the JSON value has more than REQUEST_NESTING_DEPTH_MAX levels of lists and objects."""
     level = [value]
-    for _ in range(NESTING_MAX):
+    for _ in range(REQUEST_NESTING_DEPTH_MAX):
         inner: list[object] = []
         for item in level:
             children = item.values() if isinstance(item, dict) else item if isinstance(item, list) else ()

@@ -74,7 +74,7 @@ def effective_fence_agent(agent: str) -> str:
     return GLUE_AGENT if is_cluster_glue_plugin(agent) else agent
 
 
-def parameters_for_agent(agent: str, parameters: Pairs) -> Pairs:
+def translate_glue_plugin_parameters(agent: str, parameters: Pairs) -> Pairs:
     """Translate a fencing device's parameters for the agent that Standfast runs in place of a cluster-glue plugin.
 
     external/sbd is run as fence_sbd, which names the disks differently and has no `timeout_bypass`. Other plugins are run
@@ -85,12 +85,12 @@ def parameters_for_agent(agent: str, parameters: Pairs) -> Pairs:
     if agent != SBD_PLUGIN:
         return (*(pair for pair in parameters if pair[0] != GLUE_PLUGIN_PARAMETER), (GLUE_PLUGIN_PARAMETER, agent))
     renamed = (
-        (SBD_DISKS_PARAMETER, comma_separated_disks(value)) if name == SBD_PLUGIN_DISKS_PARAMETER else (name, value)
+        (SBD_DISKS_PARAMETER, to_fence_sbd_disk_list(value)) if name == SBD_PLUGIN_DISKS_PARAMETER else (name, value)
         for name, value in parameters
     )
     return tuple((name, value) for name, value in renamed if name != "timeout_bypass")
 
 
-def comma_separated_disks(text: str) -> str:
+def to_fence_sbd_disk_list(text: str) -> str:
     """Convert a semicolon-separated list of disks to the comma-separated form that fence_sbd expects."""
     return ",".join(part.strip() for part in text.split(";") if part.strip())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from standfast.base.ids import US_PER_S
 
-CLOCK_DRIFT_DIVISOR = 100
+CLOCK_DRIFT_MARGIN_DIVISOR = 100
 """The assumed limit of clock drift: the clock rates of two hosts differ by at most one part in this many (1%).
 
 The absolute times of different hosts are never compared.
@@ -19,4 +19,4 @@ Spanning tree listens and learns for 15 s each (802.1D, Forward Delay). The rest
 
 def with_drift_margin_us(duration_us: int) -> int:
     """Add the worst clock drift to a duration, so that it has also elapsed on every other host: 100 s becomes 101 s."""
-    return duration_us + duration_us // CLOCK_DRIFT_DIVISOR
+    return duration_us + duration_us // CLOCK_DRIFT_MARGIN_DIVISOR

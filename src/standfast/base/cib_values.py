@@ -5,18 +5,18 @@ Durations are in durations.py. xml.sax.saxutils is avoided because it imports th
 
 from __future__ import annotations
 
-TRUE = frozenset(("true", "on", "yes", "y", "1"))
-FALSE = frozenset(("false", "off", "no", "n", "0"))
+TRUE_SPELLINGS = frozenset(("true", "on", "yes", "y", "1"))
+FALSE_SPELLINGS = frozenset(("false", "off", "no", "n", "0"))
 
 
 def is_true(text: str) -> bool:
     """Return True if the text is one of Pacemaker's spellings of true."""
-    return text.lower() in TRUE
+    return text.lower() in TRUE_SPELLINGS
 
 
 def is_false(text: str) -> bool:
     """Return True if the text is one of Pacemaker's spellings of false."""
-    return text.lower() in FALSE
+    return text.lower() in FALSE_SPELLINGS
 
 
 INFINITY = 1_000_000

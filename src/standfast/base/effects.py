@@ -27,7 +27,7 @@ class TimerFired:
 
 
 @dataclass(frozen=True, slots=True)
-class ThirdVoteAnswer:
+class QuorumDeviceAnswer:
     """The answer of the quorum device, which breaks the tie between two nodes by voting for one of them.
 
     - From `from_us` to `until_us`, this node has the vote and may run resources. If `until_us` is 0, it has no vote.

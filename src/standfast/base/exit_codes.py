@@ -13,18 +13,18 @@ if TYPE_CHECKING:
 
 
 EXIT_ERROR = 1
-EXIT_INVALID = 2
+EXIT_INVALID_PARAMETER = 2
 EXIT_UNIMPLEMENTED = 3
-EXIT_PRIVILEGES = 4
+EXIT_INSUFFICIENT_PRIVILEGES = 4
 EXIT_NOT_INSTALLED = 5
 EXIT_NOT_CONFIGURED = 6
 EXIT_USAGE = 64
-EXIT_DATA = 65
+EXIT_DATA_ERROR = 65
 EXIT_NO_INPUT = 66
 EXIT_SYSTEM_FILE_ERROR = 72
 EXIT_CANNOT_CREATE = 73
 EXIT_IO = 74
-EXIT_TEMPORARY = 75
+EXIT_TEMPORARY_FAILURE = 75
 EXIT_CONFIG = 78
 EXIT_DISCONNECTED = 102
 EXIT_OLD_VERSION = 103
@@ -97,8 +97,8 @@ def refusal(code: str, what: str, why: str = "", remedy: str = "", *, exit_code:
     return Refused(error(code, what, why, remedy), exit_code=exit_code)
 
 
-def import_refused_class() -> type[Refused]:
-    """Import and return the exception class Refused, for use as `except import_refused_class():`.
+def lazy_import_refused_exception() -> type[Refused]:
+    """Import and return the exception class Refused, for use as `except lazy_import_refused_exception():`.
 
     Python evaluates that expression only when an exception is raised, so a command that succeeds skips the import.
     """

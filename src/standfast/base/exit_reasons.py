@@ -24,7 +24,7 @@ _NO_ANSWER_PREFIX = "no answer from the remote host "
 _CHECK_FAILURE_PREFIX = "the check `"
 _CHECK_FAILURE_INFIX = "` fails: "
 
-_WRONG_KEY_RC = 2
+_WRONG_REMOTE_AUTHKEY_RC = 2
 """A connection to a remote node fails with this exit code (OCF_ERR_ARGS) if the authentication keys differ."""
 
 
@@ -81,12 +81,12 @@ def has_reason_code(text: str | None, code: ReasonCode) -> bool:
     return code in parse(text).codes
 
 
-def is_retried_connection_failure(text: str, rc: int) -> bool:
+def is_retryable_connection_failure(text: str, rc: int) -> bool:
     """Return True if the exit reason `text` reports an unreachable remote node, and the cluster will try to connect again.
 
     A connection that failed because of a wrong authentication key, as the exit code `rc` shows, is not retried.
     """
-    return has_reason_code(text, ReasonCode.NO_CONNECTION) and rc != _WRONG_KEY_RC
+    return has_reason_code(text, ReasonCode.NO_CONNECTION) and rc != _WRONG_REMOTE_AUTHKEY_RC
 
 
 def address_suspended_reason(address: object) -> str:

@@ -17,7 +17,7 @@ from standfast.base.decoding import DECODE_ERRORS
 HEADER_BYTES = 4
 
 
-class MessageFrames:
+class MessageFrameCodec:
     """Encodes and decodes the messages of one direction of a connection. A type's index in `kinds` identifies it on the wire."""
 
     def __init__(self, kinds: tuple[type[Any], ...], frame_bytes_max: int) -> None:

@@ -105,5 +105,5 @@ FAILED_DRILL_ATTRIBUTE_PREFIX = "drill-failed-"
 The attribute is set on the node to which the move failed. Its value is the Unix time, followed by the reason.
 """
 
-REPLICA_IN_SYNC_SUFFIX = "-follows"
+REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX = "-follows"
 """The suffix of the node attribute in which MariaDB's agent says whether its replica is up to date (1) or not (0)."""

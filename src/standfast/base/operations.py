@@ -3,9 +3,9 @@
     Request -> the executor -> RunAgent  (a process)                     -> AgentExited -> Result
                             -> RunNativeOperation (address, check, or connection) -> NativeOperationDone
 
-A `Request` is built once from an action of the plan and is sent unchanged to the node that runs it. Fence agents and health
-check commands also run through RunAgent. The field names are part of the wire format between nodes, and between the manager
-and the address keeper.
+A `OperationRequest` is built once from an action of the plan and is sent unchanged to the node that runs it. Fence agents
+and health check commands also run through RunAgent. The field names are part of the wire format between nodes, and between
+the manager and the address keeper.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class OpStatus(IntEnum):
     NOT_INSTALLED = 7
 
 
-class ProcessFault(StrEnum):
+class NoExitCodeReason(StrEnum):
     """Why a process or a systemd job produced no exit code."""
 
     NONE = "none"
@@ -89,7 +89,7 @@ class Agent:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class OperationRequest:
     """A request to run one resource operation.
 
     - `parameters` reach the agent as OCF_RESKEY_name, and `meta` as OCF_RESKEY_CRM_meta_name. Both are sorted by name.
@@ -169,7 +169,7 @@ class AgentExited:
     stdout: bytes
     stderr: bytes
     failure: str = ""
-    fault: ProcessFault = ProcessFault.NONE
+    fault: NoExitCodeReason = NoExitCodeReason.NONE
     load: float = 0.0
     """This host's one-minute load average."""
 
@@ -182,7 +182,7 @@ class RunNativeOperation:
     """
 
     run: int
-    request: Request
+    request: OperationRequest
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +211,7 @@ class NativeOperationDone:
 
 
 @dataclass(frozen=True, slots=True)
-class NativeResourceChanged:
+class NativeResourceStateChanged:
     """Reports that a built-in (native) agent has noticed a change of its resource's state between operations.
 
     `rc` is the exit code that a monitor would now return.

@@ -30,7 +30,7 @@ def quoted(value: object) -> str:
     return "$'" + "".join(map(_bash_escape, text)) + "'"
 
 
-def quoted_words(values: Iterable[object]) -> str:
+def shell_quote_and_join(values: Iterable[object]) -> str:
     """Return the values as words of a shell command, separated by spaces."""
     return " ".join(map(quoted, values))
 

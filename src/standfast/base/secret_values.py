@@ -16,7 +16,7 @@ ALERT_RECIPIENT_SETTING_NAME = "recipient"
 
 The path of a URL then counts as secret too, because the webhook URLs of chat services contain a token there.
 """
-SEARCHED_SECRET_LENGTH_MIN = 4
+SECRET_MASKED_IN_TEXT_CHARS_MIN = 4
 """Shorter secrets are not searched for in free text, because they would match ordinary words and numbers."""
 
 Span = tuple[int, int]
@@ -32,7 +32,7 @@ _TOTEM_TOKEN_KEY_PATTERN = r"(?:^|\.)totem\.\w*token\w*$"
 """Matches corosync.conf keys such as `totem.token`. They hold protocol timeouts, and are not secret although their names
 contain "token".
 """
-_RESOURCE_RECORD_PREFIXES = ("master-", "fail-count-", "last-failure-")
+_PER_RESOURCE_ATTRIBUTE_PREFIXES = ("master-", "fail-count-", "last-failure-")
 """Prefixes of the node attributes that hold a number about a resource. The resource's name follows the prefix."""
 _SECRET_URL_QUERY_NAMES = ("key", "sig", "signature", "auth", "code")
 _SHELL_WORD_PATTERN = r"""("(?:\\.|[^"\\\n])*"\S*|'[^'\n]*'\S*|\S+)"""
@@ -104,7 +104,7 @@ def masked_node_attribute(name: str, value: str) -> str:
     Therefore only the end of the name is judged. Promotion scores and failure records are never masked.
     """
     is_score = value.lstrip("+-").isdecimal() or value.endswith("INFINITY")
-    if is_score and name.startswith(_RESOURCE_RECORD_PREFIXES):
+    if is_score and name.startswith(_PER_RESOURCE_ATTRIBUTE_PREFIXES):
         return value
     word_count = 2 if name.lower().endswith("-key") else 1  # "key" alone names no secret, but "api-key" does.
     ending = "-".join(name.split("-")[-word_count:])
@@ -128,7 +128,7 @@ def masked_text(text: str, known_secrets: Iterable[str] = ()) -> str:
     """Return free text with its recognizable secrets, and all occurrences of `known_secrets`, replaced by SECRET_MASK."""
     spans = secret_spans("", text)
     for secret in known_secrets:
-        if len(secret) >= SEARCHED_SECRET_LENGTH_MIN and secret in text:
+        if len(secret) >= SECRET_MASKED_IN_TEXT_CHARS_MIN and secret in text:
             spans += [found.span() for found in re.finditer(re.escape(secret), text)]
     return _mask_spans(text, _merge_spans(spans))
 

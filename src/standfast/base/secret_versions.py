@@ -7,7 +7,7 @@ from typing import NamedTuple
 SECRETS_MAX = 1500
 """A node announces at most this many secrets, including deleted ones, so that the announcement fits into one message."""
 SECRET_BYTES_MAX = 64 * 1024
-NAME_BYTES_MAX = 240
+SECRET_FILE_NAME_BYTES_MAX = 240
 """The maximum length of a secret's resource id and of its parameter name.
 
 Both are used as file names, so the limit leaves room for a suffix such as `.sign`.
@@ -16,7 +16,7 @@ DELETED_SECRET_DIGEST = "deleted"
 """The digest of a deleted secret. The deletion is remembered, so that a returning node does not bring the secret back."""
 
 
-class SecretKey(NamedTuple):
+class SecretParameterId(NamedTuple):
     """Identifies the secret parameter `name` of the resource `owner`."""
 
     owner: str
@@ -25,7 +25,7 @@ class SecretKey(NamedTuple):
     @property
     def is_valid(self) -> bool:
         """Return True if the resource id and the parameter name are both usable as file names inside the folder of secrets."""
-        return all(_is_file_name(part) for part in self) and not self.name.endswith(".sign")
+        return all(_is_valid_file_name(part) for part in self) and not self.name.endswith(".sign")
 
 
 class SecretVersion(NamedTuple):
@@ -42,5 +42,10 @@ class SecretVersion(NamedTuple):
         return self.digest == DELETED_SECRET_DIGEST
 
 
-def _is_file_name(text: str) -> bool:
-    return text.isprintable() and 0 < len(text.encode()) <= NAME_BYTES_MAX and "/" not in text and not text.startswith(".")
+def _is_valid_file_name(text: str) -> bool:
+    return (
+        text.isprintable()
+        and 0 < len(text.encode()) <= SECRET_FILE_NAME_BYTES_MAX
+        and "/" not in text
+        and not text.startswith(".")
+    )

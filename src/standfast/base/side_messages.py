@@ -21,7 +21,7 @@ MANAGER_MESSAGE_PREFIX = b"E"
 MessageT = TypeVar("MessageT")
 
 
-class SideMessageCodec(Generic[MessageT]):
+class PiggybackedMessageCodec(Generic[MessageT]):
     """Encodes and decodes one kind of message that managers exchange without involving the controller.
 
     The message travels in the extra field `field_name` of an ordinary manager message.

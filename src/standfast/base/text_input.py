@@ -39,7 +39,7 @@ _DOS_END_OF_FILE = "\x1a"
 _UNICODE_SPACE_PATTERN = re.compile("[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]")
 _XML_DECLARATION = re.compile(r"(?<!\s)\s*<\?xml\s[^>]*\?>")
 _DECLARED_ENCODING_PATTERN = re.compile(rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
-_XML_COMMENT_VALUE_OR_SPACE = re.compile(
+_COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN = re.compile(
     r"""<!--.*?-->|"[^"]*"|'[^']*'|[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]""", re.DOTALL
 )
 
@@ -93,7 +93,7 @@ def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]
     if "<?xml" in text:  # This test is much faster than the regular expression on a large document.
         text = _XML_DECLARATION.sub(lambda found: "\n" * found.group().count("\n"), text, count=1)
     if not text.isascii() and _UNICODE_SPACE_PATTERN.search(text):
-        text = _XML_COMMENT_VALUE_OR_SPACE.sub(lambda found: " " if len(found.group()) == 1 else found.group(), text)
+        text = _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN.sub(lambda found: " " if len(found.group()) == 1 else found.group(), text)
     return text.encode("utf-8", "replace"), notes
 
 

@@ -20,7 +20,7 @@ from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
 from standfast.cib.cib_document import SCHEMA_ATTRIBUTES, VERSION_COUNTERS, Cib
-from standfast.cib.element_lookup import attribute_value
+from standfast.cib.element_lookup import option_value_in_section
 from standfast.cib.element_pairs import is_reordered, paired_children
 from standfast.cib.refusal import CibExitCode, refused
 
@@ -47,14 +47,14 @@ def is_restricted_by_acls(root: Element, caller: Caller) -> bool:
     """Return True if ACLs are enabled and the caller is not a privileged user."""
     if not caller.user or caller.user in PRIVILEGED_USERS:
         return False
-    return is_true(attribute_value(root, "crm_config", "enable-acl") or "false")
+    return is_true(option_value_in_section(root, "crm_config", "enable-acl") or "false")
 
 
 def cib_visible_to_caller(cib: Cib, caller: Caller) -> Cib:
     """Return the part of the CIB that the caller may read. Raise Refused (exit code 4) if the caller may read nothing."""
     if not is_restricted_by_acls(cib.root, caller):
         return cib
-    root = readable_copy(cib.root, caller)
+    root = copy_of_readable_elements(cib.root, caller)
     if root is None:
         raise refused(
             "denied", CibExitCode.PRIVILEGES, "Permission denied", f"the cluster's access rules let {caller.user} read nothing"
@@ -73,8 +73,8 @@ def check_write_access(before: Cib, after: Cib, caller: Caller) -> None:
     permissions = _permissions_of_caller(before.root, caller)
     if not permissions:
         raise permission_error(caller, "change", before.root)
-    old_access = _access_by_element(before.root, permissions)
-    new_access = _access_by_element(after.root, permissions)
+    old_access = _effective_access_by_element(before.root, permissions)
+    new_access = _effective_access_by_element(after.root, permissions)
     for old, new in _changed_elements(before.root, after.root):
         if old is not None and new is not None:
             if old_access[old] != "write" or new_access[new] != "write":
@@ -85,24 +85,26 @@ def check_write_access(before: Cib, after: Cib, caller: Caller) -> None:
             _check_subtree_write_access(new, new_access, caller, "create")
 
 
-def readable_copy(root: Element, caller: Caller) -> Element | None:
+def copy_of_readable_elements(root: Element, caller: Caller) -> Element | None:
     """Return a copy of the document with only the elements that the caller may read, or None if there are none.
 
     An unreadable element with a readable descendant is kept, but loses all attributes except its id.
     """
     twin = copy.deepcopy(root)
     return (
-        twin if _remove_unreadable(twin, _permissions_by_element(twin, _permissions_of_caller(root, caller)), may=False) else None
+        twin
+        if _remove_unreadable(twin, _direct_permissions_by_element(twin, _permissions_of_caller(root, caller)), may=False)
+        else None
     )
 
 
 def access_levels_of_caller(root: Element, caller: Caller) -> dict[Element, str]:
     """Return the caller's access to each element: write, read or deny."""
-    return _access_by_element(root, _permissions_of_caller(root, caller))
+    return _effective_access_by_element(root, _permissions_of_caller(root, caller))
 
 
-def _access_by_element(root: Element, permissions: list[tuple[str, str]]) -> dict[Element, str]:
-    marks = _permissions_by_element(root, permissions)
+def _effective_access_by_element(root: Element, permissions: list[tuple[str, str]]) -> dict[Element, str]:
+    marks = _direct_permissions_by_element(root, permissions)
     found: dict[Element, str] = {}
     for element in root.iter(etree.Element):
         parent = element.getparent()
@@ -153,7 +155,7 @@ def _permission_kind_and_xpath(permission: Element) -> tuple[str, str]:
     return permission.get("kind", "deny"), path
 
 
-def _permissions_by_element(root: Element, permissions: list[tuple[str, str]]) -> PermissionsByElement:
+def _direct_permissions_by_element(root: Element, permissions: list[tuple[str, str]]) -> PermissionsByElement:
     """Evaluate each permission's XPath, and return the permissions that select each element.
 
     An XPath that selects an attribute applies to its element, and one that selects the document applies to the root. An

@@ -30,7 +30,7 @@ from standfast.cib.cib_diff import apply_patchset
 from standfast.cib.cib_document import (
     LAST_CHANGE_ATTRIBUTES,
     REQUIRED_SECTIONS,
-    ROOT_ATTRIBUTES_SECTION_NAME,
+    SECTION_NAME_FOR_ROOT_ATTRIBUTES,
     VERSION_COUNTER_MAX,
     VERSION_COUNTERS,
     Cib,
@@ -68,11 +68,11 @@ class ChangeOutcome:
         return bool(self.sections)
 
     @property
-    def changed_status(self) -> bool:
+    def has_status_changes(self) -> bool:
         return "status" in self.sections
 
     @property
-    def changed_configuration(self) -> bool:
+    def has_configuration_changes(self) -> bool:
         """Return True if the change altered the configuration, admin_epoch or epoch.
 
         Such a change must be on disk before it is acknowledged.
@@ -86,7 +86,7 @@ class ChangeOutcome:
 
 
 def _includes_configuration_section(sections: Iterable[str]) -> bool:
-    return any(section not in {ROOT_ATTRIBUTES_SECTION_NAME, "status"} for section in sections)
+    return any(section not in {SECTION_NAME_FOR_ROOT_ATTRIBUTES, "status"} for section in sections)
 
 
 def apply(
@@ -104,7 +104,7 @@ def apply(
     answers: list[str] = []
     try:
         for operation in change.operations:
-            element_lookup.check_xpath_protocol_level(operation.xpath, change.origin.level)
+            element_lookup.check_xpath_supported_by_all_members(operation.xpath, change.origin.level)
             match operation.kind:
                 case OpKind.QUERY:
                     answers.append(query(cib, operation.scope, operation.xpath))
@@ -117,7 +117,7 @@ def apply(
                 case OpKind.DELETE:
                     _apply_delete_operation(cib, edit, operation)
                 case OpKind.PATCH:
-                    apply_patchset(cib.root, edit, _parse_input(operation))
+                    apply_patchset(cib.root, edit, _parse_operation_xml(operation))
                 case OpKind.BUMP:
                     edit.set(cib.root, "epoch", str(version_of(cib.root).epoch + 1))
                 case OpKind.ERASE:
@@ -160,21 +160,21 @@ def query(cib: Cib, scope: str = "", expression: str = "") -> str:
 
 
 def _apply_create_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
-    given = _parse_input(operation)
+    given = _parse_operation_xml(operation)
     if operation.xpath:
         for place in _find_targets_or_refuse(cib, edit, operation):
-            _append_unique_child(edit, place, given)
+            _append_child_or_refuse_duplicate(edit, place, given)
         return
     if given.tag == "cib" or operation.scope in WHOLE_DOCUMENT_SCOPES:
         _apply_modify_operation(cib, edit, operation)  # as in Pacemaker, CREATE on the whole document is a MODIFY
         return
     section = _ensure_section(cib, edit, operation.scope)
     for child in _objects_in_input(given, section):
-        _append_unique_child(edit, section, child)
+        _append_child_or_refuse_duplicate(edit, section, child)
 
 
 def _apply_modify_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
-    given = _extract_section_from_input(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_operation_xml(operation), operation.scope)
     if operation.xpath:
         for place in _find_targets_or_refuse(cib, edit, operation):
             if place.tag != given.tag:
@@ -192,7 +192,7 @@ def _apply_modify_operation(cib: Cib, edit: CibTransaction, operation: Operation
 
 
 def _apply_replace_operation(cib: Cib, edit: CibTransaction, operation: Operation) -> None:
-    given = _extract_section_from_input(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_operation_xml(operation), operation.scope)
     if operation.xpath:
         for place in _find_targets_or_refuse(cib, edit, operation):
             if place is cib.root:
@@ -222,7 +222,7 @@ def _apply_delete_operation(cib: Cib, edit: CibTransaction, operation: Operation
                 raise refused("bad-change", CibExitCode.DATA, "the whole document cannot be deleted", "", "erase it")
             edit.remove(place)
         return
-    given = _extract_section_from_input(_parse_input(operation), operation.scope)
+    given = _extract_section_from_input(_parse_operation_xml(operation), operation.scope)
     section = _find_cib_section(cib, operation.scope)
     if section is None:
         return
@@ -237,7 +237,7 @@ def _apply_delete_operation(cib: Cib, edit: CibTransaction, operation: Operation
 # ---- finding --------------------------------------------------------------------------------------------------------
 
 
-def _parse_input(operation: Operation) -> Element:
+def _parse_operation_xml(operation: Operation) -> Element:
     if not operation.xml:
         raise refused("no-input", CibExitCode.USAGE, f"{operation.kind.value} needs XML")
     try:
@@ -347,7 +347,7 @@ def _not_found_error(message: str) -> Refused:
 # ---- writing --------------------------------------------------------------------------------------------------------
 
 
-def _append_unique_child(edit: CibTransaction, parent: Element, child: Element) -> None:
+def _append_child_or_refuse_duplicate(edit: CibTransaction, parent: Element, child: Element) -> None:
     """Append a copy of `child` to `parent`. Raise Refused if `parent` already has a child with that tag and id."""
     own = child.get("id")
     if any(own is None or sibling.get("id") == own for sibling in parent.iterchildren(tag_name(child))):
@@ -360,14 +360,14 @@ def _merge_element(edit: CibTransaction, target: Element, input_xml: Element) ->
     for name, value in input_xml.items():
         edit.set(target, name, _evaluate_increment(name, target.get(name), value))
     for child in input_xml:
-        match = _matching_child(edit, target, child)
+        match = _find_child_with_same_tag_and_id(edit, target, child)
         if match is None:
             edit.append(target, copy.deepcopy(child))
         else:
             _merge_element(edit, match, child)
 
 
-def _matching_child(edit: CibTransaction, parent: Element, input_element: Element) -> Element | None:
+def _find_child_with_same_tag_and_id(edit: CibTransaction, parent: Element, input_element: Element) -> Element | None:
     """Return the child with the tag and id of `input_element`. If it has no id, return the first child with its tag."""
     own = input_element.get("id")
     if own is None:

@@ -20,7 +20,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.cib.cib_document import XML_BYTES_MAX
 from standfast.cib.refusal import CibExitCode, refused
 
-COMPRESS_BYTES_MIN = 4096
+COMPRESSION_THRESHOLD_BYTES = 4096
 """Data shorter than this is not compressed, because the saving is not worth the time."""
 
 ZLIB_LEVEL = 1  # The fastest level: on CIBs, three times as fast as level 6, for 10% more bytes.
@@ -31,7 +31,7 @@ _ZLIB_FORMAT_PREFIX = b"\1"
 
 def compress_if_large(data: bytes) -> bytes:
     """Return `data` with a one-byte format prefix, compressed if it is long."""
-    if len(data) < COMPRESS_BYTES_MIN:
+    if len(data) < COMPRESSION_THRESHOLD_BYTES:
         return _UNCOMPRESSED_FORMAT_PREFIX + data
     return _ZLIB_FORMAT_PREFIX + zlib.compress(data, ZLIB_LEVEL)
 
@@ -67,7 +67,7 @@ compressed, so about ten times as much XML fits.
 
 OPERATIONS_PER_CHANGE_MAX = 4096
 XPATH_CHARS_MAX = 1024
-NAME_CHARS_MAX = 255
+ORIGIN_OR_SCOPE_NAME_CHARS_MAX = 255
 
 
 class OpKind(StrEnum):
@@ -158,13 +158,13 @@ def check_change_limits(change: Change) -> None:
     if not 0 <= change.origin.now_s < 2**35:
         raise refused("bad-change", CibExitCode.USAGE, f"the time {change.origin.now_s} is out of range")
     for name in (change.origin.user, change.origin.client, change.origin.node):
-        if len(name) > NAME_CHARS_MAX or not name.isprintable():
+        if len(name) > ORIGIN_OR_SCOPE_NAME_CHARS_MAX or not name.isprintable():
             raise refused("bad-change", CibExitCode.USAGE, f"a name that is too long or not printable: {name[:40]!r}")
     for operation in change.operations:
         if len(operation.xpath) > XPATH_CHARS_MAX:
             raise refused("xpath-too-long", CibExitCode.USAGE, f"an XPath of more than {XPATH_CHARS_MAX} characters")
-        if len(operation.scope) > NAME_CHARS_MAX:
-            raise refused("unknown-scope", CibExitCode.USAGE, f"a scope of more than {NAME_CHARS_MAX} characters")
+        if len(operation.scope) > ORIGIN_OR_SCOPE_NAME_CHARS_MAX:
+            raise refused("unknown-scope", CibExitCode.USAGE, f"a scope of more than {ORIGIN_OR_SCOPE_NAME_CHARS_MAX} characters")
 
 
 def encode_change(change: Change) -> bytes:

@@ -39,7 +39,7 @@ _PATH_STEP = re.compile(r"/([A-Za-z_][\w.-]*)(?:\[@id='([^'/]*)'\])?")
 PATH_STEPS_MAX = 64
 
 
-class AttributeOrder(Enum):
+class AttributeOrderHandling(Enum):
     """How a patchset treats an element whose XML attributes have been reordered.
 
     IGNORED records no change. KEPT records a `modify` change. LISTED also names each moved attribute in that change.
@@ -55,17 +55,17 @@ class AttributeOrder(Enum):
 
 def make_patchset(before: Cib, after: Cib) -> bytes | None:
     """Return the patchset that turns `before` into `after` as compact XML, or None if the documents are equal."""
-    patchset = element_patchset(before.root, after.root, with_digest=True)
+    patchset = make_patchset_between_elements(before.root, after.root, with_digest=True)
     return None if patchset is None else compact_xml(patchset)
 
 
-def element_patchset(before: Element, after: Element, *, with_digest: bool) -> Element | None:
+def make_patchset_between_elements(before: Element, after: Element, *, with_digest: bool) -> Element | None:
     """Return the `<diff>` between any two elements with the same tag, or None if they are equal."""
     if compact_xml(before) == compact_xml(after):
         return None
     # For a whole CIB, first try a patchset that ignores the order of XML attributes, as Pacemaker does.
     # If applying that patchset does not give exactly the new CIB, try one that also records the attribute order.
-    ways = (AttributeOrder.IGNORED, AttributeOrder.KEPT) if with_digest else (AttributeOrder.LISTED,)
+    ways = (AttributeOrderHandling.IGNORED, AttributeOrderHandling.KEPT) if with_digest else (AttributeOrderHandling.LISTED,)
     for order in ways:
         patchset = _empty_patchset(before, after, with_digest=with_digest)
         patchset.extend(
@@ -90,7 +90,7 @@ def _empty_patchset(before: Element, after: Element, *, with_digest: bool) -> El
 
 def _changes_for_deleted_elements(old: Element, new: Element) -> Iterator[Element]:
     """Yield a `delete` change for each descendant of `old` that is missing from `new`, in the old document's order."""
-    lasting = {match: child for child, match in _pair_children(old, new).items()}
+    lasting = {match: child for child, match in _map_new_children_to_old(old, new).items()}
     for child in old:
         if child in lasting:
             yield from _changes_for_deleted_elements(child, lasting[child])
@@ -98,11 +98,11 @@ def _changes_for_deleted_elements(old: Element, new: Element) -> Iterator[Elemen
             yield _new_change_element("delete", _path_of_element(child))
 
 
-def _changes_for_new_and_kept_elements(old: Element, new: Element, order: AttributeOrder) -> Iterator[Element]:
+def _changes_for_new_and_kept_elements(old: Element, new: Element, order: AttributeOrderHandling) -> Iterator[Element]:
     """Yield the `create`, `modify` and `move` changes from `old` to `new`, in the new document's order."""
-    if old.items() != new.items() and (order is not AttributeOrder.IGNORED or dict(old.items()) != dict(new.items())):
-        yield _new_modify_change(old, new, order)
-    pairs = _pair_children(old, new)
+    if old.items() != new.items() and (order is not AttributeOrderHandling.IGNORED or dict(old.items()) != dict(new.items())):
+        yield _build_modify_change_element(old, new, order)
+    pairs = _map_new_children_to_old(old, new)
     moved = _moved_children(list(old), list(new), pairs)
     for position, child in enumerate(new):
         match = pairs.get(child)
@@ -116,7 +116,7 @@ def _changes_for_new_and_kept_elements(old: Element, new: Element, order: Attrib
             yield _new_change_element("move", _path_of_element(child), position)
 
 
-def _pair_children(old: Element, new: Element) -> dict[Element, Element]:
+def _map_new_children_to_old(old: Element, new: Element) -> dict[Element, Element]:
     """Map each child of `new` to the child of `old` with the same tag and id."""
     waiting: dict[tuple[object, str | None], list[Element]] = {}
     for child in new:
@@ -159,10 +159,12 @@ def _moved_children(old: list[Element], new: list[Element], pairs: dict[Element,
     return moved
 
 
-def _new_modify_change(old: Element, new: Element, order: AttributeOrder = AttributeOrder.KEPT) -> Element:
+def _build_modify_change_element(
+    old: Element, new: Element, order: AttributeOrderHandling = AttributeOrderHandling.KEPT
+) -> Element:
     change = _new_change_element("modify", _path_of_element(new))
     changes = etree.SubElement(change, "change-list")
-    moved = _moved_attributes(old.items(), new.items()) if order is AttributeOrder.LISTED else frozenset()
+    moved = _reordered_attribute_names(old.items(), new.items()) if order is AttributeOrderHandling.LISTED else frozenset()
     for name, value in new.items():
         if old.get(name) != value or name in moved:
             etree.SubElement(changes, "change-attr", {"name": name, "operation": "set", "value": value})
@@ -174,7 +176,7 @@ def _new_modify_change(old: Element, new: Element, order: AttributeOrder = Attri
     return change
 
 
-def _moved_attributes(old: list[tuple[str, str]], new: list[tuple[str, str]]) -> frozenset[str]:
+def _reordered_attribute_names(old: list[tuple[str, str]], new: list[tuple[str, str]]) -> frozenset[str]:
     """Return the attributes whose value is unchanged but whose position differs (Pacemaker's mark_attr_moved)."""
     new_values = dict(new)
     old_skipped: set[str] = set()
@@ -211,7 +213,7 @@ def _changes_replacing_all_children(before: Element, after: Element) -> list[Ele
     """Return changes that update the root's attributes, and delete and recreate all of its children."""
     changes: list[Element] = [_new_change_element("delete", _path_of_element(child)) for child in before]
     if before.items() != after.items():
-        changes.append(_new_modify_change(before, after))
+        changes.append(_build_modify_change_element(before, after))
     for position, child in enumerate(after):
         change = _new_change_element("create", f"/{tag_name(before)}", position)
         change.append(copy.deepcopy(child))
@@ -231,7 +233,7 @@ def _patchset_reproduces_target(before: Element, after: Element, patchset: Eleme
 # ---- applying -------------------------------------------------------------------------------------------------------
 
 
-class _DeferredChange(NamedTuple):
+class _DeferredCreateOrMove(NamedTuple):
     """A `create` or `move` change of a patchset, which must wait until all deletions and modifications have been applied.
 
     The waiting changes are then applied in order of position.
@@ -249,7 +251,7 @@ def apply_patchset(root: Element, edit: CibTransaction, patchset: Element) -> No
     result does not match its digest.
     """
     _check_patchset_format(patchset)
-    _check_versions(root, patchset)
+    _check_patchset_fits_cib_version(root, patchset)
     _apply_changes(root, edit, patchset)
     digest = patchset.get("digest")
     if digest is not None and digest.lower() != pacemaker_digest(root):
@@ -298,7 +300,7 @@ def _check_patchset_format(patchset: Element) -> None:
 
 def _apply_changes(root: Element, edit: CibTransaction, patchset: Element) -> None:
     """Apply the changes in a patchset in Pacemaker's order: deletions and modifications first, then creations and moves."""
-    late: list[_DeferredChange] = []
+    late: list[_DeferredCreateOrMove] = []
     for change in patchset:
         if change.tag == "version":
             continue
@@ -321,7 +323,9 @@ def target_version(patchset: Element) -> Version | None:
     return None if target is None else _parse_version_attributes(target)
 
 
-def _apply_patchset_change(root: Element, edit: CibTransaction, change: Element, deferred_changes: list[_DeferredChange]) -> None:
+def _apply_patchset_change(
+    root: Element, edit: CibTransaction, change: Element, deferred_changes: list[_DeferredCreateOrMove]
+) -> None:
     operation = change.get("operation")
     path = change.get("path", "")
     target = _find_element_by_path(root, path)
@@ -342,9 +346,9 @@ def _apply_patchset_change(root: Element, edit: CibTransaction, change: Element,
     elif operation == "create":
         if len(change) != 1:
             raise _bad_patchset_error(f"a create at {path[:200]} of {len(change)} elements", "one is allowed")
-        deferred_changes.append(_DeferredChange(_parse_change_position(change), target, change[0]))
+        deferred_changes.append(_DeferredCreateOrMove(_parse_change_position(change), target, change[0]))
     elif operation == "move" and target is not root:
-        deferred_changes.append(_DeferredChange(_parse_change_position(change), target, None))
+        deferred_changes.append(_DeferredCreateOrMove(_parse_change_position(change), target, None))
         parent = target.getparent()
         assert parent is not None
         edit.remove(target)  # Put the element at the end of its parent for now. It gets its final position later.
@@ -370,7 +374,7 @@ def _find_element_by_path(root: Element, path: str) -> Element | None:
     raise _bad_patchset_error(f"a path of more than {PATH_STEPS_MAX} steps")
 
 
-def _check_versions(root: Element, patchset: Element) -> None:
+def _check_patchset_fits_cib_version(root: Element, patchset: Element) -> None:
     """Raise Refused unless the patchset starts from the current version and its target version is not older.
 
     An equal target version is accepted, because crm_diff produces one for a hand-edited file. The version is then incremented

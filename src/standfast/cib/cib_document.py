@@ -33,7 +33,7 @@ XML_NESTING_DEPTH_MAX = 64
 VERSION_COUNTER_MAX = 2**31 - 1
 """The maximum of admin_epoch, epoch and num_updates. Pacemaker stores them in a C int."""
 
-SCHEMA = "pacemaker-3.9"
+DEFAULT_SCHEMA_NAME = "pacemaker-3.9"
 VERSION_COUNTERS = ("admin_epoch", "epoch", "num_updates")
 REQUIRED_SECTIONS = ("crm_config", "nodes", "resources", "constraints")
 LAST_CHANGE_ATTRIBUTES = ("cib-last-written", "update-origin", "update-client", "update-user")
@@ -140,7 +140,7 @@ class Cib:
     def empty(cls, version: Version | None = None) -> Cib:
         """Return the CIB of an unconfigured cluster. The default version is 0.0.0."""
         version = version or Version()
-        root = etree.Element("cib", {"crm_feature_set": FEATURE_SET, "validate-with": SCHEMA})
+        root = etree.Element("cib", {"crm_feature_set": FEATURE_SET, "validate-with": DEFAULT_SCHEMA_NAME})
         for name in VERSION_COUNTERS:
             root.set(name, str(getattr(version, name)))
         configuration = etree.SubElement(root, "configuration")
@@ -275,11 +275,11 @@ def parse_xml(data: bytes, where: str) -> Element:
                 f"<{name}>: namespaces are not accepted",
                 where=_source_location_of(element, where),
             )
-    _strip_whitespace_reject_text(root, where)
+    _strip_whitespace_and_reject_text(root, where)
     return root
 
 
-def _strip_whitespace_reject_text(root: Element, where: str) -> None:
+def _strip_whitespace_and_reject_text(root: Element, where: str) -> None:
     """Remove white space between elements. Raise Refused for any other text, or if the nesting is too deep.
 
     This uses XPath, which runs in C. A Python loop over a large CIB takes ten times as long as parsing it.
@@ -337,7 +337,7 @@ def _required_child_element(parent: Element, tag: str) -> Element:
     return child
 
 
-ROOT_ATTRIBUTES_SECTION_NAME = "cib"
+SECTION_NAME_FOR_ROOT_ATTRIBUTES = "cib"
 """The name by which `CibTransaction.changed_sections` reports a changed attribute of the root `cib` element.
 
 A change to `validate-with` or `crm_feature_set` is reported as `configuration` instead, because these attributes determine how
@@ -490,7 +490,7 @@ class CibTransaction:
         elif len(names) > 2 and names[1] == "configuration":
             self._sections[names[2]] = None
         else:
-            self._sections[names[1] if len(names) > 1 else ROOT_ATTRIBUTES_SECTION_NAME] = None
+            self._sections[names[1] if len(names) > 1 else SECTION_NAME_FOR_ROOT_ATTRIBUTES] = None
 
 
 def _restore_attributes(element: Element, attributes: list[tuple[str, str]]) -> None:

@@ -257,11 +257,11 @@ class Past(Struct, frozen=True):
         forks = self.forks
         if self.current_state.agreement != state.agreement:
             forks = _trim_kept_merge_bases((*forks, Fork(self.current_state, previous_xml)))
-        return Past(_add_states(self.states, [state]), forks)
+        return Past(_history_with_newer_states(self.states, [state]), forks)
 
     def with_current_state(self, state: State) -> Past:
         """Return a copy of this history of configuration states in which `state` is the current state."""
-        return Past(_add_states(self.states, [state]), self.forks)
+        return Past(_history_with_newer_states(self.states, [state]), self.forks)
 
     def union(self, other: Past) -> Past:
         """Return the union of two CIBs' histories of earlier states, for a merge of those CIBs.
@@ -269,7 +269,7 @@ class Past(Struct, frozen=True):
         The caller must still add the state that results from the merge.
         """
         forks = sorted(dict.fromkeys((*self.forks, *other.forks)), key=lambda fork: (fork.state.version, fork.state.agreement))
-        return Past(_add_states(self.states, other.states), _trim_kept_merge_bases(tuple(forks)))
+        return Past(_history_with_newer_states(self.states, other.states), _trim_kept_merge_bases(tuple(forks)))
 
     def with_states_known_to_peers(self, peer_histories: Iterable[tuple[State, ...]], current_state: State) -> Past:
         """Return this history of configuration states, extended with the states in `peer_histories` and with `current_state`.
@@ -282,7 +282,7 @@ class Past(Struct, frozen=True):
         for states in peer_histories:
             if states[-1:] != (self.current_state,):
                 others += states
-        return Past(_add_states(self.states, [*others, current_state]), self.forks)
+        return Past(_history_with_newer_states(self.states, [*others, current_state]), self.forks)
 
     def without_saved_configurations(self, current_states: Iterable[State]) -> Past:
         """Return a copy of this history of configuration states without the saved XML of earlier configurations.
@@ -290,7 +290,7 @@ class Past(Struct, frozen=True):
         That XML is needed only to merge with a node that has diverged. No node can have diverged once all configured nodes
         have synchronized their CIBs. The ids of the earlier states are kept, in case a node is restored from a backup.
         """
-        return Past(_add_states(self.states, [*current_states, self.current_state]))
+        return Past(_history_with_newer_states(self.states, [*current_states, self.current_state]))
 
     def newest_shared_ancestor(self, states: tuple[State, ...]) -> bytes | None:
         """Return the XML of the newest saved configuration that is also an ancestor of another CIB, or None.
@@ -309,7 +309,7 @@ class Past(Struct, frozen=True):
         assert len({state.agreement for state in self.states}) == len(self.states)
 
 
-def state_history_from_xml_hash(configuration: bytes) -> Past:
+def initial_history_for_legacy_config(configuration: bytes) -> Past:
     """Create a history of states for a configuration that has none, because a release before 0.3.0 stored it.
 
     The new history has a single state, whose id is a hash of the configuration's XML.
@@ -344,7 +344,7 @@ def common_ancestor(first_history: Past, second_history: Past) -> bytes | None:
     return max(common, key=lambda fork: (fork.state.version, fork.configuration)).configuration
 
 
-def _add_states(states: tuple[State, ...], newer: Iterable[State]) -> tuple[State, ...]:
+def _history_with_newer_states(states: tuple[State, ...], newer: Iterable[State]) -> tuple[State, ...]:
     """Return the history of configuration states `states`, with the `newer` states appended.
 
     The history keeps one state for each synchronization of the members' CIBs: the state with the highest version.

@@ -32,7 +32,7 @@ from standfast.base.ids import NodeId
 from standfast.base.quoting import quoted
 from standfast.cib.cib_document import Version
 from standfast.cib.cib_effects import Hello, State, includes_state, may_share_ancestor
-from standfast.cib.journal import first_version_after_reservation
+from standfast.cib.journal import first_cib_version_after_restart
 from standfast.cib.merge_configurations import RULES_VERSION_THAT_LIFTS_BANS, RULES_VERSION_THAT_RAISES_EPOCH
 
 Configuration = tuple[int, int]
@@ -64,7 +64,7 @@ def nodes_whose_cibs_to_merge(hellos: Hellos, excluded_nodes: Iterable[NodeId] =
                 break
         if not is_older and not any(includes_state(pasts[each], past[-1]) for each in found):
             found.append(node)
-    return _rank_independent_clusters(found, left)
+    return _rerank_cibs_of_unrelated_clusters(found, left)
 
 
 def common_merge_rules_version(hellos: Hellos) -> int:
@@ -78,13 +78,13 @@ def nodes_that_kept_quorum(node: NodeId, hellos: Hellos) -> tuple[NodeId, ...]:
     if (
         common_merge_rules_version(hellos) < RULES_VERSION_THAT_LIFTS_BANS
         or hello.lineage == latest
-        or _confirmed_epochs(hello) == hello.version[:2]
+        or _epochs_confirmed_by_quorum(hello) == hello.version[:2]
     ):
         return ()
     return tuple(other for other, each in hellos.items() if each.is_live and each.lineage == latest)
 
 
-def _rank_independent_clusters(ranked: list[NodeId], hellos: Hellos) -> tuple[NodeId, ...]:
+def _rerank_cibs_of_unrelated_clusters(ranked: list[NodeId], hellos: Hellos) -> tuple[NodeId, ...]:
     """Reorder the nodes in `ranked`, best CIB first, if their CIBs come from separately created clusters.
 
     CIBs are normally ranked by the sequence number of their last quorate membership (`lineage`). Unrelated clusters count
@@ -113,7 +113,7 @@ def all_members_sent_cib_ancestry(hellos: Hellos) -> bool:
     return all(hello.past for hello in hellos.values())
 
 
-def hellos_of_members_that_lost_nothing(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
+def hellos_of_members_whose_changes_were_kept(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
     """Return the Hello messages of the members whose changes are all contained in the newly synchronized CIB.
 
     A Hello message describes one member's CIB before the synchronization. `states` lists the past configuration states of the
@@ -134,7 +134,7 @@ def cib_sync_round_id(hellos: Hellos) -> int:
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:8], "big")
 
 
-def sync_rank_of_merged_cib(hellos: Iterable[Hello]) -> tuple[int, Configuration]:
+def conflict_priority_of_merged_cib(hellos: Iterable[Hello]) -> tuple[int, Configuration]:
     """Return the priority that a merged CIB has in later conflicts: the highest priority of the CIBs that went into it.
 
     `hellos` describes those CIBs. A priority is a pair of two values:
@@ -142,7 +142,7 @@ def sync_rank_of_merged_cib(hellos: Iterable[Hello]) -> tuple[int, Configuration
     - `lineage`, the sequence number of the last quorate membership that synchronized the CIB.
     - `agreed`, the last (admin_epoch, epoch) that enough managers confirmed.
     """
-    return max((hello.lineage, _confirmed_epochs(hello)) for hello in hellos)
+    return max((hello.lineage, _epochs_confirmed_by_quorum(hello)) for hello in hellos)
 
 
 def _cib_ranking_key(node: NodeId, hello: Hello) -> tuple[int, Configuration, Configuration, bool, int, int]:
@@ -151,14 +151,14 @@ def _cib_ranking_key(node: NodeId, hello: Hello) -> tuple[int, Configuration, Co
     The module docstring explains the criteria.
     """
     admin_epoch, epoch, num_updates = hello.version
-    return (hello.lineage, _confirmed_epochs(hello), (admin_epoch, epoch), hello.is_live, num_updates, -node)
+    return (hello.lineage, _epochs_confirmed_by_quorum(hello), (admin_epoch, epoch), hello.is_live, num_updates, -node)
 
 
 def configuration_epochs(version: Version) -> Configuration:
     return version.admin_epoch, version.epoch
 
 
-def _confirmed_epochs(hello: Hello) -> Configuration:
+def _epochs_confirmed_by_quorum(hello: Hello) -> Configuration:
     """Return the newest (admin_epoch, epoch) of a member's CIB that enough nodes are known to have reached.
 
     The nodes must have been in a quorate membership. Enough means more than half of the cluster, or all current members.
@@ -189,7 +189,7 @@ def version_after_sync(best: Hello, members: Hellos, included: tuple[Hello, ...]
     floor = best.cib_version
     for hello in hellos:
         if not hello.is_live and hello.version[:2] == best.version[:2]:
-            floor = max(floor, first_version_after_reservation(hello.cib_version))
+            floor = max(floor, first_cib_version_after_restart(hello.cib_version))
     different = [hello for hello in hellos if hello.digest != best.digest]
     rivals = [hello.cib_version for hello in different if hello.is_live or hello.version[:2] > best.version[:2]]
     highest = max((numbers for numbers in rivals if numbers >= best.cib_version), default=None)

@@ -65,7 +65,7 @@ def nvpair_value(parent: Element, name: str) -> str | None:
     return merge_attribute_sets(sets_without_rules(sets), BOOTSTRAP_OPTIONS_SET_ID).get(name)
 
 
-def attribute_value(root: Element, section: str, name: str) -> str | None:
+def option_value_in_section(root: Element, section: str, name: str) -> str | None:
     """Return the value of an option in crm_config, rsc_defaults or op_defaults, or None if it is not set."""
     holder = root.find(f"configuration/{section}")
     return None if holder is None else nvpair_value(holder, name)
@@ -125,7 +125,7 @@ def _primitive_ids_of_resource(resource: Element, *, whole: bool) -> list[str]:
     return [each.get("id", "") for each in resource.iter("primitive", "bundle")]
 
 
-def history_belongs_to_resources(history_id: str, resource_ids: tuple[str, ...]) -> bool:
+def is_history_entry_of_any_resource(history_id: str, resource_ids: tuple[str, ...]) -> bool:
     """Return True if the `lrm_resource` entry with the id `history_id` belongs to one of the resources in `resource_ids`.
 
     The entries of their clone instances and bundle replicas count too.
@@ -177,7 +177,7 @@ def simple_path_steps(expression: str) -> list[tuple[str, str]] | None:
     return _XPATH_STEP_PATTERN.findall(expression)
 
 
-def check_xpath_protocol_level(expression: str, level: int) -> None:
+def check_xpath_supported_by_all_members(expression: str, level: int) -> None:
     """Raise Refused if the XPath uses a feature that a cluster member with an older release does not support.
 
     `level` is the protocol version that all members support. Every node evaluates the XPath, and all must get the same result.

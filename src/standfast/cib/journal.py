@@ -74,8 +74,8 @@ class OverwrittenDocument(msgspec.Struct, frozen=True, array_like=True):
     xml: bytes
 
 
-DEFAULT_ENTRY_NODE_ID = NodeId(0)
-OVERWRITTEN_DOCUMENTS_MAX = 8
+ANY_OTHER_PEER_NODE_ID = NodeId(0)
+KEPT_OVERWRITTEN_CIBS_MAX = 8
 """The maximum number of overwritten CIBs that a node keeps.
 
 When a peer's CIB overwrites the local one, the node keeps its old CIB in order to reapply the lost changes.
@@ -107,8 +107,8 @@ class LastSharedConfigurations:
         configuration: bytes,
         overwritten: tuple[OverwrittenDocument, ...] = (),
     ) -> None:
-        self.overwritten = overwritten[-OVERWRITTEN_DOCUMENTS_MAX:]
-        present = SharedConfiguration(int(DEFAULT_ENTRY_NODE_ID), numbers, state, configuration)
+        self.overwritten = overwritten[-KEPT_OVERWRITTEN_CIBS_MAX:]
+        present = SharedConfiguration(int(ANY_OTHER_PEER_NODE_ID), numbers, state, configuration)
         self._shared: dict[NodeId, SharedConfiguration] = {}
         if saved is None:
             saved = (present,)
@@ -133,7 +133,7 @@ class LastSharedConfigurations:
         self._connected = dict.fromkeys(peers)
         met = list(self._connected)
         if is_everybody:
-            met.append(DEFAULT_ENTRY_NODE_ID)
+            met.append(ANY_OTHER_PEER_NODE_ID)
         for node in met:
             self._shared.pop(node, None)
             self._not_met_since_upgrade.pop(node, None)
@@ -145,7 +145,7 @@ class LastSharedConfigurations:
             self._shared[node] = SharedConfiguration(int(node), numbers, state, configuration)
 
     def remember_overwritten_cib(self, document: OverwrittenDocument) -> None:
-        self.overwritten = (*self.overwritten, document)[-OVERWRITTEN_DOCUMENTS_MAX:]
+        self.overwritten = (*self.overwritten, document)[-KEPT_OVERWRITTEN_CIBS_MAX:]
 
     def merge_base(self, node: NodeId, peer_states: tuple[State, ...], past: Past) -> bytes:
         """Return the XML of the common ancestor for a three-way merge with the configuration of the peer `node`.
@@ -160,9 +160,9 @@ class LastSharedConfigurations:
                 return known
         # A peer without an entry of its own gets the default entry, or else the configuration that this node started with.
         # That configuration has not changed since this node last met the peer, so it is the one that they shared.
-        return (noted or self._shared.get(DEFAULT_ENTRY_NODE_ID, self._present)).configuration
+        return (noted or self._shared.get(ANY_OTHER_PEER_NODE_ID, self._present)).configuration
 
-    def state_for_journal(self) -> tuple[tuple[SharedConfiguration, ...], tuple[OverwrittenDocument, ...]]:
+    def merge_data_to_save(self) -> tuple[tuple[SharedConfiguration, ...], tuple[OverwrittenDocument, ...]]:
         """Return what the next journal record must save for later merges: (shared configurations, overwritten local CIBs).
 
         Release 0.3.0 refuses larger records, so both together are limited to KEPT_MERGE_BASES_BYTES_MAX. Overwritten CIBs have
@@ -216,15 +216,15 @@ class JournalPayload(msgspec.Struct, frozen=True):
 def encode_record(serial: int, saved: JournalPayload) -> bytes:
     payload = compress_if_large(msgspec.msgpack.encode(saved))
     head = HEAD.pack(RECORD_MAGIC, len(payload), serial)
-    return head + checksum(head, payload) + payload
+    return head + record_checksum(head, payload) + payload
 
 
-def checksum(header: bytes, payload: bytes) -> bytes:
+def record_checksum(header: bytes, payload: bytes) -> bytes:
     """Return the checksum that is stored between a record's header and its payload."""
     return hashlib.sha256(header + payload).digest()[:CHECKSUM_BYTES]
 
 
-COMPACT_BYTES = 4 * 1024 * 1024
+COMPACTION_THRESHOLD_BYTES_MIN = 4 * 1024 * 1024
 """The size below which the journal file is never compacted.
 
 Compaction starts a new file. It happens when the current file would exceed both this size and RECORDS_BEFORE_COMPACTION times
@@ -244,17 +244,17 @@ JOURNAL_BYTES_MAX = RECORDS_BEFORE_COMPACTION * (HEAD.size + CHECKSUM_BYTES + PA
 """The maximum size of a journal. A larger file is refused without being read."""
 
 
-def num_updates_reservation_index(version: Version) -> int:
+def num_updates_block_index(version: Version) -> int:
     return version.num_updates // NUM_UPDATES_RESERVED_PER_RECORD
 
 
-def first_version_after_reservation(version: Version) -> Version:
+def first_cib_version_after_restart(version: Version) -> Version:
     """Return the CIB version to start from after a restart, if the last journal record has the version `version`.
 
     The result lies above the block of num_updates values that the record reserved, so the version never decreases. If
     num_updates has no room for another such block, return the first version of the next epoch.
     """
-    first = (num_updates_reservation_index(version) + 1) * NUM_UPDATES_RESERVED_PER_RECORD
+    first = (num_updates_block_index(version) + 1) * NUM_UPDATES_RESERVED_PER_RECORD
     if first > VERSION_COUNTER_MAX:
         return version.next_after_config_change()
     return Version(version.admin_epoch, version.epoch, first)
@@ -275,7 +275,7 @@ class JournalWritePlanner:
             if not recovered.lost_bytes:  # For a damaged file the size stays 0, so the next record starts a new file.
                 self._size_bytes = recovered.size_bytes
 
-    def start_new_file(self) -> None:
+    def force_rewrite_on_next_record(self) -> None:
         """Make the next record start a new journal file. Call this when it is unknown what the current file contains."""
         self._size_bytes = 0
 
@@ -284,7 +284,7 @@ class JournalWritePlanner:
         self._serial += 1
         record = encode_record(self._serial, saved)
         grown = self._size_bytes + len(record)
-        if self._size_bytes and grown <= max(COMPACT_BYTES, RECORDS_BEFORE_COMPACTION * len(record)):
+        if self._size_bytes and grown <= max(COMPACTION_THRESHOLD_BYTES_MIN, RECORDS_BEFORE_COMPACTION * len(record)):
             self._size_bytes = grown
             return Append(record)
         self._size_bytes = len(record)
@@ -368,7 +368,7 @@ def _parse_record_at_offset(data: bytes, offset: int) -> tuple[int, bytes, int] 
         return None
     payload = data[body : body + length]
     head = data[offset : offset + HEAD.size]
-    if data[offset + HEAD.size : body] != checksum(head, payload):
+    if data[offset + HEAD.size : body] != record_checksum(head, payload):
         return None
     return serial, payload, body + length
 

@@ -20,7 +20,7 @@ would leave the resource no host at all, so the second side's setting is undone 
 a minority's standby or ban for a host of the majority: that host looked dead, but was serving all along.
 
 Resources are matched by id, wherever they are nested. During the merge all resources are at the top level, and groups and
-clones hold `member` placeholders (`_flatten_resources`, `_nest_resources`). One side can therefore move a resource into a
+clones hold `member` placeholders (`_flatten_resources`, `_unflatten_resources`). One side can therefore move a resource into a
 group while the other changes its parameters.
 
 Owns: the merge of two configurations. Does not own: which documents are merged, and which is first (document_choice.py).
@@ -65,7 +65,7 @@ SECTIONS_WITH_OBJECTS_MERGED_WHOLE = ("constraints", "fencing-topology")
 
 CRM_KEYWORD_BY_OPTION_SECTION = {"crm_config": "property", "rsc_defaults": "rsc_defaults", "op_defaults": "op_defaults"}
 REFERENCE_ATTRIBUTES = ("rsc", "with-rsc", "first", "then", "template", "id-ref", "reference")
-MEMBER_PLACEHOLDER_TAG = "member"
+NESTED_RESOURCE_PLACEHOLDER_TAG = "member"
 Key = tuple[str, str]
 Comparison = Callable[[Element | None, Element | None], bool]
 """A function that returns True if two elements are equivalent. None stands for a missing element."""
@@ -91,7 +91,7 @@ class MergeResult(NamedTuple):
     conflicts: tuple[Conflict, ...]
 
 
-def merge(
+def merge_configuration_sections(
     base: Element,
     first: Element,
     second: Element,
@@ -117,12 +117,12 @@ def merge(
     assert result is not None
     merging.repair_group_membership(before, ours, theirs, result)
     if rules_version >= RULES_VERSION_THAT_LIFTS_BANS:
-        merging.lift_bans_on_majority_hosts(before, ours, result, majority_hosts)
+        merging.undo_minority_bans_on_quorate_nodes(before, ours, result, majority_hosts)
         merging.undo_bans_that_leave_no_host(ours, theirs, result)
-    return MergeResult(_nest_resources(result), tuple(merging.conflicts.values()))
+    return MergeResult(_unflatten_resources(result), tuple(merging.conflicts.values()))
 
 
-def merge_object(
+def merge_shadow_cib_object(
     base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
 ) -> Element | Conflict | None:
     """Merge one configuration object of a shadow CIB (a draft) into the cluster's CIB, when the draft is committed.
@@ -135,9 +135,9 @@ def merge_object(
     draft wins even if it deletes something. Only the draft's XML comments are kept.
     """
     changed = _side_that_changed(base, first, second, is_same)
-    if changed is _ChangedMergeSide.BOTH_ALIKE:
+    if changed is _WhichSideChanged.BOTH_ALIKE:
         return second
-    if changed is not _ChangedMergeSide.FIRST:
+    if changed is not _WhichSideChanged.FIRST:
         return Conflict(next(_crm_object_name(each) for each in (base, first, second) if each is not None))
     if first is None:
         return None
@@ -149,7 +149,7 @@ def merge_object(
     return _ThreeWayMerge(frozenset(), is_first_final=True).merge_element(base, first, second, "")
 
 
-class _ChangedMergeSide(Enum):
+class _WhichSideChanged(Enum):
     FIRST = auto()  # Only the first side changed the element, or neither side did.
     SECOND = auto()
     BOTH_ALIKE = auto()
@@ -158,15 +158,15 @@ class _ChangedMergeSide(Enum):
 
 def _side_that_changed(
     base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
-) -> _ChangedMergeSide:
+) -> _WhichSideChanged:
     """Return which side of a three-way merge changed the element."""
     if is_same(base, second):
-        return _ChangedMergeSide.FIRST
+        return _WhichSideChanged.FIRST
     if is_same(first, second):
-        return _ChangedMergeSide.BOTH_ALIKE
+        return _WhichSideChanged.BOTH_ALIKE
     if is_same(base, first):
-        return _ChangedMergeSide.SECOND
-    return _ChangedMergeSide.BOTH
+        return _WhichSideChanged.SECOND
+    return _WhichSideChanged.BOTH
 
 
 class _ThreeWayMerge:
@@ -178,7 +178,7 @@ class _ThreeWayMerge:
     def _record_conflict(self, item_name: str, kept_value: str = "", lost_value: str = "", *, is_of_first: bool = False) -> bool:
         """Record that the two sides of the merge changed the same item differently.
 
-        Return True if the caller of `merge` asked that the normally losing side win this conflict.
+        Return True if the caller of `merge_configuration_sections` asked that the normally losing side win this conflict.
         """
         self.conflicts.setdefault(item_name, Conflict(item_name, kept_value, lost_value, is_of_first))
         return item_name in self._reversed_conflicts
@@ -190,8 +190,8 @@ class _ThreeWayMerge:
 
         `deleter` is the configuration that deleted the object. `keeper` is the one that changed it or newly refers to it.
 
-        Normally the object is restored in `deleter`. If the caller of `merge` asked for the opposite outcome of that conflict,
-        the object is deleted from `keeper` instead.
+        Normally the object is restored in `deleter`. If the caller of `merge_configuration_sections` asked for the opposite
+        outcome of that conflict, the object is deleted from `keeper` instead.
         """
         before = _objects_by_key(base)
         there = _objects_by_key(deleter)
@@ -205,7 +205,7 @@ class _ThreeWayMerge:
         # Special case: one side added a reference to a group, while the other side deleted all of that group's members.
         # Keep the deleted members, so that the group does not end up empty.
         for each in here.values():
-            inside = [member.get("id", "") for member in each.iterchildren(MEMBER_PLACEHOLDER_TAG)]
+            inside = [member.get("id", "") for member in each.iterchildren(NESTED_RESOURCE_PLACEHOLDER_TAG)]
             if each.get("id") in needed and all(("resources", name) in gone for name in inside):
                 needed.update(inside)
         for key in gone:
@@ -229,11 +229,13 @@ class _ThreeWayMerge:
         _insert_at_former_position(section, before[key])
         for holder in before.values():
             twin = there.get((key[0], holder.get("id", "")))
-            member = next((each for each in holder.iterchildren(MEMBER_PLACEHOLDER_TAG) if each.get("id") == key[1]), None)
+            member = next(
+                (each for each in holder.iterchildren(NESTED_RESOURCE_PLACEHOLDER_TAG) if each.get("id") == key[1]), None
+            )
             if (
                 twin is not None
                 and member is not None
-                and all(each.get("id") != key[1] for each in twin.iterchildren(MEMBER_PLACEHOLDER_TAG))
+                and all(each.get("id") != key[1] for each in twin.iterchildren(NESTED_RESOURCE_PLACEHOLDER_TAG))
             ):
                 _insert_at_former_position(twin, member)
         for name in _referenced_ids(before[key]):
@@ -259,8 +261,8 @@ class _ThreeWayMerge:
         `owner` is the name of the enclosing object, such as a resource, for use in conflict messages.
         """
         changed = _side_that_changed(base, first, second, _are_elements_equivalent)
-        if changed is not _ChangedMergeSide.BOTH:
-            return copy.deepcopy(second if changed is _ChangedMergeSide.SECOND else first)
+        if changed is not _WhichSideChanged.BOTH:
+            return copy.deepcopy(second if changed is _WhichSideChanged.SECOND else first)
         if first is None or second is None:
             there, gone = (second, first) if first is None else (first, second)
             assert there is not None
@@ -287,12 +289,14 @@ class _ThreeWayMerge:
 
         result = etree.Element(tag_name(first), self._merge_attributes(base, first, second, owner))
         inner = owner or _crm_object_name(first)
-        before = _children(base)
-        ours = _children(first)
-        theirs = _children(second)
+        before = _children_by_merge_key(base)
+        ours = _children_by_merge_key(first)
+        theirs = _children_by_merge_key(second)
         merged = {key: self.merge_element(before.get(key), ours.get(key), theirs.get(key), inner) for key in {**ours, **theirs}}
         is_turned = False
-        if first.find(MEMBER_PLACEHOLDER_TAG) is not None and _did_both_sides_reorder(list(before), list(ours), list(theirs)):
+        if first.find(NESTED_RESOURCE_PLACEHOLDER_TAG) is not None and _did_both_sides_reorder(
+            list(before), list(ours), list(theirs)
+        ):
             is_turned = self._record_conflict(f"{inner} order")
         sides_by_priority = (theirs, ours) if is_turned else (ours, theirs)
         for key in _merge_key_orders(list(before), *sides_by_priority):
@@ -303,7 +307,7 @@ class _ThreeWayMerge:
         return result
 
     def _merge_attributes(self, base: Element | None, first: Element, second: Element, owner: str) -> dict[str, str]:
-        before, ours, theirs = ({} if each is None else _compared_attributes(each) for each in (base, first, second))
+        before, ours, theirs = ({} if each is None else _attributes_to_compare(each) for each in (base, first, second))
         if theirs in (ours, before):
             return dict(first.items())
         if ours == before:
@@ -322,7 +326,7 @@ class _ThreeWayMerge:
         members is deleted.
         """
         places: dict[str, list[Element]] = {each.get("id", ""): [] for each in result.iterfind("resources/*")}
-        for member in list(result.iter(MEMBER_PLACEHOLDER_TAG)):
+        for member in list(result.iter(NESTED_RESOURCE_PLACEHOLDER_TAG)):
             if (own := member.get("id", "")) in places:
                 places[own].append(member)
             else:
@@ -340,12 +344,14 @@ class _ThreeWayMerge:
                     parent.remove(member)
 
         for holder in [each for each in result.iterfind("resources/*") if each.tag in RESOURCE_TAGS - {"primitive", "bundle"}]:
-            if holder.getparent() is not None and holder.find(MEMBER_PLACEHOLDER_TAG) is None:
+            if holder.getparent() is not None and holder.find(NESTED_RESOURCE_PLACEHOLDER_TAG) is None:
                 _delete_with_dependents(result, holder.get("id", ""))
 
     # ---- standby and bans --------------------------------------------------------------------------------------------
 
-    def lift_bans_on_majority_hosts(self, base: Element, first: Element, result: Element, majority_hosts: frozenset[str]) -> None:
+    def undo_minority_bans_on_quorate_nodes(
+        self, base: Element, first: Element, result: Element, majority_hosts: frozenset[str]
+    ) -> None:
         """Undo the standby settings and bans that a partition without quorum placed on nodes that had quorum.
 
         Those nodes, `majority_hosts`, looked dead from that partition but were serving all along. A standby or ban that `base`
@@ -359,7 +365,8 @@ class _ThreeWayMerge:
     def _record_ban_conflict(self, key: Key, ban_or_standby: Element) -> bool:
         """Record as a merge conflict that a standby setting or ban is about to be undone.
 
-        Return True if the standby or ban must be kept after all, because the caller of `merge` asked to reverse this conflict.
+        Return True if the standby or ban must be kept after all, because the caller of `merge_configuration_sections` asked
+        to reverse this conflict.
         """
         return self._record_conflict(
             _conflict_item_name(ban_or_standby, key[1] if ban_or_standby.tag == "nvpair" else ""), "off", "on"
@@ -428,18 +435,18 @@ def _flatten_resources(configuration: Element) -> Element:
         parent = holder.getparent()
         assert parent is not None
         if parent is not resources:
-            parent.replace(holder, etree.Element(MEMBER_PLACEHOLDER_TAG, {"id": holder.get("id", "")}))
+            parent.replace(holder, etree.Element(NESTED_RESOURCE_PLACEHOLDER_TAG, {"id": holder.get("id", "")}))
             resources.append(holder)
     return twin
 
 
-def _nest_resources(configuration: Element) -> Element:
+def _unflatten_resources(configuration: Element) -> Element:
     """Move each resource back into its group or clone, replacing the `member` placeholder that marks its position.
 
     This modifies `configuration` in place, and reverses `_flatten_resources`.
     """
     things = {each.get("id", ""): each for each in configuration.iterfind("resources/*")}
-    for member in list(configuration.iter(MEMBER_PLACEHOLDER_TAG)):
+    for member in list(configuration.iter(NESTED_RESOURCE_PLACEHOLDER_TAG)):
         parent = member.getparent()
         thing = things.get(member.get("id", ""))
         assert parent is not None
@@ -452,7 +459,7 @@ def _nest_resources(configuration: Element) -> Element:
 
 def _parent_resource_id(configuration: Element, name: str) -> str | None:
     """Return the id of the group or clone that contains the resource `name`, or None."""
-    for member in configuration.iter(MEMBER_PLACEHOLDER_TAG):
+    for member in configuration.iter(NESTED_RESOURCE_PLACEHOLDER_TAG):
         parent = member.getparent()
         if member.get("id") == name and parent is not None:
             return parent.get("id")
@@ -472,7 +479,7 @@ def _objects_by_key(configuration: Element) -> dict[Key, Element]:
     return found
 
 
-def _children(element: Element | None) -> dict[Key, Element]:
+def _children_by_merge_key(element: Element | None) -> dict[Key, Element]:
     """Return an element's children by a key that identifies the same child in both configurations being merged.
 
     The key is the child's id, or the name of an nvpair. A child without either is identified by its tag and position.
@@ -497,12 +504,12 @@ def _are_elements_equivalent(first: Element | None, second: Element | None) -> b
     """Return True if two elements are equivalent, ignoring attribute order and the ids of nvpairs."""
     if first is None or second is None:
         return first is second
-    if first.tag != second.tag or len(first) != len(second) or _compared_attributes(first) != _compared_attributes(second):
+    if first.tag != second.tag or len(first) != len(second) or _attributes_to_compare(first) != _attributes_to_compare(second):
         return False
     return all(map(_are_elements_equivalent, first, second))
 
 
-def _compared_attributes(element: Element) -> dict[str, str]:
+def _attributes_to_compare(element: Element) -> dict[str, str]:
     own = {str(name): str(value) for name, value in element.items()}
     if element.tag == "nvpair" and "name" in own:
         own.pop("id", None)
@@ -520,7 +527,7 @@ def _referenced_ids(config_object: Element | None) -> list[str]:
     if config_object is None:
         return names
     for each in config_object.iter():
-        if each.tag in REFERENCE_TAGS or each.tag in (MEMBER_PLACEHOLDER_TAG, "role"):
+        if each.tag in REFERENCE_TAGS or each.tag in (NESTED_RESOURCE_PLACEHOLDER_TAG, "role"):
             names.append(each.get("id", ""))
         names += [each.get(attribute, "") for attribute in REFERENCE_ATTRIBUTES]
         if each.tag == "fencing-level":
@@ -540,7 +547,7 @@ def _delete_with_dependents(configuration: Element, name: str) -> None:
                 continue
             for member in [
                 part
-                for part in each.iter(MEMBER_PLACEHOLDER_TAG, *REFERENCE_TAGS)
+                for part in each.iter(NESTED_RESOURCE_PLACEHOLDER_TAG, *REFERENCE_TAGS)
                 if part.get("id") == name and _is_group_or_tag_entry(part)
             ]:
                 member.getparent().remove(member)  # type: ignore[union-attr]
@@ -554,7 +561,7 @@ def _is_group_or_tag_entry(element: Element) -> bool:
     Such an entry can be removed without making its parent invalid.
     """
     parent = element.getparent()
-    return parent is not None and element.tag in (MEMBER_PLACEHOLDER_TAG, "obj_ref") and parent.tag in ("group", "tag")
+    return parent is not None and element.tag in (NESTED_RESOURCE_PLACEHOLDER_TAG, "obj_ref") and parent.tag in ("group", "tag")
 
 
 def _insert_at_former_position(new_parent: Element, child: Element) -> None:
@@ -562,10 +569,10 @@ def _insert_at_former_position(new_parent: Element, child: Element) -> None:
 
     The copy goes after the closest preceding sibling that `new_parent` also has, or first if there is none.
     """
-    there = _children(new_parent)
+    there = _children_by_merge_key(new_parent)
     former = child.getparent()
     at = 0
-    for key, each in _children(former).items():
+    for key, each in _children_by_merge_key(former).items():
         if each is child:
             break
         if key in there:
@@ -611,7 +618,7 @@ def _displayable_value(element: Element) -> str:
 # ---- order ------------------------------------------------------------------------------------------------------------
 
 
-def _common_keys(first_keys: list[Key], second_keys: list[Key]) -> tuple[list[Key], list[Key]]:
+def _filter_both_to_common_keys(first_keys: list[Key], second_keys: list[Key]) -> tuple[list[Key], list[Key]]:
     """Return both lists, each reduced to the keys that the other list also has."""
     first = dict.fromkeys(first_keys)
     second = dict.fromkeys(second_keys)
@@ -619,12 +626,12 @@ def _common_keys(first_keys: list[Key], second_keys: list[Key]) -> tuple[list[Ke
 
 
 def _is_reordered(before: list[Key], after: list[Key]) -> bool:
-    was, is_ = _common_keys(before, after)
+    was, is_ = _filter_both_to_common_keys(before, after)
     return was != is_
 
 
 def _did_both_sides_reorder(before: list[Key], ours: list[Key], theirs: list[Key]) -> bool:
-    here, there = _common_keys(ours, theirs)
+    here, there = _filter_both_to_common_keys(ours, theirs)
     return here != there and _is_reordered(before, ours) and _is_reordered(before, theirs)
 
 

@@ -115,7 +115,7 @@ def operation_to_delete_conflict(root: Element, conflict_id: str) -> Operation:
     return Operation(OpKind.DELETE, "crm_config", xml=xml)
 
 
-def status_fields_from_cib(root: Element, now_s: int) -> dict[str, Any]:
+def cluster_status_fields_from_cib(root: Element, now_s: int) -> dict[str, Any]:
     """Build the part of the cluster status reply that the CIB alone provides, such as the DC, quorum and merge conflicts.
 
     If the resource manager is running, it replaces some of these fields with live values.

@@ -20,17 +20,17 @@ from typing import NamedTuple
 from lxml import etree
 from lxml.etree import _Element as Element
 
-from standfast.cib.cib_diff import element_patchset
+from standfast.cib.cib_diff import make_patchset_between_elements
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
 from standfast.cib.cib_effects import Past, common_ancestor, includes_state
 from standfast.cib.element_lookup import children_with_id
-from standfast.cib.merge_configurations import MERGE_RULES_VERSION, Conflict, merge
+from standfast.cib.merge_configurations import MERGE_RULES_VERSION, Conflict, merge_configuration_sections
 from standfast.cib.merge_conflicts import ConflictRecord, add_conflict_records, make_conflict_record
 from standfast.cib.schema_table import VERSIONS
 from standfast.cib.schema_validation import schema_violation_reports, version_from_schema_name
 
 RECORDED_CONFLICTS_MAX = 16
-CONFLICT_RECORDING_WORK_MAX = 10_000
+CONFLICT_COUNT_TIMES_CIB_ELEMENTS_MAX = 10_000
 """The upper limit for the number of recorded merge conflicts times the number of XML elements in the configuration.
 
 Recording a conflict takes one extra merge of the whole configuration, and every node's resource manager waits meanwhile. A
@@ -66,7 +66,7 @@ class MergedCib(NamedTuple):
     is_merged: bool
 
 
-def merge_sources(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) -> MergedCib:
+def merge_source_cibs(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) -> MergedCib:
     """Merge all sources into a copy of the first one. The sources are not modified."""
     first = sources[0]
     cib = first.cib.copy()
@@ -79,7 +79,7 @@ def merge_sources(sources: list[MergeSource], rules: int = MERGE_RULES_VERSION) 
             text = compact_xml(cib.configuration)
         if text is None:
             continue
-        conflicts += _merge_into(cib, first.node, parse_xml(text, "ancestor"), other, rules)
+        conflicts += _merge_source_into_cib(cib, first.node, parse_xml(text, "ancestor"), other, rules)
         past = past.union(other.past)
     add_conflict_records(cib.configuration, conflicts)
     cib.invalidate_caches(configuration=True)
@@ -93,14 +93,14 @@ def configuration_with_merged_changes(cib: Cib, node: str, ancestor_xml: bytes, 
     `cib` came from.
     """
     twin = cib.copy()
-    conflicts = _merge_into(twin, node, parse_xml(ancestor_xml, "ancestor"), other, MERGE_RULES_VERSION)
+    conflicts = _merge_source_into_cib(twin, node, parse_xml(ancestor_xml, "ancestor"), other, MERGE_RULES_VERSION)
     add_conflict_records(twin.configuration, conflicts)
     if compact_xml(twin.configuration) == compact_xml(cib.configuration):
         return None
     return twin.configuration
 
 
-def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_version: int) -> list[ConflictRecord]:
+def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSource, rules_version: int) -> list[ConflictRecord]:
     """Merge the configuration of `other` into `cib` in place, and return the conflicts.
 
     `base` is the common ancestor of the two configurations. `node` is the node that `cib` came from.
@@ -111,7 +111,7 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
     by_agents = _agent_written_attributes(mine) | _agent_written_attributes(theirs)
     theirs_own = {other.node, *(_connected_remote_nodes(other.cib.root) - _connected_remote_nodes(cib.root))}
     own = frozenset(thing for thing, about in by_agents.items() if about in theirs_own)
-    merged = merge(base, mine, theirs, own, rules_version, other.majority)
+    merged = merge_configuration_sections(base, mine, theirs, own, rules_version, other.majority)
     conflicts = tuple(conflict for conflict in merged.conflicts if conflict.thing not in by_agents)
     schema = _newer_schema(cib.root.get("validate-with", ""), other.cib.root.get("validate-with", ""))
     after = _document_with_configuration(cib.root, merged.configuration)
@@ -129,10 +129,10 @@ def _merge_into(cib: Cib, node: str, base: Element, other: MergeSource, rules_ve
     if schema:
         cib.root.set("validate-with", schema)
     told = []
-    most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICT_RECORDING_WORK_MAX // sum(1 for _ in after.iter())))
+    most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICT_COUNT_TIMES_CIB_ELEMENTS_MAX // sum(1 for _ in after.iter())))
     for conflict, turned in _combine_surplus_conflicts(conflicts, most):
         otherwise = _document_with_configuration(
-            after, merge(base, mine, theirs, turned | own, rules_version, other.majority).configuration
+            after, merge_configuration_sections(base, mine, theirs, turned | own, rules_version, other.majority).configuration
         )
         # Record the conflict only if resolving it the other way would change the merged configuration.
         if compact_xml(otherwise) != compact_xml(after):
@@ -176,8 +176,8 @@ def _connected_remote_nodes(root: Element) -> set[str]:
 def _combine_surplus_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
     """Reduce the merge conflicts to at most `max_conflicts`, by combining the surplus into one "everything else" conflict.
 
-    Each conflict is returned with the names of the configuration items that it covers. Passing those names to `merge` lets the
-    losing side win for them.
+    Each conflict is returned with the names of the configuration items that it covers. Passing those names to
+    `merge_configuration_sections` lets the losing side win for them.
     """
     if len(conflicts) <= max_conflicts:
         return [(conflict, frozenset((conflict.thing,))) for conflict in conflicts]
@@ -195,7 +195,11 @@ def _conflict_with_patch(root: Element, reversed_root: Element, conflict: Confli
     too large, or if `reversed_root` violates the schema. `nodes` holds the names of the two nodes whose CIBs were merged.
     """
     words = conflict.thing, conflict.kept, conflict.lost, nodes[not conflict.is_of_first]
-    patch = None if schema_violation_reports(reversed_root) else element_patchset(root, reversed_root, with_digest=False)
+    patch = (
+        None
+        if schema_violation_reports(reversed_root)
+        else make_patchset_between_elements(root, reversed_root, with_digest=False)
+    )
     if patch is None:
         return make_conflict_record(*words, "")
     for version in patch.findall("version"):

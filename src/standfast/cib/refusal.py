@@ -11,10 +11,10 @@ from standfast.base.report import Refused, error
 class CibExitCode(IntEnum):
     """Exit codes of the CIB tools (Pacemaker's `crm_exit_t`, as listed by `crm_error -X -l`)."""
 
-    PRIVILEGES = exit_codes.EXIT_PRIVILEGES
+    PRIVILEGES = exit_codes.EXIT_INSUFFICIENT_PRIVILEGES
     USAGE = exit_codes.EXIT_USAGE
-    DATA = exit_codes.EXIT_DATA
-    TEMPORARY = exit_codes.EXIT_TEMPORARY
+    DATA = exit_codes.EXIT_DATA_ERROR
+    TEMPORARY = exit_codes.EXIT_TEMPORARY_FAILURE
     CONFIG = exit_codes.EXIT_CONFIG
     OLD = exit_codes.EXIT_OLD_VERSION
     DIGEST = exit_codes.EXIT_DIGEST_MISMATCH

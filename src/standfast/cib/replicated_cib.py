@@ -63,7 +63,7 @@ from standfast.cib.cib_effects import (
     decode_snapshot,
     encode_snapshot,
     includes_state,
-    state_history_from_xml_hash,
+    initial_history_for_legacy_config,
 )
 from standfast.cib.document_choice import configuration_epochs
 from standfast.cib.element_lookup import nodes
@@ -73,11 +73,11 @@ from standfast.cib.journal import (
     LastSharedConfigurations,
     OverwrittenDocument,
     RecoveredRecord,
-    num_updates_reservation_index,
+    num_updates_block_index,
 )
 from standfast.cib.merge_configurations import MERGE_RULES_VERSION
 from standfast.cib.merge_conflicts import KEEP_WINNING_VALUE_COMMAND, ConflictRecord
-from standfast.cib.merge_documents import MergedCib, MergeSource, merge_sources
+from standfast.cib.merge_documents import MergedCib, MergeSource, merge_source_cibs
 from standfast.cib.refusal import CibExitCode
 
 QUEUED_CHANGES_MAX = 1024
@@ -145,7 +145,7 @@ class ReplicatedCib:
             numbers = self._agreed
             text = compact_xml(self.cib.configuration)
             self._lineage = recovered.lineage
-            self._past = recovered.past or state_history_from_xml_hash(text)
+            self._past = recovered.past or initial_history_for_legacy_config(text)
             self._agreed = min(recovered.agreed or numbers, numbers)
             self._in_common = LastSharedConfigurations(
                 recovered.shared, numbers, self._past.current_state, text, recovered.overwritten
@@ -187,7 +187,7 @@ class ReplicatedCib:
         return self.phase is CibSyncPhase.READY
 
     @property
-    def has_peer_with_live_cib(self) -> bool:
+    def has_peer_with_cib_in_use(self) -> bool:
         """Return True if another member already had its CIB in use when the members last synchronized their CIBs.
 
         A CIB that a manager has only just loaded from disk is not yet in use.
@@ -195,7 +195,7 @@ class ReplicatedCib:
         return any(hello.is_live for node, hello in self._hellos.items() if node != self._local)
 
     @property
-    def has_enough_managers(self) -> bool:
+    def has_enough_running_managers(self) -> bool:
         """Return True if enough nodes run a manager daemon to keep the remaining nodes from agreeing on another CIB.
 
         With fewer managers, a change made here may later be overwritten by the CIB of other nodes.
@@ -203,7 +203,7 @@ class ReplicatedCib:
         return len(self._present) >= self._enough > 0
 
     @property
-    def managers_needed(self) -> int:
+    def required_manager_count(self) -> int:
         """Return how many nodes need a running manager daemon, so that the remaining nodes cannot agree on another CIB.
 
         Return 0 while this node is in no cluster membership.
@@ -274,14 +274,14 @@ class ReplicatedCib:
                 self.quorate = False
                 self._is_newcomer = True
             case QuorumChanged():
-                self._set_quorum(event)
+                self._update_quorum_from_event(event)
                 self._record_sync_if_quorate()
             case MemberAbsent():
                 effects += self._on_member_manager_down(event)
             case MessageDelivered():
                 effects += self._on_message(event)
             case ChangeDelivered():
-                effects += self._on_change(event)
+                effects += self._on_change_delivered(event)
             case WriteJournal():
                 effects += self._on_write_journal(event)
             case Reapplied():
@@ -312,7 +312,7 @@ class ReplicatedCib:
         self._view = event.seq
         self._members = tuple(sorted(event.members))
         self._present = dict.fromkeys(self._members)
-        self._set_quorum(event)
+        self._update_quorum_from_event(event)
         newcomer = self._is_newcomer
         self._is_newcomer = False
         effects = self._begin_sync_round(VIEW_ROUND)
@@ -320,7 +320,7 @@ class ReplicatedCib:
             return (*effects, self._request_resynchronization())
         return (*effects, self._broadcast_hello(self._round))
 
-    def _set_quorum(self, event: ViewInstalled | QuorumChanged) -> None:
+    def _update_quorum_from_event(self, event: ViewInstalled | QuorumChanged) -> None:
         self.quorate = event.quorate
         self._enough = min(event.enough or len(self._members), len(self._members))
 
@@ -364,7 +364,7 @@ class ReplicatedCib:
         self._sources = ()
         self._parts = {}
         self._documents = {}
-        effects.extend(_reject_for_retry(change, "a new round of agreement began before its turn") for change in self._queue)
+        effects.extend(_try_again_result(change, "a new round of agreement began before its turn") for change in self._queue)
         self._queue.clear()
         self._queue_bytes = 0
         return tuple(effects)
@@ -500,7 +500,7 @@ class ReplicatedCib:
             return self._exclude_corrupt_cib(sender, "its document does not match its digest")
         states = self._hellos[sender].past
         names = nodes(document.root)
-        past = Past(states, snapshot.forks) if states else state_history_from_xml_hash(compact_xml(document.configuration))
+        past = Past(states, snapshot.forks) if states else initial_history_for_legacy_config(compact_xml(document.configuration))
         self._documents[sender] = MergeSource(document, past, names.get(str(int(sender)), f"node {sender}"))
         return self._merge_if_all_cibs_arrived()
 
@@ -526,7 +526,7 @@ class ReplicatedCib:
             )
             sources.append(self._documents[node]._replace(majority=majority))
         return self._complete_sync_round(
-            self._sources[0], merge_sources(sources, document_choice.common_merge_rules_version(self._hellos))
+            self._sources[0], merge_source_cibs(sources, document_choice.common_merge_rules_version(self._hellos))
         )
 
     def _complete_sync_round(self, owner: NodeId, combined: MergedCib | None) -> Effects:
@@ -554,13 +554,13 @@ class ReplicatedCib:
         else:
             states = combined.past.states
             conflicts = combined.conflicts
-        included = document_choice.hellos_of_members_that_lost_nothing(hellos, owner, states)
+        included = document_choice.hellos_of_members_whose_changes_were_kept(hellos, owner, states)
         number = document_choice.version_after_sync(best, hellos, included, is_merged=is_merged)
         if number != self.cib.version:
             write_version(self.cib.root, CibTransaction(self.cib.root), number)
             self.cib.invalidate_caches(configuration=False)
 
-        self._lineage, self._agreed = document_choice.sync_rank_of_merged_cib(included)
+        self._lineage, self._agreed = document_choice.conflict_priority_of_merged_cib(included)
         self._record_sync_in_config_history(included, is_merged=is_merged)
         self._is_live = True
         self._taken = {NodeId(taken.node): taken for taken in best.taken}
@@ -648,21 +648,21 @@ class ReplicatedCib:
         return Report("cib.agreed", Severity.INFO, f"CIB {self.cib.version} agreed with {nodes}")
 
     def _record_sync_if_quorate(self) -> None:
-        if self.phase is CibSyncPhase.READY and self.quorate and self.has_enough_managers:
+        if self.phase is CibSyncPhase.READY and self.quorate and self.has_enough_running_managers:
             self._lineage = max(self._lineage, self._view)
             self._agreed = configuration_epochs(self.cib.version)
 
     # ---- changes ----------------------------------------------------------------------------------------------------
 
-    def _on_change(self, event: ChangeDelivered) -> Effects:
+    def _on_change_delivered(self, event: ChangeDelivered) -> Effects:
         if self.phase is CibSyncPhase.READY:
             return self._apply_change(event)
         if self.phase is CibSyncPhase.APART:
             return ()  # This node has lost its connection to the membership engine, so ignore changes that arrive late.
         if self._is_entering:
-            return (_reject_for_retry(event, "this node was not part of the agreement yet"),)
+            return (_try_again_result(event, "this node was not part of the agreement yet"),)
         if self._queue.is_full or self._queue_bytes + len(event.data) > QUEUED_CHANGE_BYTES_MAX:
-            return (_reject_for_retry(event, "too many changes wait for the agreement of a new view"),)
+            return (_try_again_result(event, "too many changes wait for the agreement of a new view"),)
         self._queue.push(event)
         self._queue_bytes += len(event.data)
         return ()
@@ -689,9 +689,9 @@ class ReplicatedCib:
             return (Applied(change.sender, change.number, None, no.reports, no.exit_code),)
 
         self._record_sync_if_quorate()
-        if outcome.changed_configuration:
+        if outcome.has_configuration_changes:
             self._past = self._past.extended_with_change(State(self._agreement, _version_numbers(outcome.after)), text)
-        is_due = outcome.changed_configuration or num_updates_reservation_index(outcome.before) != num_updates_reservation_index(
+        is_due = outcome.has_configuration_changes or num_updates_block_index(outcome.before) != num_updates_block_index(
             outcome.after
         )
         saved = self._save_to_journal() if is_due else ()
@@ -704,7 +704,7 @@ class ReplicatedCib:
         number helps to decide whose CIB wins.
         """
         if event.anew:
-            self._journal.start_new_file()
+            self._journal.force_rewrite_on_next_record()
         elif self.phase is not CibSyncPhase.READY or (self._record[0] >= self._lineage and self._recorded == self._agreed):
             return ()
         return self._save_to_journal(again=True)
@@ -717,7 +717,7 @@ class ReplicatedCib:
         self._saved = key
         self._record = (self._lineage, self.cib.version)
         self._recorded = self._agreed
-        shared, overwritten = self._in_common.state_for_journal()
+        shared, overwritten = self._in_common.merge_data_to_save()
         saved = JournalPayload(self._lineage, self.cib.xml_without_status(), self._agreed, self._past, shared, overwritten)
         return (self._journal.write(saved),)
 
@@ -732,9 +732,9 @@ def _journal_change_detection_key(cib: Cib) -> tuple[int, int, int, bytes]:
     They are admin_epoch, epoch, the reserved block of numbers that num_updates is in, and the configuration XML.
     """
     version = cib.version
-    return (version.admin_epoch, version.epoch, num_updates_reservation_index(version), compact_xml(cib.configuration))
+    return (version.admin_epoch, version.epoch, num_updates_block_index(version), compact_xml(cib.configuration))
 
 
-def _reject_for_retry(change: ChangeDelivered, reason: str) -> Applied:
+def _try_again_result(change: ChangeDelivered, reason: str) -> Applied:
     report = error("cib.try-again", "the change was not accepted", reason, "send it again")
     return Applied(change.sender, change.number, None, (report,), int(CibExitCode.TEMPORARY))

@@ -43,15 +43,15 @@ def permitted_operations(cib: Cib, change: Change, caller: Caller) -> tuple[Oper
     wanted, outcome_version, changes_configuration = view.apply_to_filtered_copy(change)
 
     after = copy.deepcopy(cib.root)
-    view.copy_differences(cib.root, wanted, after)
+    view.apply_edits_to_unfiltered_element(cib.root, wanted, after)
     access_control_lists.check_write_access(cib, Cib(after), caller)
-    operations = tuple(_whole_cib_diff_operations(cib.root, after))
+    operations = tuple(_operations_from_whole_cib_diff(cib.root, after))
 
     before = cib.version
     automatic = before.next_after_config_change() if changes_configuration else before
     if (outcome_version.admin_epoch, outcome_version.epoch) > (automatic.admin_epoch, automatic.epoch):
         if access[cib.root] == "write":
-            return (_set_version_operation(outcome_version, changes_configuration=changes_configuration), *operations)
+            return (_operation_to_set_version(outcome_version, changes_configuration=changes_configuration), *operations)
         # Tools raise the epoch of every CIB that they edit, even if the ACLs forbid the user to write the epoch.
         # Tolerate a raised epoch that comes with a real change, because the cluster computes the new epoch itself.
         if not operations or outcome_version.admin_epoch != before.admin_epoch:
@@ -59,7 +59,7 @@ def permitted_operations(cib: Cib, change: Change, caller: Caller) -> tuple[Oper
     return operations or (_NO_OP_OPERATION,)
 
 
-def _set_version_operation(version: Version, *, changes_configuration: bool) -> Operation:
+def _operation_to_set_version(version: Version, *, changes_configuration: bool) -> Operation:
     epoch = max(version.epoch - 1, 0) if changes_configuration else version.epoch
     return Operation(OpKind.MODIFY, xpath="/cib", xml=f'<cib admin_epoch="{version.admin_epoch}" epoch="{epoch}"/>')
 
@@ -109,7 +109,7 @@ class _AclFilteredCib:
         changes_configuration = any(section not in ("cib", "status") for section in outcome.sections)
         return root, outcome.after, changes_configuration
 
-    def copy_differences(self, original: Element, edited: Element, result: Element) -> None:
+    def apply_edits_to_unfiltered_element(self, original: Element, edited: Element, result: Element) -> None:
         """Apply the edits that an ACL-restricted user made to their filtered view of an element to the complete element.
 
         `original` is the complete, unchanged element. `edited` is the user's edited view of it. `result` is a copy of `original`,
@@ -122,7 +122,7 @@ class _AclFilteredCib:
             self._remove_visible_parts(gone, copies[gone])
         for child, wanted_child in pairs:
             if child is not None:
-                self.copy_differences(child, wanted_child, copies[child])
+                self.apply_edits_to_unfiltered_element(child, wanted_child, copies[child])
 
         seen = [child for child, _ in pairs if child is not None and child not in self._hidden]
         if is_reordered(original, seen):
@@ -187,20 +187,20 @@ def _reorder_children(parent: Element, children: list[Element]) -> None:
 # ---- operations that turn one document into another -----------------------------------------------------------------------
 
 
-def _whole_cib_diff_operations(old: Element, new: Element) -> Iterator[Operation]:
+def _operations_from_whole_cib_diff(old: Element, new: Element) -> Iterator[Operation]:
     if set(old.keys()) - set(new.keys()):  # Only replacing the whole document can remove an attribute of the root element.
         document = Cib(new).xml_without_status().decode()
         yield Operation(OpKind.REPLACE, xml=document, force=True)
-        yield from _diff_operations(Cib(old).status, Cib(new).status, "/cib/status")
+        yield from _operations_from_element_diff(Cib(old).status, Cib(new).status, "/cib/status")
         return
-    yield from _attribute_operations(old, new, "/cib")
+    yield from _operations_from_attribute_diff(old, new, "/cib")
     for section in ("configuration", "status"):
         (old_section,) = old.findall(section)
         (new_section,) = new.findall(section)
-        yield from _diff_operations(old_section, new_section, f"/cib/{section}")
+        yield from _operations_from_element_diff(old_section, new_section, f"/cib/{section}")
 
 
-def _diff_operations(old: Element, new: Element, path: str) -> list[Operation]:
+def _operations_from_element_diff(old: Element, new: Element, path: str) -> list[Operation]:
     """Return the CIB operations that turn `old`, the element at the XPath `path`, into `new`.
 
     The operations write as little as possible, so that they do not overwrite status changes made in the meantime.
@@ -212,13 +212,13 @@ def _diff_operations(old: Element, new: Element, path: str) -> list[Operation]:
         return replacement
 
     pairs, deleted = paired_children(old, new)
-    operations = _attribute_operations(old, new, path)
+    operations = _operations_from_attribute_diff(old, new, path)
     operations += [Operation(OpKind.DELETE, xpath=path + _xpath_step(child)) for child in deleted]
     for child, new_child in pairs:
         if child is None:
             operations.append(Operation(OpKind.CREATE, xpath=path, xml=compact_xml(new_child).decode()))
         else:
-            operations += _diff_operations(child, new_child, path + _xpath_step(child))
+            operations += _operations_from_element_diff(child, new_child, path + _xpath_step(child))
     if len(operations) > OPERATIONS_PER_ELEMENT_MAX and path.startswith("/cib/configuration"):
         return replacement
     return operations
@@ -260,7 +260,7 @@ def _xpath_step(element: Element) -> str:
     return f"/{tag_name(element)}" if own is None else f"/{tag_name(element)}[@id='{own}']"
 
 
-def _attribute_operations(old: Element, new: Element, path: str) -> list[Operation]:
+def _operations_from_attribute_diff(old: Element, new: Element, path: str) -> list[Operation]:
     changed = {name: value for name, value in new.items() if old.get(name) != value}
     if not changed:
         return []

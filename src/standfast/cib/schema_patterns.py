@@ -54,7 +54,7 @@ def _regex_datatype(pattern: str, meaning: str) -> Datatype:
     return Datatype(pattern, meaning)
 
 
-def _any_text_except(meaning: str, words: str, *phrases: str) -> Datatype:
+def _text_datatype_excluding(meaning: str, words: str, *phrases: str) -> Datatype:
     return Datatype(".*", meaning, excluded=frozenset((*words.split(), *phrases)))
 
 
@@ -75,10 +75,10 @@ DATATYPES: Final[dict[str, Datatype]] = {
     "score": _regex_datatype(rf"[+-]?{_DIGITS_PATTERN}|[+-]?INFINITY", "a score: a whole number, INFINITY or -INFINITY"),
     "ports": _regex_datatype(r"[0-9\-]+", "a port or a range of ports, such as 3000-3010"),
     "devices": _regex_datatype(r"[a-zA-Z0-9_.\-]+(,[a-zA-Z0-9_.\-]+)*", "ids of fencing devices, separated by commas"),
-    "stack": _any_text_except(
+    "stack": _text_datatype_excluding(
         "a cluster layer that still exists", "heartbeat openais cman", "classic openais", "classic openais (with plugin)"
     ),
-    "option": _any_text_except(
+    "option": _text_datatype_excluding(
         "an option that still exists",
         "cluster-infrastructure cluster_recheck_interval dc_deadtime default-action-timeout default_action_timeout"
         " default-migration-threshold default_migration_threshold default-resource-failure-stickiness"
@@ -87,22 +87,22 @@ DATATYPES: Final[dict[str, Datatype]] = {
         " notification-recipient remove_after_stop shutdown_escalation startup_fencing stonith_action stonith_enabled"
         " stop_orphan_actions stop_orphan_resources symmetric_cluster transition_idle_timeout",
     ),
-    "option4": _any_text_except(
+    "option4": _text_datatype_excluding(
         "an option that still exists",
         "crmd-finalization-timeout crmd-integration-timeout crmd-transition-delay remove-after-stop stonith-action",
     ),
-    "stonith_action": _any_text_except("an action that still exists (use off)", "poweroff"),
-    "meta": _any_text_except(
+    "stonith_action": _text_datatype_excluding("an action that still exists (use off)", "poweroff"),
+    "meta": _text_datatype_excluding(
         "a meta-attribute that still exists", "isolation isolation-host isolation-instance isolation-wrapper"
     ),
-    "meta4": _any_text_except("a meta-attribute that still exists", "restart-type"),
-    "op_meta": _any_text_except("a meta-attribute of operations that still exists", "requires"),
-    "op_meta4": _any_text_except("a meta-attribute of operations that still exists", "can_fail role_after_failure"),
-    "param": _any_text_except(
+    "meta4": _text_datatype_excluding("a meta-attribute that still exists", "restart-type"),
+    "op_meta": _text_datatype_excluding("a meta-attribute of operations that still exists", "requires"),
+    "op_meta4": _text_datatype_excluding("a meta-attribute of operations that still exists", "can_fail role_after_failure"),
+    "param": _text_datatype_excluding(
         "a parameter that still exists",
         "pcmk_arg_map pcmk_list_cmd pcmk_monitor_cmd pcmk_off_cmd pcmk_on_cmd pcmk_reboot_cmd pcmk_status_cmd",
     ),
-    "op_param": _any_text_except(
+    "op_param": _text_datatype_excluding(
         "a parameter (properties of the operation are attributes of <op>)",
         "interval-origin start-delay enabled on-fail record-pending role timeout requires",
     ),
@@ -300,21 +300,21 @@ class PatternFactory:
         after = pattern.after_attribute.get((name, fits))
         if after is None:
             fitting = [datatype for datatype, holds in zip(types, fits, strict=True) if holds]
-            after = pattern.after_attribute[name, fits] = self._attribute_derivative(pattern, name, fitting)
+            after = pattern.after_attribute[name, fits] = self._pattern_left_after_attribute(pattern, name, fitting)
         return after
 
-    def _attribute_derivative(self, pattern: Pattern, name: str, types: list[Datatype | None]) -> Pattern:
+    def _pattern_left_after_attribute(self, pattern: Pattern, name: str, types: list[Datatype | None]) -> Pattern:
         kind = pattern.kind
         parts = pattern.parts
         if kind is PatternKind.ATTRIBUTE:
             return self.empty if pattern.name == name and pattern.type in types else self.none
         if kind is PatternKind.EITHER:
-            return self.choice(self._attribute_derivative(part, name, types) for part in parts)
+            return self.choice(self._pattern_left_after_attribute(part, name, types) for part in parts)
         if kind is PatternKind.MANY:
-            return self.sequence((self._attribute_derivative(parts[0], name, types), self.optional(pattern)))
+            return self.sequence((self._pattern_left_after_attribute(parts[0], name, types), self.optional(pattern)))
         if kind in {PatternKind.SEQUENCE, PatternKind.BOTH}:
             return self.choice(
-                self._combine(kind, [*parts[:at], self._attribute_derivative(part, name, types), *parts[at + 1 :]])
+                self._combine(kind, [*parts[:at], self._pattern_left_after_attribute(part, name, types), *parts[at + 1 :]])
                 for at, part in enumerate(parts)
             )
         return self.none
@@ -348,27 +348,27 @@ class PatternFactory:
         found = pattern.after_child.get(tag)
         if found is None:
             definition = pattern.children().get(tag, "")
-            found = pattern.after_child[tag] = (self._child_derivative(pattern, tag), definition)
+            found = pattern.after_child[tag] = (self._pattern_left_after_child(pattern, tag), definition)
         return found
 
-    def _child_derivative(self, pattern: Pattern, tag: str) -> Pattern:
+    def _pattern_left_after_child(self, pattern: Pattern, tag: str) -> Pattern:
         kind = pattern.kind
         parts = pattern.parts
         if kind is PatternKind.CHILD:
             return self.empty if pattern.child is not None and pattern.child.tag == tag else self.none
         if kind is PatternKind.EITHER:
-            return self.choice(self._child_derivative(part, tag) for part in parts)
+            return self.choice(self._pattern_left_after_child(part, tag) for part in parts)
         if kind is PatternKind.MANY:
-            return self.sequence((self._child_derivative(parts[0], tag), self.optional(pattern)))
+            return self.sequence((self._pattern_left_after_child(parts[0], tag), self.optional(pattern)))
         if kind is PatternKind.BOTH:
             return self.choice(
-                self.interleaved((*parts[:at], self._child_derivative(part, tag), *parts[at + 1 :]))
+                self.interleaved((*parts[:at], self._pattern_left_after_child(part, tag), *parts[at + 1 :]))
                 for at, part in enumerate(parts)
             )
         if kind is PatternKind.SEQUENCE:
             ways: list[Pattern] = []
             for at, part in enumerate(parts):
-                ways.append(self.sequence((self._child_derivative(part, tag), *parts[at + 1 :])))
+                ways.append(self.sequence((self._pattern_left_after_child(part, tag), *parts[at + 1 :])))
                 if not part.is_complete:
                     break
             return self.choice(ways)

@@ -173,10 +173,10 @@ attribute = @id:id @name
 _DEFINITION_TOKEN_PATTERN = re.compile(r"\s*(?:(?P<guard>\[[^\]]+\])|(?P<mark>[()|&?*+])|(?P<term>[@$][\w:.=|-]+|<[^>]+>))")
 
 
-CACHED_ATTRIBUTE_LAYOUTS_MAX = 4096
+CACHED_VALIDATION_PLANS_MAX = 4096
 
 
-class AttributeLayout(NamedTuple):
+class AttributeValidationPlan(NamedTuple):
     """Precomputed data that speeds up validating XML elements with the same attribute names in the same order.
 
     `checks` lists the attributes whose values must have a certain type, as (position, type). `outcomes` maps the results of
@@ -198,7 +198,7 @@ class Grammar:
         self.version = version
         self.patterns = reader.patterns
         self._reader = reader
-        self._layouts: dict[tuple[str, tuple[str, ...]], AttributeLayout] = {}
+        self._layouts: dict[tuple[str, tuple[str, ...]], AttributeValidationPlan] = {}
 
     def definition(self, name: str) -> Pattern:
         """Return the content pattern of the definition `name`. Raise KeyError if there is no such definition."""
@@ -208,7 +208,7 @@ class Grammar:
         """Return the names of all element definitions."""
         return tuple(name for name in self._reader.bodies if not name.startswith("$"))
 
-    def attribute_layout(self, definition: str, names: tuple[str, ...]) -> AttributeLayout:
+    def attribute_validation_plan(self, definition: str, names: tuple[str, ...]) -> AttributeValidationPlan:
         """Return precomputed data for validating an XML element whose attributes have the given `names`.
 
         `definition` is the name of the element's entry in the schema table. The result is cached.
@@ -221,9 +221,9 @@ class Grammar:
                 checks += [(at, kind) for kind in known.get(name, ()) if kind is not None]
             kinds = {"id": DATATYPES["id"], "idref": DATATYPES["idref"]}
             naming = [(at, kind is kinds["idref"]) for at, kind in checks if kind in kinds.values()]
-            found = AttributeLayout(tuple(checks), {}, tuple(naming))
+            found = AttributeValidationPlan(tuple(checks), {}, tuple(naming))
             # Limit the size of the layout cache. Normal documents need only a few hundred entries.
-            if len(self._layouts) >= CACHED_ATTRIBUTE_LAYOUTS_MAX:
+            if len(self._layouts) >= CACHED_VALIDATION_PLANS_MAX:
                 self._layouts.clear()
             self._layouts[definition, names] = found
         return found

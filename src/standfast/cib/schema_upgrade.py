@@ -14,7 +14,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.report import Refused, Report, error
-from standfast.cib.cib_document import SCHEMA, parse_xml
+from standfast.cib.cib_document import DEFAULT_SCHEMA_NAME, parse_xml
 from standfast.cib.refusal import CibExitCode
 from standfast.cib.schema_table import VERSIONS
 from standfast.cib.schema_validation import (
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 OLDEST_USABLE_SCHEMA: Final = "3.0"
 """The oldest schema that a cluster can use. Older documents are upgraded first."""
 
-CURRENT_SCHEMA: Final = SCHEMA.removeprefix(PREFIX)
+CURRENT_SCHEMA: Final = DEFAULT_SCHEMA_NAME.removeprefix(PREFIX)
 """The schema of new clusters. It is the newest that Pacemaker 2.1.5 knows, so that migrating back remains possible."""
 
 NEW_ID_PREFIX: Final = "_2TO3_"
@@ -117,7 +117,7 @@ def _set_newest_valid_schema(cib: Element, versions: Sequence[str]) -> bool:
     return False
 
 
-def upgrade_replace_operation(operation: Operation) -> Operation:
+def upgrade_cib_in_replace_operation(operation: Operation) -> Operation:
     """Upgrade the CIB in a REPLACE operation if it has an old schema. Return any other kind of operation unchanged.
 
     The scheduler reads the stored CIB as it is, and would misread an old one. For example, it would ignore a node of type
@@ -184,7 +184,7 @@ def _upgrade_to_schema_3(root: Element) -> None:
         # A resource keeps only the first `requires` value that it gets from its operations.
         # Upgrade promote operations last, so that the value of the start operation wins.
         for op in sorted(resource.iterfind("operations/op"), key=lambda op: op.get("name") == "promote"):
-            _upgrade_operation(resource, op)
+            _upgrade_op_element(resource, op)
 
 
 def _upgrade_cluster_option(root: Element, nvpair: Element) -> None:
@@ -196,16 +196,16 @@ def _upgrade_cluster_option(root: Element, nvpair: Element) -> None:
     elif name in _OPTIONS_GONE or (name == "cluster-infrastructure" and value in _STACKS_GONE):
         _drop_nvpair(nvpair)
     elif dashed in _DEFAULTS:
-        _move_to_defaults(root, nvpair, *_DEFAULTS[dashed])
+        _move_option_to_defaults_section(root, nvpair, *_DEFAULTS[dashed])
     elif dashed == _FAILURE_STICKINESS:
         if value == "-INFINITY":
             nvpair.set("value", "1")
-            _move_to_defaults(root, nvpair, "rsc_defaults", "migration-threshold")
+            _move_option_to_defaults_section(root, nvpair, "rsc_defaults", "migration-threshold")
         else:
             _drop_nvpair(nvpair)
 
 
-def _move_to_defaults(root: Element, nvpair: Element, section: str, name: str) -> None:
+def _move_option_to_defaults_section(root: Element, nvpair: Element, section: str, name: str) -> None:
     """Rename a cluster option to `name` and move it to the defaults `section`, unless that section already sets it."""
     configuration = root.find("configuration")
     assert configuration is not None
@@ -265,7 +265,7 @@ def _upgrade_meta_attribute(nvpair: Element) -> None:
             _drop_nvpair(nvpair)
 
 
-def _upgrade_operation(resource: Element, op: Element) -> None:
+def _upgrade_op_element(resource: Element, op: Element) -> None:
     """Upgrade an `op` element to schema 3.
 
     The `requires` setting of a start or promote operation becomes a meta attribute of the resource. Other operations lose that

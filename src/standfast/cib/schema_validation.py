@@ -89,7 +89,7 @@ class _ValidationPass:
         Return the children that must be validated next, each with the name of its definition in the schema.
         """
         items = element.items()
-        layout = self._schema.attribute_layout(definition, tuple(name for name, _ in items))
+        layout = self._schema.attribute_validation_plan(definition, tuple(name for name, _ in items))
         values = [value for _, value in items]
         # Cache the result of the attribute validation, because many elements have the same attribute names.
         # For such elements, the result depends only on which of the values have the right type.
@@ -98,7 +98,7 @@ class _ValidationPass:
         if state is None:
             state = self._validate_attributes(element, definition, items)
             if state.kind is PatternKind.NONE:
-                state = self._any_children_pattern(definition)
+                state = self._pattern_allowing_any_child_order(definition)
             else:
                 layout.outcomes[fits] = state
         for at, is_reference in layout.naming:
@@ -159,7 +159,7 @@ class _ValidationPass:
             what = f"id {id_value!r} is taken by <{other.tag!s}>{line}"
             self._add_violation(element, "id-taken", what, "ids are unique in a configuration: choose another")
 
-    def _any_children_pattern(self, definition: str) -> Pattern:
+    def _pattern_allowing_any_child_order(self, definition: str) -> Pattern:
         """Return a lenient pattern that allows the child elements of the schema definition in any order and number.
 
         It lets validation continue with an element's children after one of its attributes was invalid.
@@ -190,7 +190,7 @@ class _ValidationPass:
 
     def _report_missing_attributes(self, element: Element, state: Pattern) -> None:
         ways: list[tuple[str, ...]] = []
-        for way in sorted(_missing_attribute_sets(state, self._schema), key=len):
+        for way in sorted(_missing_attribute_alternatives(state, self._schema), key=len):
             if not any(set(shorter) <= set(way) for shorter in ways):
                 ways.append(way)
         wanted = " or ".join(" and ".join(way) for way in ways[:3])
@@ -223,7 +223,7 @@ def describe_element(element: Element) -> str:
     return f"<{element.tag!s}>" if own is None else f"<{element.tag!s} id={own}>"
 
 
-def _missing_attribute_sets(pattern: Pattern, schema: Grammar) -> list[tuple[str, ...]]:
+def _missing_attribute_alternatives(pattern: Pattern, schema: Grammar) -> list[tuple[str, ...]]:
     """Return a few alternative sets of attributes, each of which would supply what the schema pattern still requires."""
     kind = pattern.kind
     if schema.patterns.match_end_of_attributes(pattern).kind is not PatternKind.NONE:
@@ -231,10 +231,10 @@ def _missing_attribute_sets(pattern: Pattern, schema: Grammar) -> list[tuple[str
     if kind is PatternKind.ATTRIBUTE:
         return [(pattern.name,)]
     if kind is PatternKind.EITHER:
-        return [way for part in pattern.parts for way in _missing_attribute_sets(part, schema)]
+        return [way for part in pattern.parts for way in _missing_attribute_alternatives(part, schema)]
     ways: list[tuple[str, ...]] = [()]
     for part in pattern.parts:
-        more = _missing_attribute_sets(part, schema)[:4]
+        more = _missing_attribute_alternatives(part, schema)[:4]
         ways = [(*way, *(name for name in other if name not in way)) for way in ways[:8] for other in more]
     return ways
 

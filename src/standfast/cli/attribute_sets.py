@@ -9,15 +9,15 @@ from __future__ import annotations
 import os
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_MULTIPLE_MATCHES, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
-from standfast.cli.manager_client import Manager, delete_operation, modify_operation
+from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation
 from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, AGENT_RESOURCE_ID_ENV_VAR
 from standfast.compat.xml_text import (
-    SET_TAG_AND_ID_BY_SECTION,
+    NVSET_TAG_AND_ID_BY_CIB_SECTION,
     AttributeSetLocation,
+    build_attribute_update_xml,
     elements,
-    option_set_location,
+    location_of_option_set,
     permanent_attribute_location,
-    set_attribute_xml,
     transient_attribute_location,
     unclean_node_state_xpath,
     xpath_literal,
@@ -54,7 +54,7 @@ class AttributeFilter:
         self.pattern = pattern
 
 
-def local_node(manager: Manager) -> str:
+def local_node(manager: ManagerClient) -> str:
     """Return the name of the node that a command applies to by default.
 
     If a resource agent runs the command, that is the node named in the agent's environment. Otherwise it is this host.
@@ -62,13 +62,13 @@ def local_node(manager: Manager) -> str:
     return os.environ.get(AGENT_NODE_NAME_ENV_VAR) or manager.local_node()[0]
 
 
-def attribute_location(manager: Manager, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
+def attribute_location(manager: ManagerClient, section: str, node: str, is_utilization: bool = False) -> AttributeSetLocation:
     """Return where in the CIB the attributes of `section` are stored. Raise Refused if the section is unknown.
 
     The sections `nodes` and `status` hold attributes for each node. For those, an empty `node` means the local node.
     """
-    if section in SET_TAG_AND_ID_BY_SECTION:
-        return option_set_location(section)
+    if section in NVSET_TAG_AND_ID_BY_CIB_SECTION:
+        return location_of_option_set(section)
     if section not in {"nodes", "status"}:
         what, remedy = f"the section {section!r} is not known", "crm_config, nodes, status, ..._defaults"
         # For the section `tickets`, exit with "no such object" instead of a usage error.
@@ -82,11 +82,11 @@ def attribute_location(manager: Manager, section: str, node: str, is_utilization
     return transient_attribute_location(name, node_id, "utilization" if is_utilization else "instance_attributes")
 
 
-def find(manager: Manager, location: AttributeSetLocation, attribute_filter: AttributeFilter) -> list[FoundAttribute]:
+def find(manager: ManagerClient, location: AttributeSetLocation, attribute_filter: AttributeFilter) -> list[FoundAttribute]:
     """Return the attributes at `location` that match the filter. Raise Refused (exit code 64) if its pattern is invalid."""
     name = attribute_filter.name
     pattern = _compile_pattern(attribute_filter.pattern) if attribute_filter.pattern else None
-    xml = manager.matching_xml(location.path + (f"[nvpair[@name={xpath_literal(name)}]]" if name else ""))
+    xml = manager.query_xml_by_xpath(location.path + (f"[nvpair[@name={xpath_literal(name)}]]" if name else ""))
     found: list[FoundAttribute] = []
     current = ""
     for tag, attributes in elements(xml):
@@ -111,7 +111,7 @@ def _compile_pattern(pattern: str) -> Pattern[str]:
         raise refusal("attribute.pattern", f"{pattern!r} is not a pattern", str(bad), exit_code=EXIT_USAGE) from None
 
 
-def expand_increment(current_value: str, value: str) -> str:
+def expand_increment_syntax(current_value: str, value: str) -> str:
     """Return an attribute's new value, expanding Pacemaker's increment syntax.
 
     The literal text `value++` means `current_value` plus 1, and `value+=N` means `current_value` plus N. Any other `value` is
@@ -128,7 +128,7 @@ def _is_number(text: str) -> bool:
 
 
 def update(
-    manager: Manager,
+    manager: ManagerClient,
     location: AttributeSetLocation,
     name: str,
     value: str,
@@ -144,11 +144,11 @@ def update(
     if not matches:
         sets = [attributes["id"] for _, attributes in manager.find_elements(location.path) if "id" in attributes]
         where = set_id or (location.set_id if location.set_id in sets or not sets else sets[0])
-        matches, value = [FoundAttribute(nvpair_id, name or nvpair_id, "", where)], expand_increment("", value)
-    update_attributes(manager, location, matches, value)
+        matches, value = [FoundAttribute(nvpair_id, name or nvpair_id, "", where)], expand_increment_syntax("", value)
+    update_matched_attributes(manager, location, matches, value)
 
 
-def _refuse_if_node_unreachable(manager: Manager, location: AttributeSetLocation) -> None:
+def _refuse_if_node_unreachable(manager: ManagerClient, location: AttributeSetLocation) -> None:
     """Raise Refused (exit code 102) for a change to a transient attribute of an unreachable node.
 
     The change would be lost, because that node restores its own values when it reconnects.
@@ -157,7 +157,7 @@ def _refuse_if_node_unreachable(manager: Manager, location: AttributeSetLocation
     if location.scope != "status" or manager.file or AGENT_RESOURCE_ID_ENV_VAR in os.environ:
         return
     node = dict(location.levels[0][1])
-    if manager.matching_xml(unclean_node_state_xpath(node["id"])):
+    if manager.query_xml_by_xpath(unclean_node_state_xpath(node["id"])):
         name = node.get("uname") or node["id"]
         what, why = f"{name} cannot be reached", "the change would be lost when it is back"
         raise refusal("attribute.cut-off", what, why, f"run the same command on {name}", exit_code=EXIT_DISCONNECTED)
@@ -172,22 +172,26 @@ def cib_operation_to_set_attribute(
     there is none.
     """
     found = matches[0] if matches else FoundAttribute("", name, "", location.set_id)
-    return modify_operation(location.scope, set_attribute_xml(location, found.name, value, set_id=found.set_id, own_id=found.id))
+    return make_modify_operation(
+        location.scope, build_attribute_update_xml(location, found.name, value, set_id=found.set_id, own_id=found.id)
+    )
 
 
-def update_attributes(manager: Manager, location: AttributeSetLocation, matches: list[FoundAttribute], value: str) -> None:
+def update_matched_attributes(
+    manager: ManagerClient, location: AttributeSetLocation, matches: list[FoundAttribute], value: str
+) -> None:
     """Set each of the matched attributes to `value`, in separate CIB changes."""
     _refuse_if_node_unreachable(manager, location)
     for match in matches:
         manager.apply(cib_operation_to_set_attribute(location, match.name, value, [match]))
 
 
-def remove(manager: Manager, place: AttributeSetLocation, matches: list[FoundAttribute]) -> None:
+def remove(manager: ManagerClient, place: AttributeSetLocation, matches: list[FoundAttribute]) -> None:
     """Delete each of the matched attributes, in separate CIB changes."""
     if matches:
         _refuse_if_node_unreachable(manager, place)
     for match in matches:
-        manager.apply(delete_operation(f"{place.path}/nvpair[@id={xpath_literal(match.id)}]"))
+        manager.apply(make_delete_operation(f"{place.path}/nvpair[@id={xpath_literal(match.id)}]"))
 
 
 def deletion_message(location: AttributeSetLocation, match: FoundAttribute) -> str:

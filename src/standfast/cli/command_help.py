@@ -6,13 +6,13 @@ import re
 from collections.abc import Sequence
 from textwrap import wrap
 
-from standfast.cli.option_parser import Command, Option, common_options
+from standfast.cli.option_parser import CommandLineDefinition, Option, common_options
 
 DESCRIPTION_COLUMN = 32
 LINE_WIDTH = 100
 
 
-def help_text(command: Command) -> str:
+def help_text(command: CommandLineDefinition) -> str:
     """Return the complete `--help` text for a tool."""
     lines = [f"Usage: {command.name} {command.usage}", "", *wrap(command.summary, LINE_WIDTH)]
     own = [item for group in command.groups.values() for item in group]

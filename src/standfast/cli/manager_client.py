@@ -8,12 +8,12 @@ from __future__ import annotations
 import os
 import sys
 
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_NO_SUCH_OBJECT, import_refused_class, refusal
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_NO_SUCH_OBJECT, lazy_import_refused_exception, refusal
 from standfast.cli.tool_runner import print_error_reports
 from standfast.client.daemon_connection import Connection, remarks
 from standfast.client.daemon_connection import refusal as daemons_refusal
-from standfast.client.local_files import CIB_USER_VARIABLE, run_as_user_fields, selected_cib_file
-from standfast.compat.xml_text import elements, tag
+from standfast.client.local_files import CIB_USER_VARIABLE, request_fields_for_cib_user, selected_cib_file
+from standfast.compat.xml_text import elements, format_tag
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     Operation = dict[str, Any]
 
 
-class Manager:
+class ManagerClient:
     """A client that sends requests to the cluster manager, opening a new connection for each.
 
     If the environment names a CIB file (local_files.py), the client works on that file instead.
@@ -57,7 +57,7 @@ class Manager:
 
         If the client works on a CIB file instead, an error raises Refused.
         """
-        arguments |= run_as_user_fields(verb)
+        arguments |= request_fields_for_cib_user(verb)
         if self.file:
             from standfast.client.cib_file import CibFile
 
@@ -67,13 +67,13 @@ class Manager:
 
     def find_elements(self, xpath: str) -> list[tuple[str, Attributes]]:
         """Return the tag and attributes of each element that an XPath selects, without children. The list may be empty."""
-        return _top_level_elements(self.matching_xml(xpath))
+        return _top_level_elements(self.query_xml_by_xpath(xpath))
 
-    def matching_xml(self, xpath: str) -> str:
+    def query_xml_by_xpath(self, xpath: str) -> str:
         """Return the XML of the elements that an XPath selects, or "" if nothing matches."""
         try:
             reply = self._send_raw_request("cib.query", {"xpath": xpath})
-        except import_refused_class() as refused:
+        except lazy_import_refused_exception() as refused:
             if refused.exit_code == EXIT_NO_SUCH_OBJECT:
                 return ""
             raise
@@ -126,21 +126,21 @@ def _top_level_elements(xml: str) -> list[tuple[str, Attributes]]:
     return [item for line in tops for item in list(elements(line))[:1]]
 
 
-def modify_operation(scope: str, xml: str) -> Operation:
+def make_modify_operation(scope: str, xml: str) -> Operation:
     """Return a CIB operation that merges `xml` into a section, creating any missing elements."""
     return {"kind": "modify", "scope": scope, "xml": xml, "allow_create": True}
 
 
-def delete_operation(xpath: str, *, multiple: bool = True) -> Operation:
+def make_delete_operation(xpath: str, *, multiple: bool = True) -> Operation:
     """Return a CIB operation that deletes the elements that an XPath selects."""
     return {"kind": "delete", "xpath": xpath, "multiple": multiple}
 
 
 def nested_xml(*levels: tuple[str, Attributes]) -> str:
     """Return XML text in which each (tag, attributes) pair is nested inside the previous one."""
-    start = "".join(tag(name, dict(attributes), is_open=True) for name, attributes in levels[:-1])
+    start = "".join(format_tag(name, dict(attributes), is_open=True) for name, attributes in levels[:-1])
     name, attributes = levels[-1]
-    return start + tag(name, dict(attributes)) + "".join(f"</{name}>" for name, _ in reversed(levels[:-1]))
+    return start + format_tag(name, dict(attributes)) + "".join(f"</{name}>" for name, _ in reversed(levels[:-1]))
 
 
 def report_if_disconnected(tool_name: str, refused: Refused) -> bool:

@@ -38,7 +38,7 @@ class Option:
         self.if_empty = if_empty
 
 
-class Command:
+class CommandLineDefinition:
     """The definition of a tool's command line: its summary, its options grouped by heading, and notes for `--help`.
 
     `forms` lists the output formats for --output-as, starting with the default. A tool without any has no --output-as.
@@ -73,7 +73,7 @@ class Command:
         return (*own, *common_options(self, own))
 
 
-class Options:
+class ParsedOptions:
     """A parsed command line. `given` holds each option's key and value in order, and `rest` the positional arguments."""
 
     def __init__(self, given: tuple[tuple[str, str], ...], rest: tuple[str, ...]) -> None:
@@ -101,7 +101,7 @@ def option(key: str, *names: str, takes: str = "", text: str = "", value: str = 
     return Option(key, names, takes or ("value" if value else ""), text, value, if_empty)
 
 
-def refuse_empty_option_values(parsed_options: Options, options: Sequence[Option]) -> None:
+def refuse_empty_option_values(parsed_options: ParsedOptions, options: Sequence[Option]) -> None:
     """Raise Refused if an option that forbids empty values was given one."""
     for item in options:
         if item.if_empty and item.key in parsed_options and not parsed_options.value(item.key):
@@ -110,7 +110,7 @@ def refuse_empty_option_values(parsed_options: Options, options: Sequence[Option
             raise refusal("tool.empty", what, "", "is a variable of the script not set?", exit_code=item.if_empty)
 
 
-def common_options(command: Command, tool_options: Sequence[Option]) -> list[Option]:
+def common_options(command: CommandLineDefinition, tool_options: Sequence[Option]) -> list[Option]:
     """Return the options that every tool accepts, such as --help.
 
     If one of the tool's own `tool_options` has the same short or long name, the common option loses that name.
@@ -134,7 +134,7 @@ def common_options(command: Command, tool_options: Sequence[Option]) -> list[Opt
     return [item for item in wanted if item.names]
 
 
-def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int = EXIT_USAGE, first: str = "") -> Options:
+def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int = EXIT_USAGE, first: str = "") -> ParsedOptions:
     """Parse `argv`, which excludes the program name, according to the table `options`.
 
     Raise Refused with `exit_code` for an unknown, ambiguous or incomplete option.
@@ -157,7 +157,7 @@ def parse_options(argv: Sequence[str], options: Sequence[Option], exit_code: int
             given += _parse_short_options(word, letters, queue, exit_code)
         else:
             rest.append(word)
-    return Options(tuple(given), tuple(rest))
+    return ParsedOptions(tuple(given), tuple(rest))
 
 
 def _parse_long_option(

@@ -16,14 +16,21 @@ from standfast.base.exit_codes import (
     EXIT_INTERRUPTED,
     EXIT_IO,
     EXIT_USAGE,
-    import_refused_class,
+    lazy_import_refused_exception,
     refusal,
 )
 from standfast.base.quoting import is_valid_xml_text
 from standfast.base.releases import PACEMAKER_VERSION
-from standfast.cli.option_parser import Command, Option, Options, option, parse_options, refuse_empty_option_values
+from standfast.cli.option_parser import (
+    CommandLineDefinition,
+    Option,
+    ParsedOptions,
+    option,
+    parse_options,
+    refuse_empty_option_values,
+)
 from standfast.cli.terminal_guard import ControlEscapingTerminal
-from standfast.host.own_links import add_missing_address_cause
+from standfast.host.own_links import with_missing_address_as_cause
 
 TYPE_CHECKING = False
 
@@ -34,9 +41,9 @@ if TYPE_CHECKING:
     from standfast.compat.result_xml import XmlBuilder
 
     Work = Callable[[Sequence[str]], int]
-    CommandWork = Callable[[Options, "Output"], int]
+    CommandWork = Callable[[ParsedOptions, "ToolOutputCollector"], int]
     FenceWork = Callable[[dict[str, str], Sequence[str]], int]
-    PlainWork = Callable[[Options, Sequence[str]], int]
+    PlainWork = Callable[[ParsedOptions, Sequence[str]], int]
 
 GC_THRESHOLD = 100_000
 """The number of allocations after which Python's garbage collector runs.
@@ -53,14 +60,14 @@ AGENT_RESOURCE_ID_ENV_VAR = "OCF_RESOURCE_INSTANCE"
 def print_error_reports(tool_name: str, reports: Iterable[Report]) -> None:
     """Print each report on stderr, prefixed with the tool's name and followed by its remedy on a separate line."""
     sys.stdout.flush()
-    for report in map(add_missing_address_cause, reports):
+    for report in map(with_missing_address_as_cause, reports):
         where = f"{report.where}: " if report.where else ""
         why = f": {report.why}" if report.why else ""
         remedy = f"\n  {report.remedy}" if report.remedy else ""
         sys.stderr.write(f"{tool_name}: {where}{report.what}{why}{remedy}\n")
 
 
-TOOLS_WITHOUT_OUTPUT_AS = ("cibadmin", "crm_diff", "crm_node", "crm_ticket", "iso8601")
+TOOLS_WITHOUT_OUTPUT_AS_OPTION = ("cibadmin", "crm_diff", "crm_node", "crm_ticket", "iso8601")
 """The tools whose Pacemaker originals lack --output-as. They answer an unknown output format with exit code 64 (usage error)."""
 
 
@@ -68,10 +75,12 @@ def _require_output_format(tool_name: str, output_format: str, supported_formats
     """Raise Refused, with the exit code that Pacemaker uses, if the tool does not support this output format."""
     if output_format not in supported_formats:
         what, remedy = f"--output-as={output_format} is not known", f"one of: {', '.join(supported_formats)}"
-        raise refusal("tool.form", what, "", remedy, exit_code=EXIT_USAGE if tool_name in TOOLS_WITHOUT_OUTPUT_AS else EXIT_ERROR)
+        raise refusal(
+            "tool.form", what, "", remedy, exit_code=EXIT_USAGE if tool_name in TOOLS_WITHOUT_OUTPUT_AS_OPTION else EXIT_ERROR
+        )
 
 
-def _write(path: str, text: str, mode: str = "w") -> None:
+def _write_to_file_or_stdout(path: str, text: str, mode: str = "w") -> None:
     """Write text to a file, or to standard output if `path` is "-". Raise Refused (exit code 1) on failure."""
     if path == "-":
         sys.stdout.write(text)
@@ -85,7 +94,7 @@ def _write(path: str, text: str, mode: str = "w") -> None:
 
 def _require_writable(path: str) -> None:
     """Raise Refused if the output file is not writable. As in Pacemaker, this is checked before the tool changes anything."""
-    _write(path, "", "a")
+    _write_to_file_or_stdout(path, "", "a")
 
 
 OUTPUT_OPTIONS = (
@@ -97,7 +106,7 @@ OUTPUT_OPTIONS = (
 )
 
 
-def check_output_options(tool_name: str, options: Options) -> None:
+def check_output_options(tool_name: str, options: ParsedOptions) -> None:
     """Raise Refused if --output-as names an unknown format, or if the file of --output-to is not writable.
 
     The tool must have declared these options with OUTPUT_OPTIONS.
@@ -106,15 +115,15 @@ def check_output_options(tool_name: str, options: Options) -> None:
     _require_writable(options.value("to", "-"))
 
 
-def write_output(options: Options, text: str) -> None:
+def write_output(options: ParsedOptions, text: str) -> None:
     """Write a tool's complete output to --output-to or standard output. Write nothing for `--output-as=none`."""
-    _write(options.value("to", "-"), "" if options.value("form") == "none" else text)
+    _write_to_file_or_stdout(options.value("to", "-"), "" if options.value("form") == "none" else text)
 
 
-class Output:
+class ToolOutputCollector:
     """Collects a tool's output as text or XML. For XML output, `tree` builds the document and plain text is discarded."""
 
-    def __init__(self, command: Command, options: Options, argv: Sequence[str]) -> None:
+    def __init__(self, command: CommandLineDefinition, options: ParsedOptions, argv: Sequence[str]) -> None:
         """Prepare the output. Raise Refused if the format is unsupported or the output file is not writable."""
         self.name = command.name
         self.options = options
@@ -158,7 +167,7 @@ class Output:
         else:
             self.tree.add_empty_element(name, **attributes)
 
-    def element(self, name: str, /, **attributes: str | None) -> Output:
+    def element(self, name: str, /, **attributes: str | None) -> ToolOutputCollector:
         """Return a context manager that nests the block's XML items in a new element. It has no effect on text output."""
         if self.tree is not None:
             self.tree.open(name, **attributes)
@@ -196,15 +205,15 @@ class Output:
         if path in {"", "-"}:
             self.flush()
         else:
-            _write(path, "".join(self._text))
+            _write_to_file_or_stdout(path, "".join(self._text))
 
 
-def tool_entry_point(command: Command) -> Callable[[CommandWork], Callable[..., int]]:
+def tool_entry_point(command: CommandLineDefinition) -> Callable[[CommandWork], Callable[..., int]]:
     """Return a decorator that turns a function `work(options, output)` into a tool's `main(argv=None)`."""
-    return lambda work: lambda argv=None: run_command(command, work, argv)
+    return lambda work: lambda argv=None: run_tool_with_output_collector(command, work, argv)
 
 
-def entry_point_with_fixed_help(
+def entry_point_with_static_help_text(
     name: str, help_text: str, options: Sequence[Option], *, version: str = "", exit_code: int = EXIT_USAGE
 ) -> Callable[[PlainWork], Callable[..., int]]:
     """Return a decorator that builds a tool's `main` function, with fixed instead of generated help.
@@ -219,28 +228,28 @@ def entry_point_with_fixed_help(
             return 0
         return work(given, words)
 
-    return lambda work: lambda argv=None: run_tool(name, lambda words: whole(work, words), argv)
+    return lambda work: lambda argv=None: run_tool_with_raw_arguments(name, lambda words: whole(work, words), argv)
 
 
-def run_command(command: Command, work: CommandWork, argv: Sequence[str] | None) -> int:
+def run_tool_with_output_collector(command: CommandLineDefinition, work: CommandWork, argv: Sequence[str] | None) -> int:
     """Parse a tool's options, call `work` with them and an Output, and return the exit code. This also handles --help and
     --version.
     """
 
-    def with_output(options: Options, words: Sequence[str]) -> int:
-        output = Output(command, options, words)
+    def with_output(options: ParsedOptions, words: Sequence[str]) -> int:
+        output = ToolOutputCollector(command, options, words)
         try:
             code = work(options, output)
-        except import_refused_class() as refused:
+        except lazy_import_refused_exception() as refused:
             output.report_errors(refused.reports)
             code = refused.exit_code
         output.finish(code)
         return code
 
-    return run_command_with_own_output(command, with_output, argv)
+    return run_tool_that_prints_directly(command, with_output, argv)
 
 
-def run_command_with_own_output(command: Command, work: PlainWork, argv: Sequence[str] | None) -> int:
+def run_tool_that_prints_directly(command: CommandLineDefinition, work: PlainWork, argv: Sequence[str] | None) -> int:
     """Run a tool that writes its own output instead of using an Output object, and return its exit code.
 
     `work` is the tool's function. It is called with the parsed options and the raw arguments.
@@ -261,7 +270,7 @@ def run_command_with_own_output(command: Command, work: PlainWork, argv: Sequenc
         refuse_empty_option_values(options, command.options())
         return work(options, words)
 
-    return run_tool(command.name, whole, argv)
+    return run_tool_with_raw_arguments(command.name, whole, argv)
 
 
 def run_alert_agent(
@@ -286,10 +295,10 @@ def run_alert_agent(
         work(event)
         return 0
 
-    return run_tool(name, whole, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments(name, whole, list(sys.argv[1:] if argv is None else argv))
 
 
-def run_tool(name: str, work: Work, argv: Sequence[str] | None) -> int:
+def run_tool_with_raw_arguments(name: str, work: Work, argv: Sequence[str] | None) -> int:
     """Call a tool's function `work` with the command-line arguments, and return the exit code.
 
     If `work` raises Refused, print the errors on stderr. If `argv` is None, use the process's arguments and exit the process
@@ -314,7 +323,7 @@ def _run_and_report_errors(name: str, work: Work, argv: Sequence[str]) -> int:
     try:
         code = work(argv)
         sys.stdout.flush()
-    except import_refused_class() as refused:
+    except lazy_import_refused_exception() as refused:
         print_error_reports(name, refused.reports)
         return refused.exit_code
     except ValueError:
@@ -344,7 +353,7 @@ def say(text: str) -> None:
     sys.stdout.write(text)
 
 
-FENCE_INPUT_CHARS_MAX = 1 << 20
+FENCE_AGENT_STDIN_CHARS_MAX = 1 << 20
 _FENCE_PARAMETER_BY_SHORT_OPTION = {
     "-o": "action",
     "-n": "plug",
@@ -376,7 +385,7 @@ def run_fence_agent(
             return 0
         return run_action(given, words)
 
-    return run_tool(agent, work, argv)
+    return run_tool_with_raw_arguments(agent, work, argv)
 
 
 def read_fence_agent_parameters(agent: str, argv: Sequence[str]) -> dict[str, str]:
@@ -386,7 +395,7 @@ def read_fence_agent_parameters(agent: str, argv: Sequence[str]) -> dict[str, st
     standard input, where blank lines and comments are ignored.
     """
     if not argv:
-        lines = (line.strip() for line in sys.stdin.read(FENCE_INPUT_CHARS_MAX).splitlines())
+        lines = (line.strip() for line in sys.stdin.read(FENCE_AGENT_STDIN_CHARS_MAX).splitlines())
         pairs = (line.partition("=") for line in lines if not line.startswith("#"))
         return {name.strip(): value for name, found, value in pairs if found}
     given: dict[str, str] = {}

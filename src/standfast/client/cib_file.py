@@ -20,7 +20,7 @@ from typing import IO, TYPE_CHECKING, Any
 from standfast.base.exit_codes import (
     EXIT_CANNOT_CREATE,
     EXIT_CONFIG,
-    EXIT_DATA,
+    EXIT_DATA_ERROR,
     EXIT_DISCONNECTED,
     EXIT_NO_INPUT,
     EXIT_NO_SUCH_OBJECT,
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 STANDARD_INPUT_PATH = "-"
-CLUSTER_STATE_ATTRIBUTES = ("have-quorum", "dc-uuid")
+QUORUM_AND_DC_ATTRIBUTES = ("have-quorum", "dc-uuid")
 
 
 _COMPRESSION_MAGIC = {b"BZh": "bz2", b"\x1f\x8b": "gzip", b"\xfd7zXZ\x00": "lzma"}
@@ -120,7 +120,7 @@ class CibFile:
                     self._cib_visible_to(str(arguments.get("user", ""))).root if arguments.get("user") else self.root()
                 )
             case "plan":
-                return self._handle_plan_request()
+                return self._compute_scheduler_plan()
             case "wait":
                 return {"stable": True}
         what = f"{self.path} is a file, and {verb} needs the running cluster"
@@ -150,13 +150,13 @@ class CibFile:
     def _read_xml_bytes(self) -> bytes:
         return read_cib(self.path)
 
-    def _cib(self) -> Cib:
+    def _read_and_parse_cib(self) -> Cib:
         from standfast.cib.cib_document import Cib
 
         try:
             return Cib.parse(self._read_xml_bytes(), self.path)
         except Refused as refused:
-            code = EXIT_CONFIG if refused.exit_code == EXIT_DATA else refused.exit_code
+            code = EXIT_CONFIG if refused.exit_code == EXIT_DATA_ERROR else refused.exit_code
             raise Refused(*refused.reports, exit_code=code) from None
 
     def _query(self, arguments: Json) -> Json:
@@ -179,7 +179,7 @@ class CibFile:
 
         Raise Refused (exit code 4) if the user may read nothing.
         """
-        cib = self._cib()
+        cib = self._read_and_parse_cib()
         if not user:
             return cib
         from standfast.cib.access_control_lists import cib_visible_to_caller
@@ -190,7 +190,7 @@ class CibFile:
         from standfast.cib.apply_change import apply
         from standfast.cib.change_format import Change, Origin, check_change_limits, operation_from_json
 
-        cib = self._cib()
+        cib = self._read_and_parse_cib()
         base = str(arguments.get("base_version", "")).rpartition(".")[0]
         if base and base != str(cib.version).rpartition(".")[0]:
             raise Refused(error("cib.changed", f"{self.path} was changed meanwhile", "", "try again"), exit_code=EXIT_OLD_VERSION)
@@ -198,7 +198,7 @@ class CibFile:
         operations = tuple(
             part
             for given in arguments["operations"]
-            for part in _with_status_section_operation(operation_from_json(given, force=force))
+            for part in _extend_operation_to_status_section(operation_from_json(given, force=force))
         )
         user = str(arguments.get("user", ""))
         change = Change(operations, Origin(user, str(arguments.get("client", "")), "", int(time.time()), NEWEST_PROTOCOL_LEVEL))
@@ -230,11 +230,11 @@ class CibFile:
             what = f"the CIB {self.path} cannot be written"
             raise Refused(error("cib.file", what, fault.strerror or ""), exit_code=EXIT_CANNOT_CREATE) from None
 
-    def _handle_plan_request(self) -> Json:
+    def _compute_scheduler_plan(self) -> Json:
         from standfast.api.status_json import plan_to_json
         from standfast.scheduler.plan import schedule
 
-        return plan_to_json(schedule(_with_supported_schema(self.root()), int(time.time()), time.localtime().tm_gmtoff))
+        return plan_to_json(schedule(_upgrade_schema_if_outdated(self.root()), int(time.time()), time.localtime().tm_gmtoff))
 
 
 def _change_allowed_by_acls(user: str, cib: Cib, change: Change) -> Change:
@@ -249,7 +249,7 @@ def _change_allowed_by_acls(user: str, cib: Cib, change: Change) -> Change:
     return Change(permitted_operations(cib, change, caller), change.origin)
 
 
-def _with_status_section_operation(operation: Operation) -> tuple[Operation, ...]:
+def _extend_operation_to_status_section(operation: Operation) -> tuple[Operation, ...]:
     """Return `operation`, plus an operation on the status section if `operation` replaces or erases the whole CIB.
 
     In a running cluster, such an operation leaves the status section alone, because the nodes maintain it. In a file, the
@@ -284,13 +284,13 @@ def _copy_quorum_and_dc_attributes(cib: Cib, operation: Operation) -> None:
     from standfast.cib.cib_document import parse_xml
 
     given = parse_xml(operation.xml.encode(), "input")
-    for name in CLUSTER_STATE_ATTRIBUTES:
+    for name in QUORUM_AND_DC_ATTRIBUTES:
         if name in given.attrib:
             cib.root.set(name, given.attrib[name])
     cib.invalidate_caches(configuration=False)
 
 
-def _with_supported_schema(root: Element) -> Element:
+def _upgrade_schema_if_outdated(root: Element) -> Element:
     """Return the CIB in a schema that the scheduler reads. An old schema is upgraded in memory, without changing the file."""
     if not (root.get("validate-with") or "").startswith(("pacemaker-1.", "pacemaker-2.")):
         return root
@@ -305,12 +305,12 @@ def _with_supported_schema(root: Element) -> Element:
 def status_reply_for_cib(root: Element) -> Json:
     """Return the `status` reply that a cluster with this CIB would give."""
     from standfast.api.status_json import cluster_state_to_json
-    from standfast.cib.merge_conflicts import status_fields_from_cib
+    from standfast.cib.merge_conflicts import cluster_status_fields_from_cib
     from standfast.scheduler.plan import cluster_status_from_cib
 
     now_s = int(time.time())
-    found = cluster_status_from_cib(_with_supported_schema(root), now_s)
-    return {**status_fields_from_cib(root, now_s), "situation": cluster_state_to_json(found)}
+    found = cluster_status_from_cib(_upgrade_schema_if_outdated(root), now_s)
+    return {**cluster_status_fields_from_cib(root, now_s), "situation": cluster_state_to_json(found)}
 
 
 def read_xml_file(path: str, notes: list[Report] | None = None) -> bytes:

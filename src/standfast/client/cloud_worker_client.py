@@ -16,10 +16,10 @@ from typing import Any
 
 from standfast.base.report import Refused, error
 from standfast.openstack.openstack_effects import (
-    CALL_TIMEOUT_MS,
+    DEFAULT_API_CALL_TIMEOUT_MS,
     HttpFault,
+    HttpReply,
     HttpRequest,
-    Reply,
     encode_worker_request,
     parse_worker_reply,
 )
@@ -43,7 +43,7 @@ class CloudWorker:
             [sys.executable, "-m", "standfast.runtime.cloud_worker"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
 
-    def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = CALL_TIMEOUT_MS) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...], timeout_ms: int = DEFAULT_API_CALL_TIMEOUT_MS) -> tuple[HttpReply, ...]:
         """Send a batch of OpenStack API requests concurrently, and return the replies in the same order.
 
         An unanswered request gets a timeout reply.
@@ -63,11 +63,11 @@ class CloudWorker:
             raise Refused(dead) from gone
 
         found = self._read_replies(set(numbers), time.monotonic() + timeout_ms / 1000 + WORKER_STARTUP_MARGIN_S)
-        late = Reply(fault=HttpFault.TIMEOUT, detail=f"no answer within {timeout_ms / 1000:g} s")
+        late = HttpReply(fault=HttpFault.TIMEOUT, detail=f"no answer within {timeout_ms / 1000:g} s")
         return tuple(found.get(number, late) for number in numbers)
 
-    def _read_replies(self, request_ids: set[int], deadline_s: float) -> dict[int, Reply]:
-        found: dict[int, Reply] = {}
+    def _read_replies(self, request_ids: set[int], deadline_s: float) -> dict[int, HttpReply]:
+        found: dict[int, HttpReply] = {}
         stdout = self._process.stdout
         assert stdout is not None
         with selectors.DefaultSelector() as selector:

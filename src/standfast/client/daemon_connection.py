@@ -10,8 +10,8 @@ import _socket  # The C module behind `socket`. It loads faster, without enum an
 import os
 import sys
 
-from standfast.api.api_protocol import LINE_BYTES_MAX
-from standfast.base.exit_codes import EXIT_DATA, EXIT_DISCONNECTED, EXIT_TIMEOUT, import_refused_class
+from standfast.api.api_protocol import JSON_LINE_BYTES_MAX
+from standfast.base.exit_codes import EXIT_DATA_ERROR, EXIT_DISCONNECTED, EXIT_TIMEOUT, lazy_import_refused_exception
 from standfast.base.exit_codes import refusal as refused
 from standfast.base.input_limits import REQUEST_BYTES_MAX, format_size
 from standfast.base.quoting import quoted
@@ -138,7 +138,7 @@ class Connection:
         line = write_json({"id": self._number, "verb": verb, **arguments}).encode()
         if len(line) > REQUEST_BYTES_MAX:
             what = f"the request is larger than the limit of {format_size(REQUEST_BYTES_MAX)}"
-            raise refused("client.too-large", what, "", "send it in several parts", exit_code=EXIT_DATA)
+            raise refused("client.too-large", what, "", "send it in several parts", exit_code=EXIT_DATA_ERROR)
         self._socket.sendall(line + b"\n")
 
     def _read_line(self, verb: str) -> Json:
@@ -152,7 +152,7 @@ class Connection:
                     "client.timeout", f"no answer to {verb} within {self.timeout_s:g} s", EXIT_TIMEOUT
                 ) from None
             size += len(data)
-            if not data or size > LINE_BYTES_MAX:
+            if not data or size > JSON_LINE_BYTES_MAX:
                 raise _no_reply_error("client.cut", f"the daemon closed the connection during {verb}", EXIT_DISCONNECTED)
             parts.append(data)
         line, _, self._buffer = b"".join(parts).partition(b"\n")
@@ -165,7 +165,7 @@ def engine_status() -> Json:
     try:
         with Connection("engine") as engine:
             status: Json = engine.call("engine.status")["status"]
-    except import_refused_class():
+    except lazy_import_refused_exception():
         return {}
     return status
 

@@ -49,7 +49,7 @@ def selected_cib_file() -> str:
     return shadow_path(draft) if draft else os.environ.get(CIB_FILE_VARIABLE, "")
 
 
-def run_as_user_fields(verb: str) -> dict[str, object]:
+def request_fields_for_cib_user(verb: str) -> dict[str, object]:
     """Return the fields to add to a request to the manager, so that it runs with the permissions of the user in CIB_user.
 
     Return no fields if CIB_user is not set, or if the request `verb` cannot run as another user.

@@ -10,7 +10,13 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, Protocol
 
-from standfast.base.exit_codes import EXIT_CANNOT_CREATE, EXIT_NO_SUCH_OBJECT, EXIT_OLD_VERSION, EXIT_PRIVILEGES, EXIT_USAGE
+from standfast.base.exit_codes import (
+    EXIT_CANNOT_CREATE,
+    EXIT_INSUFFICIENT_PRIVILEGES,
+    EXIT_NO_SUCH_OBJECT,
+    EXIT_OLD_VERSION,
+    EXIT_USAGE,
+)
 from standfast.base.input_limits import CIB_BYTES_MAX, read_all_within_limit
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
@@ -140,7 +146,7 @@ def commit(name: str, cluster: CibAccess, client: str, *, whole: bool = False) -
         base = ""
     arguments = {"client": client, "user": "root"}
     if whole:  # Replace the whole CIB. As in Pacemaker, this fails if the shadow CIB is outdated.
-        version = _version_if_config_unchanged(name, base, cluster) if base else ""
+        version = _require_unchanged_cluster_config(name, base, cluster) if base else ""
         cluster.call("cib.apply", operations=[{"kind": "replace", "xml": draft}], base_version=version, **arguments)
     elif base:
         _merge_shadow_into_cluster(name, _configuration_from_xml(base), _configuration_from_xml(draft), cluster, arguments)
@@ -151,7 +157,7 @@ def commit(name: str, cluster: CibAccess, client: str, *, whole: bool = False) -
         _write_file(_merge_base_file_path(name), draft)
 
 
-def _version_if_config_unchanged(name: str, base: str, cluster: CibAccess) -> str:
+def _require_unchanged_cluster_config(name: str, base: str, cluster: CibAccess) -> str:
     """Return the version of the cluster's CIB. Raise Refused (exit code 103) if its configuration differs from `base`."""
     from lxml import etree
 
@@ -200,18 +206,18 @@ def _configuration_from_xml(xml: str, version: str = "") -> Configuration:
     return Configuration(root, version)
 
 
-def difference(name: str, cluster: CibAccess) -> str:
+def diff_against_cluster(name: str, cluster: CibAccess) -> str:
     """Return the difference between the cluster's CIB and the shadow CIB as a patchset, or "" if there is none."""
     from lxml import etree
 
-    from standfast.cib.cib_diff import element_patchset
+    from standfast.cib.cib_diff import make_patchset_between_elements
     from standfast.cib.cib_document import parse_xml
 
     before, after = (
         parse_xml(cluster_cib_xml(cluster).encode(), "cib"),
         parse_xml(read(name).encode(), _validated_shadow_path(name)),
     )
-    patchset = element_patchset(before, after, with_digest=False)
+    patchset = make_patchset_between_elements(before, after, with_digest=False)
     return "" if patchset is None else etree.tostring(patchset, encoding="unicode", pretty_print=True)
 
 
@@ -232,5 +238,5 @@ def _merge_base_file_path(name: str) -> str:
 
 
 def _file_error(path: str, fault: OSError) -> Refused:
-    code = EXIT_PRIVILEGES if isinstance(fault, PermissionError) else EXIT_CANNOT_CREATE
+    code = EXIT_INSUFFICIENT_PRIVILEGES if isinstance(fault, PermissionError) else EXIT_CANNOT_CREATE
     return Refused(error("shadow.file", f"{path} cannot be read or written", fault.strerror or ""), exit_code=code)

@@ -31,17 +31,17 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 
-PORT = 7630
+DEFAULT_WEB_PORT = 7630
 """The web page's default port. It is the same as that of Hawk, the web interface that crmsh users know."""
 _HOST_PATTERN = re.compile(r"[\w.-]*|\[?[0-9A-Fa-f:.]+(%\w+)?\]?")
 
 CERTIFICATE_VALIDITY_DAYS = 3650
-GROUP = "standfast-web"
+WEB_SERVICE_UNIX_GROUP = "standfast-web"
 
 Json = dict[str, Any]
 LOGIN_SOCKET_NAME = "log-in.sock"
-MESSAGE_BYTES_MAX = 4096
-DAEMONS_CONNECTED_AT_LOGIN = ("manager", "engine")
+LOGIN_SOCKET_MESSAGE_BYTES_MAX = 4096
+DAEMONS_TO_CONNECT_TO_AT_LOGIN = ("manager", "engine")
 REPLY_TIMEOUT_S = 10.0
 TICKET, STATUS = "ticket", "status"
 
@@ -50,9 +50,11 @@ def parse_host_and_port(text: str) -> tuple[str, int]:
     """Parse `[HOST][:PORT]` into host and port. An IPv6 address with a port must be in brackets. Raises Refused."""
     host, colon, port = text.rpartition(":")
     if not colon or text.endswith("]") or (text.count(":") > 1 and not text.startswith("[")):
-        host, port = text, str(PORT)
+        host, port = text, str(DEFAULT_WEB_PORT)
     if not (port.isdecimal() and int(port) < 65536 and _HOST_PATTERN.fullmatch(host)):
-        raise Refused(error("web.usage", f"{text!r} is not an address", "", f"--listen 10.0.0.1:{PORT}"), exit_code=EXIT_USAGE)
+        raise Refused(
+            error("web.usage", f"{text!r} is not an address", "", f"--listen 10.0.0.1:{DEFAULT_WEB_PORT}"), exit_code=EXIT_USAGE
+        )
     return host.strip("[]") or "localhost", int(port)
 
 
@@ -90,7 +92,7 @@ def make_certificate(path: Path, names: Sequence[str], now: datetime) -> None:
     path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         with contextlib.suppress(KeyError):  # If the group does not exist, only the owner can read the file.
-            os.fchown(file.fileno(), -1, grp.getgrnam(GROUP).gr_gid)
+            os.fchown(file.fileno(), -1, grp.getgrnam(WEB_SERVICE_UNIX_GROUP).gr_gid)
             os.fchmod(file.fileno(), 0o640)
         file.write(certificate.public_bytes(serialization.Encoding.PEM) + private)
 
@@ -117,7 +119,7 @@ def log_in() -> Json:
     return _query_web_service(TICKET)
 
 
-def query_status() -> Json:
+def query_web_service_status() -> Json:
     """Return the web interface's `address`, certificate `fingerprint` and logged-in `users`.
 
     Raise Refused if the web interface is disabled or does not answer.
@@ -133,8 +135,8 @@ def _query_web_service(request: str) -> Json:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as page:
             page.settimeout(REPLY_TIMEOUT_S)
             page.connect(os.path.join(login_socket_folder(), LOGIN_SOCKET_NAME))
-            socket.send_fds(page, [json.dumps([request, *DAEMONS_CONNECTED_AT_LOGIN[: len(handles)]]).encode()], handles)
-            answer: Json = json.loads(page.recv(MESSAGE_BYTES_MAX))
+            socket.send_fds(page, [json.dumps([request, *DAEMONS_TO_CONNECT_TO_AT_LOGIN[: len(handles)]]).encode()], handles)
+            answer: Json = json.loads(page.recv(LOGIN_SOCKET_MESSAGE_BYTES_MAX))
     except (OSError, ValueError) as fault:
         why = f"{os.path.join(login_socket_folder(), LOGIN_SOCKET_NAME)}: {fault}"
         what = "the web page is disabled on this node"

@@ -42,7 +42,7 @@ _TEXT_AND_RC_BY_FENCING_STATE = {"success": ("OK", "0"), "failed": ("No data ava
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class AlertEvent:
     """A cluster event that is reported to alert agents.
 
     `facts` holds the environment variables that describe the event, named without their CRM_alert_ prefix.
@@ -65,13 +65,13 @@ class AlertAgent:
     timeout_ms: int
     timestamp: str
 
-    def selects_event(self, event: Event) -> bool:
+    def selects_event(self, event: AlertEvent) -> bool:
         """Return True if the alert's `<select>` settings ask for this event."""
         is_named = not self.attributes or event.facts.get("attribute_name") in self.attributes
         kind = "node" if event.kind == "proof" else event.kind
         return kind in self.kinds and (kind != "attribute" or is_named)
 
-    def environment(self, event: Event, at_us: int, sequence: int) -> Environment:
+    def environment(self, event: AlertEvent, at_us: int, sequence: int) -> Environment:
         """Return the agent's environment for `event`. `sequence` numbers this node's calls, so that receivers can sort them."""
         facts = {
             **event.facts,
@@ -145,7 +145,7 @@ def _format_timestamp(pattern: str, at_us: int) -> str:
 # ---- events, as the local API publishes them (api/api_protocol.py) ------------------------------------------------------
 
 
-def alert_events(manager_event: Mapping[str, object], root: etree._Element, local_node: str) -> Iterator[Event]:
+def alert_events(manager_event: Mapping[str, object], root: etree._Element, local_node: str) -> Iterator[AlertEvent]:
     """Yield the alerts that the node `local_node` must send for one event that the manager has published.
 
     Details that the event lacks are read from the CIB `root`.
@@ -154,16 +154,16 @@ def alert_events(manager_event: Mapping[str, object], root: etree._Element, loca
         case {"kind": "view", "joined": list(joined), "left": list(left), "members": list(members)}:
             changes = [(name, "lost") for name in left if name not in members] + [(name, "member") for name in joined]
             for name, state in changes:
-                yield Event("node", {"node": name, "nodeid": _node_id(root, name), "desc": state})
+                yield AlertEvent("node", {"node": name, "nodeid": _node_id(root, name), "desc": state})
         case {"kind": "fencing", "node": str(node), "operation": str(task), "state": str(state)} if (
             state in _TEXT_AND_RC_BY_FENCING_STATE
         ):
             word, rc = _TEXT_AND_RC_BY_FENCING_STATE[state]
             delegate, client = (str(manager_event.get(name) or "") for name in ("delegate", "client"))
             desc = f"Operation {task} of {node} by {delegate or '<no-one>'} for {client}@{local_node}: {word}"
-            yield Event("fencing", {"node": node, "task": task, "desc": desc, "rc": rc})
+            yield AlertEvent("fencing", {"node": node, "task": task, "desc": desc, "rc": rc})
         case {"kind": "proof", "is_news": True, "text": str(text), "harms": int(harms)}:
-            yield Event("proof", {"node": local_node, "desc": text or "No service runs", "rc": str(int(harms > 0))})
+            yield AlertEvent("proof", {"node": local_node, "desc": text or "No service runs", "rc": str(int(harms > 0))})
         case {"kind": "action", "state": "done", "node": str(node), "resource": str(resource)}:
             # For a remote node, only the cluster node that holds the connection to it sends the alerts.
             if manager_event.get("through", node) != local_node:
@@ -172,7 +172,7 @@ def alert_events(manager_event: Mapping[str, object], root: etree._Element, loca
                 yield event
 
 
-def _operation_event(manager_event: Mapping[str, object], root: etree._Element, node: str, resource: str) -> Event | None:
+def _operation_event(manager_event: Mapping[str, object], root: etree._Element, node: str, resource: str) -> AlertEvent | None:
     task, interval_ms, rc = str(manager_event["operation"]), str(manager_event["interval_ms"]), str(manager_event["rc"])
     record = _latest_operation_record(root, node, resource, task, interval_ms)
     target_rc = record.get("transition-key", "").split(":")[2:3] if record is not None else []
@@ -192,7 +192,7 @@ def _operation_event(manager_event: Mapping[str, object], root: etree._Element, 
         "exec_time": (record.get("exec-time") or "0") if record is not None else "0",
         "desc": ocf_exit_code_text(int(rc)) if status == 0 else exec_status_text(status),
     }
-    return Event("resource", facts)
+    return AlertEvent("resource", facts)
 
 
 def _latest_operation_record(
@@ -224,16 +224,16 @@ def transient_node_attributes(root: etree._Element) -> dict[tuple[str, str], str
     }
 
 
-def attribute_events(
+def attribute_change_events(
     before: Mapping[tuple[str, str], str], after: Mapping[tuple[str, str], str], root: etree._Element
-) -> list[Event]:
+) -> list[AlertEvent]:
     """Return an event for each attribute that differs between `before` and `after`."""
     changed = [key for key in sorted({*before, *after}) if before.get(key) != after.get(key)]
     facts = (
         {"node": node, "nodeid": _node_id(root, node), "attribute_name": name, "attribute_value": after.get((node, name), "")}
         for node, name in changed
     )
-    return [Event("attribute", each) for each in facts]
+    return [AlertEvent("attribute", each) for each in facts]
 
 
 def describe_alert(environment: Mapping[str, str]) -> str:

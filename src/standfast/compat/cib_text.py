@@ -13,7 +13,7 @@ from standfast.cib.access_control_lists import Caller, access_levels_of_caller, 
 from standfast.cib.cib_document import VERSION_COUNTERS
 
 ANSI_COLOR_BY_ACCESS = {"write": "\x1b[32m", "read": "\x1b[34m", "deny": "\x1b[31m"}
-PLAIN = "\x1b[0m"
+ANSI_RESET = "\x1b[0m"
 ACCESS_LABELS = {"write": "[ WRITABLE ]", "read": "[ READABLE ]", "deny": "[ ~DENIED~ ]"}
 XML_NAMESPACE_NAME_BY_ACCESS = {"write": "writable", "read": "readable", "deny": "denied"}
 ACCESS_XML_NAMESPACE_PREFIX = "http://clusterlabs.org/ns/pacemaker/access/"
@@ -37,7 +37,7 @@ def render_cib_with_permissions(xml: str, caller: Caller, output_format: str) ->
     etree.indent(root)
     head = f"<!-- ACLs as evaluated for user {caller.user} -->\n"
     if output_format == "namespace":
-        return head + _render_access_namespaces(root, access)
+        return head + _render_cib_with_acl_namespaces(root, access)
     return head + "".join(_access_annotated_lines(root, access, output_format, 0, ""))
 
 
@@ -46,7 +46,7 @@ def _access_annotated_lines(
 ) -> list[str]:
     own, indent = access[element], "  " * depth
     tag = etree.tostring(etree.Element(str(element.tag), dict(element.items())), encoding="unicode")
-    before, after = (ANSI_COLOR_BY_ACCESS[own], PLAIN) if output_format == "color" else ("", "")
+    before, after = (ANSI_COLOR_BY_ACCESS[own], ANSI_RESET) if output_format == "color" else ("", "")
     lines = []
     if output_format == "text" and own != parent_access:
         lines += ["" if depth == 0 else f"{indent}\n", f"{indent}vvv---{ACCESS_LABELS[own]}---vvv\n"]
@@ -58,7 +58,7 @@ def _access_annotated_lines(
     return [*lines, f"{indent}{before}</{element.tag!s}>{after}\n"]
 
 
-def _render_access_namespaces(root: Element, access: dict[Element, str]) -> str:
+def _render_cib_with_acl_namespaces(root: Element, access: dict[Element, str]) -> str:
     """Render the CIB, marking each element whose access differs from its parent's with an XML namespace."""
     text = "".join(_access_annotated_lines(root, access, "plain", 0, ""))
     spaces = " ".join(

@@ -75,7 +75,7 @@ def links_text(status: Status, *, brief: bool = False, only: str = "") -> str:
     return "\n".join(lines) + "\n"
 
 
-def nodes_text(status: Status) -> str:
+def cfgtool_nodes_text(status: Status) -> str:
     """Render the output of `corosync-cfgtool -n`: the reachable peers and their links."""
     local, is_knet = status["local"], status["transport"] == "knet"
     mine = node_link_addresses(status, local)
@@ -94,7 +94,7 @@ def nodes_text(status: Status) -> str:
     return text
 
 
-def addresses_text(status: Status, node: int) -> str | None:
+def cfgtool_addresses_text(status: Status, node: int) -> str | None:
     """Render a node's addresses like `corosync-cfgtool -a`. Return None for an unknown node."""
     addresses = node_link_addresses(status, node)
     return " ".join(addresses) + "\n" if addresses else None
@@ -133,10 +133,10 @@ def quorum_text(status: Status, date: str, table: MemberTableOptions) -> str:
             "Flags:            " + "".join(f"{flag} " for flag in flags),
         ]
 
-    return "\n".join(lines) + "\n" + members_text(status, table)
+    return "\n".join(lines) + "\n" + quorumtool_members_text(status, table)
 
 
-def members_text(status: Status, table: MemberTableOptions) -> str:
+def quorumtool_members_text(status: Status, table: MemberTableOptions) -> str:
     """Render the membership table of `corosync-quorumtool -l`, including the leading blank line."""
     has_votes = bool(_quorum_provider(status))
     header = f"{'Nodeid':>10} " + (f"{'Votes':>10} " if has_votes else "")
@@ -292,7 +292,7 @@ def qdevice_status_text(status: Status, *, verbose: bool) -> str:
         *(f"    {position}\tNode ID = {node}" for position, node in enumerate(nodes)),
         *([f"Ring ID:\t\t{view['id']['coordinator']:x}.{view['id']['seq']:x}"] if verbose and view else []),
         f"Membership node list:\t{', '.join(str(node) for node in (view['members'] if view else ()))}",
-        *(_device_quorum_status_lines(status, nodes) if verbose else []),
+        *(_qdevice_quorum_status_lines(status, nodes) if verbose else []),
         "",
         "Qdevice-net information",
         "----------------------",
@@ -308,7 +308,7 @@ def qdevice_status_text(status: Status, *, verbose: bool) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _device_quorum_status_lines(status: Status, nodes: list[int]) -> list[str]:
+def _qdevice_quorum_status_lines(status: Status, nodes: list[int]) -> list[str]:
     members = status["view"]["members"] if status["view"] else ()
     states = {node: "member" if node in members else "dead" for node in nodes}
     return [

@@ -47,7 +47,7 @@ EXIT_NAMES = {
 """The names of the exit codes, without CRM_EX_."""
 
 
-def exit_text(code: int) -> str:
+def exit_code_description(code: int) -> str:
     """Return the description of an exit code (Pacemaker: crm_exit_str)."""
     return _DESCRIPTION_BY_EXIT_CODE.get(code, "Unknown exit status")
 

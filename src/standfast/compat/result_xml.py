@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from standfast.compat.exit_codes import exit_text
-from standfast.compat.xml_text import tag
+from standfast.compat.exit_codes import exit_code_description
+from standfast.compat.xml_text import format_tag
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,10 +39,10 @@ class XmlBuilder:
 
     def element(self, name: str, attributes: Mapping[str, str | None]) -> None:
         """Add an empty XML element whose attributes are given as a mapping. The attribute names are not converted."""
-        self.lines.append("  " * len(self._names) + tag(name, attributes))
+        self.lines.append("  " * len(self._names) + format_tag(name, attributes))
 
     def open(self, name: str, /, **attributes: str | None) -> XmlBuilder:
-        self.lines.append("  " * len(self._names) + tag(name, _keywords_to_xml_attributes(attributes), is_open=True))
+        self.lines.append("  " * len(self._names) + format_tag(name, _keywords_to_xml_attributes(attributes), is_open=True))
         self._names.append(name)
         return self
 
@@ -50,7 +50,7 @@ class XmlBuilder:
         """Add an element that contains the escaped text `content`."""
         safe = content.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
         self.lines.append(
-            "  " * len(self._names) + tag(name, _keywords_to_xml_attributes(attributes), is_open=True) + f"{safe}</{name}>"
+            "  " * len(self._names) + format_tag(name, _keywords_to_xml_attributes(attributes), is_open=True) + f"{safe}</{name}>"
         )
 
     def add_cdata_element(self, name: str, /, content: str) -> None:
@@ -94,7 +94,7 @@ def begin_pacemaker_result(request: str) -> XmlBuilder:
 
 def end_pacemaker_result(tree: XmlBuilder, code: int = 0, errors: Sequence[str] = ()) -> str:
     """Append the exit status, close the document and return its text."""
-    with tree.open("status", code=str(code), message=exit_text(code)):
+    with tree.open("status", code=str(code), message=exit_code_description(code)):
         if errors:
             with tree.open("errors"):
                 for sentence in errors:

@@ -16,14 +16,14 @@ from typing import NamedTuple
 
 from lxml.etree import _Element as Element
 
-from standfast.base.agent_names import SBD_AGENT, SBD_DISKS_PARAMETER, effective_fence_agent, parameters_for_agent
+from standfast.base.agent_names import SBD_AGENT, SBD_DISKS_PARAMETER, effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.durations import parse_ms
 from standfast.base.primitive_settings import agent_of, fencing_devices, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, warning
 from standfast.cib.element_lookup import nvpair_value
 from standfast.config.service_defaults import SbdSettings
-from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_ATTRIBUTE
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.scheduler.cluster_options import interval_ms, option_value
 
 STONITH_TIMEOUT_MIN_S = 20
@@ -54,7 +54,7 @@ class SbdFenceDevice(NamedTuple):
         return tuple(path for path in self.parameters.get(SBD_DISKS_PARAMETER, "").split(",") if path)
 
 
-class SetDiskTimeouts(NamedTuple):
+class SbdDiskTimeoutsFix(NamedTuple):
     """A repair for unsafe SBD timeouts: write new timeouts to the SBD disks.
 
     `seconds` pairs each option of `crm sbd configure` with its value.
@@ -69,7 +69,7 @@ class SetDiskTimeouts(NamedTuple):
         return f"crm sbd configure {' '.join(map(quoted, self.arguments()))}"
 
 
-class SetTimeoutProperty(NamedTuple):
+class ClusterPropertyTimeoutFix(NamedTuple):
     """A repair for unsafe SBD timeouts: set a cluster property, such as stonith-timeout."""
 
     name: str
@@ -79,7 +79,7 @@ class SetTimeoutProperty(NamedTuple):
         return f"crm configure property {quoted(self.name)}={self.seconds:d}"
 
 
-class SetDeviceTimeout(NamedTuple):
+class FenceDeviceTimeoutFix(NamedTuple):
     """A repair for unsafe SBD timeouts: set a fencing device's own timeout, such as pcmk_reboot_timeout."""
 
     device: str
@@ -90,18 +90,18 @@ class SetDeviceTimeout(NamedTuple):
         return f"crm resource param {quoted(self.device)} set {quoted(self.name)} {self.seconds:d}"
 
 
-TimeoutFix = SetDiskTimeouts | SetTimeoutProperty | SetDeviceTimeout
+TimeoutFix = SbdDiskTimeoutsFix | ClusterPropertyTimeoutFix | FenceDeviceTimeoutFix
 
 
-class SbdFault(NamedTuple):
+class UnsafeSbdSetting(NamedTuple):
     """An unsafe SBD setting. `fix` is set if `crm cluster health sbd --fix` can repair the fault by setting a timeout."""
 
     report: Report
     fix: TimeoutFix | None = None
 
 
-def _fault_with_fix(report: Report, fix: TimeoutFix) -> SbdFault:
-    return SbdFault(report._replace(remedy=fix.command()), fix)
+def _unsafe_setting_with_fix(report: Report, fix: TimeoutFix) -> UnsafeSbdSetting:
+    return UnsafeSbdSetting(report._replace(remedy=fix.command()), fix)
 
 
 def sbd_fence_devices(root: Element) -> tuple[SbdFenceDevice, ...]:
@@ -110,7 +110,7 @@ def sbd_fence_devices(root: Element) -> tuple[SbdFenceDevice, ...]:
     for primitive in fencing_devices(root):
         _, _, kind = agent_of(primitive)
         if effective_fence_agent(kind) == SBD_AGENT:
-            given = parameters_for_agent(kind, tuple(parameters_of(primitive).items()))
+            given = translate_glue_plugin_parameters(kind, tuple(parameters_of(primitive).items()))
             found.append(SbdFenceDevice(primitive.get("id") or "", dict(given)))
     return tuple(found)
 
@@ -159,7 +159,7 @@ def check_sbd_timeouts(
     *,
     has_third_vote: bool = False,
     real_path: Callable[[str], str] = str,
-) -> tuple[SbdFault, ...]:
+) -> tuple[UnsafeSbdSetting, ...]:
     """Return a fault with a suggested fix for each unsafe SBD setting. A cluster without SBD gets none.
 
     `real_path` resolves a disk's aliases to one canonical path.
@@ -167,10 +167,10 @@ def check_sbd_timeouts(
     if option_value(root, "fencing-enabled") == "false":
         return ()
     return (
-        *map(SbdFault, _check_same_disks(sbd_fence_devices(root), settings, real_path)),
+        *map(UnsafeSbdSetting, _check_devices_and_hosts_share_disks(sbd_fence_devices(root), settings, real_path)),
         *_check_disks(sbd_fence_devices(root), root, disks),
         *_check_watchdog_timeout(root, settings, disks),
-        *map(SbdFault, watchdog_fencing_errors(root, has_third_vote=has_third_vote)),
+        *map(UnsafeSbdSetting, watchdog_fencing_errors(root, has_third_vote=has_third_vote)),
     )
 
 
@@ -180,7 +180,7 @@ def nodes_with_watchdog_reset(root: Element) -> set[str]:
     return {
         node.get("uname") or ""
         for node in nodes
-        if any(pair.get("name") == WATCHDOG_RESET_ATTRIBUTE for pair in node.iter("nvpair"))
+        if any(pair.get("name") == WATCHDOG_RESET_TIME_ATTRIBUTE for pair in node.iter("nvpair"))
     }
 
 
@@ -205,7 +205,7 @@ def watchdog_fencing_errors(root: Element, *, has_third_vote: bool) -> Iterator[
         )
 
 
-def _check_same_disks(
+def _check_devices_and_hosts_share_disks(
     devices: Sequence[SbdFenceDevice], settings: SbdSettings, real_path: Callable[[str], str]
 ) -> Iterator[Report]:
     """Yield an error for each fencing device that writes to different disks than the hosts read."""
@@ -218,35 +218,43 @@ def _check_same_disks(
             yield error("sbd.other-disks", what, why, remedy)
 
 
-def _check_disks(devices: Sequence[SbdFenceDevice], root: Element, disks: Sequence[SbdDiskTimeouts]) -> Iterator[SbdFault]:
+def _check_disks(
+    devices: Sequence[SbdFenceDevice], root: Element, disks: Sequence[SbdDiskTimeouts]
+) -> Iterator[UnsafeSbdSetting]:
     if not devices:
         return
     if not disks:
         what = f"{devices[0].id} has no disk to write to"
-        yield SbdFault(error("sbd.no-disk", what, "neither it nor SBD_DEVICE names one", "crm cluster init sbd -s DEVICE"))
+        yield UnsafeSbdSetting(
+            error("sbd.no-disk", what, "neither it nor SBD_DEVICE names one", "crm cluster init sbd -s DEVICE")
+        )
 
     for disk in disks:
         if disk.fault:
             lost = "crm cluster init sbd -s ANOTHER" if len(disks) == 1 else f"crm sbd device remove {quoted(disk.path)}"
             remedy = f"if it is attached: crm sbd device add {quoted(disk.path)}; if it is gone for good: {lost}"
-            yield SbdFault(error("sbd.disk", f"{disk.path} is not an SBD disk here", disk.fault, remedy))
+            yield UnsafeSbdSetting(error("sbd.disk", f"{disk.path} is not an SBD disk here", disk.fault, remedy))
         elif disk.msgwait_s < 2 * disk.watchdog_s:
             what = f"msgwait of {disk.path} is too short: {disk.msgwait_s} s, with {disk.watchdog_s} s for the watchdog"
             why = "a host may keep running while its services start elsewhere"
-            yield _fault_with_fix(error("sbd.msgwait", what, why), SetDiskTimeouts((("msgwait-timeout", 2 * disk.watchdog_s),)))
+            yield _unsafe_setting_with_fix(
+                error("sbd.msgwait", what, why), SbdDiskTimeoutsFix((("msgwait-timeout", 2 * disk.watchdog_s),))
+            )
 
     readable = [disk for disk in disks if not disk.fault]
     if len({(disk.watchdog_s, disk.msgwait_s) for disk in readable}) > 1:
         longest = max(readable, key=lambda disk: disk.msgwait_s)
         what = f"the timeouts of {' and '.join(disk.path for disk in readable)} differ"
-        fix = SetDiskTimeouts((("watchdog-timeout", longest.watchdog_s), ("msgwait-timeout", longest.msgwait_s)))
-        yield _fault_with_fix(warning("sbd.disks-differ", what, "each host uses those of the first disk that it reads"), fix)
+        fix = SbdDiskTimeoutsFix((("watchdog-timeout", longest.watchdog_s), ("msgwait-timeout", longest.msgwait_s)))
+        yield _unsafe_setting_with_fix(
+            warning("sbd.disks-differ", what, "each host uses those of the first disk that it reads"), fix
+        )
 
     needed_s = min_fencing_timeout_s(max((disk.msgwait_s for disk in readable), default=0))
     yield from _check_fencing_timeouts(devices, root, needed_s)
 
 
-def _check_fencing_timeouts(devices: Sequence[SbdFenceDevice], root: Element, needed_s: int) -> Iterator[SbdFault]:
+def _check_fencing_timeouts(devices: Sequence[SbdFenceDevice], root: Element, needed_s: int) -> Iterator[UnsafeSbdSetting]:
     """Yield an error for each fencing timeout that expires before msgwait, because such fencing can never succeed."""
     why = "it expires before msgwait, so fencing never succeeds, and nothing starts elsewhere"
     action = option_value(root, "fencing-action")
@@ -257,14 +265,18 @@ def _check_fencing_timeouts(devices: Sequence[SbdFenceDevice], root: Element, ne
         is_general_used |= not own_ms
         if own_ms and own_ms < needed_s * 1000:
             what = f"{name} of {device.id} is too short: {own_ms / 1000:g} s"
-            yield _fault_with_fix(error("sbd.fencing-timeout", what, why), SetDeviceTimeout(device.id, name, needed_s))
+            yield _unsafe_setting_with_fix(
+                error("sbd.fencing-timeout", what, why), FenceDeviceTimeoutFix(device.id, name, needed_s)
+            )
     given_ms = fencing_timeout_ms(root)
     if is_general_used and given_ms < needed_s * 1000:
         what = f"stonith-timeout is too short: {given_ms / 1000:g} s"
-        yield _fault_with_fix(error("sbd.fencing-timeout", what, why), SetTimeoutProperty("stonith-timeout", needed_s))
+        yield _unsafe_setting_with_fix(
+            error("sbd.fencing-timeout", what, why), ClusterPropertyTimeoutFix("stonith-timeout", needed_s)
+        )
 
 
-def _check_watchdog_timeout(root: Element, settings: SbdSettings, disks: Sequence[SbdDiskTimeouts]) -> Iterator[SbdFault]:
+def _check_watchdog_timeout(root: Element, settings: SbdSettings, disks: Sequence[SbdDiskTimeouts]) -> Iterator[UnsafeSbdSetting]:
     """Yield a fault if stonith-watchdog-timeout is too short for SBD_WATCHDOG_TIMEOUT, or is set although SBD uses a disk."""
     waits_s, fed_s = watchdog_timeout_s(root, settings), settings.watchdog_timeout_s
     if not waits_s:
@@ -272,11 +284,17 @@ def _check_watchdog_timeout(root: Element, settings: SbdSettings, disks: Sequenc
     if disks or settings.devices:
         what = "stonith-watchdog-timeout is set, and the hosts have an SBD disk"
         why = "a host that still reads its disk feeds its watchdog, and keeps running while the others assume it is off"
-        yield _fault_with_fix(error("sbd.watchdog-and-disk", what, why), SetTimeoutProperty("stonith-watchdog-timeout", 0))
+        yield _unsafe_setting_with_fix(
+            error("sbd.watchdog-and-disk", what, why), ClusterPropertyTimeoutFix("stonith-watchdog-timeout", 0)
+        )
     elif waits_s < fed_s:
         what = f"stonith-watchdog-timeout is too short: {waits_s} s, with SBD_WATCHDOG_TIMEOUT={fed_s}"
         why = "a lost host may keep running while its services start elsewhere"
-        yield _fault_with_fix(error("sbd.watchdog-timeout", what, why), SetTimeoutProperty("stonith-watchdog-timeout", 2 * fed_s))
+        yield _unsafe_setting_with_fix(
+            error("sbd.watchdog-timeout", what, why), ClusterPropertyTimeoutFix("stonith-watchdog-timeout", 2 * fed_s)
+        )
     elif waits_s < 2 * fed_s:
         what = f"stonith-watchdog-timeout leaves no margin: {waits_s} s, with SBD_WATCHDOG_TIMEOUT={fed_s}"
-        yield _fault_with_fix(warning("sbd.watchdog-timeout", what), SetTimeoutProperty("stonith-watchdog-timeout", 2 * fed_s))
+        yield _unsafe_setting_with_fix(
+            warning("sbd.watchdog-timeout", what), ClusterPropertyTimeoutFix("stonith-watchdog-timeout", 2 * fed_s)
+        )

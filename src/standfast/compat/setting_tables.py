@@ -88,7 +88,7 @@ CLUSTER_OPTIONS = (
     Setting("cluster-ipc-limit", "based", "integer", "500", "Has no effect: waiting messages have a limit of their own"),
 )  # fmt: skip
 
-_PACEMAKER_3_NAMES = {
+_NAME_IN_PACEMAKER_3 = {
     "stonith-enabled": "fencing-enabled",
     "stonith-action": "fencing-action",
     "stonith-timeout": "fencing-timeout",
@@ -102,7 +102,7 @@ _PACEMAKER_3_NAMES = {
 
 CLUSTER_OPTIONS_FOR_METADATA = (
     *(item._replace(choices=(*item.choices, "fence")) if item.name == "no-quorum-policy" else item for item in CLUSTER_OPTIONS),
-    *(item._replace(name=_PACEMAKER_3_NAMES[item.name]) for item in CLUSTER_OPTIONS if item.name in _PACEMAKER_3_NAMES),
+    *(item._replace(name=_NAME_IN_PACEMAKER_3[item.name]) for item in CLUSTER_OPTIONS if item.name in _NAME_IN_PACEMAKER_3),
     Setting("node-pending-timeout", "schedulerd", "time", "0", "When to fence a member without a manager; 0 is never"),
     Setting("fence-remote-without-quorum", "schedulerd", "boolean", "false", "Whether remote nodes may be fenced without quorum",
             level="advanced"),

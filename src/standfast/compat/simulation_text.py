@@ -21,12 +21,12 @@ from standfast.scheduler.injected_events import EventsToInject as EventsToInject
 from standfast.scheduler.injected_events import SimulatedEventNote
 from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.placement.score_changes import score_text
-from standfast.scheduler.plan_result import Plan, Score, UtilizationRecord
-from standfast.scheduler.simulate import Scenario, Simulation, simulate
+from standfast.scheduler.plan_result import AllocationScore, Plan, UtilizationRecord
+from standfast.scheduler.simulate import Scenario, SimulationResult, simulate
 
 
 @dataclass(frozen=True, slots=True)
-class OutputParts:
+class OptionalOutputFlags:
     """The optional parts of crm_simulate's output. With `quiet`, only scores and utilization are printed, as plain lines."""
 
     scores: bool = False
@@ -48,7 +48,7 @@ class SimulateOptions:
     run: bool = True
     date: str = ""
     is_saved: bool = True
-    wanted: OutputParts = OutputParts()
+    wanted: OptionalOutputFlags = OptionalOutputFlags()
     attributes: bool = False
     failures: bool = False
     as_xml: bool = False
@@ -69,7 +69,7 @@ def cib_warning_lines(cib: etree._Element) -> list[str]:
     return [f"Schema validation of configuration is disabled ({why})"]
 
 
-def simulation_lines(simulation: Simulation, options: SimulateOptions = SimulateOptions(EventsToInject())) -> list[str]:  # noqa: B008 - frozen
+def simulation_lines(simulation: SimulationResult, options: SimulateOptions = SimulateOptions(EventsToInject())) -> list[str]:  # noqa: B008 - frozen
     """Return all lines of crm_simulate's text output."""
     wanted, clock = options.wanted, [simulation.clock] if simulation.clock else []
     lines = list(clock)
@@ -123,7 +123,7 @@ def _simulated_event_lines(notes: tuple[SimulatedEventNote, ...]) -> list[str]:
     return [f"  * {note.text}" if note.element else note.text for note in notes if not note.is_error]
 
 
-def simulation_errors(simulation: Simulation) -> list[str]:
+def simulation_errors(simulation: SimulationResult) -> list[str]:
     """Return the error messages of the simulation, for stderr."""
     notes = [*(simulation.notes or ()), *(() if simulation.outcome is None else simulation.outcome.notes)]
     lines = [note.text for note in notes if note.is_error]
@@ -132,7 +132,7 @@ def simulation_errors(simulation: Simulation) -> list[str]:
     return lines
 
 
-def _score_section(simulation: Simulation, output_parts: OutputParts) -> list[str]:
+def _score_section(simulation: SimulationResult, output_parts: OptionalOutputFlags) -> list[str]:
     assert simulation.plan is not None
     parts = (["Assignment Scores"] if output_parts.scores else []) + (
         ["Utilization Information"] if output_parts.utilization else []
@@ -173,9 +173,9 @@ def score_lines(plan: Plan) -> list[str]:
     return [_score_or_utilization_line(score) for score in plan.scores]
 
 
-def scores_and_utilization(plan: Plan, output_parts: OutputParts) -> list[Score | UtilizationRecord]:
+def scores_and_utilization(plan: Plan, output_parts: OptionalOutputFlags) -> list[AllocationScore | UtilizationRecord]:
     """Return the requested scores and utilization records, in the order in which the scheduler computed them."""
-    found: list[Score | UtilizationRecord] = []
+    found: list[AllocationScore | UtilizationRecord] = []
     at = 0
     for load in plan.loads if output_parts.utilization else ():
         if output_parts.scores:
@@ -185,7 +185,7 @@ def scores_and_utilization(plan: Plan, output_parts: OutputParts) -> list[Score 
     return [*found, *(plan.scores[at:] if output_parts.scores else ())]
 
 
-def _score_or_utilization_line(item: Score | UtilizationRecord) -> str:
+def _score_or_utilization_line(item: AllocationScore | UtilizationRecord) -> str:
     if isinstance(item, UtilizationRecord):
         values = "".join(f" {name}={value}" for name, value in item.values)
         if item.resource:
@@ -198,7 +198,7 @@ def _score_or_utilization_line(item: Score | UtilizationRecord) -> str:
     return f"{item.function}: {item.resource} allocation score on {item.node}: {points}"
 
 
-def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: int = 0) -> Simulation:
+def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: int = 0) -> SimulationResult:
     """Simulate the cluster's reaction to `cib` with the crm_simulate options in `asked`, and return the result.
 
     `utc_offset_s` applies to dates without a time zone. Raise Refused with exit code 64 for an invalid date, or 105 for an
@@ -222,25 +222,25 @@ def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: i
     return simulate(cib, request, now_s)
 
 
-def configuration_problems(simulation: Simulation) -> list[Report]:
+def configuration_problems(simulation: SimulationResult) -> list[Report]:
     """Return the scheduler's errors and warnings about the configuration, but not those about runtime state."""
     from standfast.scheduler.verify_configuration import is_configuration_problem
 
     return [] if simulation.plan is None else [report for report in simulation.plan.notices if is_configuration_problem(report)]
 
 
-def unpacking_errors(cib: etree._Element, now_s: int) -> list[Report]:
+def errors_from_unpacking_cib(cib: etree._Element, now_s: int) -> list[Report]:
     """Return the errors about configuration items that the scheduler discards while it reads the CIB."""
     from standfast.scheduler.plan import configuration_errors_and_warnings
 
     return [report for report in configuration_errors_and_warnings(cib, now_s) if report.severity is Severity.ERROR]
 
 
-def simulation_output_text(simulation: Simulation, options: SimulateOptions) -> str:
+def simulation_output_text(simulation: SimulationResult, options: SimulateOptions) -> str:
     return "".join(f"{line}\n" for line in simulation_lines(simulation, options))
 
 
-def summary(simulation: Simulation) -> list[str]:
+def summary(simulation: SimulationResult) -> list[str]:
     """Return only the lines of the transition summary."""
     return [] if simulation.plan is None else _plan_summary_lines(simulation.plan)
 
@@ -262,7 +262,7 @@ def _optional_status_sections(cluster_state: ObservedClusterState, options: Simu
     return found
 
 
-def transition_graph_xml_text(simulation: Simulation) -> str:
+def transition_graph_xml_text(simulation: SimulationResult) -> str:
     """Return the transition graph as `crm_simulate -G` writes it."""
     from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 
@@ -271,7 +271,7 @@ def transition_graph_xml_text(simulation: Simulation) -> str:
     return _indented_xml(transition_graph_xml(simulation.plan.graph, simulation.cluster))
 
 
-def transition_graph_dot_text(simulation: Simulation, *, all_actions: bool = False, ids: bool = False) -> str:
+def transition_graph_dot_text(simulation: SimulationResult, *, all_actions: bool = False, ids: bool = False) -> str:
     """Return the action graph for dot(1), as `crm_simulate -D` writes it."""
     from standfast.scheduler.graph_xml_and_dot import transition_graph_dot
 

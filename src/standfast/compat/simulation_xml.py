@@ -14,11 +14,11 @@ from standfast.compat.status_xml import add_status_sections
 from standfast.scheduler.injected_events import SimulatedEventNote
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.plan_result import Change, UtilizationRecord
-from standfast.scheduler.simulate import Simulation
+from standfast.scheduler.simulate import SimulationResult
 
 
 def render_simulation(
-    simulation: Simulation, options: SimulateOptions, request: str, code: int = 0, date: Date = ctime_text
+    simulation: SimulationResult, options: SimulateOptions, request: str, code: int = 0, date: Date = ctime_text
 ) -> str:
     """Return the XML document for a simulation. `request` is the command line, and `code` the exit code."""
     tree = begin_pacemaker_result(request)
@@ -66,7 +66,7 @@ def _add_event_elements(tree: XmlBuilder, notes: tuple[SimulatedEventNote, ...])
             tree.add_empty_element(note.element, **dict(note.attributes))
 
 
-def _add_allocation_elements(tree: XmlBuilder, simulation: Simulation, options: SimulateOptions) -> None:
+def _add_allocation_elements(tree: XmlBuilder, simulation: SimulationResult, options: SimulateOptions) -> None:
     assert simulation.plan is not None
     wanted = options.wanted
     if not wanted.scores and not wanted.utilization:

@@ -21,12 +21,12 @@ from standfast.compat.status_text_parts import (
     BulletListBuilder,
     StatusDisplayOptions,
     cluster_option,
+    expand_node_and_resource_filters,
     is_resource_history_shown,
     maintenance_notice,
     matches_node_filter,
     matches_resource_filter,
     pluralized_count,
-    resolve_filters,
     section,
     sorted_nodes,
     strip_instance_number,
@@ -46,7 +46,7 @@ def render_status_text(
 ) -> str:
     """Return crm_mon's text for a `status` reply (api/api_protocol.py). Raise Malformed if the reply is invalid."""
     situation = cluster_state_from_json(status["situation"])
-    view = resolve_filters(view, situation)
+    view = expand_node_and_resource_filters(view, situation)
     sections = [_cluster_summary_lines(status, situation, view, date)]
     if view.nodes:
         sections.append(nodes_section(situation, view, status.get("remarks", ())))
@@ -80,14 +80,14 @@ def failure_prediction_line(status: Mapping[str, Any]) -> str:
 
     The prediction comes from diagnosis/failure_proof.py. `crm_mon` does not show it.
     """
-    proof = replace_outdated_prediction(status.get("proof") or {})
+    proof = mark_prediction_if_outdated(status.get("proof") or {})
     text = str(proof.get("text", ""))
     if not text or proof["is_current"] or not _is_prediction_a_warning(proof):
         return text
     return f"{text} [outdated: the cluster has changed since {ctime_text(proof['at_s']).split()[3]}]"
 
 
-def replace_outdated_prediction(prediction: dict[str, Any]) -> dict[str, Any]:
+def mark_prediction_if_outdated(prediction: dict[str, Any]) -> dict[str, Any]:
     """Return `prediction` (what the next failure would do), with "outdated" as its text if the cluster has changed since.
 
     A prediction that warns about the loss of a host keeps its text even then.
@@ -139,11 +139,13 @@ def _cluster_summary_lines(
         page.item(f"Current DC: {_current_dc_text(status, situation, view)}")
     if view.shows_summary_part("times"):
         page.item(f"Last updated: {date(int(status['now_s']))}")
-        page.item(f"Last change:  {last_change(status)}")
+        page.item(f"Last change:  {last_change_text(status)}")
 
     if view.shows_summary_part("counts"):
         page.item(f"{pluralized_count(len(situation.nodes), 'node')} configured")
-        page.item(f"{pluralized_count(situation.instances, 'resource instance')} configured{_disabled_blocked_suffix(situation)}")
+        page.item(
+            f"{pluralized_count(situation.instances, 'resource instance')} configured{_disabled_and_blocked_suffix(situation)}"
+        )
 
     if status.get("device"):
         page.item(f"Quorum device: {status['device']}")
@@ -154,7 +156,7 @@ def _cluster_summary_lines(
     return page.lines + (maintenance_notice(situation) if view.shows_summary_part("maint-mode") else [])
 
 
-def last_change(status: Mapping[str, Any]) -> str:
+def last_change_text(status: Mapping[str, Any]) -> str:
     """Format the last configuration change as `DATE by USER via CLIENT on NODE`, omitting unknown parts."""
     text = str(status["last_change"])
     for word, key in (("by", "last_change_user"), ("via", "last_change_client"), ("on", "last_change_node")):
@@ -178,7 +180,7 @@ def has_mixed_versions(situation: ObservedClusterState) -> bool:
     return len(found - {""}) > 1
 
 
-def _disabled_blocked_suffix(situation: ObservedClusterState) -> str:
+def _disabled_and_blocked_suffix(situation: ObservedClusterState) -> str:
     disabled, blocked = situation.disabled, situation.blocked
     if disabled and blocked:
         return f" ({disabled} DISABLED, {blocked} BLOCKED from further action due to failure)"
@@ -273,7 +275,7 @@ def node_history(situation: ObservedClusterState, node: str) -> list[tuple[str, 
     """Return a node's operations grouped by resource, in call order. Omit notifications and probes that found nothing."""
     found: dict[str, list[OperationStatus]] = {}
     for operation in situation.operations:
-        is_absent = task_name(operation) == "probe" and operation.rc == 7
+        is_absent = operation_display_name(operation) == "probe" and operation.rc == 7
         if operation.node == node and operation.task != "notify" and not is_absent:
             found.setdefault(operation.resource, []).append(operation)
     return [(resource, sorted(operations, key=call_id_sort_key)) for resource, operations in found.items()]
@@ -308,7 +310,7 @@ def _fail_count_text(count: FailCount, format_date: Date) -> str:
     return text + (f" last-failure='{format_date(count.last_failure_s)}'" if count.last_failure_s else "")
 
 
-def task_name(operation: OperationStatus) -> str:
+def operation_display_name(operation: OperationStatus) -> str:
     """Return the operation's display name: "probe" for a monitor without an interval, otherwise its task."""
     return "probe" if operation.task == "monitor" and not operation.interval_ms else operation.task
 
@@ -316,12 +318,12 @@ def task_name(operation: OperationStatus) -> str:
 def _operation_history_line(operation: OperationStatus, view: StatusDisplayOptions, date: Date) -> str:
     interval = f' interval="{operation.interval_ms}ms"' if operation.interval_ms else ""
     if not view.timing:
-        return f"({operation.call}) {task_name(operation)}" + (f":{interval}" if interval else "")
+        return f"({operation.call}) {operation_display_name(operation)}" + (f":{interval}" if interval else "")
     changed = f' last-rc-change="{date(operation.last_rc_change_s)}"' if operation.last_rc_change_s else ""
     spent = "" if operation.exec_ms is None else f' exec-time="{operation.exec_ms}ms"'
     spent += "" if operation.queue_ms is None else f' queue-time="{operation.queue_ms}ms"'
     result = f"rc={operation.rc} ({ocf_exit_code_text(operation.rc)})"
-    return f"({operation.call}) {task_name(operation)}:{interval}{changed}{spent} {result}"
+    return f"({operation.call}) {operation_display_name(operation)}:{interval}{changed}{spent} {result}"
 
 
 def shown_failures(situation: ObservedClusterState, view: StatusDisplayOptions) -> list[OperationStatus]:
@@ -337,13 +339,13 @@ def shown_failures(situation: ObservedClusterState, view: StatusDisplayOptions) 
 
 def failures_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> list[str]:
     """Return the "Failed Resource Actions" section, or no lines if nothing has failed."""
-    line = _detailed_failure_line if view.detail else _friendly_failure_line
+    line = _detailed_failure_line if view.detail else _plain_language_failure_line
     return section("Failed Resource Actions", [line(operation, date) for operation in shown_failures(situation, view)])
 
 
-def _friendly_failure_line(operation: OperationStatus, date: Date) -> str:
+def _plain_language_failure_line(operation: OperationStatus, date: Date) -> str:
     interval = f"{interval_text(operation.interval_ms)}-interval " if operation.interval_ms else ""
-    text = f"{_operation_resource_name(operation)} {interval}{task_name(operation)} on {operation.node}"
+    text = f"{_operation_resource_name(operation)} {interval}{operation_display_name(operation)} on {operation.node}"
     if operation.status == 0:
         text += f" returned '{ocf_exit_code_text(operation.rc)}'" + (
             f" ({operation.exit_reason})" if operation.exit_reason else ""
@@ -390,7 +392,7 @@ def shown_bans(situation: ObservedClusterState, view: StatusDisplayOptions) -> l
 # ---- HTML ------------------------------------------------------------------------------------------------------------
 
 
-TITLE = "Cluster Status"
+DEFAULT_HTML_TITLE = "Cluster Status"
 _HTML_STYLESHEET = (
     "body{font:15px/1.5 sans-serif;margin:2em auto;max-width:60em;padding:0 1em}h2{font-size:1.1em;margin:1.5em 0 0}"
     "ul{margin:0;padding-left:1.5em}.good{color:#07702c}.bad{color:#b3261e;font-weight:bold}.note{color:#8a5a00}"
@@ -403,7 +405,7 @@ _HIGHLIGHTED_WORDS = (
 _HIGHLIGHT_PATTERN = re.compile("|".join(rf"\b(?P<{name}>{words})\b" for name, words in _HIGHLIGHTED_WORDS))
 
 
-def render_html(text: str, refresh_s: int = 0, title: str = TITLE, stylesheet: str = "") -> str:
+def render_html(text: str, refresh_s: int = 0, title: str = DEFAULT_HTML_TITLE, stylesheet: str = "") -> str:
     """Convert the text from `render_status_text` to an HTML page. If `refresh_s` is set, the page reloads at that interval."""
     refresh = f'<meta http-equiv="refresh" content="{refresh_s}">' if refresh_s else ""
     head = f'<meta charset="utf-8">{refresh}<title>{escape_xml(title)}</title><style>{_HTML_STYLESHEET}</style>'

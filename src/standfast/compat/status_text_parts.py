@@ -53,7 +53,7 @@ class StatusDisplayOptions:
 CRM_STATUS_DISPLAY_OPTIONS = StatusDisplayOptions()
 """The options of `crm status`, which equal `crm_mon -1 -r`."""
 
-ALL = StatusDisplayOptions(
+ALL_SECTIONS_DISPLAY_OPTIONS = StatusDisplayOptions(
     operations=True, fail_counts=True, timing=True, attributes=True, options=True, fencing=3, tickets=True, bans=""
 )
 """The display options that select every section of the status, as the XML output does."""
@@ -114,7 +114,7 @@ def sorted_nodes(situation: ObservedClusterState) -> list[NodeStatus]:
     return sorted(situation.nodes, key=lambda node: node_name_sort_key(node.name))
 
 
-def resolve_filters(view: StatusDisplayOptions, situation: ObservedClusterState) -> StatusDisplayOptions:
+def expand_node_and_resource_filters(view: StatusDisplayOptions, situation: ObservedClusterState) -> StatusDisplayOptions:
     """Return `view` with its --node and --resource filters expanded to node names and resource ids."""
     if not view.only_node and not view.only_resource:
         return view

@@ -180,7 +180,7 @@ def _add_bundle_lines(
     page.begin(f"Container bundle{' set' if several else ''}: {bundle.id} [{bundle.label}]{flags}")
     is_whole = matches_resource_filter(view, bundle.id)
     for replica in bundle.children:
-        address, container, child, connection = _bundle_replica_parts(replica)
+        address, container, child, connection = _split_bundle_replica(replica)
         parts = [part for part in (address, child, container, connection) if part is not None]
         wanted = [part for part in parts if is_whole or matches_resource_filter(view, part.id)]
         if not wanted or not resource_matches_node_filter(container, view):
@@ -201,7 +201,7 @@ def _add_bundle_lines(
     page.end()
 
 
-def _bundle_replica_parts(
+def _split_bundle_replica(
     replica: ResourceStatus,
 ) -> tuple[ResourceStatus | None, ResourceStatus, ResourceStatus | None, ResourceStatus | None]:
     """Split a bundle replica into (IP address resource, container, inner resource, connection). Missing parts are None.
@@ -241,7 +241,7 @@ def resource_text(
 
     text += f" {node}" if node else ""
     if resource.role == "Stopped":
-        probe = _find_not_installed_probe(resource, parent, node, situation)
+        probe = _find_probe_failed_as_not_installed(resource, parent, node, situation)
         text += f" ({ocf_exit_code_text(probe.rc)}) " if probe else ""
 
     marks = resource_state_flags(resource, parent, node)
@@ -294,7 +294,7 @@ def resource_state_flags(resource: ResourceStatus, parent: ResourceStatus | None
     return [*marks, "failure ignored"] if resource.failure_ignored else marks
 
 
-def _find_not_installed_probe(
+def _find_probe_failed_as_not_installed(
     resource: ResourceStatus, parent: ResourceStatus | None, node: str, situation: ObservedClusterState
 ) -> OperationStatus | None:
     """Return the resource's "not installed" probe on `node`, or on any node if `node` is "" (pe__failed_probe_for_rsc).
@@ -379,7 +379,7 @@ def _add_clone_lines(
         if where is None:
             full.append(child)
         elif where and matches_node_filter(view, where):
-            (promoted if _promoted_or_own_role(child) in {"Promoted", "Master"} else started).append(where)
+            (promoted if _role_preferring_promoted(child) in {"Promoted", "Master"} else started).append(where)
 
     stopped = (
         _nodes_without_instance(clone, situation, view, len(promoted) + len(started)) if view.inactive and not view.detail else {}
@@ -412,7 +412,7 @@ def _clone_title(clone: ResourceStatus) -> str:
     return f"Clone Set: {clone.id} [{child}]" + (f" ({', '.join(words)})" if words else "")
 
 
-def _promoted_or_own_role(resource: ResourceStatus) -> str:
+def _role_preferring_promoted(resource: ResourceStatus) -> str:
     """Return the promoted role if any primitive in the resource has it, otherwise the resource's own role."""
     roles = {leaf.role for leaf in all_primitives([resource])}
     return next((role for role in ("Promoted", "Master") if role in roles), resource.role)
@@ -464,7 +464,7 @@ def _nodes_without_instance(
     titles: dict[str, list[str]] = {}
     for name in sorted(_nodes_allowed_for_clone(clone, situation) - busy, key=node_name_sort_key):
         if matches_node_filter(view, name):
-            probe = _find_not_installed_probe(clone, clone, name, situation)
+            probe = _find_probe_failed_as_not_installed(clone, clone, name, situation)
             titles.setdefault(f"Stopped ({ocf_exit_code_text(probe.rc)})" if probe else usual, []).append(name)
     return {title: titles[title] for title in sorted(titles)}
 
@@ -501,7 +501,7 @@ def nodes_section(situation: ObservedClusterState, view: StatusDisplayOptions, r
     page.begin("Node List")
     lists: dict[str, list[str]] = {"Online": [], "OFFLINE": [], "RemoteOnline": [], "RemoteOFFLINE": [], "GuestOnline": []}
     for node in shown:
-        if _needs_own_line(node) or view.by_node or view.detail:
+        if _needs_separate_status_line(node) or view.by_node or view.detail:
             _add_node_lines(page, node, situation, view)
         else:
             title = _node_type_prefix(node) + ("Online" if node.online else "OFFLINE")
@@ -522,7 +522,7 @@ def feature_set(node: NodeStatus) -> str:
     return dict(node.attributes).get("#feature-set", "<3.15.1")
 
 
-def _needs_own_line(node: NodeStatus) -> bool:
+def _needs_separate_status_line(node: NodeStatus) -> bool:
     """Return True if the node is in a state other than plain online or offline, and so needs its own line."""
     on_fail = node.standby_onfail and node.online
     return node.unclean or node.pending or on_fail or node.standby or node.maintenance or node.health != "green"

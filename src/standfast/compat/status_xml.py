@@ -23,19 +23,19 @@ from standfast.compat.status_text import (
     has_mixed_versions,
     node_history,
     nodes_in_history_section,
+    operation_display_name,
     shown_attributes,
     shown_bans,
     shown_failures,
-    task_name,
 )
 from standfast.compat.status_text_parts import (
-    ALL,
+    ALL_SECTIONS_DISPLAY_OPTIONS,
     StatusDisplayOptions,
     cluster_option,
+    expand_node_and_resource_filters,
     is_resource_history_shown,
     matches_node_filter,
     matches_resource_filter,
-    resolve_filters,
     sorted_nodes,
     strip_instance_number,
     subtree_matches_resource_filter,
@@ -61,11 +61,16 @@ def _xml_boolean(value: object) -> str:
 
 
 def render_xml(
-    status: Mapping[str, Any], request: str, view: StatusDisplayOptions = ALL, *, legacy: bool = False, date: Date = ctime_text
+    status: Mapping[str, Any],
+    request: str,
+    view: StatusDisplayOptions = ALL_SECTIONS_DISPLAY_OPTIONS,
+    *,
+    legacy: bool = False,
+    date: Date = ctime_text,
 ) -> str:
     """Return crm_mon's XML document. `request` is the command line. `legacy` uses the <crm_mon> root of `crm_mon -X`."""
     situation = cluster_state_from_json(status["situation"])
-    view = resolve_filters(view, situation)
+    view = expand_node_and_resource_filters(view, situation)
     tree = begin_pacemaker_result(request)
     if legacy:
         tree = XmlBuilder()
@@ -368,7 +373,7 @@ def _add_resource_history(
             tree.add_empty_element(
                 "operation_history",
                 call=str(operation.call),
-                task=task_name(operation),
+                task=operation_display_name(operation),
                 rc=str(operation.rc),
                 rc_text=ocf_exit_code_text(operation.rc),
                 interval=f"{operation.interval_ms}ms" if operation.interval_ms else None,

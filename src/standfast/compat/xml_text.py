@@ -38,7 +38,7 @@ def _decode_entity(match: Match[str]) -> str:
     return chr(number) if number < 0x110000 else ""
 
 
-def tag(name: str, attributes: Mapping[str, str | None], *, is_open: bool = False) -> str:
+def format_tag(name: str, attributes: Mapping[str, str | None], *, is_open: bool = False) -> str:
     """Return a start tag or an empty element. Attributes whose value is None are omitted."""
     text = "".join(f' {key}="{escape_xml(value)}"' for key, value in attributes.items() if value is not None)
     return f"<{name}{text}{'' if is_open else '/'}>"
@@ -78,7 +78,7 @@ def xpath_literal(text: str) -> str:
 # ---- attribute places ------------------------------------------------------------------------------------------------
 
 
-SET_TAG_AND_ID_BY_SECTION = {
+NVSET_TAG_AND_ID_BY_CIB_SECTION = {
     "crm_config": ("cluster_property_set", "cib-bootstrap-options"),
     "rsc_defaults": ("meta_attributes", "rsc-options"),
     "op_defaults": ("meta_attributes", "op-options"),
@@ -103,9 +103,9 @@ class AttributeSetLocation:
         self.set_id = set_id
 
 
-def option_set_location(section: str) -> AttributeSetLocation:
+def location_of_option_set(section: str) -> AttributeSetLocation:
     """Return the CIB location of the cluster options, the resource defaults or the operation defaults."""
-    set_tag, set_id = SET_TAG_AND_ID_BY_SECTION[section]
+    set_tag, set_id = NVSET_TAG_AND_ID_BY_CIB_SECTION[section]
     return AttributeSetLocation(section, f"/cib/configuration/{section}/{set_tag}", (), set_tag, set_id)
 
 
@@ -134,13 +134,15 @@ def new_nvpair_id(set_id: str, name: str) -> str:
     return f"{set_id}-" + "".join(char if char.isascii() and (char.isalnum() or char in "_.-") else "." for char in name)
 
 
-def set_attribute_xml(location: AttributeSetLocation, name: str, value: str, *, set_id: str = "", own_id: str = "") -> str:
+def build_attribute_update_xml(
+    location: AttributeSetLocation, name: str, value: str, *, set_id: str = "", own_id: str = ""
+) -> str:
     """Return the XML that sets the attribute `name` to `value` when it is merged into the CIB section `location.scope`.
 
     `own_id` is the id of an existing nvpair to overwrite, and `set_id` is the id of the attribute set.
     """
     set_id = set_id or location.set_id
     levels = (*location.levels, (location.set_tag, {"id": set_id}))
-    pair = tag("nvpair", {"id": own_id or new_nvpair_id(set_id, name), "name": name, "value": value})
-    start = "".join(tag(level, dict(attributes), is_open=True) for level, attributes in levels)
+    pair = format_tag("nvpair", {"id": own_id or new_nvpair_id(set_id, name), "name": name, "value": value})
+    start = "".join(format_tag(level, dict(attributes), is_open=True) for level, attributes in levels)
     return start + pair + "".join(f"</{level}>" for level, _ in reversed(levels))

@@ -11,7 +11,7 @@ from standfast.config.cluster_config import PARSE_ERRORS_MAX, KeyValueLine, Plac
 from standfast.config.known_keys import OLD_SECTIONS, OLD_TOP_KEYS, SECTIONS, KeyDefinition, KeySupportLevel, Value
 
 SPELLING_SUGGESTIONS_MAX = 20
-SUGGESTION_WORD_CHARS_MAX = 64
+SPELL_CHECKED_WORD_LENGTH_MAX = 64
 """An unknown word longer than this gets no "did you mean" suggestion, because the search for a similar word is slow.
 
 For the same reason, SPELLING_SUGGESTIONS_MAX limits the number of suggestions per file.
@@ -55,7 +55,7 @@ class CheckedCorosyncConf:
     def number(self, path: str, default: int) -> int:
         return int(self.values[path][-1][1]) if path in self.values else default
 
-    def number_or_none(self, path: str) -> int | None:
+    def number_value_or_none(self, path: str) -> int | None:
         return self.number(path, 0) if path in self.values else None
 
     def boolean_value(self, path: str, *, default: bool = False) -> bool:
@@ -63,7 +63,7 @@ class CheckedCorosyncConf:
 
     def add_error(self, code: str, what: str, why: str, remedy: str, position: Place) -> None:
         if len(self.errors) < PARSE_ERRORS_MAX:
-            self.errors.append(error(f"config.{code}", what, why, remedy, self._format_place(position)))
+            self.errors.append(error(f"config.{code}", what, why, remedy, self._format_source_position(position)))
 
     def add_missing_key_error(self, code: str, what: str, why: str, remedy: str, position: Place) -> None:
         """Report a missing key, unless the file has syntax errors: the key may be on one of the invalid lines."""
@@ -71,13 +71,13 @@ class CheckedCorosyncConf:
             self.add_error(code, what, why, remedy, position)
 
     def add_notice(self, code: str, what: str, position: Place, why: str = "", remedy: str = "") -> None:
-        self.notices.append(notice(f"config.{code}", what, why, remedy, self._format_place(position)))
+        self.notices.append(notice(f"config.{code}", what, why, remedy, self._format_source_position(position)))
 
     def warn(self, code: str, what: str, position: Place, remedy: str) -> None:
         if len(self.notices) < 20 * PARSE_ERRORS_MAX:
-            self.notices.append(warning(f"config.{code}", what, "", remedy, self._format_place(position)))
+            self.notices.append(warning(f"config.{code}", what, "", remedy, self._format_source_position(position)))
 
-    def _format_place(self, position: Place) -> str:
+    def _format_source_position(self, position: Place) -> str:
         return f"{self._file}:{position[0]}:{position[1]}"
 
     def _check_section(self, section: Section, path: str) -> None:
@@ -92,7 +92,7 @@ class CheckedCorosyncConf:
             else:
                 names = [name.rpartition(".")[2] for name in SECTIONS if name.rpartition(".")[0] == path]
                 what = f"unknown section {item.name} {{ }}" + (f" in {path}" if path else "")
-                self.warn("unknown-section", what, item.source_position, self._did_you_mean(item.name, names))
+                self.warn("unknown-section", what, item.source_position, self._suggest_spelling(item.name, names))
                 self._record_keys_of_unknown_section(item, inner)
 
     def _record_keys_of_unknown_section(self, section: Section, path: str) -> None:
@@ -122,7 +122,7 @@ class CheckedCorosyncConf:
         else:
             self.unknown.append((key_path, item.value))
             remedy = (
-                self._did_you_mean(item.key, list(table)) if path else "a key must be inside a section, for example totem { }"
+                self._suggest_spelling(item.key, list(table)) if path else "a key must be inside a section, for example totem { }"
             )
             self.warn("unknown-key", f"unknown key {key_path}: kept, but ignored", item.source_position, remedy)
 
@@ -152,10 +152,10 @@ class CheckedCorosyncConf:
             self._without_effect.add(path)
             self.add_notice("no-effect", what, position)
 
-    def _did_you_mean(self, word: str, known: list[str]) -> str:
+    def _suggest_spelling(self, word: str, known: list[str]) -> str:
         """Return a "did you mean" suggestion, or "" if no known word is similar or the file's quota of suggestions is used up."""
         self._guesses += 1
-        if self._guesses > SPELLING_SUGGESTIONS_MAX or len(word) > SUGGESTION_WORD_CHARS_MAX:
+        if self._guesses > SPELLING_SUGGESTIONS_MAX or len(word) > SPELL_CHECKED_WORD_LENGTH_MAX:
             return ""
         near = nearest_word(word, known, likeness=0.7)
         return f"did you mean {near}?" if near else ""

@@ -26,7 +26,7 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Report, error
 from standfast.base.text_input import decode_text_file, replace_unicode_spaces
 
-FILE_BYTES_MAX = 1 << 20
+COROSYNC_CONF_BYTES_MAX = 1 << 20
 LINE_BYTES_MAX = 510  # Corosync reads lines into char[512], including the newline and NUL.
 SECTION_NESTING_MAX = 8
 PARSE_ERRORS_MAX = 50
@@ -126,7 +126,7 @@ class _CorosyncConfParser:
         elif "}" in text:
             self.add_error(place, "brace", "extra text beside a closing brace", repr(stripped), "put the } on a line of its own")
         else:
-            why = f"{_truncate(stripped)!r} is not `key: value`, `section {{` or `}}`"
+            why = f"{_truncate_for_message(stripped)!r} is not `key: value`, `section {{` or `}}`"
             self.add_error(place, "line", "unrecognized line", why, "add the colon, or start the line with # for a comment")
 
     def _open_section(self, position: Place, text: str) -> None:
@@ -137,7 +137,7 @@ class _CorosyncConfParser:
             name = "?"
         if rest:
             what, remedy = f"text after the brace of `{name} {{`", "put what follows on lines of its own, and the } too"
-            self.add_error((position[0], len(before) + 2), "brace", what, repr(_truncate(rest)), remedy)
+            self.add_error((position[0], len(before) + 2), "brace", what, repr(_truncate_for_message(rest)), remedy)
             if rest.endswith("}"):
                 return
         if len(self.stack) > SECTION_NESTING_MAX:
@@ -150,7 +150,7 @@ class _CorosyncConfParser:
         before, _, after = text.partition(":")
         key, value = before.strip(" \t"), after.strip(" \t")
         if not key:
-            self.add_error(position, "line", "a value without a key", repr(_truncate(value)), "write key: value")
+            self.add_error(position, "line", "a value without a key", repr(_truncate_for_message(value)), "write key: value")
             return
         value_column = len(before) + 2 + (len(after) - len(after.lstrip(" \t")))
         self.stack[-1].items.append(KeyValueLine(key, value, *position, value_column))
@@ -177,8 +177,8 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
     """
     raw = data.encode("utf-8", "surrogateescape") if isinstance(data, str) else data
     reader = _CorosyncConfParser(file)
-    if len(raw) > FILE_BYTES_MAX:
-        why = f"{len(raw)} bytes, the limit is {FILE_BYTES_MAX}"
+    if len(raw) > COROSYNC_CONF_BYTES_MAX:
+        why = f"{len(raw)} bytes, the limit is {COROSYNC_CONF_BYTES_MAX}"
         reader.add_error((1, 1), "too-large", "the file is too large to be a corosync.conf", why, "is this the right file?")
         return Section("", ()), reader.reports
 
@@ -199,7 +199,7 @@ def parse_section_tree(data: bytes | str, file: str) -> tuple[Section, list[Repo
     return reader.finish(len(lines)), reader.reports
 
 
-def _truncate(text: str) -> str:
+def _truncate_for_message(text: str) -> str:
     """Truncate text to 40 characters for use in a message."""
     return text if len(text) <= 40 else text[:37] + "..."
 
@@ -210,10 +210,10 @@ COROSYNC_TOKEN_COEFFICIENT_MS = 650
 TOKEN_MS_MAX = 3_600_000
 DEFAULT_TOKEN_WARNING_PERCENT = 75
 DEFAULT_FAILURE_TIMEOUT_FLOOR_MS = 375
-LEASE_MS = 1750
+DEFAULT_MEMBERSHIP_LEASE_MS = 1750
 DEFAULT_FIRST_LINK_PORT = 5405
 LINKS_MAX = 8
-KEYFILE = "/etc/corosync/authkey"
+DEFAULT_AUTHKEY_PATH = "/etc/corosync/authkey"
 
 
 @dataclass(frozen=True, slots=True)
@@ -238,7 +238,7 @@ class TotemConfig:
     token_warning_percent: int = DEFAULT_TOKEN_WARNING_PERCENT
     ip_version: str = "ipv6-4"
     ip_dscp: int = 0
-    keyfile: str = KEYFILE
+    keyfile: str = DEFAULT_AUTHKEY_PATH
     key: str = ""
     link_mode: str = "passive"
     netmtu: int = 0
@@ -388,7 +388,7 @@ class StandfastSectionConfig:
 
     engine: str = "embedded"
     silence_floor_ms: int = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
-    lease_ms: int = LEASE_MS
+    lease_ms: int = DEFAULT_MEMBERSHIP_LEASE_MS
     lease_given_ms: int | None = None
     early_takeover: bool = False
     minimum_key: Literal["", "silence_floor_ms", "token"] = ""

@@ -16,7 +16,7 @@ from standfast.config.cluster_config import ClusterConfig, KeyValueLine, NodeCon
 Value = int | str | bool
 
 U8, U16, U32, U64 = 0xFF, 0xFFFF, 0xFFFF_FFFF, 0xFFFF_FFFF_FFFF_FFFF
-TIMEOUT_MS_MIN = 30  # Corosync's MINIMUM_TIMEOUT
+TOTEM_TIMEOUT_MS_MIN = 30  # Corosync's MINIMUM_TIMEOUT
 
 _NUMBER_PATTERN = re.compile(r"[+-]?[0-9]{1,20}")
 
@@ -83,32 +83,32 @@ class KeyDefinition:
 _BOOL_BY_ON_OFF_WORD = {"yes": True, "on": True, "no": False, "off": False}
 
 
-def _number_key(cmap: str, default: object = "", low: int = 0, high: int | None = None, note: str = "") -> KeyDefinition:
+def _define_number_key(cmap: str, default: object = "", low: int = 0, high: int | None = None, note: str = "") -> KeyDefinition:
     limits = {"u8": U8, "u16": U16, "u32": U32, "u64": U64, "i32": 0x7FFF_FFFF}
     return KeyDefinition(cmap, str(default), low, limits[cmap] if high is None else high, note=note)
 
 
-def _zero_or_one_key(default: object = 0, note: str = "") -> KeyDefinition:
+def _define_zero_or_one_key(default: object = 0, note: str = "") -> KeyDefinition:
     return KeyDefinition("u8", str(default), 0, 1, note=note)
 
 
-def _on_off_key(default: str, note: str = "") -> KeyDefinition:
+def _define_on_off_key(default: str, note: str = "") -> KeyDefinition:
     return KeyDefinition(default=default, on_off=True, note=note)
 
 
-def _choice_key(*choices: str, default: str = "", note: str = "") -> KeyDefinition:
+def _define_choice_key(*choices: str, default: str = "", note: str = "") -> KeyDefinition:
     return KeyDefinition(default=default, choices=choices, note=note)
 
 
-def _text_key(default: str = "", note: str = "") -> KeyDefinition:
+def _define_text_key(default: str = "", note: str = "") -> KeyDefinition:
     return KeyDefinition(default=default, note=note)
 
 
-def _ignored_key(key: KeyDefinition, note: str) -> KeyDefinition:
+def _define_ignored_key(key: KeyDefinition, note: str) -> KeyDefinition:
     return KeyDefinition(key.cmap, key.default, key.low, key.high, key.choices, key.on_off, KeySupportLevel.IDLE, note)
 
 
-def _obsolete_key(note: str, cmap: str = "str") -> KeyDefinition:
+def _define_obsolete_key(note: str, cmap: str = "str") -> KeyDefinition:
     return KeyDefinition(cmap, "", 0, U32 if cmap == "u32" else 0, use=KeySupportLevel.OLD, note=note)
 
 
@@ -133,210 +133,234 @@ _SYSLOG_FACILITIES = (
 )  # fmt: skip
 
 TOTEM: Mapping[str, KeyDefinition] = {
-    "version": _number_key("u32", "", 2, 2, "the format of the file; required"),
-    "cluster_name": _text_key("", "datagrams of a cluster with another name are refused"),
-    "cluster_uuid": _text_key("", "an id that pcs gives the cluster, and reads itself"),
-    "config_version": _number_key("u64", 0, note="your own version number for this file"),
-    "transport": _choice_key("knet", "udpu", "udp", default="knet", note="all mean the same: encrypted UDP from node to node"),
-    "token": _number_key("u32", "1000 (Corosync: 3000)", TIMEOUT_MS_MIN, 3_600_000, "ms; no node is declared down sooner"),
-    "token_coefficient": _number_key("u32", "650 if token is set", 0, 600_000, "ms added to token for each node beyond two"),
-    "token_warning": _ignored_key(_number_key("u32", 75, 0, 100), _NOTE_NO_TOTEM_TOKEN),
-    "ip_version": _choice_key(
+    "version": _define_number_key("u32", "", 2, 2, "the format of the file; required"),
+    "cluster_name": _define_text_key("", "datagrams of a cluster with another name are refused"),
+    "cluster_uuid": _define_text_key("", "an id that pcs gives the cluster, and reads itself"),
+    "config_version": _define_number_key("u64", 0, note="your own version number for this file"),
+    "transport": _define_choice_key(
+        "knet", "udpu", "udp", default="knet", note="all mean the same: encrypted UDP from node to node"
+    ),
+    "token": _define_number_key(
+        "u32", "1000 (Corosync: 3000)", TOTEM_TIMEOUT_MS_MIN, 3_600_000, "ms; no node is declared down sooner"
+    ),
+    "token_coefficient": _define_number_key(
+        "u32", "650 if token is set", 0, 600_000, "ms added to token for each node beyond two"
+    ),
+    "token_warning": _define_ignored_key(_define_number_key("u32", 75, 0, 100), _NOTE_NO_TOTEM_TOKEN),
+    "ip_version": _define_choice_key(
         "ipv4", "ipv6", "ipv6-4", "ipv4-6", default="ipv6-4 (udp: ipv4)", note="which address family is used to resolve names"
     ),
     "ip_dscp": KeyDefinition(
         "u8", "0", 0, 63, use=KeySupportLevel.IDLE, note="has no effect: datagrams are not marked", names=_DSCP_NAMES
     ),
-    "keyfile": _text_key("/etc/corosync/authkey", "the key of the cluster, see corosync-keygen(8)"),
-    "key": _text_key("", "the key itself, 128 to 4096 characters; a keyfile is safer"),
-    "link_mode": _ignored_key(
-        _choice_key("passive", "active", "rr", default="passive"), "has no effect: links are always used in passive mode"
+    "keyfile": _define_text_key("/etc/corosync/authkey", "the key of the cluster, see corosync-keygen(8)"),
+    "key": _define_text_key("", "the key itself, 128 to 4096 characters; a keyfile is safer"),
+    "link_mode": _define_ignored_key(
+        _define_choice_key("passive", "active", "rr", default="passive"), "has no effect: links are always used in passive mode"
     ),
-    "netmtu": _number_key(
+    "netmtu": _define_number_key(
         "u32", "1400 and the headers", 0, 65_536, "the largest packet, in bytes; smaller if a path requires it"
     ),
-    "knet_mtu": _number_key("u32", 0, 0, 65_536, "the same, but takes precedence; 0: use netmtu"),
-    "clear_node_high_bit": _on_off_key("no", "node ids derived from addresses stay below 2147483648"),
-    "block_unlisted_ips": _ignored_key(_on_off_key("yes"), "has no effect: only nodes in the nodelist are accepted"),
+    "knet_mtu": _define_number_key("u32", 0, 0, 65_536, "the same, but takes precedence; 0: use netmtu"),
+    "clear_node_high_bit": _define_on_off_key("no", "node ids derived from addresses stay below 2147483648"),
+    "block_unlisted_ips": _define_ignored_key(
+        _define_on_off_key("yes"), "has no effect: only nodes in the nodelist are accepted"
+    ),
     # Any text is accepted, because Corosync treats all but `on` as off.
-    "secauth": _ignored_key(_text_key("off"), _NOTE_ALWAYS_ENCRYPTED),
-    "crypto_cipher": _ignored_key(
-        _choice_key("none", "aes256", "aes192", "aes128", "3des"), _NOTE_ALWAYS_ENCRYPTED
+    "secauth": _define_ignored_key(_define_text_key("off"), _NOTE_ALWAYS_ENCRYPTED),
+    "crypto_cipher": _define_ignored_key(
+        _define_choice_key("none", "aes256", "aes192", "aes128", "3des"), _NOTE_ALWAYS_ENCRYPTED
     ),  # Corosync 2 accepted the cipher 3des, so old files may still name it.
-    "crypto_hash": _ignored_key(_choice_key("none", "md5", "sha1", "sha256", "sha384", "sha512"), _NOTE_ALWAYS_ENCRYPTED),
-    "crypto_model": _ignored_key(_choice_key("nss", "openssl", "gcrypt"), _NOTE_ALWAYS_ENCRYPTED),
-    "token_retransmit": _ignored_key(_number_key("u32", low=TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
-    "token_retransmits_before_loss_const": _ignored_key(_number_key("u32", 4, 1), _NOTE_NO_TOTEM_TOKEN),
-    "hold": _ignored_key(_number_key("u32"), _NOTE_NO_TOTEM_TOKEN),
-    "join": _ignored_key(_number_key("u32", 50, TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
-    "send_join": _ignored_key(_number_key("u32", 0), _NOTE_NO_TOTEM_TOKEN),
-    "consensus": _ignored_key(
-        _number_key("u32", "1.2 x token", TIMEOUT_MS_MIN), "has no effect: token sets when a node is declared down"
+    "crypto_hash": _define_ignored_key(
+        _define_choice_key("none", "md5", "sha1", "sha256", "sha384", "sha512"), _NOTE_ALWAYS_ENCRYPTED
     ),
-    "merge": _ignored_key(_number_key("u32", 200, TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
-    "downcheck": _ignored_key(
-        _number_key("u32", 1000, TIMEOUT_MS_MIN), "has no effect: the kernel reports a lost interface at once"
+    "crypto_model": _define_ignored_key(_define_choice_key("nss", "openssl", "gcrypt"), _NOTE_ALWAYS_ENCRYPTED),
+    "token_retransmit": _define_ignored_key(_define_number_key("u32", low=TOTEM_TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
+    "token_retransmits_before_loss_const": _define_ignored_key(_define_number_key("u32", 4, 1), _NOTE_NO_TOTEM_TOKEN),
+    "hold": _define_ignored_key(_define_number_key("u32"), _NOTE_NO_TOTEM_TOKEN),
+    "join": _define_ignored_key(_define_number_key("u32", 50, TOTEM_TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
+    "send_join": _define_ignored_key(_define_number_key("u32", 0), _NOTE_NO_TOTEM_TOKEN),
+    "consensus": _define_ignored_key(
+        _define_number_key("u32", "1.2 x token", TOTEM_TIMEOUT_MS_MIN), "has no effect: token sets when a node is declared down"
     ),
-    "fail_recv_const": _ignored_key(_number_key("u32", 2500), _NOTE_NO_TOTEM_TOKEN),
-    "seqno_unchanged_const": _ignored_key(_number_key("u32", 30), _NOTE_NO_TOTEM_TOKEN),
-    "window_size": _ignored_key(_number_key("u32", 50), _NOTE_NO_TOTEM_TOKEN),
-    "max_messages": _ignored_key(_number_key("u32", 17), _NOTE_NO_TOTEM_TOKEN),
-    "miss_count_const": _ignored_key(_number_key("u32", 5), _NOTE_NO_TOTEM_TOKEN),
-    "heartbeat_failures_allowed": _ignored_key(_number_key("u32", 0), _NOTE_NO_TOTEM_TOKEN),
-    "max_network_delay": _ignored_key(_number_key("u32", 50, TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
-    "cancel_token_hold_on_retransmit": _ignored_key(_on_off_key("no"), _NOTE_NO_TOTEM_TOKEN),
-    "knet_pmtud_interval": _ignored_key(_number_key("u32", 30), _NOTE_KNET_KEY_IGNORED),
-    "knet_compression_model": _ignored_key(_text_key("none"), _NOTE_NO_COMPRESSION),
-    "knet_compression_threshold": _ignored_key(_number_key("u32", 100), _NOTE_NO_COMPRESSION),
-    "knet_compression_level": _ignored_key(_number_key("i32", 0, -0x8000_0000), _NOTE_NO_COMPRESSION),
-    "nodeid": _obsolete_key("has no effect: set nodeid in the nodelist", "u32"),
-    "threads": _obsolete_key("has no effect since Corosync 3", "u32"),
-    "vsftype": _obsolete_key("has no effect since Corosync 1.3"),
-    "rrp_mode": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED),
-    "rrp_token_expired_timeout": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
-    "rrp_problem_count_timeout": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
-    "rrp_problem_count_threshold": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
-    "rrp_problem_count_mcast_threshold": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
-    "rrp_autorecovery_check_timeout": _obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
+    "merge": _define_ignored_key(_define_number_key("u32", 200, TOTEM_TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
+    "downcheck": _define_ignored_key(
+        _define_number_key("u32", 1000, TOTEM_TIMEOUT_MS_MIN), "has no effect: the kernel reports a lost interface at once"
+    ),
+    "fail_recv_const": _define_ignored_key(_define_number_key("u32", 2500), _NOTE_NO_TOTEM_TOKEN),
+    "seqno_unchanged_const": _define_ignored_key(_define_number_key("u32", 30), _NOTE_NO_TOTEM_TOKEN),
+    "window_size": _define_ignored_key(_define_number_key("u32", 50), _NOTE_NO_TOTEM_TOKEN),
+    "max_messages": _define_ignored_key(_define_number_key("u32", 17), _NOTE_NO_TOTEM_TOKEN),
+    "miss_count_const": _define_ignored_key(_define_number_key("u32", 5), _NOTE_NO_TOTEM_TOKEN),
+    "heartbeat_failures_allowed": _define_ignored_key(_define_number_key("u32", 0), _NOTE_NO_TOTEM_TOKEN),
+    "max_network_delay": _define_ignored_key(_define_number_key("u32", 50, TOTEM_TIMEOUT_MS_MIN), _NOTE_NO_TOTEM_TOKEN),
+    "cancel_token_hold_on_retransmit": _define_ignored_key(_define_on_off_key("no"), _NOTE_NO_TOTEM_TOKEN),
+    "knet_pmtud_interval": _define_ignored_key(_define_number_key("u32", 30), _NOTE_KNET_KEY_IGNORED),
+    "knet_compression_model": _define_ignored_key(_define_text_key("none"), _NOTE_NO_COMPRESSION),
+    "knet_compression_threshold": _define_ignored_key(_define_number_key("u32", 100), _NOTE_NO_COMPRESSION),
+    "knet_compression_level": _define_ignored_key(_define_number_key("i32", 0, -0x8000_0000), _NOTE_NO_COMPRESSION),
+    "nodeid": _define_obsolete_key("has no effect: set nodeid in the nodelist", "u32"),
+    "threads": _define_obsolete_key("has no effect since Corosync 3", "u32"),
+    "vsftype": _define_obsolete_key("has no effect since Corosync 1.3"),
+    "rrp_mode": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED),
+    "rrp_token_expired_timeout": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
+    "rrp_problem_count_timeout": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
+    "rrp_problem_count_threshold": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
+    "rrp_problem_count_mcast_threshold": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
+    "rrp_autorecovery_check_timeout": _define_obsolete_key(_NOTE_REDUNDANT_RING_IGNORED, "u32"),
 }
 
 INTERFACE: Mapping[str, KeyDefinition] = {
-    "linknumber": _number_key("u8", 0, 0, 7, "the link that this section configures"),
-    "mcastport": _number_key("u16", "5405 + linknumber", 1, note="the UDP port of this link"),
-    "bindnetaddr": _text_key("", "the network to bind to, if there is no nodelist"),
-    "knet_link_priority": _number_key("u8", 1, note="the working link with the highest priority is used"),
-    "mcastaddr": _ignored_key(_text_key(), "has no effect: Standfast sends unicast to each node in the nodelist"),
-    "broadcast": _ignored_key(_on_off_key("no"), "has no effect: Standfast sends unicast to each node in the nodelist"),
-    "ttl": _ignored_key(_number_key("u8", 1), "has no effect: it applied only to multicast"),
-    "knet_ping_interval": _ignored_key(_number_key("u32"), _NOTE_KNET_KEY_IGNORED),
-    "knet_ping_timeout": _ignored_key(_number_key("u32"), _NOTE_KNET_KEY_IGNORED),
-    "knet_ping_precision": _ignored_key(_number_key("u32", 2048), _NOTE_KNET_KEY_IGNORED),
-    "knet_pong_count": _ignored_key(_number_key("u32", 2), _NOTE_KNET_KEY_IGNORED),
-    "knet_transport": _ignored_key(_choice_key("udp", "sctp", default="udp"), "has no effect: links are UDP"),
-    "ringnumber": _obsolete_key("is the old name for linknumber, which transport: knet would require"),
+    "linknumber": _define_number_key("u8", 0, 0, 7, "the link that this section configures"),
+    "mcastport": _define_number_key("u16", "5405 + linknumber", 1, note="the UDP port of this link"),
+    "bindnetaddr": _define_text_key("", "the network to bind to, if there is no nodelist"),
+    "knet_link_priority": _define_number_key("u8", 1, note="the working link with the highest priority is used"),
+    "mcastaddr": _define_ignored_key(_define_text_key(), "has no effect: Standfast sends unicast to each node in the nodelist"),
+    "broadcast": _define_ignored_key(
+        _define_on_off_key("no"), "has no effect: Standfast sends unicast to each node in the nodelist"
+    ),
+    "ttl": _define_ignored_key(_define_number_key("u8", 1), "has no effect: it applied only to multicast"),
+    "knet_ping_interval": _define_ignored_key(_define_number_key("u32"), _NOTE_KNET_KEY_IGNORED),
+    "knet_ping_timeout": _define_ignored_key(_define_number_key("u32"), _NOTE_KNET_KEY_IGNORED),
+    "knet_ping_precision": _define_ignored_key(_define_number_key("u32", 2048), _NOTE_KNET_KEY_IGNORED),
+    "knet_pong_count": _define_ignored_key(_define_number_key("u32", 2), _NOTE_KNET_KEY_IGNORED),
+    "knet_transport": _define_ignored_key(_define_choice_key("udp", "sctp", default="udp"), "has no effect: links are UDP"),
+    "ringnumber": _define_obsolete_key("is the old name for linknumber, which transport: knet would require"),
 }
 
 NODE: Mapping[str, KeyDefinition] = {
-    **{f"ring{link}_addr": _text_key("", "address or name of the node on this link") for link in range(8)},
-    "nodeid": _number_key("u32", "the IPv4 address as a number", 1, note="the node's number in the cluster"),
-    "name": _text_key("uname -n of the node", "the node's name in the cluster"),
+    **{f"ring{link}_addr": _define_text_key("", "address or name of the node on this link") for link in range(8)},
+    "nodeid": _define_number_key("u32", "the IPv4 address as a number", 1, note="the node's number in the cluster"),
+    "name": _define_text_key("uname -n of the node", "the node's name in the cluster"),
     # The limit is 255 because votequorum stores votes in eight bits.
-    "quorum_votes": _number_key("u32", 1, 0, U8, "the node's votes"),
+    "quorum_votes": _define_number_key("u32", 1, 0, U8, "the node's votes"),
 }
 
 QUORUM: Mapping[str, KeyDefinition] = {
-    "provider": _choice_key("corosync_votequorum", note="without it every partition may act"),
-    "expected_votes": _number_key("u32", "the votes of the nodelist", 1, U8, "more than half of these are a quorum"),
-    "votes": _ignored_key(_number_key("u32", 1, 0, U8), "has no effect: set quorum_votes in the nodelist"),
-    "two_node": _zero_or_one_key(note="each of two nodes may run alone"),
-    "wait_for_all": _zero_or_one_key("two_node", "no quorum until all nodes have been seen once"),
-    "auto_tie_breaker": _zero_or_one_key(note="exactly half of the votes may be a quorum"),
-    "auto_tie_breaker_node": _text_key("lowest", "the half with this node keeps quorum: lowest, highest, or ids"),
-    "last_man_standing": _zero_or_one_key(note="lost nodes are no longer counted after the window"),
-    "last_man_standing_window": _number_key("u32", 10_000, 1, 3_600_000, "ms without a change"),
-    "allow_downscale": _zero_or_one_key(note="a node that shuts down cleanly is no longer counted"),
-    "expected_votes_tracking": _zero_or_one_key(note="the most votes ever seen are expected"),
-    "leaving_timeout": _obsolete_key("has no effect since Corosync 2", "u32"),
+    "provider": _define_choice_key("corosync_votequorum", note="without it every partition may act"),
+    "expected_votes": _define_number_key("u32", "the votes of the nodelist", 1, U8, "more than half of these are a quorum"),
+    "votes": _define_ignored_key(_define_number_key("u32", 1, 0, U8), "has no effect: set quorum_votes in the nodelist"),
+    "two_node": _define_zero_or_one_key(note="each of two nodes may run alone"),
+    "wait_for_all": _define_zero_or_one_key("two_node", "no quorum until all nodes have been seen once"),
+    "auto_tie_breaker": _define_zero_or_one_key(note="exactly half of the votes may be a quorum"),
+    "auto_tie_breaker_node": _define_text_key("lowest", "the half with this node keeps quorum: lowest, highest, or ids"),
+    "last_man_standing": _define_zero_or_one_key(note="lost nodes are no longer counted after the window"),
+    "last_man_standing_window": _define_number_key("u32", 10_000, 1, 3_600_000, "ms without a change"),
+    "allow_downscale": _define_zero_or_one_key(note="a node that shuts down cleanly is no longer counted"),
+    "expected_votes_tracking": _define_zero_or_one_key(note="the most votes ever seen are expected"),
+    "leaving_timeout": _define_obsolete_key("has no effect since Corosync 2", "u32"),
 }
 
 DEVICE: Mapping[str, KeyDefinition] = {
-    "model": _choice_key("net", "openstack", note="the source of the third vote: corosync-qnetd, or a lock in Neutron"),
-    "votes": _number_key("u32", 1, 0, U8, "counts as 1"),
-    "timeout": _number_key("u32", 10_000, 1, note="ms for which the last vote stays valid without the server"),
-    "sync_timeout": _ignored_key(_number_key("u32", 30_000, 1), _NOTE_NO_EFFECT),
-    "master_wins": _ignored_key(_zero_or_one_key(), _NOTE_NO_EFFECT),
+    "model": _define_choice_key("net", "openstack", note="the source of the third vote: corosync-qnetd, or a lock in Neutron"),
+    "votes": _define_number_key("u32", 1, 0, U8, "counts as 1"),
+    "timeout": _define_number_key("u32", 10_000, 1, note="ms for which the last vote stays valid without the server"),
+    "sync_timeout": _define_ignored_key(_define_number_key("u32", 30_000, 1), _NOTE_NO_EFFECT),
+    "master_wins": _define_ignored_key(_define_zero_or_one_key(), _NOTE_NO_EFFECT),
 }
 
 DEVICE_NET: Mapping[str, KeyDefinition] = {
-    "tls": _choice_key("on", "off", "required", default="on", note="whether the server is asked over TLS"),
-    "host": _text_key("", "where corosync-qnetd runs; required"),
-    "port": _number_key("u16", 5403, 1, note="its TCP port"),
-    "algorithm": _choice_key("ffsplit", "lms", "test", "2nodelms", default="ffsplit", note="all mean ffsplit"),
-    "tie_breaker": _text_key("lowest", "the node that wins a tie: lowest, highest, or a node id"),
-    "connect_timeout": _number_key("u32", 3_000, 1, note="ms for a connection to the server"),
-    "force_ip_version": _choice_key("0", "4", "6", default="0", note="0: either"),
-    "keep_active_partition_tie_breaker": _on_off_key("on", "the side that had the vote keeps it"),
+    "tls": _define_choice_key("on", "off", "required", default="on", note="whether the server is asked over TLS"),
+    "host": _define_text_key("", "where corosync-qnetd runs; required"),
+    "port": _define_number_key("u16", 5403, 1, note="its TCP port"),
+    "algorithm": _define_choice_key("ffsplit", "lms", "test", "2nodelms", default="ffsplit", note="all mean ffsplit"),
+    "tie_breaker": _define_text_key("lowest", "the node that wins a tie: lowest, highest, or a node id"),
+    "connect_timeout": _define_number_key("u32", 3_000, 1, note="ms for a connection to the server"),
+    "force_ip_version": _define_choice_key("0", "4", "6", default="0", note="0: either"),
+    "keep_active_partition_tie_breaker": _define_on_off_key("on", "the side that had the vote keeps it"),
 }
 
 DEVICE_OPENSTACK: Mapping[str, KeyDefinition] = {
-    "cloud": _text_key("", "name in clouds.yaml, or envvars; required"),
-    "network": _text_key("", "id of a network of this project; required"),
-    "address": _text_key("", "a free address in it, outside its allocation pools; required"),
-    "hold": _number_key("u32", 15_000, 5_000, 600_000, note="ms for which a vote stays valid"),
+    "cloud": _define_text_key("", "name in clouds.yaml, or envvars; required"),
+    "network": _define_text_key("", "id of a network of this project; required"),
+    "address": _define_text_key("", "a free address in it, outside its allocation pools; required"),
+    "hold": _define_number_key("u32", 15_000, 5_000, 600_000, note="ms for which a vote stays valid"),
 }
 
 HEURISTICS: Mapping[str, KeyDefinition] = {
-    "mode": _choice_key("off", "sync", "on", default="off", note="treated as off: the node that holds a failover IP wins"),
-    "timeout": _number_key("u32", "timeout / 2", 1, note="ignored"),
-    "sync_timeout": _number_key("u32", "sync_timeout / 2", 1, note="ignored"),
-    "interval": _number_key("u32", "timeout x 3", 1, note="ignored"),
+    "mode": _define_choice_key("off", "sync", "on", default="off", note="treated as off: the node that holds a failover IP wins"),
+    "timeout": _define_number_key("u32", "timeout / 2", 1, note="ignored"),
+    "sync_timeout": _define_number_key("u32", "sync_timeout / 2", 1, note="ignored"),
+    "interval": _define_number_key("u32", "timeout x 3", 1, note="ignored"),
 }
 
 LOG_TARGET: Mapping[str, KeyDefinition] = {
-    "to_stderr": _on_off_key("yes", "log to standard error"),
-    "to_logfile": _on_off_key("no", "log to a file"),
-    "to_syslog": _on_off_key("yes", "log to syslog"),
-    "logfile": _text_key("", "path of the log file; if unset, none is written"),
-    "logfile_priority": _choice_key(*_SYSLOG_PRIORITIES, default="info", note="lines below it are left out of the file"),
-    "syslog_facility": _choice_key(*_SYSLOG_FACILITIES, default="daemon", note="syslog's facility"),
-    "syslog_priority": _choice_key(*_SYSLOG_PRIORITIES, default="info", note="lines below it are not sent to syslog"),
-    "debug": _choice_key("on", "off", "trace", default="off", note="debug messages, and trace messages too"),
-    "to_file": _obsolete_key("is the old name for to_logfile"),
-    "syslog_level": _obsolete_key("is the old name for syslog_priority"),
+    "to_stderr": _define_on_off_key("yes", "log to standard error"),
+    "to_logfile": _define_on_off_key("no", "log to a file"),
+    "to_syslog": _define_on_off_key("yes", "log to syslog"),
+    "logfile": _define_text_key("", "path of the log file; if unset, none is written"),
+    "logfile_priority": _define_choice_key(*_SYSLOG_PRIORITIES, default="info", note="lines below it are left out of the file"),
+    "syslog_facility": _define_choice_key(*_SYSLOG_FACILITIES, default="daemon", note="syslog's facility"),
+    "syslog_priority": _define_choice_key(*_SYSLOG_PRIORITIES, default="info", note="lines below it are not sent to syslog"),
+    "debug": _define_choice_key("on", "off", "trace", default="off", note="debug messages, and trace messages too"),
+    "to_file": _define_obsolete_key("is the old name for to_logfile"),
+    "syslog_level": _define_obsolete_key("is the old name for syslog_priority"),
 }
 
 LOGGING: Mapping[str, KeyDefinition] = {
     **LOG_TARGET,
-    "timestamp": _choice_key("on", "off", "hires", default="hires", note="a timestamp on each line; hires: with milliseconds"),
-    "fileline": _ignored_key(_on_off_key("off"), _NOTE_NO_EFFECT),
-    "function_name": _ignored_key(_on_off_key("off"), _NOTE_NO_EFFECT),
-    "blackbox": _ignored_key(_on_off_key("on"), "has no effect: there is no flight recorder"),
+    "timestamp": _define_choice_key(
+        "on", "off", "hires", default="hires", note="a timestamp on each line; hires: with milliseconds"
+    ),
+    "fileline": _define_ignored_key(_define_on_off_key("off"), _NOTE_NO_EFFECT),
+    "function_name": _define_ignored_key(_define_on_off_key("off"), _NOTE_NO_EFFECT),
+    "blackbox": _define_ignored_key(_define_on_off_key("on"), "has no effect: there is no flight recorder"),
 }
 
 SYSTEM: Mapping[str, KeyDefinition] = {
-    "sched_rr": _on_off_key("yes", "engine and address keeper get real-time priority"),
-    "priority": _ignored_key(_text_key("max"), _NOTE_NO_EFFECT),
-    "state_dir": _ignored_key(_text_key("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR sets the directory"),
-    "qb_ipc_type": _ignored_key(_choice_key("native", "shm", "socket"), "has no effect: local tools use a Unix socket"),
-    "move_to_root_cgroup": _choice_key(
+    "sched_rr": _define_on_off_key("yes", "engine and address keeper get real-time priority"),
+    "priority": _define_ignored_key(_define_text_key("max"), _NOTE_NO_EFFECT),
+    "state_dir": _define_ignored_key(
+        _define_text_key("/var/lib/standfast"), "has no effect: STANDFAST_STATE_DIR sets the directory"
+    ),
+    "qb_ipc_type": _define_ignored_key(
+        _define_choice_key("native", "shm", "socket"), "has no effect: local tools use a Unix socket"
+    ),
+    "move_to_root_cgroup": _define_choice_key(
         "yes", "no", "auto", default="auto", note="no: stay in a cpu cgroup that forbids real-time priority; otherwise leave it"
     ),
-    "allow_knet_handle_fallback": _ignored_key(_choice_key("yes", "no"), _NOTE_KNET_KEY_IGNORED),
+    "allow_knet_handle_fallback": _define_ignored_key(_define_choice_key("yes", "no"), _NOTE_KNET_KEY_IGNORED),
 }
 
 RESOURCES: Mapping[str, KeyDefinition] = {
-    "watchdog_device": _ignored_key(_text_key("off"), _NOTE_WATCHDOG_KEY_IGNORED),
-    "watchdog_timeout": _ignored_key(_number_key("u32", 6, 2, 120_000), _NOTE_WATCHDOG_KEY_IGNORED),
+    "watchdog_device": _define_ignored_key(_define_text_key("off"), _NOTE_WATCHDOG_KEY_IGNORED),
+    "watchdog_timeout": _define_ignored_key(_define_number_key("u32", 6, 2, 120_000), _NOTE_WATCHDOG_KEY_IGNORED),
 }
 
 STANDFAST: Mapping[str, KeyDefinition] = {
-    "engine": _choice_key("embedded", "corosync", "etcd", default="embedded", note="the cluster layer"),
-    "silence_floor_ms": _number_key("u32", 375, 50, 60_000, "ms; no node is lost after a shorter silence; overrides token"),
-    "lease_ms": _number_key("u32", 1750, 300, 600_000, "ms for which a membership confirmation is valid; a long token raises it"),
-    "early_takeover": _on_off_key("no", "a pair that ignores quorum moves failover IPs 80 ms sooner, but tolerates less silence"),
+    "engine": _define_choice_key("embedded", "corosync", "etcd", default="embedded", note="the cluster layer"),
+    "silence_floor_ms": _define_number_key(
+        "u32", 375, 50, 60_000, "ms; no node is lost after a shorter silence; overrides token"
+    ),
+    "lease_ms": _define_number_key(
+        "u32", 1750, 300, 600_000, "ms for which a membership confirmation is valid; a long token raises it"
+    ),
+    "early_takeover": _define_on_off_key(
+        "no", "a pair that ignores quorum moves failover IPs 80 ms sooner, but tolerates less silence"
+    ),
 }
 
 ETCD: Mapping[str, KeyDefinition] = {
-    "endpoints": _text_key("", "https://HOST:2379, several separated by commas; required"),
-    "prefix": _text_key("/standfast/CLUSTER_NAME", "where in etcd this cluster keeps its keys"),
-    "ttl": _number_key("u32", 5, 2, 600, "seconds until an unresponsive node is declared down"),
-    "ca_file": _text_key("the host's authorities", "the CA of etcd's certificates"),
-    "cert_file": _text_key("", "this node's certificate, if etcd requires one"),
-    "key_file": _text_key("", "its private key"),
-    "user": _text_key("", "etcd's user, if authentication is enabled"),
-    "password_file": _text_key("", "a file with that user's password, readable only by root"),
+    "endpoints": _define_text_key("", "https://HOST:2379, several separated by commas; required"),
+    "prefix": _define_text_key("/standfast/CLUSTER_NAME", "where in etcd this cluster keeps its keys"),
+    "ttl": _define_number_key("u32", 5, 2, 600, "seconds until an unresponsive node is declared down"),
+    "ca_file": _define_text_key("the host's authorities", "the CA of etcd's certificates"),
+    "cert_file": _define_text_key("", "this node's certificate, if etcd requires one"),
+    "key_file": _define_text_key("", "its private key"),
+    "user": _define_text_key("", "etcd's user, if authentication is enabled"),
+    "password_file": _define_text_key("", "a file with that user's password, readable only by root"),
 }
 
-_RESOURCE_MONITOR_KEYS = {
-    "recovery": _ignored_key(_text_key(), _NOTE_NO_EFFECT),
-    "max": _ignored_key(_text_key(), _NOTE_NO_EFFECT),
-    "poll_period": _ignored_key(_number_key("u64"), _NOTE_NO_EFFECT),
+_SYSTEM_RESOURCE_MONITOR_KEYS = {
+    "recovery": _define_ignored_key(_define_text_key(), _NOTE_NO_EFFECT),
+    "max": _define_ignored_key(_define_text_key(), _NOTE_NO_EFFECT),
+    "poll_period": _define_ignored_key(_define_number_key("u64"), _NOTE_NO_EFFECT),
 }
 
 SECTIONS: Mapping[str, Mapping[str, KeyDefinition]] = {
     "totem": TOTEM,
     "totem.interface": INTERFACE,
-    "totem.interface.member": {"memberaddr": _text_key("", "an address of a node, if there is no nodelist")},
+    "totem.interface.member": {"memberaddr": _define_text_key("", "an address of a node, if there is no nodelist")},
     "nodelist": {},
     "nodelist.node": NODE,
     "quorum": QUORUM,
@@ -347,20 +371,23 @@ SECTIONS: Mapping[str, Mapping[str, KeyDefinition]] = {
     "logging": LOGGING,
     "logging.logger_subsys": {
         **LOG_TARGET,
-        "subsys": _text_key("", "the subsystem that these settings apply to, such as TOTEM; required"),
+        "subsys": _define_text_key("", "the subsystem that these settings apply to, such as TOTEM; required"),
     },
     "logging.logging_daemon": {
         **LOG_TARGET,
-        "subsys": _text_key("", "one part of it"),
-        "name": _text_key("", "the daemon; required"),
+        "subsys": _define_text_key("", "one part of it"),
+        "name": _define_text_key("", "the daemon; required"),
     },
     "system": SYSTEM,
     "resources": RESOURCES,
     "resources.system": {},
-    "resources.system.memory_used": _RESOURCE_MONITOR_KEYS,
-    "resources.system.load_15min": _RESOURCE_MONITOR_KEYS,
+    "resources.system.memory_used": _SYSTEM_RESOURCE_MONITOR_KEYS,
+    "resources.system.load_15min": _SYSTEM_RESOURCE_MONITOR_KEYS,
     "resources.process": {},
-    "uidgid": {"uid": _ignored_key(_text_key(), _NOTE_UIDGID_IGNORED), "gid": _ignored_key(_text_key(), _NOTE_UIDGID_IGNORED)},
+    "uidgid": {
+        "uid": _define_ignored_key(_define_text_key(), _NOTE_UIDGID_IGNORED),
+        "gid": _define_ignored_key(_define_text_key(), _NOTE_UIDGID_IGNORED),
+    },
     "standfast": STANDFAST,
     "standfast.etcd": ETCD,
 }

@@ -34,7 +34,7 @@ Its arguments are that host name, the names of all nodes, and a peer's address. 
 host reaches the peer, or None if the name is not this host's.
 """
 
-UNRESOLVED_NAME_CODE = "unknown-name"
+UNRESOLVED_HOST_NAME_REPORT_CODE = "unknown-name"
 _HOST_NAME_LABEL_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,63}")
 
 
@@ -145,7 +145,7 @@ class NodelistReader:
                 "nodeid", str(node_id), rings[link], "; a node without nodeid has its address as a number"
             )
         else:
-            code = UNRESOLVED_NAME_CODE if self._awaits_names and is_host_name(address) else "nodeid"
+            code = UNRESOLVED_HOST_NAME_REPORT_CODE if self._awaits_names and is_host_name(address) else "nodeid"
             why = (
                 "a name, and a number cannot be made from it" if is_host_name(address) else "IPv6, which is too long for a number"
             )
@@ -215,7 +215,7 @@ class NodelistReader:
         remedy = "write the address itself, or add the name to /etc/hosts on every node"
         if self._awaits_names:
             self._conf.warn(
-                UNRESOLVED_NAME_CODE, f"{what}: {why}", item.value_source_position, f"{remedy}; it is looked up again"
+                UNRESOLVED_HOST_NAME_REPORT_CODE, f"{what}: {why}", item.value_source_position, f"{remedy}; it is looked up again"
             )
             return item.value
         self._conf.add_error("address", what, why, remedy, item.value_source_position)
@@ -268,9 +268,9 @@ def local_node(config: ClusterConfig, host_addresses: Iterable[str], uname: str)
     raise Refused(error("config.local-node", what, why, remedy), exit_code=EXIT_CONFIG)
 
 
-NO_ADDRESS_CODE = "engine.no-address"
+HOST_LACKS_ADDRESS_REPORT_CODE = "engine.no-address"
 """The report code for a host that cannot join the cluster because it has none of its configured addresses."""
-_FIX_RING_ADDRESS_REMEDY = "correct ring0_addr on every node: crm corosync edit"
+_WRONG_RING_ADDRESS_REMEDY = "correct ring0_addr on every node: crm corosync edit"
 
 
 class HostAddress(NamedTuple):
@@ -305,7 +305,7 @@ def broken_link_reports(
     """Return reports on this host's cluster links that do not work.
 
     `usable_addresses` holds the nodelist addresses that the host can use. If the host has none of its configured addresses,
-    the result is one NO_ADDRESS_CODE error. Otherwise there is a warning for each broken link.
+    the result is one HOST_LACKS_ADDRESS_REPORT_CODE error. Otherwise there is a warning for each broken link.
     """
     try:
         node = local_node(config, usable_addresses, uname)
@@ -330,8 +330,10 @@ def _not_in_nodelist_error(nodelist_addresses: Sequence[str], interfaces: Sequen
         return _unresolved_name_error(" or ".join(names), interfaces)
     what = "this host is not in the nodelist of corosync.conf"
     why = f"that has {', '.join(nodelist_addresses)}; this host has {_describe_interfaces(interfaces)}, and uname -n is {uname}"
-    remedy = f"{_FIX_RING_ADDRESS_REMEDY}; or give this host its address. The node then starts automatically"
-    return error(NO_ADDRESS_CODE, *(_unusable_address_fault(nodelist_addresses, interfaces) or (what, why, remedy)))
+    remedy = f"{_WRONG_RING_ADDRESS_REMEDY}; or give this host its address. The node then starts automatically"
+    return error(
+        HOST_LACKS_ADDRESS_REPORT_CODE, *(_explain_unusable_address(nodelist_addresses, interfaces) or (what, why, remedy))
+    )
 
 
 def _missing_address_error(node: NodeConfig, interfaces: Sequence[Interface]) -> Report:
@@ -339,10 +341,10 @@ def _missing_address_error(node: NodeConfig, interfaces: Sequence[Interface]) ->
     if names := [address for address in addresses if is_host_name(address)]:
         return _unresolved_name_error(names[0], interfaces)
     what = f"this host does not have the address that corosync.conf gives it, {' or '.join(addresses)}"
-    remedy = f"{_FIX_RING_ADDRESS_REMEDY}; or give this host the address. The node then starts automatically"
+    remedy = f"{_WRONG_RING_ADDRESS_REMEDY}; or give this host the address. The node then starts automatically"
     return error(
-        NO_ADDRESS_CODE,
-        *(_unusable_address_fault(addresses, interfaces) or (what, f"it has {_describe_interfaces(interfaces)}", remedy)),
+        HOST_LACKS_ADDRESS_REPORT_CODE,
+        *(_explain_unusable_address(addresses, interfaces) or (what, f"it has {_describe_interfaces(interfaces)}", remedy)),
     )
 
 
@@ -350,7 +352,7 @@ def _unresolved_name_error(name: str, interfaces: Sequence[Interface]) -> Report
     what = f"the name {name}, which corosync.conf gives as this host's address, cannot be resolved"
     why = f"neither /etc/hosts nor a name server has it; this host has {_describe_interfaces(interfaces)}"
     remedy = f"add a line `ADDRESS {name}` to /etc/hosts, or start the name server. The node then starts automatically"
-    return error(NO_ADDRESS_CODE, what, why, remedy)
+    return error(HOST_LACKS_ADDRESS_REPORT_CODE, what, why, remedy)
 
 
 def address_in_use_error(address: str, mac: str) -> Report:
@@ -358,7 +360,7 @@ def address_in_use_error(address: str, mac: str) -> Report:
     what = f"{address}, which corosync.conf gives this host, is in use by another host, with the MAC {mac}"
     why = "if one is a copy of the other, both are the same node, and only one of them can be a member"
     remedy = "switch one of them off, or give this one another address. The node starts by itself when the address is free"
-    return error(NO_ADDRESS_CODE, what, why, remedy)
+    return error(HOST_LACKS_ADDRESS_REPORT_CODE, what, why, remedy)
 
 
 def _diagnose_broken_link(
@@ -370,7 +372,7 @@ def _diagnose_broken_link(
     caller ensures that the node has at least one working address.
     """
     holder = next((each for each in interfaces for held in each.addresses if held.text == address), None)
-    if found := _unusable_address_fault([address], interfaces):
+    if found := _explain_unusable_address([address], interfaces):
         return found
     if address not in usable_addresses:
         remedy = f"give it the address, and the link works; or correct ring{link}_addr on every node: crm corosync edit"
@@ -382,7 +384,7 @@ def _diagnose_broken_link(
     return None
 
 
-def _unusable_address_fault(addresses: Sequence[str], interfaces: Sequence[Interface]) -> tuple[str, str, str] | None:
+def _explain_unusable_address(addresses: Sequence[str], interfaces: Sequence[Interface]) -> tuple[str, str, str] | None:
     """Explain why the kernel does not let this host use one of `addresses`, as (what, why, remedy), or return None.
 
     An address is unusable while duplicate address detection is still running, or after it has found a duplicate.

@@ -46,7 +46,7 @@ def parse_config(
     nodes = NodelistReader(conf, totem, resolve, own_address, awaits_names=awaits_names).read()
     unsaid = _KEY_HAS_NO_EFFECT_NOTICE_CODES if conf.text("standfast.engine") == "corosync" else ()
     config = cluster_config.ClusterConfig(
-        totem=replace(totem, links=_links(conf, totem, nodes)),
+        totem=replace(totem, links=_parse_links(conf, totem, nodes)),
         nodelist=nodes,
         quorum=_parse_quorum(conf),
         logging=_parse_logging(conf),
@@ -56,16 +56,16 @@ def parse_config(
         groups=conf.text_values("uidgid.gid"),
         unknown=tuple(conf.unknown),
         tree=conf.tree,
-        notices=tuple(sorted((report for report in conf.notices if report.code not in unsaid), key=_report_position)),
+        notices=tuple(sorted((report for report in conf.notices if report.code not in unsaid), key=_line_and_column_of_report)),
     )
     if conf.errors:
-        raise Refused(*sorted(conf.errors, key=_report_position)[:PARSE_ERRORS_MAX], exit_code=EXIT_CONFIG)
+        raise Refused(*sorted(conf.errors, key=_line_and_column_of_report)[:PARSE_ERRORS_MAX], exit_code=EXIT_CONFIG)
 
     config.check()
     return config
 
 
-def _report_position(report: Report) -> tuple[int, int]:
+def _line_and_column_of_report(report: Report) -> tuple[int, int]:
     """Return a report's (line, column), for sorting."""
     _, line, column = report.where.rsplit(":", 2)
     return int(line), int(column)
@@ -108,7 +108,7 @@ def _parse_totem(conf: CheckedCorosyncConf) -> cluster_config.TotemConfig:
     )
 
 
-def _links(
+def _parse_links(
     conf: CheckedCorosyncConf, totem: cluster_config.TotemConfig, nodes: tuple[cluster_config.NodeConfig, ...]
 ) -> tuple[cluster_config.LinkConfig, ...]:
     """Return the settings of each link used in the nodelist. Later interface sections for a link override earlier ones."""
@@ -160,7 +160,7 @@ def _parse_quorum(conf: CheckedCorosyncConf) -> cluster_config.QuorumConfig:
 
     return cluster_config.QuorumConfig(
         provider=conf.text("quorum.provider"),
-        expected_votes=conf.number_or_none("quorum.expected_votes"),
+        expected_votes=conf.number_value_or_none("quorum.expected_votes"),
         two_node=two_node,
         wait_for_all=conf.boolean_value("quorum.wait_for_all", default=two_node),
         auto_tie_breaker=conf.boolean_value("quorum.auto_tie_breaker"),
@@ -192,7 +192,7 @@ def _parse_quorum_device(conf: CheckedCorosyncConf) -> DeviceConfig | None:
     below = "quorum.device."
     return DeviceConfig(
         model=model,
-        votes=conf.number_or_none("quorum.device.votes"),
+        votes=conf.number_value_or_none("quorum.device.votes"),
         timeout_ms=conf.number("quorum.device.timeout", 10_000),
         sync_timeout_ms=conf.number("quorum.device.sync_timeout", 30_000),
         master_wins=conf.boolean_value("quorum.device.master_wins"),
@@ -336,10 +336,10 @@ def _parse_standfast_section(conf: CheckedCorosyncConf) -> cluster_config.Standf
     return cluster_config.StandfastSectionConfig(
         engine=engine,
         silence_floor_ms=conf.number("standfast.silence_floor_ms", cluster_config.DEFAULT_FAILURE_TIMEOUT_FLOOR_MS),
-        lease_ms=conf.number("standfast.lease_ms", cluster_config.LEASE_MS),
-        lease_given_ms=conf.number_or_none("standfast.lease_ms"),
+        lease_ms=conf.number("standfast.lease_ms", cluster_config.DEFAULT_MEMBERSHIP_LEASE_MS),
+        lease_given_ms=conf.number_value_or_none("standfast.lease_ms"),
         early_takeover=conf.boolean_value("standfast.early_takeover", default=False),
-        minimum_key=_failure_timeout_floor_key(conf),
+        minimum_key=_key_that_sets_failure_timeout_floor(conf),
         implied_coefficient_ms=_implied_token_coefficient_ms(conf),
         etcd=_parse_etcd(conf, is_used=engine == "etcd"),
     )
@@ -347,15 +347,17 @@ def _parse_standfast_section(conf: CheckedCorosyncConf) -> cluster_config.Standf
 
 def _implied_token_coefficient_ms(conf: CheckedCorosyncConf) -> int:
     """Return Corosync's default token_coefficient if the file sets token without a coefficient, and otherwise 0."""
-    is_implied = conf.number_or_none("totem.token") is not None and conf.number_or_none("totem.token_coefficient") is None
+    is_implied = (
+        conf.number_value_or_none("totem.token") is not None and conf.number_value_or_none("totem.token_coefficient") is None
+    )
     return cluster_config.COROSYNC_TOKEN_COEFFICIENT_MS if is_implied else 0
 
 
-def _failure_timeout_floor_key(conf: CheckedCorosyncConf) -> Literal["", "silence_floor_ms", "token"]:
+def _key_that_sets_failure_timeout_floor(conf: CheckedCorosyncConf) -> Literal["", "silence_floor_ms", "token"]:
     """Return the name of the corosync.conf key that sets the minimum failure detection timeout, or "" if none is set."""
-    if conf.number_or_none("standfast.silence_floor_ms") is not None:
+    if conf.number_value_or_none("standfast.silence_floor_ms") is not None:
         return "silence_floor_ms"
-    if conf.number_or_none("totem.token") is not None:
+    if conf.number_value_or_none("totem.token") is not None:
         return "token"
     return ""
 

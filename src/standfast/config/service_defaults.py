@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from standfast.base.cib_values import FALSE, is_true
+from standfast.base.cib_values import FALSE_SPELLINGS, is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_CONFIG
@@ -67,9 +67,9 @@ SBD_SETTINGS_FILES = ("/etc/default/sbd", "/etc/sysconfig/sbd")
 SBD_DISKS_MAX = 3
 SBD_GETOPT_OPTIONS = "czC:DPRTWZhvw:d:n:p:1:2:3:4:5:t:I:F:S:s:r:"
 """The options of the `sbd` command, in getopt(3) syntax."""
-NO_WATCHDOG_DEVICE_PATH = "/dev/null"
+DEVICE_PATH_THAT_DISABLES_WATCHDOG = "/dev/null"
 
-_FLUSH_BY_TIMEOUT_ACTION_WORD = {"flush": True, "noflush": False}
+_SHOULD_FLUSH_BY_SBD_KEYWORD = {"flush": True, "noflush": False}
 _SBD_TIMEOUT_ACTIONS = ("reboot", "off", "crashdump")
 _FIELD_BY_NUMERIC_SBD_OPTION = {
     "-1": "watchdog_timeout_s",
@@ -135,10 +135,10 @@ def sbd_settings_from_variables(variables: dict[str, str], file: str = SBD_SETTI
         options, _ = getopt.gnu_getopt(shlex.split(given.get("SBD_OPTS", "")), SBD_GETOPT_OPTIONS)
     except (getopt.GetoptError, ValueError) as wrong:
         raise _invalid_settings_error(f"SBD_OPTS of {file} cannot be read: {wrong}", "sbd -h lists the options") from None
-    return with_command_line_options(settings, options, f"SBD_OPTS of {file}")
+    return with_sbd_command_line_options(settings, options, f"SBD_OPTS of {file}")
 
 
-def with_command_line_options(
+def with_sbd_command_line_options(
     settings: SbdSettings, options: Iterable[tuple[str, str]], origin: str = "the command line"
 ) -> SbdSettings:
     """Return `settings` with `sbd` command-line options applied. Repeating -c, -P or -W toggles that option off."""
@@ -152,15 +152,15 @@ def with_command_line_options(
         settings = (
             _with_timeout_action(settings, value, origin)
             if option == "-r"
-            else replace(settings, **_settings_set_by_sbd_option(option, value, origin))
+            else replace(settings, **_parse_sbd_option(option, value, origin))
         )
     return replace(settings, watchdog_device="") if counts["-W"] and counts["-W"] % 2 == 0 else settings
 
 
-def _settings_set_by_sbd_option(option: str, value: str, origin: str) -> dict[str, Any]:
+def _parse_sbd_option(option: str, value: str, origin: str) -> dict[str, Any]:
     """Return the `SbdSettings` fields that one `sbd` command-line option sets, by field name.
 
-    The result is empty for logging options, and for the options that `with_command_line_options` handles itself.
+    The result is empty for logging options, and for the options that `with_sbd_command_line_options` handles itself.
     """
     match option:
         case "-s":
@@ -201,8 +201,8 @@ def _parse_disk_paths(text: str, origin: str) -> tuple[str, ...]:
 def _with_timeout_action(settings: SbdSettings, text: str, origin: str) -> SbdSettings:
     """Return `settings` with an SBD_TIMEOUT_ACTION value such as `flush,reboot` applied."""
     for word in text.split(","):
-        if word in _FLUSH_BY_TIMEOUT_ACTION_WORD:
-            settings = replace(settings, flushes=_FLUSH_BY_TIMEOUT_ACTION_WORD[word])
+        if word in _SHOULD_FLUSH_BY_SBD_KEYWORD:
+            settings = replace(settings, flushes=_SHOULD_FLUSH_BY_SBD_KEYWORD[word])
         elif word in _SBD_TIMEOUT_ACTIONS:
             settings = replace(settings, action=word)
         else:
@@ -212,13 +212,13 @@ def _with_timeout_action(settings: SbdSettings, text: str, origin: str) -> SbdSe
 
 
 def _parse_watchdog_path(path: str) -> str:
-    return "" if path == NO_WATCHDOG_DEVICE_PATH else path
+    return "" if path == DEVICE_PATH_THAT_DISABLES_WATCHDOG else path
 
 
 def _parse_start_delay_s(text: str) -> int:
     if is_true(text):
         return -1
-    return 0 if text.lower() in FALSE else _parse_whole_seconds(text)
+    return 0 if text.lower() in FALSE_SPELLINGS else _parse_whole_seconds(text)
 
 
 def _parse_whole_seconds(text: str) -> int:
@@ -253,7 +253,7 @@ def variables_to_disable_crashdump(variables: Mapping[str, str]) -> dict[str, st
     return {name: value for name, value in changed.items() if value != variables.get(name, "")}
 
 
-def crashdump_timeout_of(variables: Mapping[str, str]) -> int:
+def configured_crashdump_timeout_s(variables: Mapping[str, str]) -> int:
     """Return the time in seconds allowed for a crash dump, or 0 if SBD is not configured to take one."""
     found = _CRASHDUMP_TIMEOUT_OPTION.search(variables.get(_OPTIONS, ""))
     return int(found[1]) if found and "crashdump" in variables.get(_ACTION, "") else 0

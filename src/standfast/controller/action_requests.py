@@ -9,7 +9,7 @@ from standfast.base.agent_names import NATIVE_AGENTS
 from standfast.base.cib_values import is_false
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
-from standfast.base.operations import Agent, AgentClass, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.cib.change_format import Operation
 from standfast.controller import status_records
@@ -22,7 +22,7 @@ from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS
 from standfast.scheduler.plan_result import Action
 
 META_PREFIX = "CRM_meta_"
-_CONTROLLER_ONLY_META = "op_target_rc"
+_META_ATTRIBUTE_HIDDEN_FROM_AGENTS = "op_target_rc"
 """A meta attribute that only the controller reads. It is not passed to agents (as in Pacemaker's construct_op)."""
 
 
@@ -70,9 +70,9 @@ def prepare_action(
                 (status_records.delete_resource_history(node, action.resource),), forget, completes_on_delivery=True
             )
         case "cancel":
-            return PreparedAction(order=_prepare_cancel(action, node, key))
+            return PreparedAction(order=_build_cancel_command(action, node, key))
         case _ if action.resource:
-            request = executor_request(action, key, handover=handover, is_restart=is_restart, successor=successor)
+            request = build_executor_request(action, key, handover=handover, is_restart=is_restart, successor=successor)
             return PreparedAction(_pending_operation_records(request, node, action.node, now_s), Execute(node, request))
         case _:
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
@@ -92,9 +92,9 @@ def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, rou
         case _ if router is None:
             raise Refused(error("controller.no-connection", f"no node has the connection to {remote} at the moment"))
         case "cancel":
-            return PreparedAction(order=RemoteOrder(remote, _prepare_cancel(action, router, key)))
+            return PreparedAction(order=RemoteOrder(remote, _build_cancel_command(action, router, key)))
         case _ if action.resource:
-            request = executor_request(action, key, handover=False)
+            request = build_executor_request(action, key, handover=False)
             return PreparedAction(
                 _pending_operation_records(request, remote, remote, now_s), RemoteOrder(remote, Execute(router, request))
             )
@@ -102,21 +102,21 @@ def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, rou
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
 
 
-def executor_request(
+def build_executor_request(
     action: Action, key: TransitionKey, *, handover: bool, is_restart: bool = False, successor: int = 0
-) -> Request:
+) -> OperationRequest:
     """Build the executor request for a resource operation of the transition graph."""
     standard, provider, kind = action.agent
     meta = _meta_attributes(action)
     agent = Agent(AgentClass(standard), provider, kind)
-    return Request(
+    return OperationRequest(
         resource=action.resource,
         agent=agent,
         action=action.operation,
         interval_ms=action.interval_ms,
         timeout_ms=_timeout_ms(action, meta),
         parameters=resource_parameters(action),
-        meta=tuple(sorted((name, value) for name, value in meta.items() if name != _CONTROLLER_ONLY_META)),
+        meta=tuple(sorted((name, value) for name, value in meta.items() if name != _META_ATTRIBUTE_HIDDEN_FROM_AGENTS)),
         transition_key=str(key),
         start_delay_ms=_int_or_default(meta.get("start_delay"), 0),
         handover=handover,
@@ -153,14 +153,14 @@ def action_node_id(action: Action) -> NodeId:
     return NodeId(int(action.node_id))
 
 
-def _pending_operation_records(request: Request, node: NodeKey, node_name: str, now_s: int) -> tuple[StatusChange, ...]:
+def _pending_operation_records(request: OperationRequest, node: NodeKey, node_name: str, now_s: int) -> tuple[StatusChange, ...]:
     entries = lrm_rsc_op.pending_history_entries(request, node_name, now_s)
     if not entries:
         return ()
     return (status_records.HistoryRecord(node, node_name, request.resource, request.agent.parts, entries),)
 
 
-def _prepare_cancel(action: Action, node: NodeId, key: TransitionKey) -> Cancel:
+def _build_cancel_command(action: Action, node: NodeId, key: TransitionKey) -> Cancel:
     meta = _meta_attributes(action)
     task = meta.get("operation", "monitor")
     return Cancel(node, action.resource, task, _int_or_default(meta.get("interval"), action.interval_ms), str(key))

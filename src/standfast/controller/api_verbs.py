@@ -17,19 +17,19 @@ from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.change_format import OPERATIONS_PER_CHANGE_MAX, Operation, operation_from_json
 from standfast.cib.cib_document import Cib
-from standfast.cib.element_lookup import history_belongs_to_resources, resource_ids_affected_by_cleanup
-from standfast.cib.schema_upgrade import upgrade_replace_operation
+from standfast.cib.element_lookup import is_history_entry_of_any_resource, resource_ids_affected_by_cleanup
+from standfast.cib.schema_upgrade import upgrade_cib_in_replace_operation
 from standfast.controller import action_requests, cib_queries, status_records, tool_calls
 from standfast.controller.fencing_actions import effective_fencing_config
 from standfast.controller.manager_messages import AwaitSettled, FencingForgotten, FencingRequested
 from standfast.controller.pending_answers import Json
-from standfast.controller.present_managers import ABSENT_MANAGER_RELEASE
+from standfast.controller.present_managers import ABSENT_MANAGER_SOFTWARE_VERSION
 from standfast.controller.tool_requests import ApiRequest, Verbs, usage_error
 from standfast.fencing.fencing_devices import usable_devices
 from standfast.fencing.fencing_topology import fencing_levels_for_target
 from standfast.scheduler.plan_result import Plan
 
-REQUEST_WAIT_S_MAX = 24 * 3600.0
+DURATION_ARGUMENT_S_MAX = 24 * 3600.0
 
 
 def _handle_cib_query(request: ApiRequest) -> None:
@@ -42,7 +42,7 @@ def _handle_cib_apply(request: ApiRequest) -> None:
     if not isinstance(given, list) or not 0 < len(given) <= OPERATIONS_PER_CHANGE_MAX:
         raise usage_error("operations", f"a list of 1 to {OPERATIONS_PER_CHANGE_MAX} operations is needed")
     operations = tuple(
-        upgrade_replace_operation(operation_from_json(item, force=request.flag_argument("force"))) for item in given
+        upgrade_cib_in_replace_operation(operation_from_json(item, force=request.flag_argument("force"))) for item in given
     )
     user = request.text_argument("user") or "root"
     client = request.text_argument("client") or "standfast"
@@ -84,7 +84,7 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
 
     meant = resource_ids_affected_by_cleanup(root, wanted, whole=request.flag_argument("whole")) if wanted else ()
     known = [
-        found for found in cib_queries.resource_histories(root) if not wanted or history_belongs_to_resources(found[1], meant)
+        found for found in cib_queries.resource_histories(root) if not wanted or is_history_entry_of_any_resource(found[1], meant)
     ]
     if wanted and not known and meant == (wanted,) and wanted not in cib_queries.resource_ids(root):
         raise no_such_resource("cib.no-such-resource", wanted, sorted(cib_queries.resource_ids(root)))
@@ -113,8 +113,8 @@ def _handle_resource_cleanup(request: ApiRequest) -> None:
 
 def _handle_wait_until_idle(request: ApiRequest) -> None:
     timeout_s = request.fields.get("timeout_s", 60)
-    if not isinstance(timeout_s, int | float) or not 0 < timeout_s <= REQUEST_WAIT_S_MAX:
-        raise usage_error("timeout_s", f"a number of seconds up to {REQUEST_WAIT_S_MAX:.0f}")
+    if not isinstance(timeout_s, int | float) or not 0 < timeout_s <= DURATION_ARGUMENT_S_MAX:
+        raise usage_error("timeout_s", f"a number of seconds up to {DURATION_ARGUMENT_S_MAX:.0f}")
     request.require_synced_cib()
     out = request.out
     out.propose(event=AwaitSettled(out.answers.register_idle_waiter(out.now.us, request.asker, float(timeout_s))))
@@ -144,7 +144,7 @@ def _forget_node(request: ApiRequest) -> None:
         raise no_such_node("cib.no-such-node", name, tuple(names.values()))
     if found[0] in request.managers.members:
         raise Refused(error("controller.node-active", f"{name} is in the cluster", "", "stop it there first"))
-    if cib_queries.has_connection_resource(request.cib.root, name):
+    if cib_queries.is_remote_node_configured(request.cib.root, name):
         why = "a resource connects to it"
         remedy = f"crm configure delete {quoted(name)}, or the resource that it is"
         raise Refused(error("controller.node-active", f"{name} is configured", why, remedy))
@@ -155,7 +155,7 @@ def _handle_fence(request: ApiRequest) -> None:
     action = request.text_argument("action") or "reboot"
     if action not in ("reboot", "off", "on"):
         raise usage_error("action", "reboot, off or on")
-    delay_s, timeout_s = (_seconds_argument(request, name) for name in ("delay_s", "timeout_s"))
+    delay_s, timeout_s = (_parse_seconds_argument(request, name) for name in ("delay_s", "timeout_s"))
     client = request.text_argument("client") or "stonith_admin"
     _request_fencing(
         request, FencingRequested(0, request.text_argument("node"), action, client, delay_s * 1000, timeout_s * 1000)
@@ -201,10 +201,10 @@ def _handle_fence_devices_query(request: ApiRequest) -> None:
     request.plan(render)
 
 
-def _seconds_argument(request: ApiRequest, name: str) -> int:
+def _parse_seconds_argument(request: ApiRequest, name: str) -> int:
     value = request.fields.get(name, 0)
-    if not isinstance(value, int) or not 0 <= value <= REQUEST_WAIT_S_MAX:
-        raise usage_error(name, f"a whole number of seconds up to {REQUEST_WAIT_S_MAX:.0f}")
+    if not isinstance(value, int) or not 0 <= value <= DURATION_ARGUMENT_S_MAX:
+        raise usage_error(name, f"a whole number of seconds up to {DURATION_ARGUMENT_S_MAX:.0f}")
     return value
 
 
@@ -215,7 +215,8 @@ def _handle_local_node_query(request: ApiRequest) -> None:
 def _handle_node_releases_query(request: ApiRequest) -> None:
     present = request.managers.releases
     nodes = [
-        (node, name, present.get(node, ABSENT_MANAGER_RELEASE)) for node, name in cib_queries.configured_nodes(request.cib.root)
+        (node, name, present.get(node, ABSENT_MANAGER_SOFTWARE_VERSION))
+        for node, name in cib_queries.configured_nodes(request.cib.root)
     ]
     answer = [{"node": name, "id": node, "release": release.name, "level": release.level} for node, name, release in nodes]
     request.answer(level=request.managers.level, nodes=answer)

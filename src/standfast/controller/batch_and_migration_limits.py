@@ -16,7 +16,7 @@ The extra actions wait in the node's queue, so that the node never idles. A full
 empty.
 """
 
-DEFAULT_ACTION_LIMIT = 4
+DEFAULT_NODE_ACTION_LIMIT = 4
 """The action limit that is assumed for a node that has not reported one."""
 
 MIGRATION_OPERATIONS = ("migrate_to", "migrate_from")
@@ -31,7 +31,7 @@ class TransitionLimits:
     node OUTSTANDING_ACTIONS_PER_SLOT_MAX times that many, so that the node never idles. The rest are held back, and can
     still be replanned. Failover IPs are exempt from the node limit, because their built-in agent is very cheap.
 
-    Invariant: each action is counted from the call of `acquire` until the call of `release`.
+    Invariant: each action is counted from the call of `acquire_capacity` until the call of `release`.
     """
 
     batch_limit: int = 0
@@ -61,7 +61,7 @@ class TransitionLimits:
         self._has_freed_capacity = False
         return more
 
-    def acquire(self, action: Action) -> None:
+    def acquire_capacity(self, action: Action) -> None:
         self._adjust_in_flight_counts(action, 1)
 
     def release(self, action: Action) -> None:
@@ -77,7 +77,7 @@ class TransitionLimits:
         if _counts_against_node_limit(action):
             node = _node_whose_limit_applies(action)
             self._on_node[node] += delta
-            most = OUTSTANDING_ACTIONS_PER_SLOT_MAX * self.at_a_time.get(node, DEFAULT_ACTION_LIMIT)
+            most = OUTSTANDING_ACTIONS_PER_SLOT_MAX * self.at_a_time.get(node, DEFAULT_NODE_ACTION_LIMIT)
             if self._on_node[node] >= most:
                 self._full.add(node)
             elif node in self._full and self._on_node[node] <= most // 2:

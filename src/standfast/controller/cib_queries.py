@@ -16,7 +16,7 @@ from standfast.base.ids import NodeId
 from standfast.base.primitive_settings import agent_of, merge_attribute_sets, meta_attributes_of
 from standfast.cib import element_lookup
 from standfast.executor.load_throttling import parse_action_limit
-from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_ATTRIBUTE
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.openstack import wanted_addresses
 from standfast.scheduler import cluster_options
 from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
@@ -31,7 +31,7 @@ def cluster_option(root: Element, name: str, default: str) -> str:
 
     For options that the scheduler also reads, use `option_value` instead.
     """
-    return element_lookup.attribute_value(root, "crm_config", name) or default
+    return element_lookup.option_value_in_section(root, "crm_config", name) or default
 
 
 def recheck_interval_ms(root: Element) -> int:
@@ -40,7 +40,7 @@ def recheck_interval_ms(root: Element) -> int:
     return cluster_options.interval_ms(cluster_options.canonical_option_value(text, "interval") or DEFAULT_RECHECK_INTERVAL)
 
 
-def action_limits(root: Element) -> tuple[int, float]:
+def node_action_limit_and_load_threshold(root: Element) -> tuple[int, float]:
     """Return node-action-limit (0 means not set) and load-threshold (in percent). Invalid values yield the defaults."""
     threshold = _PERCENTAGE_PATTERN.match(cluster_option(root, "load-threshold", ""))
     return parse_action_limit(cluster_option(root, "node-action-limit", "")), float(threshold[1]) if threshold else 80.0
@@ -106,7 +106,7 @@ def expected_node_state(root: Element, node: NodeId) -> str:
     return state.get("expected", "")
 
 
-def keeps_running_without_quorum(root: Element) -> bool:
+def may_keep_resources_without_quorum(root: Element) -> bool:
     """Return True if `no-quorum-policy` lets running resources keep running without quorum."""
     return option_value(root, "no-quorum-policy") in QUORUM_POLICIES_THAT_KEEP_RESOURCES
 
@@ -134,7 +134,7 @@ def transient_attributes(root: Element, node: NodeId | str) -> dict[str, str]:
     return merge_attribute_sets(state.iterfind("transient_attributes/instance_attributes"))
 
 
-def watchdog_timeouts(root: Element) -> tuple[str, dict[str, str]]:
+def cluster_and_node_watchdog_timeouts(root: Element) -> tuple[str, dict[str, str]]:
     """Return the stonith-watchdog-timeout option, and each node's own watchdog timeout by node name.
 
     A node's value is the number of seconds after which its watchdog resets it, or "" if the node has not reported one.
@@ -145,7 +145,7 @@ def watchdog_timeouts(root: Element) -> tuple[str, dict[str, str]]:
 
 def node_watchdog_timeout(node: Element) -> str:
     """Return the watchdog timeout that is stored in a `node` element, or "" if there is none."""
-    return element_lookup.nvpair_value(node, WATCHDOG_RESET_ATTRIBUTE) or ""
+    return element_lookup.nvpair_value(node, WATCHDOG_RESET_TIME_ATTRIBUTE) or ""
 
 
 def resource_ids(root: Element) -> frozenset[str]:
@@ -155,7 +155,7 @@ def resource_ids(root: Element) -> frozenset[str]:
     return frozenset(element.get("id", "") for element in section.iter(*RESOURCE_TAGS))
 
 
-def has_connection_resource(root: Element, node_name: str) -> bool:
+def is_remote_node_configured(root: Element, node_name: str) -> bool:
     """Return True if a connection resource, a guest's virtual machine or a bundle defines the remote node `node_name`."""
     section = root.find("configuration/resources")
     return section is not None and any(_defines_remote_node(one, node_name) for one in section.iter("primitive", "bundle"))
@@ -204,13 +204,13 @@ def resource_histories(root: Element) -> Iterator[tuple[NodeId | str, str, bool]
         for resource in state.iterfind("lrm/lrm_resources/lrm_resource"):
             name = resource.get("id", "")
             failed = any(
-                (entry.get("id") or "").endswith("_last_failure_0") and not _is_probe_that_found_active(entry)
+                (entry.get("id") or "").endswith("_last_failure_0") and not _is_probe_that_found_resource_running(entry)
                 for entry in resource
             )
             yield node, name, failed or name in counted
 
 
-def _is_probe_that_found_active(entry: Element) -> bool:
+def _is_probe_that_found_resource_running(entry: Element) -> bool:
     """Return True if the history entry is a probe that found the resource running.
 
     Such a probe is stored like a failure, because the resource was expected to be stopped.
@@ -233,7 +233,7 @@ def highest_call_id(root: Element, node: NodeId | str) -> int:
     return max((int(number) for number in numbers if number.isdecimal()), default=0)
 
 
-def resources_not_ordered_with(root: Element, busy_resources: Iterable[str]) -> frozenset[str]:
+def resources_with_no_ordering_to(root: Element, busy_resources: Iterable[str]) -> frozenset[str]:
     """Return the resources that are independent of all `busy_resources`: no chain of order constraints links them.
 
     A group, clone or bundle is treated as one unit. If `busy_resources` is empty, the result is empty too.

@@ -18,36 +18,37 @@ import msgspec
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.side_messages import SideMessageCodec
+from standfast.base.side_messages import PiggybackedMessageCodec
 from standfast.engine.engine_contract import View
 
 CONNECTION_LISTS_PROTOCOL_LEVEL = 4
 """The first version of the cluster protocol in which nodes exchange lists of TCP connections (base/releases.py)."""
 
-SHARED_CONNECTIONS_MAX = 20_000
+CONNECTIONS_SENT_TO_PEERS_MAX = 20_000
 """The maximum number of TCP connections that a node reports to the others, over all its failover IPs. They take about 2 MiB on
 each other member.
 """
-STORED_CONNECTIONS_MAX = 3 * SHARED_CONNECTIONS_MAX
+STORED_CONNECTIONS_MAX = 3 * CONNECTIONS_SENT_TO_PEERS_MAX
 """The maximum number of client TCP connections that this node stores for the failover IPs of all other nodes together."""
-STORED_ADDRESSES_MAX = 1024
+STORED_CONNECTION_LISTS_MAX = 1024
 IP_ADDRESS_LENGTH_MAX = 45
 
-UPDATE_BYTES_MAX = 16_000
+LIST_UPDATE_BYTES_MAX = 16_000
 """The most bytes of TCP connection data in one list update.
 
 The limit keeps an update to about a dozen packets, so that sending it cannot delay a heartbeat.
 """
-UPDATE_INTERVAL_US_MIN = 50 * US_PER_MS
-"""The minimum time between two updates of this node's list of TCP connections. With UPDATE_BYTES_MAX, it limits the traffic to
+LIST_UPDATE_INTERVAL_US_MIN = 50 * US_PER_MS
+"""The minimum time between two updates of this node's list of TCP connections. With LIST_UPDATE_BYTES_MAX, it limits the
+traffic to
 320 kB a second.
 """
-DELIVERY_TIMEOUT_US = 15 * US_PER_S
+LIST_UPDATE_DELIVERY_TIMEOUT_US = 15 * US_PER_S
 """How long a node waits to receive its own broadcast of a list update. After that, it assumes a loss and resends its lists."""
-LISTS_REQUEST_INTERVAL_US_MIN = 5 * US_PER_S
+RESEND_REQUEST_INTERVAL_US_MIN = 5 * US_PER_S
 """The minimum time between two broadcasts in which this node asks the others for their complete TCP connection lists."""
 
-PORT_PAIR_BYTES = 4
+ENCODED_TCP_PORT_PAIR_BYTES = 4
 
 
 class ListUpdate(msgspec.Struct, frozen=True, tag="update"):
@@ -67,8 +68,8 @@ class ListsRequest(msgspec.Struct, frozen=True, tag="request"):
 
 
 Message = ListUpdate | ListsRequest
-_CODEC: SideMessageCodec[Message] = SideMessageCodec("connections", Message)
-MARK = _CODEC.prefix
+_CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("connections", Message)
+MESSAGE_PREFIX = _CODEC.prefix
 """Every encoded message of this module starts with these bytes."""
 encode = _CODEC.encode
 
@@ -77,17 +78,17 @@ def decode(payload: bytes) -> Message:
     """Decode a payload that starts with MARK. Raise Malformed if it is invalid."""
     message = _CODEC.decode(payload)
     if isinstance(message, ListUpdate):
-        size = connection_size_bytes(message.ip)
+        size = encoded_connection_size_bytes(message.ip)
         if len(message.opened) % size or len(message.closed) % size:
             raise Malformed("connections", "a connection is incomplete")
-        if len(message.opened) + len(message.closed) > UPDATE_BYTES_MAX or len(message.ip) > IP_ADDRESS_LENGTH_MAX:
+        if len(message.opened) + len(message.closed) > LIST_UPDATE_BYTES_MAX or len(message.ip) > IP_ADDRESS_LENGTH_MAX:
             raise Malformed("connections", "the update is too large")
     return message
 
 
-def connection_size_bytes(ip: str) -> int:
+def encoded_connection_size_bytes(ip: str) -> int:
     """Return how many bytes one encoded connection to the failover IP `ip` takes."""
-    return PORT_PAIR_BYTES + (16 if ":" in ip else 4)
+    return ENCODED_TCP_PORT_PAIR_BYTES + (16 if ":" in ip else 4)
 
 
 @dataclass(slots=True)
@@ -118,7 +119,7 @@ class _ReceivedConnectionList:
     connections: set[bytes] = field(default_factory=set)
 
 
-class ConnectionExchange:
+class TcpConnectionListExchange:
     """Tells the other nodes which TCP connections are open to this node's failover IPs, and stores their lists.
 
     A connection is sent only after two scans in a row have found it, so short requests to a busy web server cause no traffic.
@@ -139,10 +140,10 @@ class ConnectionExchange:
         self._next_request_us = 0
 
     def check(self) -> None:
-        assert sum(len(own.lasting) for own in self._own.values()) <= SHARED_CONNECTIONS_MAX
-        assert all(len(own.sent) <= SHARED_CONNECTIONS_MAX for own in self._own.values())
+        assert sum(len(own.lasting) for own in self._own.values()) <= CONNECTIONS_SENT_TO_PEERS_MAX
+        assert all(len(own.sent) <= CONNECTIONS_SENT_TO_PEERS_MAX for own in self._own.values())
         assert sum(self.stored_connection_counts().values()) <= STORED_CONNECTIONS_MAX
-        assert len(self._stored) <= STORED_ADDRESSES_MAX
+        assert len(self._stored) <= STORED_CONNECTION_LISTS_MAX
         assert self._own.keys().isdisjoint(self._stored)
 
     # ---- Queries ----
@@ -183,7 +184,7 @@ class ConnectionExchange:
 
     def on_connections_scanned(self, connections_by_ip: Mapping[str, Set[bytes]]) -> None:
         """Record the connections that are open now, by failover IP."""
-        room = SHARED_CONNECTIONS_MAX
+        room = CONNECTIONS_SENT_TO_PEERS_MAX
         for ip, own in self._own.items():
             scanned = connections_by_ip.get(ip, frozenset())
             own.lasting = frozenset(islice(scanned & own.scanned, room))
@@ -228,11 +229,14 @@ class ConnectionExchange:
         if (stored.holder, stored.next_serial) != (sender, update.serial):
             self._must_request = True
         stored.holder, stored.next_serial = sender, update.serial + 1
-        size = connection_size_bytes(update.ip)
+        size = encoded_connection_size_bytes(update.ip)
         stored.connections.difference_update(_split_connections(update.closed, size))
         stored.connections.update(_split_connections(update.opened, size))
         self._stored[update.ip] = stored
-        while len(self._stored) > STORED_ADDRESSES_MAX or sum(self.stored_connection_counts().values()) > STORED_CONNECTIONS_MAX:
+        while (
+            len(self._stored) > STORED_CONNECTION_LISTS_MAX
+            or sum(self.stored_connection_counts().values()) > STORED_CONNECTIONS_MAX
+        ):
             del self._stored[next(iter(self._stored))]
 
     # ---- Sending ----
@@ -243,9 +247,9 @@ class ConnectionExchange:
             return None
         if self._must_request and now_us >= self._next_request_us:
             self._must_request = False
-            self._next_request_us = now_us + LISTS_REQUEST_INTERVAL_US_MIN
+            self._next_request_us = now_us + RESEND_REQUEST_INTERVAL_US_MIN
             return ListsRequest()
-        if self._update_sent_us is not None and now_us - self._update_sent_us >= DELIVERY_TIMEOUT_US:
+        if self._update_sent_us is not None and now_us - self._update_sent_us >= LIST_UPDATE_DELIVERY_TIMEOUT_US:
             self._update_sent_us = None
             self._schedule_full_resend()
         if self._update_sent_us is not None or now_us < self._next_update_us:
@@ -254,7 +258,7 @@ class ConnectionExchange:
         if ip is None:
             return None
         self._update_sent_us = now_us
-        self._next_update_us = now_us + UPDATE_INTERVAL_US_MIN
+        self._next_update_us = now_us + LIST_UPDATE_INTERVAL_US_MIN
         # Move this address to the end of the queue, so that a busy address does not starve the others.
         self._own[ip] = self._own.pop(ip)
         return _take_next_list_update(ip, self._own[ip])
@@ -265,7 +269,7 @@ def _take_next_list_update(ip: str, own: _LocalConnectionList) -> ListUpdate:
 
     Closed connections are sent before new ones, so that the receivers' lists stay within their size limit.
     """
-    room = UPDATE_BYTES_MAX // connection_size_bytes(ip)
+    room = LIST_UPDATE_BYTES_MAX // encoded_connection_size_bytes(ip)
     closed = list(islice((each for each in own.sent if each not in own.lasting), room))
     opened = list(islice((each for each in own.lasting if each not in own.sent), room - len(closed)))
     own.sent.difference_update(closed)

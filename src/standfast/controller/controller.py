@@ -15,11 +15,11 @@ A manager message is handled in four steps:
 
 from __future__ import annotations
 
-from standfast.agents.check.health_checks import SetAttribute
+from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import TimerFired
-from standfast.base.exit_codes import EXIT_TEMPORARY
+from standfast.base.exit_codes import EXIT_TEMPORARY_FAILURE
 from standfast.base.ids import NodeId
 from standfast.base.operations import StartMayBeRetried
 from standfast.base.report import LogReport, Refused, error, notice, warning
@@ -53,7 +53,7 @@ from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.executor_effects import DelayedStartsDropped, Result, SetActionLimits
 from standfast.fencing.fencing_effects import FencingJobFinished, RequestFencingApproval
 from standfast.openstack import wanted_addresses
-from standfast.openstack.openstack_effects import AddressesInUseElsewhere, AddressOwners, BlockedPorts
+from standfast.openstack.openstack_effects import AddressesInUseElsewhere, ReportAddressOwners, ReportBlockedPorts
 from standfast.openstack.openstack_node import PublishCloudIdentity
 from standfast.remote.remote_effects import (
     RemoteHostStopping,
@@ -62,8 +62,8 @@ from standfast.remote.remote_effects import (
     RemoteOperationFinished,
 )
 
-_FromAgents = Result | DelayedStartsDropped | SetAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
-_FromCloud = PublishCloudIdentity | BlockedPorts | AddressOwners | AddressesInUseElsewhere
+_FromAgents = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
+_FromCloud = PublishCloudIdentity | ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere
 _FromRemote = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
 Input = node_effects.NodeInput | _FromAgents | _FromCloud | _FromRemote
 
@@ -101,8 +101,8 @@ class Controller:
         return self._replica.is_synced
 
     @property
-    def has_enough_managers(self) -> bool:
-        return self._replica.has_enough_managers
+    def has_enough_managers_for_cib_changes(self) -> bool:
+        return self._replica.has_enough_running_managers
 
     @property
     def is_coordinator(self) -> bool:
@@ -118,7 +118,7 @@ class Controller:
     def was_fenced(self, remote_node: str) -> bool:
         return cib_queries.was_fenced(self.cib.root, remote_node)
 
-    def runs_elsewhere(self, resource: str) -> bool:
+    def is_running_on_another_node(self, resource: str) -> bool:
         """Return True if the CIB shows the failover IP `resource` running on another node."""
         return self.is_cib_synced and wanted_addresses.node_running_resource(self.cib.root, resource) not in (
             "",
@@ -140,7 +140,7 @@ class Controller:
         if not self._node.is_stopped:
             self._node.broadcast_wall_clock_if_due()
             self._out.broadcast_saved_cib_version()
-        self._out.confirm_saved_changes()
+        self._out.confirm_saved_changes_to_clients()
         self._role.takeover.cancel_takeover_if_outdated()
         said = event.event if isinstance(event, node_effects.EngineEvent) else None
         if not isinstance(said, MembershipConfirmed | Stable | Congested):
@@ -168,20 +168,20 @@ class Controller:
                 self._role.on_plan_made(event)
             case FencingJobFinished(ran):
                 self._role.fencing.on_local_job_finished(ran)
-            case BlockedPorts() | AddressOwners() | AddressesInUseElsewhere():
+            case ReportBlockedPorts() | ReportAddressOwners() | AddressesInUseElsewhere():
                 self._role.cloud_wait.on_cloud_report(event)
-            case TimerFired(outgoing_messages.FLUSH_TIMER):
+            case TimerFired(outgoing_messages.BROADCAST_TIMER_NAME):
                 self._out.flush()
-            case TimerFired(outgoing_messages.REPLY_DEADLINE_TIMER):
+            case TimerFired(outgoing_messages.REPLY_DEADLINE_TIMER_NAME):
                 self._out.reply_to_overdue_requests()
             case TimerFired(timer):
                 self._role.on_timer(timer)
             case node_effects.DiskFailed() | node_effects.DiskRecovered():
-                self._on_disk_changed(event)
+                self._on_disk_failed_or_recovered(event)
             case _:
                 self._node.on_local_event(event)
 
-    def _on_disk_changed(self, event: node_effects.DiskFailed | node_effects.DiskRecovered) -> None:
+    def _on_disk_failed_or_recovered(self, event: node_effects.DiskFailed | node_effects.DiskRecovered) -> None:
         if isinstance(event, node_effects.DiskFailed):
             self._out.add(*self._out.journals.on_disk_failed(event))
             what = "the CIB's journal cannot be written: this node continues without it"
@@ -197,10 +197,10 @@ class Controller:
                 self._node.maintenance_confirmation.on_message_delivered(seq)
                 self._on_message_delivered(view.seq, seq, sender, payload)
             case Stable(view, seq):
-                self._out.answers.on_messages_stable(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
-                self._node.orders.on_messages_stable(seq)
+                self._out.answers.on_messages_received_by_all(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
+                self._node.orders.on_messages_received_by_all(seq)
                 self._node.maintenance_confirmation.on_messages_stable(seq)
-                if self._out.answers.waits_for_journals:
+                if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
                 self._out.add(node_effects.ToEngine(Alive(self._node.ignores_quorum)))
@@ -232,7 +232,7 @@ class Controller:
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
         managers.install(self._out.now.us, view, quorum)
-        reason = managers.text_with_node_names(quorum.reason)
+        reason = managers.put_node_names_in_text(quorum.reason)
 
         self._out.journals.reset()
         self._role.on_view_installed(event.stopping_until_us)
@@ -243,11 +243,11 @@ class Controller:
         while self._unapplied_messages:
             message, _ = self._unapplied_messages.popitem()[1]
             self._node.remote.needs_resend |= message.sender == managers.local
-            self._discard_stale_message(message)
+            self._discard_message_from_old_view(message)
         self._role.abandon_plan()
 
         self._out.log(
-            notice("controller.view", f"view {view.id.seq}: {', '.join(map(managers.log_label, view.members))}", reason)
+            notice("controller.view", f"view {view.id.seq}: {', '.join(map(managers.node_label_for_log, view.members))}", reason)
         )
         members = [managers.name(node) for node in view.members]
         joined = [managers.name(node) for node in view.joined]
@@ -261,7 +261,7 @@ class Controller:
 
     def _on_manager_absent(self, node: NodeId) -> None:
         """Handle the report that `node` is still a cluster member, but its manager process does not respond."""
-        name = self.managers.log_label(node)
+        name = self.managers.node_label_for_log(node)
         if node in self.managers.present_node_ids:
             what = f"the manager of {name} does not answer: nothing can be started or stopped there"
             self._out.log(warning("controller.manager-absent", what))
@@ -305,7 +305,7 @@ class Controller:
         self._out.journals.on_message(sender, message)
         if sender == self.managers.local:
             self._node.orders.on_own_message_delivered(seq, message.number)
-        if self._drop_if_stale(view, sender, message):
+        if self._drop_message_if_stale(view, sender, message):
             return
         if self.is_cib_synced and not message.change:
             self._execute_message(message)
@@ -313,7 +313,7 @@ class Controller:
         self._unapplied_messages[sender, message.number] = (message, seq)
         self._step_cib_replica(cib_effects.ChangeDelivered(sender, message.number, message.change))
 
-    def _drop_if_stale(self, view: int, sender: NodeId, message: ManagerMessage) -> bool:
+    def _drop_message_if_stale(self, view: int, sender: NodeId, message: ManagerMessage) -> bool:
         """Drop a delivered message if the membership or configuration that it relies on has changed. Return True if dropped.
 
         Every node makes the same decision. If this node sent the dropped message, it sends a new one or reports the failure.
@@ -321,7 +321,7 @@ class Controller:
         is_mine = sender == self.managers.local
         event = message.event
         if isinstance(event, manager_messages.NewCoordinator) and (
-            not self.is_cib_synced or self.managers.knows_present_manager_not_in(event.present)
+            not self.is_cib_synced or self.managers.is_present_manager_missing_from(event.present)
         ):
             # Drop this claim to the coordinator role, because it is outdated: for example, a manager has joined since.
             # If the outdated claim came from this node, send a new claim.
@@ -329,24 +329,24 @@ class Controller:
                 self._role.claim_role()
             return True
         if message.view != view and message.all_attachments[0].is_valid_only_in_sent_view:
-            self._discard_stale_message(message)
+            self._discard_message_from_old_view(message)
             if is_mine and isinstance(event, manager_messages.RemoteOperationEnded):
-                self._node.remote.on_report_dropped()
+                self._node.remote.on_remote_state_report_lost()
             return True
         if message.base and not (self.is_cib_synced and str(self.cib.version).startswith(f"{message.base}.")):
             if is_mine:
                 self._out.send_refusal_to_client(message.number, concurrent_change_refusal(message.base, self.cib.version))
-                self._repeated.on_change_stale(message.number)
+                self._repeated.on_change_discarded_as_stale(message.number)
             return True
         return False
 
-    def _discard_stale_message(self, message: ManagerMessage) -> None:
+    def _discard_message_from_old_view(self, message: ManagerMessage) -> None:
         """Drop a message that was sent before the last membership change.
 
         If this node sent the message, tell the waiting client to try again.
         """
         if message.sender == self.managers.local:
-            self._out.forget_batch(message.number)
+            self._out.forget_sent_batch(message.number)
             reason = error("controller.view-changed", "the membership changed while the request was in flight", "", "try again")
             self._out.send_refusal_to_client(message.number, Refused(reason))
 
@@ -366,7 +366,7 @@ class Controller:
                 case cib_effects.KeepDropped():
                     self._repeated.on_configuration_dropped(effect)
                 case LogReport(report):
-                    self._out.log(self.managers.report_with_node_names(report))
+                    self._out.log(self.managers.put_node_names_in_report(report))
                 case cib_effects.Applied():
                     self._on_cib_change_processed(effect)
                 case cib_effects.Unsynced():
@@ -381,8 +381,8 @@ class Controller:
         self._out.skip_used_message_numbers()
         if synced.gave_way:
             self._out.answer(self._out.answers.on_cib_replaced())
-        self._out.add(SetActionLimits(*cib_queries.action_limits(self.cib.root)))
-        if self._out.answers.take_due_journal_request(self._out.now.us, at_once=True):
+        self._out.add(SetActionLimits(*cib_queries.node_action_limit_and_load_threshold(self.cib.root)))
+        if self._out.answers.take_due_journal_write_request(self._out.now.us, at_once=True):
             self._out.send(None, asks=True)
         self._node.announce_presence()
         self._repeated.reapply_oldest_lost_configuration()
@@ -402,23 +402,23 @@ class Controller:
         if applied.duplicate:
             if is_mine and view is not None:
                 answers.on_duplicate_change(applied.number, (view.id.seq, seq), self.cib.version)
-        # EXIT_TEMPORARY means that the change was discarded, because the members began to resynchronize the CIB.
-        elif applied.exit_code == EXIT_TEMPORARY:
+        # EXIT_TEMPORARY_FAILURE means that the change was discarded, because the members began to resynchronize the CIB.
+        elif applied.exit_code == EXIT_TEMPORARY_FAILURE:
             if is_mine and view is not None and answers.is_change_awaited(applied.number):
-                answers.renumber_resent_change(applied.number, self._out.number_and_broadcast(message))
+                answers.renumber_resent_change(applied.number, self._out.broadcast_with_next_number(message))
             self._node.remote.needs_resend |= is_mine
         elif applied.outcome is None:
-            self._on_change_refused(message, Refused(*applied.reports, exit_code=applied.exit_code))
+            self._on_cib_change_refused(message, Refused(*applied.reports, exit_code=applied.exit_code))
         else:
-            self._on_change_applied(message, seq, applied.outcome, is_mine=is_mine)
+            self._on_cib_change_applied(message, seq, applied.outcome, is_mine=is_mine)
 
-    def _on_change_applied(self, message: ManagerMessage, seq: int, outcome: ChangeOutcome, *, is_mine: bool) -> None:
-        is_configuration = outcome.changed_configuration
+    def _on_cib_change_applied(self, message: ManagerMessage, seq: int, outcome: ChangeOutcome, *, is_mine: bool) -> None:
+        is_configuration = outcome.has_configuration_changes
         if outcome.changed:
             self._role.scheduler.on_change_applied(outcome, message.change)
-            self._node.on_cib_changed(message.change, is_mine=is_mine, is_status=outcome.changed_status)
+            self._node.on_cib_changed(message.change, is_mine=is_mine, is_status=outcome.has_status_changes)
         if is_configuration:
-            self._out.add(SetActionLimits(*cib_queries.action_limits(self.cib.root)))
+            self._out.add(SetActionLimits(*cib_queries.node_action_limit_and_load_threshold(self.cib.root)))
         if is_mine and self.managers.view is not None:
             place = (self.managers.view.id.seq, seq)
             self._out.answers.on_change_applied(message.number, place, outcome.after, changed_configuration=is_configuration)
@@ -431,12 +431,12 @@ class Controller:
                 why = f"the {'configuration' if is_configuration else 'status'} changed ({outcome.before} -> {outcome.after})"
                 self._role.on_cluster_changed(why, is_status=not is_configuration)
 
-    def _on_change_refused(self, message: ManagerMessage, refusal: Refused) -> None:
+    def _on_cib_change_refused(self, message: ManagerMessage, refusal: Refused) -> None:
         """Handle a message whose CIB change was refused. Every node refuses it for the same reason."""
         if message.sender == self.managers.local:
             self._out.send_refusal_to_client(message.number, refusal)
             self._repeated.on_change_refused(message.number, refusal)
-            self._out.resend_proposals_separately(message.number)
+            self._out.resend_batch_items_separately(message.number)
         if message.more or message.event is None:
             return
         self._out.log(error("controller.record-refused", "an internal record of the controller was refused", str(refusal)))
@@ -448,7 +448,7 @@ class Controller:
         is_mine = message.sender == self.managers.local
         view = self.managers.view
         if is_mine:
-            self._out.forget_batch(message.number)
+            self._out.forget_sent_batch(message.number)
         if message.asks:
             self._step_cib_replica(cib_effects.WriteJournal())
         is_late = view is not None and message.view != view.id.seq
@@ -467,7 +467,7 @@ class Controller:
         match event:
             case manager_messages.OperationEnded():
                 operation = (event.resource, event.action, event.interval_ms)
-                self._out.publish_operation(event.node, operation, state="done", rc=event.rc, reason=event.reason)
+                self._out.publish_operation_event(event.node, operation, state="done", rc=event.rc, reason=event.reason)
                 self._role.on_operation_ended(event)
             case manager_messages.RemoteOperationEnded(remote, note):
                 self._node.remote.publish_result(remote, note)

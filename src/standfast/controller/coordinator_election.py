@@ -37,18 +37,18 @@ from standfast.controller import (
 from standfast.controller.duplicate_search import ResourcesUnmanagedAtMerge, large_clock_offsets_s
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.late_member_start_delay import LateMemberStartGate
-from standfast.controller.lost_host_start_delay import LostHostStartGate
+from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.openstack_start_gate import CloudStartGate
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.overlapping_transitions import CLONE_WIDE_OPERATIONS, FENCING_OPERATION
 from standfast.controller.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.prepared_takeover import PreparedTakeover
-from standfast.controller.present_managers import LocalNodeIdentity, ManagerRelease, PresentManagers
+from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
 from standfast.engine.engine_contract import LostNodes, Quorum
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 
-LOGGED_ACTIONS_MAX = 5
+ACTIONS_PER_LOG_LINE_MAX = 5
 """The maximum number of actions that are listed in one log line."""
 
 DIRECT_HANDOVER_PROTOCOL_LEVEL = 4
@@ -72,11 +72,11 @@ class CoordinatorRole:
         self._replica = replica
         self._out = out
         self._coordinator = Coordinator(identity.boot)
-        self.scheduler = SchedulerRequests(identity.name, identity.cluster_name, managers, replica, out)
+        self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
         self.takeover = PreparedTakeover(managers, replica, out)
         self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
         self.cloud_wait = CloudStartGate(self._coordinator, out)
-        self._stop_wait = LostHostStartGate(self._coordinator, managers, out)
+        self._stop_wait = StartDelayAfterHostLoss(self._coordinator, managers, out)
         self._late_member_wait = LateMemberStartGate(self._coordinator, managers, replica, out)
         self._settled_waiters: list[tuple[NodeId, int]] = []
         self._logged_cycles: tuple[str, ...] = ()
@@ -94,7 +94,7 @@ class CoordinatorRole:
             remedy = "stop the cluster there, install the release of the other nodes, and start it again"
             self._out.log(error("controller.old-release", what, f"{old} is compatible only with releases up to 0.3.0", remedy))
             return
-        release = ManagerRelease(present.level, present.release)
+        release = ManagerSoftwareVersion(present.level, present.release)
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start, present.came_with)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
@@ -157,16 +157,16 @@ class CoordinatorRole:
                 self.on_cluster_changed("the membership has changed")
         else:  # Another node is the coordinator now, so give up the role in case this node had it.
             self.fencing.on_coordinator_role_lost()
-            self._out.drop_commands()
+            self._out.drop_queued_commands()
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
         if before != self._managers.coordinator:
-            self.fencing.resend_to_new_coordinator()
+            self.fencing.resend_pending_to_new_coordinator()
             for token in self._out.answers.idle_waiter_request_ids:
                 self._out.propose(event=manager_messages.AwaitSettled(token))
 
     def abandon_plan(self) -> None:
         """Abandon the current plan, because this node has lost its membership or the members are resynchronizing the CIB."""
-        self._out.drop_commands()
+        self._out.drop_queued_commands()
         self._perform_effects(self._coordinator.on_cib_resync_started())
 
     # ---- Events for the coordinator ----
@@ -183,13 +183,13 @@ class CoordinatorRole:
         if not self._managers.is_coordinator:
             return False
         root = self._replica.cib.root
-        if outcome.changed_status and (unseen := status_records.restore_member_states(root, self._managers)):
+        if outcome.has_status_changes and (unseen := status_records.restore_member_states(root, self._managers)):
             what = "the new status lacks members of the cluster: they were added back"
             why = f"version {outcome.after}"
             self._out.log(warning("controller.states-repaired", what, why))
             self._out.propose(unseen)
             return True
-        if not outcome.changed_configuration:
+        if not outcome.has_configuration_changes:
             return False
         lacking = status_records.repair_node_list(root, self._managers)
         if not lacking:
@@ -243,7 +243,7 @@ class CoordinatorRole:
             if ahead := status_records.correct_future_timestamps(self._replica.cib.root, now.wall_s):
                 self._out.propose(ahead)
 
-        limit = cib_queries.action_limits(self._replica.cib.root)[0]
+        limit = cib_queries.node_action_limit_and_load_threshold(self._replica.cib.root)[0]
         at_a_time = self._managers.action_limits
         if limit:
             at_a_time = dict.fromkeys(self._managers.names.values(), limit)
@@ -252,7 +252,7 @@ class CoordinatorRole:
             for action in self._coordinator.operations_of_earlier_transitions
             if action.operation in CLONE_WIDE_OPERATIONS
         ]
-        unordered = cib_queries.resources_not_ordered_with(self._replica.cib.root, busy)
+        unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
         recheck_us = cib_queries.recheck_interval_ms(self._replica.cib.root) * US_PER_MS
         self._perform_effects(
             self._coordinator.on_plan_made(
@@ -267,11 +267,13 @@ class CoordinatorRole:
             self._logged_cycles = tuple(report.what for report in plan.notices if report.code == "scheduler.circle")
         if self._logged_cycles and self._logged_cycles != before:
             more = ""
-            if len(self._logged_cycles) > LOGGED_ACTIONS_MAX:
-                more = f", and {len(self._logged_cycles) - LOGGED_ACTIONS_MAX} more"
+            if len(self._logged_cycles) > ACTIONS_PER_LOG_LINE_MAX:
+                more = f", and {len(self._logged_cycles) - ACTIONS_PER_LOG_LINE_MAX} more"
             what = "a part of the plan can't be carried out, because its actions wait for each other"
             remedy = "remove one of the order constraints between them, or stop and start these resources by hand"
-            self._out.log(warning("controller.circle", what, "; ".join(self._logged_cycles[:LOGGED_ACTIONS_MAX]) + more, remedy))
+            self._out.log(
+                warning("controller.circle", what, "; ".join(self._logged_cycles[:ACTIONS_PER_LOG_LINE_MAX]) + more, remedy)
+            )
 
     def on_operation_ended(self, note: manager_messages.OperationEnded, remote: str = "") -> None:
         """Handle an operation result on the coordinator: update the fail count and continue the transition.
@@ -310,7 +312,7 @@ class CoordinatorRole:
         if isinstance(event, TakeoverExpected):
             self.on_takeover_expected(event.suspicion)
         else:
-            self._stop_wait.set_link_forwarding(is_forwarding=event.is_forwarding)
+            self._stop_wait.set_link_carries_traffic(is_forwarding=event.is_forwarding)
 
     def release_delayed_starts(self) -> None:
         """Execute the resource starts that were delayed for the cloud, a lost host or a late member, if their wait is over.
@@ -372,7 +374,7 @@ class CoordinatorRole:
 
     def _feed_back_to_planning_loop(self, feedback: Iterable[planning_loop.Feedback]) -> None:
         for one in feedback:
-            self._perform_effects(self._coordinator.on_feedback(self._out.now.us, one))
+            self._perform_effects(self._coordinator.on_action_feedback_or_replan(self._out.now.us, one))
 
     def _perform_effects(self, effects: tuple[planning_loop.Effect, ...]) -> None:
         for effect in effects:
@@ -383,7 +385,7 @@ class CoordinatorRole:
                     root = self._replica.cib.root
                     if (
                         self.cloud_wait.delay_start_if_needed(root, effect)
-                        or self._stop_wait.delay_if_needed(root, effect)
+                        or self._stop_wait.delay_start_if_needed(root, effect)
                         or self._late_member_wait.delay_if_needed(effect)
                     ):
                         self._coordinator.suspend_action_deadline(action.id)
@@ -420,7 +422,7 @@ class CoordinatorRole:
         handover = start.handover and self._out.now.us >= self._stop_wait.until_us
         try:
             router = self._managers.present_node_id_by_name(action.router_node)
-            is_restart = keeper_policy.is_restart(action, self._coordinator.plan)
+            is_restart = keeper_policy.is_stop_part_of_ip_restart(action, self._coordinator.plan)
             prepared = action_requests.prepare_action(
                 action,
                 start.key,
@@ -449,7 +451,7 @@ class CoordinatorRole:
             return 0
         if self._out.now.us < self._stop_wait.until_us or cib_queries.openstack_mode(self._replica.cib.root):
             return 0
-        start = self._coordinator.start_action_unblocked_by(stop)
+        start = self._coordinator.find_start_waiting_only_for(stop)
         if start is None or start.node == stop.node or not start.uses_builtin_ipaddr2:
             return 0
         is_unchanged = action_requests.resource_parameters(start) == action_requests.resource_parameters(stop)
@@ -472,7 +474,7 @@ PRECOMPUTED_PLANS_MAX = 32
 """The maximum number of node-failure scenarios for which plans are precomputed."""
 
 
-class SchedulerRequests:
+class SchedulerProcessClient:
     """Sends plan requests to the scheduler process, and keeps that process's copy of the CIB up to date.
 
     The scheduler receives the whole CIB once, as a `Document` message, and after that only the changes.
@@ -569,7 +571,7 @@ class SchedulerRequests:
         if not self._replica.is_synced or self._managers.unannounced_members:
             return ()
         origin = Origin("hacluster", "crmd", self._name, self._out.now.wall_s)
-        changes = cib_changes_for_node_failures(self._replica.cib.root, self._managers, self._cluster_name, origin)
+        changes = hypothetical_node_loss_cib_changes(self._replica.cib.root, self._managers, self._cluster_name, origin)
         if changes:
             self._send_cib_if_outdated()
             self._out.add(PreparePlans(changes))
@@ -585,7 +587,7 @@ class SchedulerRequests:
             self._out.add(Document(cib.to_compact_xml()))
 
 
-def cib_changes_for_node_failures(
+def hypothetical_node_loss_cib_changes(
     root: Element, managers: PresentManagers, cluster_name: str, origin: Origin
 ) -> tuple[bytes, ...]:
     """Return hypothetical CIB changes, each marking one node as lost, for computing failover plans in advance.

@@ -16,7 +16,7 @@ from standfast.controller.status_records import LAST_FAILURE_PREFIX, NodeKey, se
 from standfast.executor import lrm_rsc_op
 from standfast.scheduler.cluster_options import option_value
 
-_COUNTED_OPERATIONS = frozenset({"start", "stop", "promote", "demote"})
+_OPERATIONS_WHOSE_FAILURE_COUNTS = frozenset({"start", "stop", "promote", "demote"})
 """The non-recurring operations whose failure increases the fail count. A failed recurring operation always increases it.
 
 A failed notification, reload or live migration is no reason to ban a service from a node (as in Pacemaker's update_failcount).
@@ -34,7 +34,7 @@ def counts_as_failure(ended: OperationEnded) -> bool:
     if ended.status == OpStatus.DONE and ended.rc in (Rc.DEGRADED, Rc.DEGRADED_PROMOTED):
         return False
     failed = ended.status != 0 or ended.rc != lrm_rsc_op.expected_rc(ended.transition_key)
-    return failed and ended.action != "cancel" and (ended.interval_ms > 0 or ended.action in _COUNTED_OPERATIONS)
+    return failed and ended.action != "cancel" and (ended.interval_ms > 0 or ended.action in _OPERATIONS_WHOSE_FAILURE_COUNTS)
 
 
 def fail_count_update_operations(

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from lxml.etree import _Element as Element
 
-from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, parameters_for_agent
+from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
@@ -41,7 +41,7 @@ from standfast.controller.present_managers import MEMBER_ANNOUNCE_TIMEOUT_US, Fe
 from standfast.engine.engine_contract import LostNodes
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
-from standfast.fencing.fencing_effects import Phase
+from standfast.fencing.fencing_effects import FencingPhase
 from standfast.fencing.fencing_requests import MANUAL_CONFIRMATION_DELEGATE, Requests, operation_id_of_job
 from standfast.scheduler.plan_result import Action, Plan
 
@@ -55,7 +55,7 @@ GRAPH, CLIENT = "graph", "client"
 DEFAULT_FENCING_ATTEMPTS_MAX = 10
 """The default value of the stonith-max-attempts cluster option."""
 BROADCAST_HISTORY_RECORDS_MAX = 200
-FAILURE_COUNT_TARGETS_MAX = 1024
+TRACKED_FAILED_FENCING_TARGETS_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,10 +113,10 @@ class FencingActions:
         self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root)
         for ordered in self._requests.ordered.succeeded_jobs():
             if ordered.fencing_operation_id not in self._requests.pending_request_ids and ordered.ran is not None:
-                self._on_former_coordinators_job_result(ordered.node, ordered.ran)
+                self._on_job_result_for_former_coordinator(ordered.node, ordered.ran)
 
     @property
-    def local_fencing_jobs(self) -> tuple[fencing_effects.Job, ...]:
+    def local_fencing_jobs(self) -> tuple[fencing_effects.FencingJob, ...]:
         """Return the fencing jobs that are assigned to this node."""
         return tuple(ordered.job for ordered in self._requests.ordered.jobs_of_node(self._managers.name(self._managers.local)))
 
@@ -152,11 +152,13 @@ class FencingActions:
         self._drop_unstarted_jobs()
         self._mark_abandoned_fencing_failed()
         self._broadcast_history()
-        late_members = tuple(map(self._managers.name, self._late_members()))
-        self._step_fencing_requests(fencing_effects.FencingExecutorsChanged(self._present_node_names(), late_members))
-        return self._take_planning_feedback()
+        late_members = tuple(map(self._managers.name, self._members_awaiting_manager_start()))
+        self._step_fencing_requests(
+            fencing_effects.FencingExecutorNodesChanged(self._names_of_nodes_with_manager(), late_members)
+        )
+        return self._drain_feedback_for_planning_loop()
 
-    def resend_to_new_coordinator(self) -> None:
+    def resend_pending_to_new_coordinator(self) -> None:
         """Send a new coordinator node the unrecorded fencing results and the clients' unanswered fencing requests.
 
         The new coordinator may have just started, and then lacks the fencing history. Of the other nodes, the one with the
@@ -170,7 +172,7 @@ class FencingActions:
                 # Resend the result of this finished fencing job, because no coordinator has recorded it yet.
                 self._out.propose(event=FencingEnded(ordered.ran))
         for token in list(self._open_requests):
-            if self._out.answers.awaits_fencing(token):
+            if self._out.answers.is_fencing_result_awaited(token):
                 self._out.propose(event=self._open_requests[token])
             else:
                 del self._open_requests[token]
@@ -183,12 +185,12 @@ class FencingActions:
     def _mark_abandoned_fencing_failed(self) -> None:
         """Mark pending fencing records from a previous coordinator as failed, unless a present node is still running the job."""
         nodes = self._requests.ordered.node_by_fencing_operation()
-        present = self._present_node_names()
+        present = self._names_of_nodes_with_manager()
         for record in self.history.records():
             is_open = record.id in self._requests.pending_request_ids or nodes.get(record.id, "") in present
-            if record.phase is Phase.PENDING and not is_open:
+            if record.phase is FencingPhase.PENDING and not is_open:
                 why = "another node has become coordinator"
-                self._broadcast_record(replace(record, phase=Phase.FAILED, completed_s=self._out.now.wall_s, reason=why))
+                self._broadcast_record(replace(record, phase=FencingPhase.FAILED, completed_s=self._out.now.wall_s, reason=why))
 
     def _drop_unstarted_jobs(self) -> None:
         """Cancel this node's fencing jobs that have not started yet, if the coordinator has changed.
@@ -218,8 +220,8 @@ class FencingActions:
                 f"it is not fenced before {STARTUP_FENCING_DELAY_US // 10**6} s"
             )
             return (FencingFailed(action.id, reason, again=False),)
-        if action.node_id in map(str, self._late_members()):
-            self._out.add(SetTimer(self._managers.announce_deadline_us, "fence-late"))
+        if action.node_id in map(str, self._members_awaiting_manager_start()):
+            self._out.add(SetTimer(self._managers.join_announcement_deadline_us, "fence-late"))
             timeout_s = MEMBER_ANNOUNCE_TIMEOUT_US // 10**6
             reason = f"{action.node} is slow to report, perhaps because of its disk: it has {timeout_s} s for that"
             return (FencingFailed(action.id, reason, again=False),)
@@ -241,7 +243,7 @@ class FencingActions:
             start=self._managers.manager_process_id_of(action.node),
         )
         self._step_fencing_requests(want)
-        return self._take_planning_feedback()
+        return self._drain_feedback_for_planning_loop()
 
     def on_nodes_lost(self, event: LostNodes) -> tuple[Feedback, ...]:
         """Handle the membership layer's report of which nodes have been missing for long enough to be fenced."""
@@ -249,14 +251,14 @@ class FencingActions:
             self._feedback.append(PlanAgain("a lost node has not come back"))
         if self._managers.is_coordinator:
             self._step_fencing_requests(fencing_effects.NodesRejoining(self._grace.nodes_not_yet_fenceable))
-        return self._take_planning_feedback()
+        return self._drain_feedback_for_planning_loop()
 
     def on_timer(self) -> tuple[Feedback, ...]:
         if self._managers.is_coordinator:
             self._step_fencing_requests(TimerFired())
-        return self._take_planning_feedback()
+        return self._drain_feedback_for_planning_loop()
 
-    def _take_planning_feedback(self) -> tuple[Feedback, ...]:
+    def _drain_feedback_for_planning_loop(self) -> tuple[Feedback, ...]:
         out = tuple(self._feedback)
         self._feedback = []
         return out
@@ -266,7 +268,7 @@ class FencingActions:
     def on_local_job_finished(self, job_result: fencing_effects.FencingJobResult) -> None:
         """Broadcast the result of a fencing job that ran on this node.
 
-        If a membership change loses the broadcast, `resend_to_new_coordinator` repeats it.
+        If a membership change loses the broadcast, `resend_pending_to_new_coordinator` repeats it.
         """
         self._requests.ordered.on_job_result(job_result)
         self._out.propose(event=FencingEnded(job_result))
@@ -292,15 +294,15 @@ class FencingActions:
             case FencingForgotten(target):
                 self.history.delete_finished_records(target)
 
-        return self._take_planning_feedback()
+        return self._drain_feedback_for_planning_loop()
 
     def _on_job_result(self, node: str, job_result: fencing_effects.FencingJobResult) -> None:
         if operation_id_of_job(job_result.job) in self._requests.pending_request_ids:
-            self._step_fencing_requests(fencing_effects.FencingJobReported(node, job_result))
+            self._step_fencing_requests(fencing_effects.FencingJobResultReceived(node, job_result))
         else:
-            self._on_former_coordinators_job_result(node, job_result)
+            self._on_job_result_for_former_coordinator(node, job_result)
 
-    def _on_former_coordinators_job_result(self, node: str, job_result: fencing_effects.FencingJobResult) -> None:
+    def _on_job_result_for_former_coordinator(self, node: str, job_result: fencing_effects.FencingJobResult) -> None:
         """Handle the result of a fencing job that a previous coordinator node assigned.
 
         A fencing operation may consist of several jobs. If this job failed or completed the operation, the outcome is added to
@@ -308,23 +310,23 @@ class FencingActions:
         """
         fencing = operation_id_of_job(job_result.job)
         for record in list(self.history.records()):
-            if record.id != fencing or record.phase is not Phase.PENDING:
+            if record.id != fencing or record.phase is not FencingPhase.PENDING:
                 continue
             done = replace(record, completed_s=self._out.now.wall_s, reason=job_result.reason)
             if not job_result.ok:
-                self._broadcast_record(replace(done, phase=Phase.FAILED))
-            elif self._has_target_restarted(record.target, record.start) or self._requests.is_completed_by_job(
+                self._broadcast_record(replace(done, phase=FencingPhase.FAILED))
+            elif self._has_target_restarted(record.target, record.start) or self._requests.is_fencing_completed_by_job(
                 job_result.job, record.action
             ):
-                event = FencingRecorded(replace(done, phase=Phase.SUCCESS, delegate=node), ())
+                event = FencingRecorded(replace(done, phase=FencingPhase.SUCCESS, delegate=node), ())
                 if record.action == "on":
                     self._out.propose(event=event)
                 else:
                     self._out.propose(self._cib_updates_for_fenced_node(record.target, record.start), event=event)
 
-    def _on_fencing_recorded(self, record: fencing_effects.Record, replies: tuple[tuple[NodeId, int], ...]) -> None:
+    def _on_fencing_recorded(self, record: fencing_effects.FencingRecord, replies: tuple[tuple[NodeId, int], ...]) -> None:
         self.history.add_or_update_record(record)
-        if record.phase is not Phase.PENDING:
+        if record.phase is not FencingPhase.PENDING:
             self._requests.ordered.forget(record.id)
         self._managers.mark_fenced(self.history.last_fenced_manager_ids())
         self._out.publish_event(
@@ -345,9 +347,9 @@ class FencingActions:
         is_this_start = record.id in self._against_this_node
         if record.start:
             is_this_start = record.start == self._boot
-        if record.phase is Phase.PENDING:
+        if record.phase is FencingPhase.PENDING:
             self._against_this_node.add(record.id)
-        elif record.phase is Phase.SUCCESS and record.delegate != MANUAL_CONFIRMATION_DELEGATE and is_this_start:
+        elif record.phase is FencingPhase.SUCCESS and record.delegate != MANUAL_CONFIRMATION_DELEGATE and is_this_start:
             # This node was reported as fenced but is still running. The other nodes are taking over its resources.
             self.was_fenced = True
         else:
@@ -379,9 +381,9 @@ class FencingActions:
         record = self._new_history_record(
             f"{self._boot}-{sender}-{request.token}-{now_s}", fencing_effects.FenceRequested(target, "off", *asked)
         )
-        record = replace(record, phase=Phase.SUCCESS, delegate=MANUAL_CONFIRMATION_DELEGATE, completed_s=now_s)
+        record = replace(record, phase=FencingPhase.SUCCESS, delegate=MANUAL_CONFIRMATION_DELEGATE, completed_s=now_s)
         if target in map(self._managers.name, self._managers.members):
-            record = replace(record, phase=Phase.FAILED, reason="it is in the cluster again: it is not down")
+            record = replace(record, phase=FencingPhase.FAILED, reason="it is in the cluster again: it is not down")
             self._out.propose(event=FencingRecorded(record, ((sender, request.token),)))
             return
         self._step_fencing_requests(fencing_effects.NodeConfirmedDown(request.target))
@@ -411,12 +413,14 @@ class FencingActions:
                 case LogReport(report):
                     self._out.log(report)
 
-    def _new_history_record(self, operation_id: str, request: fencing_effects.FenceRequested) -> fencing_effects.Record:
+    def _new_history_record(self, operation_id: str, request: fencing_effects.FenceRequested) -> fencing_effects.FencingRecord:
         """Return a pending history record for a fencing operation that starts at the current time."""
         about = (request.target, request.action, request.client, request.origin)
-        return fencing_effects.Record(operation_id, *about, Phase.PENDING, began_s=self._out.now.wall_s, start=request.start)
+        return fencing_effects.FencingRecord(
+            operation_id, *about, FencingPhase.PENDING, began_s=self._out.now.wall_s, start=request.start
+        )
 
-    def _broadcast_record(self, record: fencing_effects.Record) -> None:
+    def _broadcast_record(self, record: fencing_effects.FencingRecord) -> None:
         self._out.propose(event=FencingRecorded(record, ()), expected=True)
 
     def _on_fencing_ended(self, ended: fencing_effects.FencingOperationEnded) -> None:
@@ -428,7 +432,7 @@ class FencingActions:
 
         want = ended.want
         record = self._new_history_record(ended.id, want)
-        phase = Phase.SUCCESS if ended.ok else Phase.FAILED
+        phase = FencingPhase.SUCCESS if ended.ok else FencingPhase.FAILED
         record = replace(record, phase=phase, delegate=ended.delegate, completed_s=record.began_s, reason=ended.reason)
         replies = tuple(_parse_client_id(who) for who in ended.who if who.startswith(CLIENT))
         planned = [each for who in ended.who if (each := self._planned.pop(who, None)) is not None]
@@ -438,7 +442,9 @@ class FencingActions:
             is_on = want.action == "on"
             # The node to be fenced may have restarted during the fencing, and then left the cluster again.
             # The fencing may then have come before the restart, so the node may still be running.
-            is_lost_again = self._has_target_restarted(want.target, want.start) and want.target not in self._present_node_names()
+            is_lost_again = (
+                self._has_target_restarted(want.target, want.start) and want.target not in self._names_of_nodes_with_manager()
+            )
             if mine is not None and not is_on and is_lost_again:
                 self._out.propose(event=FencingRecorded(record, replies), expected=True)
                 reason = f"{want.target} had started again before it was fenced, and is lost again"
@@ -463,7 +469,7 @@ class FencingActions:
         if ended.lapsed:
             return FencingFailed(planned.key.action, reason, again=True)
         count = self._failures.get(target, 0) + 1
-        if len(self._failures) < FAILURE_COUNT_TARGETS_MAX or target in self._failures:
+        if len(self._failures) < TRACKED_FAILED_FENCING_TARGETS_MAX or target in self._failures:
             self._failures[target] = count
         root = self._replica.cib.root
         text = cib_queries.cluster_option(
@@ -512,10 +518,10 @@ class FencingActions:
                     values[f"#{name}"] = value
         return tuple(status_records.set_transient_attribute(key, target, name, value) for name, value in values.items())
 
-    def _late_members(self) -> tuple[NodeId, ...]:
-        return self._managers.late_members(self._out.now.us, self._replica.members_without_manager)
+    def _members_awaiting_manager_start(self) -> tuple[NodeId, ...]:
+        return self._managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager)
 
-    def _present_node_names(self) -> tuple[str, ...]:
+    def _names_of_nodes_with_manager(self) -> tuple[str, ...]:
         return tuple(self._managers.name(node) for node in self._managers.present_node_ids)
 
     def check(self) -> None:
@@ -529,7 +535,7 @@ def effective_fencing_config(planned: FencingConfiguration, root: Element) -> Fe
     The built-in watchdog device is added if it applies. An agent such as `external/sbd` is replaced by its equivalent.
     """
     devices = tuple(_device_with_effective_agent(device) for device in planned.devices)
-    own = watchdog_fencing.watchdog_device(*cib_queries.watchdog_timeouts(root), devices)
+    own = watchdog_fencing.build_watchdog_fence_device(*cib_queries.cluster_and_node_watchdog_timeouts(root), devices)
     devices = tuple(device for device in devices if device.agent != FENCE_WATCHDOG)
     if own is not None:
         devices += (own,)
@@ -538,8 +544,8 @@ def effective_fencing_config(planned: FencingConfiguration, root: Element) -> Fe
 
 def _device_with_effective_agent(device: FenceDevice) -> FenceDevice:
     """Return the device with the agent and parameters to actually run. `external/sbd` is replaced by an equivalent agent."""
-    special = tuple((node, parameters_for_agent(device.agent, pairs)) for node, pairs in device.special)
-    common = parameters_for_agent(device.agent, device.parameters)
+    special = tuple((node, translate_glue_plugin_parameters(device.agent, pairs)) for node, pairs in device.special)
+    common = translate_glue_plugin_parameters(device.agent, device.parameters)
     return replace(device, agent=effective_fence_agent(device.agent), parameters=common, special=special)
 
 
@@ -548,8 +554,8 @@ def _parse_client_id(client_id: str) -> tuple[NodeId, int]:
     return NodeId(int(node)), int(token)
 
 
-def _error_if_fencing_failed(record: fencing_effects.Record) -> Refused | None:
-    if record.phase is Phase.SUCCESS:
+def _error_if_fencing_failed(record: fencing_effects.FencingRecord) -> Refused | None:
+    if record.phase is FencingPhase.SUCCESS:
         return None
     what = f"{record.target} was not fenced"
     return Refused(

@@ -63,7 +63,7 @@ def address_keeper_settings(root: Element) -> KeeperClusterSettings:
     if addresses:
         unmanaged = tuple(name for name in cib_queries.unmanaged_resources(root, _NO_NODE) if name in addresses)
     groups = _colocated_addresses(root, addresses) if len(addresses) > 1 else ()
-    return KeeperClusterSettings(cib_queries.keeps_running_without_quorum(root), unmanaged, groups)
+    return KeeperClusterSettings(cib_queries.may_keep_resources_without_quorum(root), unmanaged, groups)
 
 
 def _colocated_addresses(root: Element, addresses: dict[str, Element]) -> tuple[tuple[str, ...], ...]:
@@ -95,7 +95,7 @@ def _colocated_addresses(root: Element, addresses: dict[str, Element]) -> tuple[
     return tuple(sorted(group for group in groups if len(group) > 1))
 
 
-def is_restart(stop: Action, plan: Plan | None) -> bool:
+def is_stop_part_of_ip_restart(stop: Action, plan: Plan | None) -> bool:
     """Return True if `stop` stops a failover IP that the plan starts again on the same node with the same address."""
     if plan is None or stop.operation != "stop" or not stop.uses_builtin_ipaddr2:
         return False

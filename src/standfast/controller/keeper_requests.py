@@ -10,7 +10,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum
 
-from standfast.agents.ip.ip_effects import AnnounceAgain, KeeperClusterSettings, KeeperRequest, ManagerConnected, RunIpOperation
+from standfast.agents.ip.ip_effects import (
+    KeeperClusterSettings,
+    KeeperRequest,
+    ManagerConnected,
+    RestartAddressAnnouncements,
+    RunIpOperation,
+)
 from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
 from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
@@ -20,9 +26,9 @@ from standfast.base.ids import US_PER_S
 from standfast.base.operations import (
     CancelNativeOperation,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    OperationRequest,
     Rc,
-    Request,
     RunNativeOperation,
     StartMayBeRetried,
 )
@@ -34,11 +40,11 @@ from standfast.controller.node_effects import KeeperConnected, ToKeeper
 from standfast.openstack import wanted_addresses
 from standfast.openstack.openstack_effects import AddressMoved
 
-Input = NativeOperationDone | NativeResourceChanged | KeeperConnected | TimerFired
-Effect = ToKeeper | NativeOperationDone | NativeResourceChanged | StartMayBeRetried | SetTimer
+Input = NativeOperationDone | NativeResourceStateChanged | KeeperConnected | TimerFired
+Effect = ToKeeper | NativeOperationDone | NativeResourceStateChanged | StartMayBeRetried | SetTimer
 
 
-class KeeperRequests:
+class KeeperRequestTracker:
     """Tracks the open requests to the address keeper, and resends them if the keeper process is replaced.
 
     Invariant: a request is stored exactly until it is answered or cancelled. The executor limits the number of requests.
@@ -50,7 +56,7 @@ class KeeperRequests:
         self._was_connected = False
         self._policy = KeeperClusterSettings(is_allowed=False)
         self._waiting: dict[int, RunIpOperation] = {}
-        self._starts = FailedStartRechecks()
+        self._starts = FailedIpStartRechecker()
         self._configuration: Configuration | None = None
         self._resources: dict[str, tuple[str, ...]] = {}
         """A cache that maps each IP address to the ids of the failover IP resources that are configured with it.
@@ -75,7 +81,7 @@ class KeeperRequests:
                     return
                 # OpenStack has just allowed the address on this node, and dropped earlier gratuitous ARPs. So
                 # send them again.
-                request = AnnounceAgain()
+                request = RestartAddressAnnouncements()
         yield ToKeeper(request)
 
     def step(self, now_us: int, event: Input) -> Iterator[Effect]:
@@ -83,10 +89,10 @@ class KeeperRequests:
         match event:
             case NativeOperationDone():
                 yield from self._on_result(now_us, event)
-            case NativeResourceChanged():
+            case NativeResourceStateChanged():
                 reason = exit_reasons.parse(event.reason)
                 if ReasonCode.COPY_FOUND in reason.codes:
-                    yield from self._on_stray_address(event.resource, reason.address)
+                    yield from self._on_address_added_externally(event.resource, reason.address)
                 else:
                     yield event
             # Tell the address keeper whether this manager has just started, then resend the quorum policy and open requests.
@@ -99,7 +105,7 @@ class KeeperRequests:
             case TimerFired():
                 yield from self._recheck_failed_starts(now_us)
 
-    def _to_keeper_message(self, run_id: int, request: Request) -> RunIpOperation:
+    def _to_keeper_message(self, run_id: int, request: OperationRequest) -> RunIpOperation:
         """Convert an executor request to a RunIpOperation that also lists other resources with the same address.
 
         Two resources share an address by mistake or after a rename. agents/ip/failover_ips.py handles both cases.
@@ -154,7 +160,7 @@ class KeeperRequests:
             yield from self._starts.next_check_timer()
         yield result
 
-    def _on_stray_address(self, resource: str, address: str) -> Iterator[Effect]:
+    def _on_address_added_externally(self, resource: str, address: str) -> Iterator[Effect]:
         """Handle the address of a failover IP that another program has added to an interface of this host.
 
         Remove the address from this host only if the cluster manages the resource and runs it on another node.
@@ -166,7 +172,7 @@ class KeeperRequests:
         )
         if (
             is_configured
-            and controller.runs_elsewhere(resource)
+            and controller.is_running_on_another_node(resource)
             and resource not in unmanaged_resources(root, controller.identity.id)
         ):
             yield ToKeeper(RunIpOperation(0, resource, "remove-copy", (("ip", address),), 0))
@@ -175,7 +181,7 @@ class KeeperRequests:
         for resource in self._starts.resources:
             if not self._controller.is_banned_by_failed_start(resource):
                 self._starts.stop_rechecking(resource)
-            elif self._starts.is_address_in_use_elsewhere(resource) and self._controller.runs_elsewhere(resource):
+            elif self._starts.is_address_in_use_elsewhere(resource) and self._controller.is_running_on_another_node(resource):
                 yield StartMayBeRetried(resource, "the cluster now manages its address")
         for question in self._starts.take_due_checks(now_us):
             yield from self.messages_for_keeper(question)
@@ -211,7 +217,7 @@ class _FailedStartRecheck:
     successes: int = 0
 
 
-class FailedStartRechecks:
+class FailedIpStartRechecker:
     """Checks periodically whether failover IPs that failed to start on this node for a temporary reason could start now.
 
     A failed start bans a resource from its node until an administrator cleans it up. Suppose that one node's network is

@@ -19,7 +19,7 @@ class LateMemberStartGate:
 
     A failover IP does not wait, because its new holder probes for the address first.
 
-    Invariant: no start is delayed beyond `PresentManagers.announce_deadline_us`.
+    Invariant: no start is delayed beyond `PresentManagers.join_announcement_deadline_us`.
     """
 
     def __init__(
@@ -33,14 +33,14 @@ class LateMemberStartGate:
 
     @property
     def _is_any_member_late(self) -> bool:
-        return bool(self._managers.late_members(self._out.now.us, self._replica.members_without_manager))
+        return bool(self._managers.members_still_awaited(self._out.now.us, self._replica.members_without_manager))
 
     def delay_if_needed(self, start: ExecuteAction) -> bool:
         """Return True if the start must wait. A waiting start is queued until `release_due_starts` returns it."""
         if not is_service_start_or_promote(start.action) or not self._is_any_member_late:
             return False
         self._delayed_starts[start.action.id] = start
-        self._out.add(SetTimer(self._managers.announce_deadline_us, "late-member-wait"))
+        self._out.add(SetTimer(self._managers.join_announcement_deadline_us, "late-member-wait"))
         return True
 
     def release_due_starts(self) -> tuple[Feedback, ...]:

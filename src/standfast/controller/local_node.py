@@ -13,13 +13,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from standfast import __version__
-from standfast.agents.check.health_checks import SetAttribute
+from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, KeeperClusterSettings, LeaveAddressesUp, RunIpOperation
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
-from standfast.base.operations import STARTING_ACTIONS, Request, StartMayBeRetried
+from standfast.base.operations import STARTING_ACTIONS, OperationRequest, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
 from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
@@ -64,7 +64,7 @@ from standfast.remote.remote_effects import (
     RemoteOperationFinished,
 )
 
-RESULT_BATCHING_QUEUE_DEPTH_FACTOR = OUTSTANDING_ACTIONS_PER_SLOT_MAX // 2
+BATCH_RESULTS_ABOVE_PENDING_PER_SLOT = OUTSTANDING_ACTIONS_PER_SLOT_MAX // 2
 """Decides when a node is busy enough to hold back its operation results and report several in one message.
 
 The node batches results while its pending operations exceed this factor times the number that it may run in parallel. The
@@ -152,7 +152,7 @@ class LocalNode:
                     if self.managers.view is not None and request.transition_key not in self._stale_keys:
                         self.orders.submit(request)
                     else:
-                        self._force_probe(request)
+                        self._erase_history_to_force_probe(request)
                 self.orders.request_membership_confirmation()
             case RequestFencingApproval(job) if self.managers.view is None or job.id in self._stale_keys:
                 self._out.add(FencingDenied(job.id, "this node was cut off after it received the order"))
@@ -161,7 +161,7 @@ class LocalNode:
                 self.orders.request_membership_confirmation()
             case RemoteNodeConnected() | RemoteNodeDisconnected() | RemoteHostStopping() | RemoteOperationFinished():
                 self.remote.on_connection_event(event)
-            case PublishCloudIdentity() | SetAttribute() | node_effects.WatchdogStatus():
+            case PublishCloudIdentity() | SetNodeAttribute() | node_effects.WatchdogStatus():
                 self._record_node_info_in_cib(event)
             case StartMayBeRetried(resource, reason):
                 self._forget_failed_start(resource, reason)
@@ -176,21 +176,20 @@ class LocalNode:
         if request.transition_key in self._stale_keys and request.action in STARTING_ACTIONS and lrm_rsc_op.has_failed(result):
             # The start probably failed because this node was frozen, or because another node took over what it needs.
             # Neither is a reason to ban the resource from this node, so probe the resource instead of recording a failure.
-            self._force_probe(request)
+            self._erase_history_to_force_probe(request)
             return
-        result = node_commands.result_to_report(self._replica.cib.root, own.id, result)
+        result = node_commands.cancel_unanswered_probe_if_runs_elsewhere(self._replica.cib.root, own.id, result)
         report = node_commands.build_operation_report(own.id, own.name, result, self._operations.record_result(result, own.name))
         if report is not None:
             may_wait = (
-                self._operations.pending_count > RESULT_BATCHING_QUEUE_DEPTH_FACTOR * own.at_a_time
-                and node_commands.can_report_be_delayed(result)
+                self._operations.pending_operation_count > BATCH_RESULTS_ABOVE_PENDING_PER_SLOT * own.at_a_time
+                and node_commands.can_delay_reporting_result(result)
             )
             self._out.propose(report.operations, event=report.operation_ended, expected=True, may_wait=may_wait)
 
-    def _record_node_info_in_cib(self, event: PublishCloudIdentity | SetAttribute | node_effects.WatchdogStatus) -> None:
-        """Record a fact about this node in the CIB: its OpenStack identity, a health check result, or its
-        watchdog state."""
-        if isinstance(event, SetAttribute):
+    def _record_node_info_in_cib(self, event: PublishCloudIdentity | SetNodeAttribute | node_effects.WatchdogStatus) -> None:
+        """Record a fact about this node in the CIB: its OpenStack identity, a health check result, or its watchdog state."""
+        if isinstance(event, SetNodeAttribute):
             self.attributes.on_health_check_result(event.name, event.value)
         if not self._replica.is_synced:
             return
@@ -201,7 +200,7 @@ class LocalNode:
             if self.managers.is_coordinator:
                 due = (
                     *status_records.update_builtin_cluster_options(root, own.cluster_name),
-                    *status_records.set_have_watchdog(root, is_fed=event.is_there),
+                    *status_records.set_have_watchdog_option(root, is_fed=event.is_there),
                 )
             due += status_records.set_watchdog_timeout(root, own.name, event.resets_in_s)
         elif isinstance(event, PublishCloudIdentity):
@@ -211,7 +210,7 @@ class LocalNode:
             due = status_records.set_permanent_attributes(own.id, own.name, values)
         elif (cib_queries.transient_attribute(root, own.id, event.name) or "") != event.value:
             if event.value:
-                due = (self._set_own_attribute_operation(event.name, event.value),)
+                due = (self._build_own_attribute_update(event.name, event.value),)
             else:
                 due = (status_records.delete_transient_attribute(own.id, event.name),)
         if due:
@@ -272,7 +271,7 @@ class LocalNode:
         self._policy_read_from = None  # Try again at the next call.
         return replace(policy, unmanaged=previous)
 
-    def _set_own_attribute_operation(self, key: str, value: str) -> Operation:
+    def _build_own_attribute_update(self, key: str, value: str) -> Operation:
         return status_records.set_transient_attribute(self.identity.id, self.identity.name, key, value)
 
     # ---- Commands from the coordinator ----
@@ -298,7 +297,9 @@ class LocalNode:
                     self.orders.submit(request)
                 elif request.successor == local:
                     self._prepare_to_take_over_ip(request)
-                self._out.publish_operation(target, (request.resource, request.action, request.interval_ms), state="started")
+                self._out.publish_operation_event(
+                    target, (request.resource, request.action, request.interval_ms), state="started"
+                )
             case Cancel(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))
             case Forget(histories):
@@ -311,7 +312,7 @@ class LocalNode:
             case CancelFencing(target, name, reason) if target == local:
                 self._out.add(CancelUnstartedFencingJob(name, reason))
 
-    def _prepare_to_take_over_ip(self, stop: Request) -> None:
+    def _prepare_to_take_over_ip(self, stop: OperationRequest) -> None:
         """Prepare this node to take over a failover IP as soon as the current holder has stopped it.
 
         `stop` is the holder's stop operation. Preparing is safe even if that operation is outdated and never runs, because
@@ -330,7 +331,7 @@ class LocalNode:
             case Execute(target, request) if target == local:
                 self._out.propose(self._operations.changes_to_restore_history(local, self.identity.name, request.resource))
             case RemoteOrder(_, Execute(target)) if target == local:
-                self.remote.on_report_dropped()
+                self.remote.on_remote_state_report_lost()
             case RunFencing(target, job) if target == local:
                 self._out.add(
                     FencingJobFinished(
@@ -344,16 +345,16 @@ class LocalNode:
         Called when the membership has changed or the cluster has excluded this manager.
         """
         self.remote.needs_resend |= self._out.drop_remote_node_results()
-        for void in self.orders.drop_all():
+        for void in self.orders.drop_waiting_commands():
             match void:
-                case Request() as request:
+                case OperationRequest() as request:
                     self._out.add(*self._operations.withdraw(request))
                 case FencingApproved(job):
                     self._out.add(FencingDenied(job, "the view changed before it began"))
                 case _:
                     self.remote.needs_resend = True
 
-    def _force_probe(self, request: Request) -> None:
+    def _erase_history_to_force_probe(self, request: OperationRequest) -> None:
         """Erase the history of the request's resource, so that the cluster probes it to learn its real state."""
         self._out.add(*self._operations.withdraw(request))
         if self._replica.is_synced:
@@ -432,7 +433,7 @@ class LocalNode:
         now = self._out.now
         # A node that was out of contact counts as returning only if some peer kept running in the meantime.
         # If all peers have only just started, none of them can have taken over this node's resources.
-        is_back = self._was_out_of_contact and self._replica.has_peer_with_live_cib
+        is_back = self._was_out_of_contact and self._replica.has_peer_with_cib_in_use
         if is_back:
             self._out.add(*self._operations.forget_failed_resources())
         elif self._was_out_of_contact:
@@ -454,7 +455,7 @@ class LocalNode:
             self._has_rejoined = False
             self._returned_us = now.us
             records += (
-                self._set_own_attribute_operation(
+                self._build_own_attribute_update(
                     FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute(now.wall_s + failback_delay_s(whole_s), cib.version.epoch)
                 ),
             )
@@ -486,7 +487,7 @@ class LocalNode:
             self._out.propose(due)
         if is_mine:
             self.attributes.on_local_cib_change_applied(root)
-        is_lost = is_status and self.attributes.is_online_state_removed(root, change)
+        is_lost = is_status and self.attributes.has_change_marked_this_node_offline(root, change)
         # Restore this node's deleted status, unless the cluster deleted it because it considers this node absent.
         if is_lost and self.identity.id in self.managers.present_node_ids:
             self._out.propose(
@@ -559,7 +560,7 @@ class LocalNode:
             self._request_shutdown()
 
     def _request_shutdown(self) -> None:
-        self._out.propose((self._set_own_attribute_operation("shutdown", str(self._asked_to_stop_s)),))
+        self._out.propose((self._build_own_attribute_update("shutdown", str(self._asked_to_stop_s)),))
 
     def _leave_cluster(self) -> None:
         """Release the failover IPs, leave the cluster and stop the manager."""

@@ -17,12 +17,12 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.scheduler.plan_result import Action, ActionKind
 
 DELAYED_OPERATIONS = ("start", "promote")
-REJOIN_WAIT_US = 5 * US_PER_S
+START_DELAY_AFTER_RECONNECT_US_MAX = 5 * US_PER_S
 """The longest time for which resource starts stay delayed after this host regains network contact.
 
 The host normally rejoins the other nodes within this time, and the scheduler then plans anew.
 """
-PEER_CONTACT_WAIT_US = 2 * US_PER_S
+WAIT_FOR_PEERS_AFTER_RECONNECT_US = 2 * US_PER_S
 """How long a reconnected host listens for its peers before it concludes that they are down and may start services.
 
 The wait begins once the host's switch port is known to forward traffic. A live peer sends many heartbeats in this time.
@@ -31,7 +31,7 @@ The wait begins once the host's switch port is known to forward traffic. A live 
 TWO_NODE_QUORUM_FLAG = "2Node"
 
 
-class LostHostStartGate:
+class StartDelayAfterHostLoss:
     """Delays the start of a service until a lost host has had time to stop it, and while this host is isolated.
 
     The cluster layer reports how long an isolated host may take to notice its isolation and stop its services
@@ -65,16 +65,16 @@ class LostHostStartGate:
     def set_isolated(self, *, is_cut_off: bool) -> None:
         """Record whether this host is isolated from the network. An isolated host starts no services.
 
-        When the isolation ends, starts stay delayed for another REJOIN_WAIT_US. In that time the host usually rejoins the
-        other nodes, and finds that the services already run there.
+        When the isolation ends, starts stay delayed for another START_DELAY_AFTER_RECONNECT_US_MAX. In that time the host
+        usually rejoins the other nodes, and finds that the services already run there.
         """
         if self._is_cut_off and not is_cut_off:
-            self._rejoin_until_us = self._out.now.us + REJOIN_WAIT_US
+            self._rejoin_until_us = self._out.now.us + START_DELAY_AFTER_RECONNECT_US_MAX
             if self._held:
                 self._out.add(SetTimer(self._rejoin_until_us, "stop-wait"))
         self._is_cut_off = is_cut_off
 
-    def set_link_forwarding(self, *, is_forwarding: bool) -> None:
+    def set_link_carries_traffic(self, *, is_forwarding: bool) -> None:
         """Record whether this host's link to the other nodes is known to carry traffic.
 
         After a link comes back up, that is known as soon as any host answers on it.
@@ -90,13 +90,13 @@ class LostHostStartGate:
         After a link comes back up, the switch port may block traffic for up to SWITCH_PORT_SETTLING_US. The cluster layer
         therefore keeps reporting isolation for that long.
 
-        An answer from any host on the link shows that the port has opened early. PEER_CONTACT_WAIT_US after the answer, this
-        host stops believing the report. A report that persists SWITCH_PORT_SETTLING_US after the answer has another cause, and
-        is believed again.
+        An answer from any host on the link shows that the port has opened early. WAIT_FOR_PEERS_AFTER_RECONNECT_US after the
+        answer, this host stops believing the report. A report that persists SWITCH_PORT_SETTLING_US after the answer has
+        another cause, and is believed again.
         """
         if not self._is_cut_off or self._forwarding_since_us is None:
             return self._is_cut_off
-        return not PEER_CONTACT_WAIT_US <= self._out.now.us - self._forwarding_since_us <= SWITCH_PORT_SETTLING_US
+        return not WAIT_FOR_PEERS_AFTER_RECONNECT_US <= self._out.now.us - self._forwarding_since_us <= SWITCH_PORT_SETTLING_US
 
     def _set_timer_for_delayed_starts(self) -> None:
         """Set the timer at which the delayed resource starts may go ahead.
@@ -106,7 +106,7 @@ class LostHostStartGate:
         """
         due_us = max(self.until_us, self._rejoin_until_us)
         if self._is_cut_off and self._forwarding_since_us is not None:
-            due_us = max(due_us, self._forwarding_since_us + PEER_CONTACT_WAIT_US)
+            due_us = max(due_us, self._forwarding_since_us + WAIT_FOR_PEERS_AFTER_RECONNECT_US)
         elif self._is_cut_off:
             return
         self._out.add(SetTimer(max(due_us, self._out.now.us), "stop-wait"))
@@ -115,7 +115,7 @@ class LostHostStartGate:
     def _is_isolated_or_rejoining(self) -> bool:
         return self._is_isolated or self._out.now.us < self._rejoin_until_us
 
-    def delay_if_needed(self, root: Element, start: ExecuteAction) -> bool:
+    def delay_start_if_needed(self, root: Element, start: ExecuteAction) -> bool:
         """Delay a resource start if it must wait, and return True if it was delayed.
 
         A delayed start is queued until `release_due_starts` releases or withdraws it.
@@ -152,7 +152,7 @@ class LostHostStartGate:
     def _would_lost_hosts_keep_services(self, root: Element) -> bool:
         """Return True if a missing host would keep its services running without quorum, so that waiting for it is pointless."""
         quorum = self._managers.quorum
-        return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or cib_queries.keeps_running_without_quorum(root)
+        return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or cib_queries.may_keep_resources_without_quorum(root)
 
     def _missing_host_may_be_up(self, root: Element) -> bool:
         """Return True if some node is not a member at present and is not known to be down."""

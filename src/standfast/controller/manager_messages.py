@@ -14,8 +14,8 @@ import msgspec
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.ids import NodeId
-from standfast.base.operations import Request
-from standfast.fencing.fencing_effects import FencingJobResult, Job, Record
+from standfast.base.operations import OperationRequest
+from standfast.fencing.fencing_effects import FencingJob, FencingJobResult, FencingRecord
 
 MESSAGE_BYTES_MAX = 1 << 20
 
@@ -24,7 +24,7 @@ class Execute(msgspec.Struct, frozen=True, tag="execute"):
     """A command from the coordinator: node `target` must run `request` and reply with OperationEnded."""
 
     target: NodeId
-    request: Request
+    request: OperationRequest
 
 
 class Cancel(msgspec.Struct, frozen=True, tag="cancel"):
@@ -53,7 +53,7 @@ class RunFencing(msgspec.Struct, frozen=True, tag="fence"):
     """A command from the coordinator: node `target` must run the fencing `job` and reply with FencingEnded."""
 
     target: NodeId
-    job: Job
+    job: FencingJob
 
 
 class CancelFencing(msgspec.Struct, frozen=True, tag="unfence"):
@@ -120,7 +120,7 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
 
     A manager that finds its own id here has survived its fencing, and stops.
     """
-    jobs: tuple[Job, ...] = ()
+    jobs: tuple[FencingJob, ...] = ()
     """The fencing jobs assigned to the sender whose results are not recorded yet."""
     came_with: int = 1
     """The size of the network partition that the sender was in before the latest merge, counting the sender.
@@ -189,14 +189,14 @@ class FencingRecorded(msgspec.Struct, frozen=True, tag="fence-noted"):
     `replies` identifies the clients that wait for this entry, each by its node and the `token` of its FencingRequested.
     """
 
-    record: Record
+    record: FencingRecord
     replies: tuple[tuple[NodeId, int], ...]
 
 
 class FencingKnown(msgspec.Struct, frozen=True, tag="fence-known"):
     """A copy of the sender's fencing history, for nodes that have just joined."""
 
-    records: tuple[Record, ...]
+    records: tuple[FencingRecord, ...]
 
 
 class FencingForgotten(msgspec.Struct, frozen=True, tag="fence-forgotten"):

@@ -9,7 +9,7 @@ from lxml.etree import _Element as Element
 from standfast.base.agent_names import FAILOVER_IP, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
-from standfast.base.operations import STARTING_ACTIONS, OpStatus, Rc, Request
+from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import Cancel, Execute, Forget, OperationEnded, RemoteOperationEnded
@@ -28,18 +28,18 @@ from standfast.remote.remote_effects import (
     RemoteNodeReady,
     RemoteOperationFinished,
     RemoteShutdownDecided,
-    ReportConnectionsAgain,
     RequestRemoteOperation,
+    ResendRemoteNodeConnectedEvents,
     ResourceHistoryDeleted,
 )
-from standfast.remote.tool_sessions import AskManager
+from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.unpack.history_entries import read_history
 
-Order = Request | RequestRemoteOperation | FencingApproved
+Order = OperationRequest | RequestRemoteOperation | FencingApproved
 
 
 @dataclass(slots=True)
-class _UnconfirmedBatch:
+class _CommandsAwaitingMembershipCheck:
     """Commands that are held back until this node knows that it is still a cluster member.
 
     The evidence is that the cluster delivers this node's own broadcast `number` back to it. `seq` is that broadcast's position
@@ -73,7 +73,7 @@ class StaleCommandGuard:
         self._managers = managers
         self._out = out
         self._unsent: list[Order] = []
-        self._batches: list[_UnconfirmedBatch] = []
+        self._batches: list[_CommandsAwaitingMembershipCheck] = []
         self._stable_seq = 0
 
     def submit(self, command: Order) -> None:
@@ -102,7 +102,7 @@ class StaleCommandGuard:
         if self._unsent:
             orders = tuple(self._unsent)
             self._unsent = []
-            self._batches.append(_UnconfirmedBatch(self._out.send_membership_check(), orders))
+            self._batches.append(_CommandsAwaitingMembershipCheck(self._out.send_membership_check(), orders))
 
     def on_own_message_delivered(self, seq: int, message_number: int) -> None:
         """Record that this node's own broadcast `message_number` came back, at position `seq` in the cluster's message order.
@@ -114,7 +114,7 @@ class StaleCommandGuard:
                 asked.seq = seq
         self._execute_confirmed_commands()
 
-    def on_messages_stable(self, seq: int) -> None:
+    def on_messages_received_by_all(self, seq: int) -> None:
         """Record that every member has received all messages up to `seq`.
 
         That can confirm that this node is still a member. Execute the queued commands that waited for this confirmation.
@@ -122,7 +122,7 @@ class StaleCommandGuard:
         self._stable_seq = max(self._stable_seq, seq)
         self._execute_confirmed_commands()
 
-    def drop_all(self) -> tuple[Order, ...]:
+    def drop_waiting_commands(self) -> tuple[Order, ...]:
         """Drop and return all queued commands. Called when the membership changes or the cluster declares this manager absent."""
         void = self._waiting_commands()
         self._batches.clear()
@@ -147,7 +147,7 @@ class StaleCommandGuard:
 
 def _is_harmful_if_stale(command: Order) -> bool:
     """Return True if the command could do harm if it were outdated, for example after waiting in the queue of a frozen host."""
-    if not isinstance(command, Request):
+    if not isinstance(command, OperationRequest):
         return True
     return command.action in STARTING_ACTIONS or (command.agent.parts == REMOTE_CONNECTION_AGENT and command.action == "stop")
 
@@ -158,7 +158,7 @@ def _command_target(command: Order) -> tuple[str, str]:
     Commands with the same result are executed in the order in which they arrived.
     """
     match command:
-        case Request():
+        case OperationRequest():
             return "resource", command.resource
         case RequestRemoteOperation(node):
             return "node", node
@@ -174,7 +174,7 @@ class OperationReport:
     operation_ended: OperationEnded
 
 
-def can_report_be_delayed(result: Result) -> bool:
+def can_delay_reporting_result(result: Result) -> bool:
     """Return True if an operation's result may wait, to be reported to the cluster together with others.
 
     Failures and results for failover IPs must be reported at once.
@@ -182,7 +182,7 @@ def can_report_be_delayed(result: Result) -> bool:
     return not lrm_rsc_op.has_failed(result) and result.request.agent.parts != FAILOVER_IP
 
 
-def result_to_report(root: Element, node: NodeKey, result: Result) -> Result:
+def cancel_unanswered_probe_if_runs_elsewhere(root: Element, node: NodeKey, result: Result) -> Result:
     """Return the result to report from `node`. A probe that got no answer may be reported as cancelled instead of failed.
 
     Such a probe (executor/monitor_retries.py) is normally a failure, as in Pacemaker. The resource may be active on `node`, so
@@ -258,7 +258,7 @@ NOBODY_UID = 65534
 """The uid of the user "nobody", used for remote callers who have no account on this host."""
 
 
-def remote_tool_request(tool_request: AskManager, admin_gid: int | None) -> ClientRequested:
+def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager, admin_gid: int | None) -> ClientRequested:
     """Convert a request from a command-line tool on a remote node into a request to this node's API.
 
     A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else. The
@@ -315,7 +315,7 @@ class RemoteNodeRelay:
                 self._out.propose((*status_records.mark_remote_online(node, is_new=is_new), *attributes), expected=not is_known)
                 self._out.add(RemoteNodeReady(node, cib_queries.highest_call_id(root, node) + 1))
             case RemoteNodeDisconnected(node):
-                is_removed = not cib_queries.has_connection_resource(root, node)
+                is_removed = not cib_queries.is_remote_node_configured(root, node)
                 self._out.propose(status_records.mark_remote_offline(node, is_removed=is_removed), expected=True)
             case RemoteHostStopping(node):
                 is_ours = self._managers.view is not None and node not in cib_queries.unmanaged_resources(
@@ -330,7 +330,7 @@ class RemoteNodeRelay:
 
     def _on_operation_ended(self, event: RemoteOperationFinished) -> None:
         node = event.node
-        result = result_to_report(self._replica.cib.root, node, event.result)
+        result = cancel_unanswered_probe_if_runs_elsewhere(self._replica.cib.root, node, event.result)
         entries = lrm_rsc_op.history_entries_for_result(result, node, result.metadata)
         report = build_operation_report(self._managers.local, node, result, entries, node)
         if report is not None:
@@ -349,20 +349,20 @@ class RemoteNodeRelay:
         """
         self._attributes.on_cib_synced(has_met=self._managers.is_merging)
         if replaced or self.needs_resend:
-            self._resend_state()
+            self._resend_remote_node_states()
 
-    def on_report_dropped(self) -> None:
+    def on_remote_state_report_lost(self) -> None:
         """Report the state of this node's remote nodes to the cluster again, because an earlier report was lost.
 
         If the members have not agreed on a CIB yet, the new report waits until they have.
         """
         self.needs_resend = True
         if self._replica.is_synced:
-            self._resend_state()
+            self._resend_remote_node_states()
 
-    def _resend_state(self) -> None:
+    def _resend_remote_node_states(self) -> None:
         self.needs_resend = False
-        self._out.add(ReportConnectionsAgain())
+        self._out.add(ResendRemoteNodeConnectedEvents())
 
     # ---- Totally ordered commands and results ----
 
@@ -377,7 +377,7 @@ class RemoteNodeRelay:
                 if target == local:
                     guard.submit(RequestRemoteOperation(remote, request))
                 operation = (request.resource, request.action, request.interval_ms)
-                self._out.publish_operation(target, operation, remote, state="started")
+                self._out.publish_operation_event(target, operation, remote, state="started")
             case Cancel(target, resource, action, interval_ms, key) if target == local:
                 guard.submit(RequestRemoteOperation(remote, CancelRecurring(resource, action, interval_ms, key)))
             case Forget(histories):
@@ -393,4 +393,4 @@ class RemoteNodeRelay:
         if ended.status == OpStatus.CANCELLED:
             return
         operation = (ended.resource, ended.action, ended.interval_ms)
-        self._out.publish_operation(ended.node, operation, remote, state="done", rc=ended.rc, reason=ended.reason)
+        self._out.publish_operation_event(ended.node, operation, remote, state="done", rc=ended.rc, reason=ended.reason)

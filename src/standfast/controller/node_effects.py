@@ -10,18 +10,18 @@ from typing import Any
 
 from msgspec import Struct
 
-from standfast.agents.check.health_checks import CheckResult, ProbeTcpService, SetAttribute
+from standfast.agents.check.health_checks import CheckResult, ProbeTcpService, SetNodeAttribute
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Report
 from standfast.cib.cib_document import Version
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
-from standfast.executor.executor_effects import RunUnit, WatchProcess
+from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied
-from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
+from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.remote.remote_effects import ForLine, FromLine, ManagerRepliedToTool
-from standfast.remote.tool_sessions import AskManager
+from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.plan_result import Action, Plan
 
 Json = dict[str, Any]
@@ -144,13 +144,13 @@ FromHelper = (
     | KeeperConnected
     | CheckResult
     | CloudApiReplied
-    | CloudIdentityRead
+    | CloudIdentityReceived
     | FromLine
     | ManagerRepliedToTool
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
-Disk = DiskFailed | DiskRecovered | SetAttribute
-"""Events about the local disk. SetAttribute reports whether the disk is full (node_attributes.DISK_FULL_ATTRIBUTE)."""
+Disk = DiskFailed | DiskRecovered | SetNodeAttribute
+"""Events about the local disk. SetNodeAttribute reports whether the disk is full (node_attributes.DISK_FULL_ATTRIBUTE)."""
 FromHost = WatchdogStatus | FailureProofUpdated | Disk | Terminate
 NodeInput = EngineEvent | EngineLost | ClientRequested | ClientDisconnected | FromHelper | FromHost | PlanMade | TimerFired
 
@@ -251,10 +251,10 @@ class Stop(Struct, frozen=True):
     report: Report
 
 
-ProcessEffect = RunAgent | RunUnit | WatchProcess | KillAgent
+ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 CloudCall = CallCloudApi | ReadCloudIdentity
 ForScheduler = Document | Follow | PreparePlans | AskPlan
-OutboundRequest = CloudCall | ProbeTcpService | ForLine | AskManager
+OutboundRequest = CloudCall | ProbeTcpService | ForLine | ForwardToolRequestToManager
 NodeEffect = (
     ToEngine
     | ToKeeper

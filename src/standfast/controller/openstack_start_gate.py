@@ -31,15 +31,15 @@ from standfast.controller.planning_loop import (
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.openstack import wanted_addresses
 from standfast.openstack.neutron_api import canonical_address
-from standfast.openstack.openstack_effects import AddressesInUseElsewhere, AddressOwners, BlockedPorts
-from standfast.openstack.openstack_node import CloudConfigured
+from standfast.openstack.openstack_effects import AddressesInUseElsewhere, ReportAddressOwners, ReportBlockedPorts
+from standfast.openstack.openstack_node import CloudConfigChanged
 from standfast.openstack.wanted_addresses import lost_node_names
 from standfast.scheduler.plan_result import Action
 
 START_DELAY_US_MAX = 60 * US_PER_S
-SLOW_START_LOG_AFTER_US = 10 * US_PER_S
+DELAYED_START_LOG_THRESHOLD_US = 10 * US_PER_S
 """After a start has waited this long for OpenStack, the reason is logged as an error."""
-SLOW_START_LOG_INTERVAL_US = 600 * US_PER_S
+DELAYED_START_LOG_INTERVAL_US = 600 * US_PER_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,13 +110,13 @@ class CloudStartGate:
         self._logged_at_us: dict[tuple[str, str], int] = {}
         self._needs_replan = False
 
-    def on_cloud_report(self, event: BlockedPorts | AddressOwners | AddressesInUseElsewhere) -> None:
+    def on_cloud_report(self, event: ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere) -> None:
         """Store OpenStack's latest report of blocked ports, address owners or addresses that are in use elsewhere."""
         if isinstance(event, AddressesInUseElsewhere):
             self._used_elsewhere = dict(event.addresses)
             return
         self._why = event.why
-        if isinstance(event, BlockedPorts):
+        if isinstance(event, ReportBlockedPorts):
             self._blocked_addresses = frozenset(event.done)
         else:
             self._owned = frozenset(event.owners)
@@ -164,7 +164,7 @@ class CloudStartGate:
             self._forget_deleted_addresses(root, keep=wanted)
         for other_address, other_node in list(self._since_us):
             if other_address == wanted and other_node != action.node:
-                self._forget_waiting_time(other_address, other_node)
+                self._forget_start_delay_timestamps(other_address, other_node)
         if (wanted, action.node) not in self._since_us:
             self._since_us[wanted, action.node] = self._out.now.us
             what = f"{action.resource} waits until OpenStack {waits_for}"
@@ -175,15 +175,14 @@ class CloudStartGate:
         configured = {each.address for each in wanted_addresses.configured_addresses(root, [])}
         for address, node in list(self._since_us):
             if address != keep and address not in configured:
-                self._forget_waiting_time(address, node)
+                self._forget_start_delay_timestamps(address, node)
 
-    def _forget_waiting_time(self, address: str, node: str) -> None:
+    def _forget_start_delay_timestamps(self, address: str, node: str) -> None:
         del self._since_us[address, node]
         self._logged_at_us.pop((address, node), None)
 
     def release_due_starts(self, root: Element) -> tuple[Feedback, ...]:
-        """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose
-        transition was aborted."""
+        """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose transition was aborted."""
         if not (self._held or self._since_us or self._blocked_addresses or self._owned or self._used_elsewhere):
             return ()
         self._drop_outdated_state(root)
@@ -203,7 +202,7 @@ class CloudStartGate:
                 self._needs_replan = not self._coordinator.is_transition_aborting
                 reason = f"{held.start.action.resource} cannot be started yet: it waits for OpenStack"
                 out.append(DelayedStartCancelled(key, reason))
-            self._log_slow_start(root, held)
+            self._log_long_delayed_start(root, held)
 
         self._set_timer()
         return tuple(out)
@@ -239,15 +238,15 @@ class CloudStartGate:
         if mode != "exclusive":
             self._owned = frozenset()
         for wanted, node in [pair for pair in self._since_us if not self._reason_start_must_wait(root, *pair)]:
-            self._forget_waiting_time(wanted, node)
+            self._forget_start_delay_timestamps(wanted, node)
 
-    def _log_slow_start(self, root: Element, delayed_start: _DelayedStart) -> None:
+    def _log_long_delayed_start(self, root: Element, delayed_start: _DelayedStart) -> None:
         key = (delayed_start.address, delayed_start.start.action.node)
         now_us = self._out.now.us
         since_us = self._since_us.get(key, now_us)
         if (
-            now_us < since_us + SLOW_START_LOG_AFTER_US
-            or now_us < self._logged_at_us.get(key, now_us - SLOW_START_LOG_INTERVAL_US) + SLOW_START_LOG_INTERVAL_US
+            now_us < since_us + DELAYED_START_LOG_THRESHOLD_US
+            or now_us < self._logged_at_us.get(key, now_us - DELAYED_START_LOG_INTERVAL_US) + DELAYED_START_LOG_INTERVAL_US
         ):
             return
         self._logged_at_us[key] = now_us
@@ -271,7 +270,7 @@ class CloudStartGate:
         keys = [(held.address, held.start.action.node) for held in self._held.values()]
         for key in keys:
             if key in self._since_us and key not in self._logged_at_us:
-                logs_at_us = self._since_us[key] + SLOW_START_LOG_AFTER_US
+                logs_at_us = self._since_us[key] + DELAYED_START_LOG_THRESHOLD_US
                 times.append(logs_at_us)
         if times:
             self._out.add(SetTimer(max(self._out.now.us, min(times)), "cloud-wait"))
@@ -286,8 +285,8 @@ def _address_of_action(action: Action) -> str:
 
 Starting = tuple[tuple[str, str], ...]
 
-CLUSTER_ID_CHARS = 8
-CLUSTER_ID_RETRY_US = 5 * US_PER_S
+OPENSTACK_CLUSTER_ID_CHARS = 8
+CLUSTER_ID_WRITE_RETRY_INTERVAL_US = 5 * US_PER_S
 """How long to wait before writing the cluster's OpenStack id to the CIB again, in case a membership change lost
 the first write.
 """
@@ -302,7 +301,7 @@ class DesiredCloudStateTracker:
     def __init__(self, identity: LocalNodeIdentity, managers: PresentManagers) -> None:
         self._identity = identity
         self._managers = managers
-        self._last: CloudConfigured | None = None
+        self._last: CloudConfigChanged | None = None
         self._id_retry_at_us = 0
         self._config_without_cloud: tuple[Cib, int] | None = None
         self._last_inputs: tuple[object, ...] | None = None
@@ -310,8 +309,8 @@ class DesiredCloudStateTracker:
 
     def refresh(
         self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
-    ) -> tuple[CloudConfigured, ...]:
-        """Return a `CloudConfigured` event if what the cluster needs from OpenStack has changed since the last call.
+    ) -> tuple[CloudConfigChanged, ...]:
+        """Return a `CloudConfigChanged` event if what the cluster needs from OpenStack has changed since the last call.
 
         If the CIB has no id for this cluster in OpenStack yet, the callback `propose` is used to write one.
         `starting` lists
@@ -349,17 +348,17 @@ class DesiredCloudStateTracker:
             if coordinates and now_us >= self._id_retry_at_us:
                 # Give the cluster a random id, because another cluster in the same cloud may have the same name.
                 # The id marks the Neutron ports that belong to this cluster.
-                self._id_retry_at_us = now_us + CLUSTER_ID_RETRY_US
+                self._id_retry_at_us = now_us + CLUSTER_ID_WRITE_RETRY_INTERVAL_US
                 propose(
                     (
                         status_records.set_cluster_properties(
-                            [(wanted_addresses.ID, self._identity.boot.replace("-", "")[:CLUSTER_ID_CHARS])]
+                            [(wanted_addresses.ID, self._identity.boot.replace("-", "")[:OPENSTACK_CLUSTER_ID_CHARS])]
                         ),
                     )
                 )
             coordinates = False
 
-        now = CloudConfigured(desired, self._identity.name, coordinates)
+        now = CloudConfigChanged(desired, self._identity.name, coordinates)
         if now == self._last:
             return ()
 

@@ -38,14 +38,14 @@ from standfast.remote.remote_effects import RemoteInput
 CIB_MESSAGE_PREFIX = b"C"
 """The first byte of a broadcast that replicates the CIB. Every other broadcast starts with the byte MANAGER_MESSAGE_PREFIX."""
 
-FLUSH_TIMER = "send"
+BROADCAST_TIMER_NAME = "send"
 """The name of the timer that broadcasts the queued CIB changes, commands and events."""
-REPLY_DEADLINE_TIMER = "answers"
+REPLY_DEADLINE_TIMER_NAME = "answers"
 
 BATCH_DELAY_US = 50 * US_PER_MS
 """How long a non-urgent CIB change or event is delayed, so that it can share a broadcast with later ones."""
 
-BATCH_SIZE_MAX = 100
+ITEMS_PER_BROADCAST_MAX = 100
 """The maximum number of CIB changes, commands and events in one message. The limit exists because a node processes a whole
 message without interruption.
 """
@@ -65,7 +65,7 @@ Effect = (
 
 
 @dataclass(frozen=True, slots=True)
-class _Proposal:
+class _QueuedBroadcast:
     """A CIB change, command or event of the controller that is queued for broadcast."""
 
     changes: tuple[StatusChange, ...]
@@ -94,9 +94,9 @@ class OutgoingMessages:
         self._managers = managers
         self._number = 0
         self._effects: list[Effect] = []
-        self._proposals: list[_Proposal] = []
+        self._proposals: list[_QueuedBroadcast] = []
         self._flush_at_us: int | None = None
-        self._sent_batches: dict[int, tuple[_Proposal, ...]] = {}
+        self._sent_batches: dict[int, tuple[_QueuedBroadcast, ...]] = {}
 
     def add(self, *effects: Effect) -> None:
         self._effects += effects
@@ -139,7 +139,7 @@ class OutgoingMessages:
         # After a membership change, do not batch messages until the managers on all members have announced themselves.
         if self._managers.unannounced_members:
             self.flush()
-            self._send_batch((_Proposal(changes, Attachment(order, event, action), expected),))
+            self._send_batch((_QueuedBroadcast(changes, Attachment(order, event, action), expected),))
             return
 
         leaves_us = self.now.us
@@ -147,8 +147,8 @@ class OutgoingMessages:
             leaves_us += BATCH_DELAY_US
         if self._flush_at_us is None or leaves_us < self._flush_at_us:
             self._flush_at_us = leaves_us
-            self._effects.append(SetTimer(leaves_us, FLUSH_TIMER))
-        self._proposals.append(_Proposal(changes, Attachment(order, event, action), expected))
+            self._effects.append(SetTimer(leaves_us, BROADCAST_TIMER_NAME))
+        self._proposals.append(_QueuedBroadcast(changes, Attachment(order, event, action), expected))
 
     def flush(self) -> None:
         """Broadcast the queued CIB changes, events and commands in batches, with the commands last.
@@ -163,10 +163,10 @@ class OutgoingMessages:
             row = [p for p in proposals if (p.entry.order is not None) is has_order]
             for _, together in groupby(row, key=lambda proposal: (proposal.expected, proposal.entry.is_valid_only_in_sent_view)):
                 whole = tuple(together)
-                for at in range(0, len(whole), BATCH_SIZE_MAX):
-                    self._send_batch(whole[at : at + BATCH_SIZE_MAX])
+                for at in range(0, len(whole), ITEMS_PER_BROADCAST_MAX):
+                    self._send_batch(whole[at : at + ITEMS_PER_BROADCAST_MAX])
 
-    def drop_commands(self) -> None:
+    def drop_queued_commands(self) -> None:
         """Drop the queued commands, because this node is no longer the coordinator (DC) or has aborted its transition."""
         self._proposals = [proposal for proposal in self._proposals if proposal.entry.order is None]
 
@@ -187,11 +187,11 @@ class OutgoingMessages:
         """
         self._number = max(self._number, self._replica.last_processed_own_change_number)
 
-    def forget_batch(self, message_number: int) -> None:
+    def forget_sent_batch(self, message_number: int) -> None:
         """Forget the batch that was sent as message `message_number`, because it will not need to be resent."""
         self._sent_batches.pop(message_number, None)
 
-    def resend_proposals_separately(self, message_number: int) -> None:
+    def resend_batch_items_separately(self, message_number: int) -> None:
         """Resend the entries of a rejected batch one by one, so that one bad CIB change does not block the rest.
 
         `message_number` identifies the broadcast that carried the batch.
@@ -202,7 +202,7 @@ class OutgoingMessages:
     def cib_change_origin(self, user: str = "hacluster", client: str = "crmd") -> Origin:
         return Origin(user, client, self._name, self.now.wall_s, self._managers.level)
 
-    def _send_batch(self, proposals: tuple[_Proposal, ...]) -> None:
+    def _send_batch(self, proposals: tuple[_QueuedBroadcast, ...]) -> None:
         changes: list[StatusChange] = []
         for proposal in proposals:
             changes += proposal.changes
@@ -210,7 +210,7 @@ class OutgoingMessages:
         first, *more = (proposal.entry for proposal in proposals)
         try:
             change = Change(operations, self.cib_change_origin()) if operations else None
-            number = self._send(change, first, tuple(more), expected=proposals[0].expected)
+            number = self._build_and_broadcast_message(change, first, tuple(more), expected=proposals[0].expected)
         except Refused as refusal:
             if len(proposals) > 1:  # The batch is too large, so send each proposal separately.
                 for proposal in proposals:
@@ -229,16 +229,16 @@ class OutgoingMessages:
         The queued messages are sent first. Raise Refused if the CIB change is too large.
         """
         self.flush()
-        return self._send(change, Attachment(order), base=base, asks=asks)
+        return self._build_and_broadcast_message(change, Attachment(order), base=base, asks=asks)
 
     def send_membership_check(self) -> int:
         """Broadcast an empty message to test whether this node is still a cluster member. Return the message's number.
 
         The node is a member if the message is delivered back to it. Queued CIB changes, commands and events stay queued.
         """
-        return self._send(None, Attachment())
+        return self._build_and_broadcast_message(None, Attachment())
 
-    def _send(
+    def _build_and_broadcast_message(
         self,
         change: Change | None,
         entry: Attachment,
@@ -249,10 +249,20 @@ class OutgoingMessages:
         asks: bool = False,
     ) -> int:
         data = encode_change(change) if change is not None else b""
-        content = (data, entry.order, entry.event, expected, entry.action, base, self.journals.version_to_report(), asks, more)
-        return self.number_and_broadcast(ManagerMessage(self._managers.local, 0, 0, *content))
+        content = (
+            data,
+            entry.order,
+            entry.event,
+            expected,
+            entry.action,
+            base,
+            self.journals.take_saved_cib_version_to_report(),
+            asks,
+            more,
+        )
+        return self.broadcast_with_next_number(ManagerMessage(self._managers.local, 0, 0, *content))
 
-    def number_and_broadcast(self, message: ManagerMessage) -> int:
+    def broadcast_with_next_number(self, message: ManagerMessage) -> int:
         """Give `message` the next message number and the current membership's id, and broadcast it. Return the number.
 
         Receivers drop a CIB change as a duplicate if they have already seen a higher number from this node. After a manager
@@ -293,15 +303,15 @@ class OutgoingMessages:
         """Tell a client that its CIB change was refused. `message_number` identifies the broadcast that carried the change."""
         self.answer(self.answers.on_change_refused(message_number, refusal))
 
-    def confirm_saved_changes(self) -> None:
+    def confirm_saved_changes_to_clients(self) -> None:
         """Reply to the clients whose CIB changes enough nodes have now saved to disk."""
-        if self.answers.waits_for_journals:
+        if self.answers.is_awaiting_save_confirmations:
             self.answer(self.answers.take_confirmed_replies(self.now.us, self.journals.decide_reply_for_change), confirms=True)
 
     def reply_to_overdue_requests(self) -> None:
         self.answer(self.answers.take_idle_timeout_replies(self.now.us))
-        self.confirm_saved_changes()
-        if self.answers.take_due_journal_request(self.now.us) and self._replica.is_synced:
+        self.confirm_saved_changes_to_clients()
+        if self.answers.take_due_journal_write_request(self.now.us) and self._replica.is_synced:
             self.send(None, asks=True)
         self.set_reply_deadline_timer()
 
@@ -313,13 +323,13 @@ class OutgoingMessages:
         """
         at_us = self.answers.next_timeout_us()
         if at_us is not None and at_us >= self.now.us:
-            self.add(SetTimer(at_us, REPLY_DEADLINE_TIMER))
+            self.add(SetTimer(at_us, REPLY_DEADLINE_TIMER_NAME))
 
     def publish_event(self, kind: str, **fields: Any) -> None:
         """Send an event to all clients that have subscribed to events."""
         self.answer(self.answers.publish_event(kind, **fields))
 
-    def publish_operation(self, node: NodeId, operation: tuple[str, str, int], remote: str = "", **state: Any) -> None:
+    def publish_operation_event(self, node: NodeId, operation: tuple[str, str, int], remote: str = "", **state: Any) -> None:
         """Tell the clients that subscribe to events that a resource operation has started or ended.
 
         `operation` is (resource, action, interval in ms). It ran on `node`, unless `remote` names a Pacemaker Remote node. In

@@ -53,7 +53,7 @@ def independent_actions_graph(
     present: list[Action] = []
     for action in in_progress:
         if beside := bypass_replica_start(graph, action, primaries):
-            graph = _without_actions(beside[0], _blocked_actions(*beside))
+            graph = _without_actions(beside[0], _ids_of_actions_that_must_wait(*beside))
         else:
             present.append(action)
     if not present:
@@ -72,14 +72,14 @@ def _independent_subgraph(graph: Graph, in_progress: Collection[Action], unorder
         for action in graph.actions:
             if _is_resource_operation(action) and _primitive_id(action) not in free:
                 own.add(action.id)
-    return _without_actions(graph, _blocked_actions(graph, own | _prerequisite_operation_ids(graph, own)))
+    return _without_actions(graph, _ids_of_actions_that_must_wait(graph, own | _prerequisite_operation_ids(graph, own)))
 
 
 def _without_actions(graph: Graph, action_ids: Collection[int]) -> Graph:
     return replace(graph, actions=tuple(action for action in graph.actions if action.id not in action_ids))
 
 
-def _blocked_actions(graph: Graph, waiting_action_ids: set[int]) -> set[int]:
+def _ids_of_actions_that_must_wait(graph: Graph, waiting_action_ids: set[int]) -> set[int]:
     """Return the ids of all actions that must wait if the actions `waiting_action_ids` must wait.
 
     The result includes those actions and every action that depends on them. If one operation of a resource must wait, all its
@@ -87,13 +87,13 @@ def _blocked_actions(graph: Graph, waiting_action_ids: set[int]) -> set[int]:
     reachable.
     """
     operations = [action for action in graph.actions if _is_resource_operation(action)]
-    waits = _with_dependents(graph, waiting_action_ids)
+    waits = _with_dependent_action_ids(graph, waiting_action_ids)
     while True:
         moved = {_primitive_id(action) for action in operations if action.id in waits} - {""}
         whole = {action.id for action in operations if _primitive_id(action) in moved}
         if whole <= waits:
             return waits
-        waits = _with_dependents(graph, waits | whole)
+        waits = _with_dependent_action_ids(graph, waits | whole)
 
 
 def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
@@ -130,7 +130,7 @@ def _prerequisite_operation_ids(graph: Graph, ids: set[int]) -> set[int]:
     return found
 
 
-def _with_dependents(graph: Graph, ids: set[int]) -> set[int]:
+def _with_dependent_action_ids(graph: Graph, ids: set[int]) -> set[int]:
     """Return `ids` plus the ids of all actions that depend on them, directly or indirectly."""
     followers: dict[int, list[int]] = {}
     for action in graph.actions:
@@ -158,7 +158,7 @@ def _primitive_id(action: Action) -> str:
 Primary = tuple[str, str]
 """(resource id, node name) of a promoted clone instance."""
 
-RECOVERY_OPERATIONS = frozenset({"start", "stop", "promote", "demote", "monitor"})
+PRIMARY_RECOVERY_OPERATIONS = frozenset({"start", "stop", "promote", "demote", "monitor"})
 """The operations that are needed to recover a failed promoted clone instance.
 
 Monitor is among them because some agents (Redis) set the promotion score only during a monitor.
@@ -184,7 +184,7 @@ def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Prim
     """
     if start.operation != "start" or start.resource not in {resource for resource, _ in primaries}:
         return None
-    here = {action.id: action.operation for action in graph.actions if _is_same_instance(action, start)}
+    here = {action.id: action.operation for action in graph.actions if _has_same_resource_and_node(action, start)}
     clone = ""
     for action in graph.actions:
         if _is_clone_started_event(action) and here.keys() & action.inputs:
@@ -192,7 +192,11 @@ def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Prim
             break
     if "start" not in here.values() or not {"stop", "demote"}.isdisjoint(here.values()):
         return None
-    others = {action.id: "promote" for action in graph.actions if _promotes_other_instance(action, start.resource, primaries)}
+    others = {
+        action.id: "promote"
+        for action in graph.actions
+        if _promotes_instance_outside_primaries(action, start.resource, primaries)
+    }
     left_out = here | others
     changes = {action_id for action_id, operation in left_out.items() if operation in ("start", "promote")}
     waits = {
@@ -201,12 +205,12 @@ def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Prim
         if action.resource not in (clone, start.resource)
     }
     rest = [action for action in graph.actions if action.id not in left_out]
-    if not any(action.resource == start.resource and action.operation in RECOVERY_OPERATIONS for action in rest):
+    if not any(action.resource == start.resource and action.operation in PRIMARY_RECOVERY_OPERATIONS for action in rest):
         return None  # No failed primary needs recovering, so there is no reason to bypass the replica's start.
     return replace(graph, actions=tuple(_without_dependencies_on(action, left_out) for action in rest)), waits
 
 
-def _is_same_instance(action: Action, start: Action) -> bool:
+def _has_same_resource_and_node(action: Action, start: Action) -> bool:
     return (action.resource, action.node) == (start.resource, start.node)
 
 
@@ -214,7 +218,7 @@ def _is_clone_started_event(action: Action) -> bool:
     return action.kind is ActionKind.PSEUDO and action.operation_key == f"{action.resource}_running_0"
 
 
-def _promotes_other_instance(action: Action, resource: str, primaries: Collection[Primary]) -> bool:
+def _promotes_instance_outside_primaries(action: Action, resource: str, primaries: Collection[Primary]) -> bool:
     is_promotion = action.operation == "promote" and action.resource == resource
     return is_promotion and (action.resource, action.node) not in primaries
 

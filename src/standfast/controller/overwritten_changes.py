@@ -62,7 +62,7 @@ class OverwrittenChangeReplay:
             self._out.log(notice("controller.behind", f"{own} was out of date, and has caught up", kept))
         else:
             report = warning("controller.dropped", f"{own} was replaced by the cluster's", dropped.reason, kept)
-            self._out.log(self._managers.report_with_node_names(report))
+            self._out.log(self._managers.put_node_names_in_report(report))
         self._number = 0
         self._attempts = 0
 
@@ -93,7 +93,7 @@ class OverwrittenChangeReplay:
         except Refused as refusal:
             self._abandon_replay(str(refusal))
 
-    def on_change_stale(self, message_number: int) -> None:
+    def on_change_discarded_as_stale(self, message_number: int) -> None:
         """Try again to restore overwritten configuration changes, if the discarded message `message_number` held them.
 
         The cluster discards a message as stale if the configuration changed while the message was in transit.

@@ -10,7 +10,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
-from standfast.base.operations import Rc, Request
+from standfast.base.operations import OperationRequest, Rc
 from standfast.cib.change_format import Operation
 from standfast.cib.element_lookup import children_with_id
 from standfast.controller import cib_queries, status_records
@@ -18,7 +18,7 @@ from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE
 
-RESOURCES_MAX = 8192
+RESOURCES_WITH_HISTORY_MAX = 8192
 
 PROMOTION_SCORE_PREFIX = "master-"
 """The name prefix of the node attributes in which agents store promotion scores."""
@@ -41,7 +41,7 @@ class LocalOperationHistory:
         self._under_way: set[str] = set()
 
     @property
-    def pending_count(self) -> int:
+    def pending_operation_count(self) -> int:
         """Return the number of unfinished operations on this node, including queued ones."""
         return len(self._under_way)
 
@@ -50,7 +50,7 @@ class LocalOperationHistory:
         """Return the transition keys of the unfinished operations on this node."""
         return frozenset(self._under_way)
 
-    def record_pending(self, request: Request, node: str, now_s: int) -> None:
+    def record_pending(self, request: OperationRequest, node: str, now_s: int) -> None:
         """Store a pending history entry for an operation that is starting (`record-pending`)."""
         self._under_way.add(request.transition_key)
         self._store_entries(request, lrm_rsc_op.pending_history_entries(request, node, now_s))
@@ -67,13 +67,13 @@ class LocalOperationHistory:
             self._drop_degraded_entries(result.request)
         return made
 
-    def _drop_degraded_entries(self, cancelled: Request) -> None:
+    def _drop_degraded_entries(self, cancelled: OperationRequest) -> None:
         entries = self._entries.get(cancelled.resource, {})
         for entry in tuple(entries.values()):
-            if lrm_rsc_op.is_degraded_entry_of(entry, cancelled):
+            if lrm_rsc_op.entry_records_degraded_result(entry, cancelled):
                 del entries[entry.id]
 
-    def withdraw(self, request: Request) -> tuple[CancelRecurring, ...]:
+    def withdraw(self, request: OperationRequest) -> tuple[CancelRecurring, ...]:
         """Abandon the pending operation `request`, and delete its resource's history to force a new probe.
 
         Return the requests that cancel the resource's recurring operations.
@@ -81,8 +81,8 @@ class LocalOperationHistory:
         self._under_way.discard(request.transition_key)
         return self.forget_resource_history(request.resource)
 
-    def _store_entries(self, request: Request, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> None:
-        if entries and (request.resource in self._entries or len(self._entries) < RESOURCES_MAX):
+    def _store_entries(self, request: OperationRequest, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> None:
+        if entries and (request.resource in self._entries or len(self._entries) < RESOURCES_WITH_HISTORY_MAX):
             kept = self._entries.setdefault(request.resource, {})
             # Move each entry to the end, as the CIB does, so that resending the history produces identical XML.
             for entry in entries:
@@ -170,7 +170,7 @@ def is_promoted(last_entry: lrm_rsc_op.LrmRscOp | Element | None) -> bool:
     return last_entry is not None and (last_entry.get("operation"), last_entry.get("rc-code")) in ends
 
 
-def agent_of(request: Request) -> tuple[str, str, str]:
+def agent_of(request: OperationRequest) -> tuple[str, str, str]:
     """Return (class, provider, type) of the request's resource agent."""
     return request.agent.standard.value, request.agent.provider, request.agent.type
 
@@ -254,7 +254,7 @@ class OwnAttributeBackup:
         self._saved = there | lost
         return self._operations_to_set_attributes(lost)
 
-    def is_online_state_removed(self, root: Element, change: bytes) -> bool:
+    def has_change_marked_this_node_offline(self, root: Element, change: bytes) -> bool:
         """Return True if the CIB no longer shows this node as online after `change`, as after `cibadmin --replace -o status`.
 
         If the node is still online, refresh the backup of its transient attributes from the CIB `root`.
@@ -338,7 +338,7 @@ class _RemoteAttributeSnapshot:
     promoted: frozenset[str]
 
 
-EMPTY_SNAPSHOT = _RemoteAttributeSnapshot({}, frozenset())
+EMPTY_REMOTE_ATTRIBUTE_SNAPSHOT = _RemoteAttributeSnapshot({}, frozenset())
 
 
 class RemoteAttributeBackup:
@@ -369,7 +369,7 @@ class RemoteAttributeBackup:
             self._common = None
             self._has_merged = False
         states = root.iterfind("status/node_state[@remote_node='true']")
-        self._saved = {state.get("id", ""): _remote_snapshot(root, state) for state in states}
+        self._saved = {state.get("id", ""): _snapshot_remote_node_attributes(root, state) for state in states}
         if is_parted and self._common is None:
             self._common = self._saved
 
@@ -386,9 +386,9 @@ class RemoteAttributeBackup:
 
         The operations repeat the changes that this cluster node's partition made during the split.
         """
-        kept = self._saved.get(node, EMPTY_SNAPSHOT)
+        kept = self._saved.get(node, EMPTY_REMOTE_ATTRIBUTE_SNAPSHOT)
         there = cib_queries.transient_attributes(root, node)
-        common = (self._common or {}).get(node, EMPTY_SNAPSHOT).attributes
+        common = (self._common or {}).get(node, EMPTY_REMOTE_ATTRIBUTE_SNAPSHOT).attributes
         for key, value in kept.attributes.items():
             is_ours = key not in there or key in kept.promoted or there[key] == common.get(key)
             if is_ours and value != there.get(key) and not key.startswith(FAILURE_ATTRIBUTE_PREFIXES):
@@ -399,7 +399,7 @@ class RemoteAttributeBackup:
                 yield status_records.delete_transient_attribute(node, key)
 
 
-def _remote_snapshot(root: Element, state: Element) -> _RemoteAttributeSnapshot:
+def _snapshot_remote_node_attributes(root: Element, state: Element) -> _RemoteAttributeSnapshot:
     promoted = set()
     for resource in state.iterfind("lrm/lrm_resources/lrm_resource"):
         name = resource.get("id", "")

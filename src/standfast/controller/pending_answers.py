@@ -26,9 +26,9 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Broadcast, Congested
 
 WAITING_REQUESTS_MAX = 4096
-JOURNAL_REQUEST_DELAY_US = US_PER_S
+JOURNAL_WRITE_REQUEST_DELAY_US = US_PER_S
 """How long to wait for the members to confirm that a CIB change is on their disks, before asking them to write it."""
-JOURNAL_TIMEOUT_US = 5 * US_PER_S
+SAVE_CONFIRMATION_TIMEOUT_US = 5 * US_PER_S
 """How long a client waits for enough members to save its CIB change to disk. After that it gets a reply with a warning."""
 
 Json = dict[str, Any]
@@ -76,8 +76,8 @@ class _ChangeAwaitingReply:
         if self.since_us is None:
             return None
         if self.is_asked:
-            return self.since_us + JOURNAL_TIMEOUT_US
-        return self.since_us + JOURNAL_REQUEST_DELAY_US
+            return self.since_us + SAVE_CONFIRMATION_TIMEOUT_US
+        return self.since_us + JOURNAL_WRITE_REQUEST_DELAY_US
 
 
 @dataclass(slots=True)
@@ -141,7 +141,7 @@ class PendingAnswers:
             return []
         return [waiting.asker.failure_reply(refusal)]
 
-    def on_messages_stable(self, now_us: int, view: int, seq: int, *, is_agreed: bool) -> None:
+    def on_messages_received_by_all(self, now_us: int, view: int, seq: int, *, is_agreed: bool) -> None:
         """Record that every member has received the messages up to number `seq` of the membership `view`.
 
         The clients' CIB changes in those messages now start to wait until enough members have saved them to disk.
@@ -159,7 +159,7 @@ class PendingAnswers:
         """Remove and return the client replies that can be sent now, because their CIB changes are saved or have timed out.
 
         `decide_reply(version, is_late)` returns, for each change, extra reply fields, a refusal, or None to keep waiting.
-        `is_late` is True once the change has waited for JOURNAL_TIMEOUT_US.
+        `is_late` is True once the change has waited for SAVE_CONFIRMATION_TIMEOUT_US.
 
         Nodes save versions in order. So while one change must wait, newer changes wait too, unless they are late.
         """
@@ -167,7 +167,7 @@ class PendingAnswers:
         oldest_waiting: Version | None = None
         for number, change in [(n, c) for n, c in self._changes.items() if c.since_us is not None]:
             assert change.since_us is not None
-            is_late = now_us >= change.since_us + JOURNAL_TIMEOUT_US
+            is_late = now_us >= change.since_us + SAVE_CONFIRMATION_TIMEOUT_US
             if change.version is None:
                 added: Json | Refused | None = {}
             elif oldest_waiting is not None and change.version >= oldest_waiting and not is_late:
@@ -185,14 +185,14 @@ class PendingAnswers:
                 out.append(asker.success_reply(**change.answer, **added))
         return out
 
-    def take_due_journal_request(self, now_us: int, *, at_once: bool = False) -> bool:
+    def take_due_journal_write_request(self, now_us: int, *, at_once: bool = False) -> bool:
         """Return True if this node should now ask all members to write the unconfirmed CIB changes to disk.
 
-        That is due once a change has waited for JOURNAL_REQUEST_DELAY_US, or without delay if `at_once` is set. The changes
+        That is due once a change has waited for JOURNAL_WRITE_REQUEST_DELAY_US, or without delay if `at_once` is set. The changes
         are marked, so that the delay triggers only one request for each.
         """
         waiting = [change for change in self._changes.values() if change.version is not None]
-        late_us = now_us - JOURNAL_REQUEST_DELAY_US
+        late_us = now_us - JOURNAL_WRITE_REQUEST_DELAY_US
         is_due = False
         for change in waiting:
             is_overdue = not change.is_asked and change.since_us is not None and change.since_us <= late_us
@@ -202,7 +202,7 @@ class PendingAnswers:
         return is_due
 
     @property
-    def waits_for_journals(self) -> bool:
+    def is_awaiting_save_confirmations(self) -> bool:
         """Return True if any reply is waiting for members to confirm that they have saved a change."""
         return any(change.since_us is not None for change in self._changes.values())
 
@@ -261,7 +261,7 @@ class PendingAnswers:
         self._fences[self._token] = requester
         return self._token
 
-    def awaits_fencing(self, request_id: int) -> bool:
+    def is_fencing_result_awaited(self, request_id: int) -> bool:
         return request_id in self._fences
 
     def on_fencing_result(self, request_id: int, refusal: Refused | None, delegate: str) -> list[Line]:
@@ -316,7 +316,7 @@ class PendingAnswers:
         """Return failure replies for all pending CIB changes and fencing requests, because this node has lost its membership
         and cannot know their outcome.
         """
-        refusal = _view_lost_refusal("the engine stopped, or was cut off")
+        refusal = _membership_lost_refusal("the engine stopped, or was cut off")
         out = [c.asker.failure_reply(refusal) for c in self._changes.values()]
         self._changes.clear()
         return out + self._fail_fencing_requests(refusal)
@@ -326,7 +326,7 @@ class PendingAnswers:
 
         The requests may be outdated: a node that was to be fenced may have rejoined in the meantime.
         """
-        return self._fail_fencing_requests(_view_lost_refusal("this node was frozen, starved or cut off"))
+        return self._fail_fencing_requests(_membership_lost_refusal("this node was frozen, starved or cut off"))
 
     def _fail_fencing_requests(self, refusal: Refused) -> list[Line]:
         out = [asker.failure_reply(refusal) for asker in self._fences.values()]
@@ -355,7 +355,7 @@ def _report_to_json(report: Report) -> Json:
     }  # fmt: skip
 
 
-def _view_lost_refusal(why: str) -> Refused:
+def _membership_lost_refusal(why: str) -> Refused:
     what = "this node left the view before the change was confirmed"
     remedy = "check crm status and crm configure show before you retry"
     return Refused(error("controller.view-lost", what, why, remedy), exit_code=EXIT_DISCONNECTED)
@@ -419,7 +419,7 @@ class JournalConfirmations:
 
     # ---- This node's journal ----
 
-    def version_to_report(self) -> tuple[int, int, int, int]:
+    def take_saved_cib_version_to_report(self) -> tuple[int, int, int, int]:
         """Return the newest CIB version that this node has saved to disk, for an outgoing message, and note it as reported."""
         self._reported_record = self._replica.newest_journal_record_version
         if self._has_disk_failed:
@@ -518,8 +518,8 @@ class JournalConfirmations:
         the change or this partition lacks quorum. Return a refusal if no node can save the change, or None to keep waiting.
         """
         members = self._managers.members
-        lacking = [node for node in members if not self._has_saved(node, version)]
-        if self._replica.is_synced and len(members) - len(lacking) >= self._replica.managers_needed:
+        lacking = [node for node in members if not self._has_node_saved_version(node, version)]
+        if self._replica.is_synced and len(members) - len(lacking) >= self._replica.required_manager_count:
             if self._may_lose_changes_in_merge:
                 return {"reports": [_report_to_json(_no_quorum_warning())]}
             return {}
@@ -529,7 +529,7 @@ class JournalConfirmations:
             if is_late or len(away) == len(members):
                 return Refused(_saved_by_no_node_error([self._managers.name(node) for node in without]))
             return None
-        if is_late or (self._replica.is_synced and len(members) - len(away) < self._replica.managers_needed):
+        if is_late or (self._replica.is_synced and len(members) - len(away) < self._replica.required_manager_count):
             names = [self._managers.name(node) for node in lacking]
             return {"reports": [_report_to_json(_saved_by_too_few_nodes_warning(names)) | {"nodes": names}]}
         return None
@@ -544,7 +544,7 @@ class JournalConfirmations:
             and not cib_queries.may_start_resources_without_quorum(self._replica.cib.root)
         )
 
-    def _has_saved(self, node: NodeId, version: Version) -> bool:
+    def _has_node_saved_version(self, node: NodeId, version: Version) -> bool:
         record = self._replica.durable_journal_version if node == self._managers.local else self._peer_records.get(node)
         if record is None or node in self._managers.without_journal:
             return False

@@ -22,7 +22,7 @@ from standfast.controller.overlapping_transitions import (
 from standfast.controller.running_transition import (
     AbandonedTransitions,
     RunningTransition,
-    RunState,
+    TransitionState,
     can_overlap_next_transition,
     renew_deadlines,
     resource_operations_of,
@@ -33,11 +33,11 @@ from standfast.scheduler.plan_result import Action, Graph, Plan
 
 PLANS_PER_BURST_MAX = 20
 PLAN_BURST_WINDOW_US = 2 * US_PER_S
-LOGGED_OPERATIONS_MAX = 5
+OPERATIONS_PER_LOG_LINE_MAX = 5
 """The maximum number of operations that are listed in one log line."""
 DEFAULT_RECHECK_INTERVAL_US = 15 * 60 * US_PER_S
 """Replan after this long even if nothing has changed. This is the default of cluster-recheck-interval."""
-FENCE_RETRY_US = 60 * US_PER_S
+FENCING_RETRY_INTERVAL_US = 60 * US_PER_S
 """The retry interval after fencing has failed `stonith-max-attempts` times.
 
 Retries continue because a device can recover without any notification, and services are waiting for the fencing.
@@ -284,7 +284,7 @@ class Coordinator:
         graph = self._runnable_part_of_plan(plan, unordered)
         if not graph.actions:
             self.state = CoordinatorState.SETTLED
-            return self._next_timer(now_us)
+            return self._set_next_timer(now_us)
 
         self._number += 1
         self._stopped.clear()
@@ -359,7 +359,7 @@ class Coordinator:
         """Suspend the deadline of a start action that is being delayed on purpose, so that the delay does not time it out."""
         self._deadline_us.pop(action_id, None)
 
-    def on_feedback(self, now_us: int, feedback: Feedback) -> tuple[Effect, ...]:
+    def on_action_feedback_or_replan(self, now_us: int, feedback: Feedback) -> tuple[Effect, ...]:
         """Handle feedback about a fencing action or a delayed start, or a request to replan."""
         match feedback:
             case PlanAgain(reason):
@@ -368,12 +368,12 @@ class Coordinator:
                 if self._run is not None and again:
                     self._replan_reason = self._replan_reason or reason
                 if later and self.state is not CoordinatorState.IDLE:
-                    self._schedule_replan_no_later_than(now_us + FENCE_RETRY_US)
+                    self._schedule_replan_no_later_than(now_us + FENCING_RETRY_INTERVAL_US)
                 return self.on_action_failed(now_us, action_id, reason)
             case DelayedStartReleased(start):
                 assert self._run is not None
                 self._deadline_us[start.action.id] = result_deadline_us(now_us, self._run, start.action)
-                return (start, *self._next_timer(now_us))
+                return (start, *self._set_next_timer(now_us))
             case DelayedStartCancelled(action_id, reason):
                 assert self._run is not None
                 self._run.on_action_failed(action_id, reason)
@@ -387,11 +387,11 @@ class Coordinator:
     @property
     def is_transition_aborting(self) -> bool:
         """Return True if the running transition was aborted and is waiting for its last actions to finish."""
-        return self._run is not None and self._run.state is RunState.ENDING
+        return self._run is not None and self._run.state is TransitionState.ENDING
 
-    def start_action_unblocked_by(self, stop: Action) -> Action | None:
+    def find_start_waiting_only_for(self, stop: Action) -> Action | None:
         """Return the running transition's start action whose only unfinished prerequisite is the action `stop`, or None."""
-        return None if self._run is None else self._run.start_action_unblocked_by(stop)
+        return None if self._run is None else self._run.find_start_waiting_only_for(stop)
 
     def is_action_in_progress(self, key: TransitionKey) -> bool:
         """Return True if `key` identifies an action of the running transition that is in progress."""
@@ -423,7 +423,7 @@ class Coordinator:
         if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
             out += self._request_plan(now_us, "periodic recheck")
         if not out:
-            out += self._next_timer(now_us)
+            out += self._set_next_timer(now_us)
         return tuple(out)
 
     @property
@@ -543,22 +543,22 @@ class Coordinator:
     def _finish_transition_if_over(self, now_us: int) -> tuple[Effect, ...]:
         run = self._run
         if run is None:
-            return self._next_timer(now_us)
+            return self._set_next_timer(now_us)
 
         goes_on = ""
         if not run.is_over:
-            if not self._can_abandon_transition or now_us < self._last_progress_us + run.wait_before_abandoning_us:
-                return self._next_timer(now_us)
+            if not self._can_abandon_transition or now_us < self._last_progress_us + run.replan_delay_after_abort_us:
+                return self._set_next_timer(now_us)
             self._earlier.track_abandoned_transition(run, self._deadline_us)
             goes_on = ", ".join(
                 f"{action.resource} {action.operation} on {action.node}"
-                for action in run.actions_in_flight[:LOGGED_OPERATIONS_MAX]
+                for action in run.actions_in_flight[:OPERATIONS_PER_LOG_LINE_MAX]
             )
 
         self._drop_transition()
         self.state = CoordinatorState.SETTLED
-        state = "complete" if run.state is RunState.COMPLETE else "aborted"
-        if run.state is RunState.COMPLETE and any(action.operation == FENCING_OPERATION for action in run.graph.actions):
+        state = "complete" if run.state is TransitionState.COMPLETE else "aborted"
+        if run.state is TransitionState.COMPLETE and any(action.operation == FENCING_OPERATION for action in run.graph.actions):
             # Request a new plan after fencing, because fencing erases the fenced node's status and so allows more actions.
             # For example, the resources of a node in maintenance mode are recovered only after its status is erased.
             # Also, a plan that covered only the first part of the work omitted the actions that wait for the fencing.
@@ -572,20 +572,20 @@ class Coordinator:
 
         if self._replan_reason:
             return (*out, *self._request_plan(now_us, self._replan_reason))
-        return (*out, *self._next_timer(now_us))
+        return (*out, *self._set_next_timer(now_us))
 
     @property
     def _can_abandon_transition(self) -> bool:
         """Return True if the next plan may be requested without waiting for the aborted transition's last operations to end."""
         run = self._run
-        if run is None or run.state is not RunState.ENDING or not self._replan_reason:
+        if run is None or run.state is not TransitionState.ENDING or not self._replan_reason:
             return False
         return can_overlap_next_transition(run.actions_in_flight, self._deadline_us)
 
-    def _next_timer(self, now_us: int) -> tuple[Effect, ...]:
+    def _set_next_timer(self, now_us: int) -> tuple[Effect, ...]:
         times = [*self._deadline_us.values(), *self._earlier.deadlines_us]
         if self._run is not None and self._can_abandon_transition:
-            times.append(self._last_progress_us + self._run.wait_before_abandoning_us)
+            times.append(self._last_progress_us + self._run.replan_delay_after_abort_us)
         if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None:
             times.append(self._recheck_at_us)
         if self.state is CoordinatorState.HOLDING:

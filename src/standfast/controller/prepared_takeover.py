@@ -13,7 +13,7 @@ nothing.
 
 from __future__ import annotations
 
-from standfast.agents.ip.ip_effects import PreparedAddress, PrepareTakeover
+from standfast.agents.ip.ip_effects import AddressReadyForTakeover, PrepareTakeover
 from standfast.base.dataclass import dataclass
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -83,7 +83,7 @@ class PreparedTakeover:
         if suspicion_number != self._asked_suspicion or not own_starts:
             return
         self._prepared_suspicion = suspicion_number
-        addresses = tuple(PreparedAddress(start.resource, resource_parameters(start)) for start in own_starts)
+        addresses = tuple(AddressReadyForTakeover(start.resource, resource_parameters(start)) for start in own_starts)
         self._out.add(PrepareTakeover(suspicion_number, addresses))
 
     def cancel_takeover_if_outdated(self) -> None:

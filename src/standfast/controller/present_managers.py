@@ -21,7 +21,7 @@ from standfast.engine.engine_contract import LostNodes, Quorum, View
 CLOCK_JUMP_THRESHOLD_S = 5
 """A wall clock that jumps by at least this many seconds counts as reset. Smaller differences may be message latency."""
 
-CLOCK_REPORT_INTERVAL_US = 86_400 * US_PER_S
+CLOCK_BROADCAST_INTERVAL_US = 86_400 * US_PER_S
 
 MEMBER_ANNOUNCE_TIMEOUT_US = 10 * US_PER_S
 """How long fencing and service starts wait for a cluster member whose manager process has not yet announced itself.
@@ -36,7 +36,7 @@ class LocalNodeIdentity:
     """The identity and startup settings of the local node.
 
     `boot` is the unique id of this run of the manager process. `at_a_time` is the default number of operations that the node
-    runs in parallel. `standby_at_start` and `is_node_started` are copied from NodeSettings, and are described there.
+    runs in parallel. `standby_at_start` and `is_node_started` are copied from ManagerStartupSettings, and are described there.
     """
 
     id: NodeId
@@ -76,7 +76,7 @@ class HostClocks:
             return False
         return (
             abs(self.wall_clock_offset_s(now, local)) >= CLOCK_JUMP_THRESHOLD_S
-            or now.us - self._reported_at_us >= CLOCK_REPORT_INTERVAL_US
+            or now.us - self._reported_at_us >= CLOCK_BROADCAST_INTERVAL_US
         )
 
     def wall_clock_offset_s(self, now: Now, node: NodeId) -> int:
@@ -86,16 +86,16 @@ class HostClocks:
         return self._wall_offsets_s[node] + now.us // US_PER_S - now.wall_s
 
 
-class ManagerRelease(NamedTuple):
+class ManagerSoftwareVersion(NamedTuple):
     """A manager's highest supported protocol level and its release name."""
 
     level: int
     name: str
 
 
-ABSENT_MANAGER_RELEASE = ManagerRelease(0, "")
+ABSENT_MANAGER_SOFTWARE_VERSION = ManagerSoftwareVersion(0, "")
 
-FENCED_MANAGER_IDS_MAX = 1024
+REMEMBERED_FENCED_MANAGERS_MAX = 1024
 
 
 _NODE_ID_IN_TEXT = re.compile(r"\bnode (\d{1,10})\b")
@@ -117,7 +117,7 @@ class PresentManagers:
     quorum: Quorum | None = None
     names: dict[NodeId, str] = field(default_factory=dict)
     coordinator: NodeId | None = None
-    _present: dict[NodeId, ManagerRelease] = field(default_factory=dict)
+    _present: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     since_us: int = 0
     action_limits: dict[str, int] = field(default_factory=dict)
     configured_names: Mapping[NodeId, str] = field(default_factory=dict)
@@ -135,7 +135,7 @@ class PresentManagers:
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
     partition_sizes: dict[str, int] = field(default_factory=dict)
     """Maps each node name to the number of nodes in that node's partition before the partitions merged."""
-    _last_releases: dict[NodeId, ManagerRelease] = field(default_factory=dict)
+    _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_merging: bool = False
@@ -155,7 +155,7 @@ class PresentManagers:
         self.forget_present_managers(now_us)
 
     def set_quorum(self, quorum: Quorum) -> None:
-        self.quorum = replace(quorum, reason=self.text_with_node_names(quorum.reason))
+        self.quorum = replace(quorum, reason=self.put_node_names_in_text(quorum.reason))
 
     def forget_present_managers(self, now_us: int) -> None:
         """Forget which managers have joined and which is the coordinator.
@@ -177,7 +177,7 @@ class PresentManagers:
         self,
         node: NodeId,
         node_name: str,
-        release: ManagerRelease,
+        release: ManagerSoftwareVersion,
         action_limit: int = 0,
         incarnation_id: str = "",
         partition_size: int = 1,
@@ -195,7 +195,7 @@ class PresentManagers:
     def mark_fenced(self, incarnation_ids: Iterable[str]) -> None:
         """Record the manager processes with the ids in `incarnation_ids` as fenced, and stop counting them as present."""
         self.fenced.update(dict.fromkeys(incarnation_ids))
-        while len(self.fenced) > FENCED_MANAGER_IDS_MAX:
+        while len(self.fenced) > REMEMBERED_FENCED_MANAGERS_MAX:
             del self.fenced[next(iter(self.fenced))]
         for node in [node for node in self._present if self.is_fenced(node)]:
             self.mark_absent(node)
@@ -239,7 +239,7 @@ class PresentManagers:
         return tuple(sorted(self._present))
 
     @property
-    def releases(self) -> Mapping[NodeId, ManagerRelease]:
+    def releases(self) -> Mapping[NodeId, ManagerSoftwareVersion]:
         """Return the release of each present manager, by node id."""
         return self._present
 
@@ -273,16 +273,16 @@ class PresentManagers:
         return tuple(n for n in self.members if n not in self._present)
 
     @property
-    def announce_deadline_us(self) -> int:
+    def join_announcement_deadline_us(self) -> int:
         """Return the time until which the cluster waits for the managers of its members to announce themselves."""
         return self.since_us + MEMBER_ANNOUNCE_TIMEOUT_US
 
-    def late_members(self, now_us: int, members_without_manager: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+    def members_still_awaited(self, now_us: int, members_without_manager: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
         """Return the members whose managers have not announced themselves, but still have time to do so.
 
         A manager that is known to be down, or that was fenced, is not waited for.
         """
-        if now_us >= self.announce_deadline_us:
+        if now_us >= self.join_announcement_deadline_us:
             return ()
         running = [node for node in self.unannounced_members if node not in members_without_manager]
         return tuple(node for node in running if not self.is_fenced(node))
@@ -301,7 +301,7 @@ class PresentManagers:
             return count
         return min(count, self.quorum.expected_votes // 2 + 1)
 
-    def knows_present_manager_not_in(self, present: tuple[NodeId, ...] | None) -> bool:
+    def is_present_manager_missing_from(self, present: tuple[NodeId, ...] | None) -> bool:
         """Return True if `present`, another node's list of joined managers, lacks one that this node knows of.
 
         Return False if `present` is None.
@@ -321,29 +321,29 @@ class PresentManagers:
         """Return the id of the present member called `node_name`, or None."""
         return next((node for node in self.present_node_ids if self.names.get(node) == node_name), None)
 
-    def log_label(self, node: NodeId) -> str:
+    def node_label_for_log(self, node: NodeId) -> str:
         """Return a label for the node in log lines: its name if known, otherwise its address, otherwise its id."""
         name = self.name(node)
         if name != str(node):
             return name
         return self.engine_names.get(node) or name
 
-    def text_with_node_names(self, text: str) -> str:
+    def put_node_names_in_text(self, text: str) -> str:
         """Return `text` with node ids and addresses replaced by node names."""
         text = _NODE_ID_IN_TEXT.sub(
-            lambda found: name if (name := self.log_label(NodeId(int(found[1])))) != found[1] else found[0], text
+            lambda found: name if (name := self.node_label_for_log(NodeId(int(found[1])))) != found[1] else found[0], text
         )
         for node, called in self.engine_names.items():
             if called and called != self.name(node):
                 text = re.sub(rf"(?<![\w.:-]){re.escape(called)}(?![\w-]|[.:][\w:])", self.name(node), text)
         return text
 
-    def report_with_node_names(self, report: Report) -> Report:
+    def put_node_names_in_report(self, report: Report) -> Report:
         """Return `report` with node ids and addresses replaced by node names."""
         return report._replace(
-            what=self.text_with_node_names(report.what),
-            why=self.text_with_node_names(report.why),
-            remedy=self.text_with_node_names(report.remedy),
+            what=self.put_node_names_in_text(report.what),
+            why=self.put_node_names_in_text(report.why),
+            remedy=self.put_node_names_in_text(report.remedy),
         )
 
     def check(self) -> None:

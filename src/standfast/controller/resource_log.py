@@ -13,7 +13,7 @@ import msgspec
 
 from standfast.base.ids import NodeId
 from standfast.base.secret_values import masked_text, secret_values_in
-from standfast.base.side_messages import SideMessageCodec
+from standfast.base.side_messages import PiggybackedMessageCodec
 from standfast.cib.element_lookup import find_by_id, resource_ids_affected_by_cleanup
 from standfast.executor.agent_metadata import printable_line
 from standfast.history.history_observer import failover_ips_by_resource
@@ -21,7 +21,7 @@ from standfast.history.history_observer import failover_ips_by_resource
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
-LOG_LINES_MAX = 20
+LOG_LINES_PER_REPLY_MAX = 20
 """The most lines in a reply. They cover a failure and its recovery, and fit on one screen."""
 LOG_LINE_CHARS_MAX = 1000
 """The longest log line in a reply. Longer lines are cut, because the reply is broadcast to all members."""
@@ -49,7 +49,7 @@ class LogReply(msgspec.Struct, frozen=True, tag="reply"):
     fault: str = ""
 
 
-_CODEC: SideMessageCodec[LogRequest | LogReply] = SideMessageCodec("log", LogRequest | LogReply)
+_CODEC: PiggybackedMessageCodec[LogRequest | LogReply] = PiggybackedMessageCodec("log", LogRequest | LogReply)
 LOG_MESSAGE_PREFIX = _CODEC.prefix
 """Every encoded message of this module starts with these bytes."""
 encode_log_message = _CODEC.encode
@@ -76,12 +76,12 @@ def secrets_in_resources(root: Element) -> list[str]:
 
 
 def last_lines_mentioning(lines: Sequence[str], names: Iterable[str], secrets: Sequence[str]) -> tuple[str, ...]:
-    """Return the last LOG_LINES_MAX lines that contain one of `names` as a whole word, oldest first.
+    """Return the last LOG_LINES_PER_REPLY_MAX lines that contain one of `names` as a whole word, oldest first.
 
     Resource agents write to the log directly and may print passwords, so `secrets` are masked here. Masking comes before a
     long line is cut, because half of a secret would not be recognized.
     """
     alternatives = "|".join(map(re.escape, names))
     pattern = re.compile(rf"(?<![\w.-])(?:{alternatives}){_OPERATION_SUFFIX_PATTERN}(?![\w-]|\.\w)")
-    found = [line for line in lines if pattern.search(line)][-LOG_LINES_MAX:]
+    found = [line for line in lines if pattern.search(line)][-LOG_LINES_PER_REPLY_MAX:]
     return tuple(printable_line(masked_text(line, secrets), LOG_LINE_CHARS_MAX) for line in found)

@@ -17,7 +17,7 @@ from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 
 
-class RunState(Enum):
+class TransitionState(Enum):
     """The state of a transition. ENDING means aborted with actions still in progress. COMPLETE and ABORTED are final."""
 
     RUNNING = auto()
@@ -26,7 +26,7 @@ class RunState(Enum):
     ABORTED = auto()
 
 
-FINAL_RUN_STATES = (RunState.COMPLETE, RunState.ABORTED)
+FINAL_TRANSITION_STATES = (TransitionState.COMPLETE, TransitionState.ABORTED)
 
 
 def resource_operations_of(actions: Iterable[Action]) -> frozenset[tuple[str, str, str]]:
@@ -68,7 +68,7 @@ class RunningTransition:
     number: int
     uuid: str
     limits: TransitionLimits = field(default_factory=TransitionLimits)
-    state: RunState = RunState.RUNNING
+    state: TransitionState = TransitionState.RUNNING
     abort_reason: str = ""
     is_paused: bool = False
     """While True, no action is started. The transition is paused to compare its remaining actions with a newer plan."""
@@ -117,13 +117,13 @@ class RunningTransition:
                     continue
                 self._started.add(action_id)
                 self._in_flight[action_id] = action
-                self.limits.acquire(action)
+                self.limits.acquire_capacity(action)
                 if action.kind is ActionKind.PSEUDO and not action.downed:
                     self._mark_action_succeeded(action_id)
                 else:
                     out.append(action)
 
-        self._update_final_state()
+        self._finish_if_nothing_can_run()
         return tuple(out)
 
     def key(self, action: Action) -> TransitionKey:
@@ -133,12 +133,12 @@ class RunningTransition:
         """Return True if `key` identifies an action of this transition that is in progress."""
         return key.uuid == self.uuid and key.transition == self.number and key.action in self._in_flight
 
-    def start_action_unblocked_by(self, stop: Action) -> Action | None:
+    def find_start_waiting_only_for(self, stop: Action) -> Action | None:
         """Return the action that starts the resource again after `stop`, if `stop` is all that it still waits for.
 
         Pseudo actions may lie between the two. Return None if there is no such start action.
         """
-        if self.state is not RunState.RUNNING:
+        if self.state is not TransitionState.RUNNING:
             return None
         ended = {stop.id}
         unblocking = [stop.id]
@@ -177,8 +177,8 @@ class RunningTransition:
 
     def abort(self, reason: str, priority: int = INFINITY) -> None:
         """Cancel the unstarted actions whose priority is below `priority`. The transition ends when the others have finished."""
-        if self.state is RunState.RUNNING:
-            self.state = RunState.ENDING
+        if self.state is TransitionState.RUNNING:
+            self.state = TransitionState.ENDING
             self.abort_reason = reason
         if priority > self._abort_priority:
             self._abort_priority = priority
@@ -193,19 +193,19 @@ class RunningTransition:
     @property
     def has_only_notifies_in_flight(self) -> bool:
         """Return True if the transition is running and every action in progress is a notification."""
-        return self.state is RunState.RUNNING and all(action.operation == "notify" for action in self._in_flight.values())
+        return self.state is TransitionState.RUNNING and all(action.operation == "notify" for action in self._in_flight.values())
 
     @property
-    def wait_before_abandoning_us(self) -> int:
+    def replan_delay_after_abort_us(self) -> int:
         """Return how long the next plan waits for this transition's operations after an abort, if none of them finishes."""
         if any(action.agent[0] != "stonith" for action in self._in_flight.values()):
-            return ABORTED_TRANSITION_WAIT_US
+            return REPLAN_DELAY_AFTER_ABORT_US
         has_stopped_resource = any(self._by_id[action_id].operation in ("stop", "demote") for action_id in self._started)
-        return ABORTED_FENCE_DEVICE_OPS_WAIT_US if has_stopped_resource else ABORTED_TRANSITION_WAIT_US
+        return REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US if has_stopped_resource else REPLAN_DELAY_AFTER_ABORT_US
 
     @property
     def is_over(self) -> bool:
-        return self.state in FINAL_RUN_STATES
+        return self.state in FINAL_TRANSITION_STATES
 
     @property
     def actions_in_flight(self) -> tuple[Action, ...]:
@@ -261,28 +261,28 @@ class RunningTransition:
             return False
         return action_id in self._after_failure or action.priority < self._abort_priority or self._abort_priority >= INFINITY
 
-    def _update_final_state(self) -> None:
+    def _finish_if_nothing_can_run(self) -> None:
         if self.is_over or self._in_flight:
             return
-        if self.state is RunState.ENDING:
-            self.state = RunState.ABORTED
+        if self.state is TransitionState.ENDING:
+            self.state = TransitionState.ABORTED
         elif len(self._started) == len(self.graph.actions):
-            self.state = RunState.COMPLETE
+            self.state = TransitionState.COMPLETE
         elif not (self._ready or self._throttled):
-            self.state = RunState.ABORTED
+            self.state = TransitionState.ABORTED
             self.abort_reason = "the rest of the plan is waiting for an action that failed"
 
 
-ABORTED_TRANSITION_WAIT_US = US_PER_S
+REPLAN_DELAY_AFTER_ABORT_US = US_PER_S
 """How long the next plan waits for the operations of an aborted transition, if none of them finishes meanwhile.
 
 Most operations finish sooner, and the next plan can then run in full. After this time, only the part of the next plan that
 does not depend on those operations is started.
 """
-ABORTED_FENCE_DEVICE_OPS_WAIT_US = 100 * US_PER_MS
+REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US = 100 * US_PER_MS
 """How long the next plan waits for an aborted transition in which only fence device operations are still running.
 
-This shorter wait replaces ABORTED_TRANSITION_WAIT_US if the transition has stopped or demoted a resource, so that a service
+This shorter wait replaces REPLAN_DELAY_AFTER_ABORT_US if the transition has stopped or demoted a resource, so that a service
 may be down. That happens when a node shuts down, because its fence devices move along with its services. A device's start and
 first monitor each contact its hardware or cloud, which often takes seconds.
 """
@@ -309,7 +309,7 @@ class AbandonedTransitions:
 
     Pacemaker replans only after the last operation has ended (daemons/controld/controld_te_utils.c, te_graph_trigger), so no
     other service is recovered while a database takes minutes to start. Standfast abandons an aborted transition after
-    ABORTED_TRANSITION_WAIT_US without progress, and starts the independent part of the next plan
+    REPLAN_DELAY_AFTER_ABORT_US without progress, and starts the independent part of the next plan
     (overlapping_transitions.py). After a view change, plans do not wait for these operations, because each executor keeps a
     resource's operations in order.
 
@@ -417,7 +417,7 @@ class AbandonedTransitions:
     def check(self) -> None:
         for earlier in self._all:
             earlier.run.check()
-            assert earlier.run.state is RunState.ENDING, f"an earlier transition is {earlier.run.state}"
+            assert earlier.run.state is TransitionState.ENDING, f"an earlier transition is {earlier.run.state}"
             assert earlier.deadline_us, "an earlier transition would be kept for ever"
             is_timed = all(action.id in earlier.deadline_us for action in earlier.run.actions_in_flight)
             assert is_timed or not earlier.is_awaited, "an operation would be awaited for ever"

@@ -12,8 +12,8 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretKey, SecretVersion
-from standfast.base.side_messages import SideMessageCodec
+from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
+from standfast.base.side_messages import PiggybackedMessageCodec
 
 RESEND_INTERVAL_US = 5 * US_PER_S
 """How long to wait before resending a list of secrets that was not delivered, or a secret that a member still lacks."""
@@ -22,11 +22,11 @@ SECRET_SEND_ATTEMPTS_MAX = 5
 
 Without a limit, the secret would be sent forever to a member that cannot store it because its disk is full.
 """
-BATCH_SECRETS_MAX = 8
+SECRETS_PER_BATCH_MAX = 8
 """The most secrets in one batch. This many fit into one message even if all have the maximum size."""
 ANNOUNCEMENT_TIMEOUT_US = 3 * US_PER_S
 """How long to wait for the other members to announce which secrets they have. A member with an older release never does."""
-TIMESTAMP_US_MAX = 2**62
+SECRET_TIMESTAMP_US_MAX = 2**62
 
 
 class Announcement(msgspec.Struct, frozen=True, tag="announcement"):
@@ -35,14 +35,14 @@ class Announcement(msgspec.Struct, frozen=True, tag="announcement"):
     If `asks` is True, every other member replies with its own list.
     """
 
-    versions: tuple[tuple[SecretKey, SecretVersion], ...]
+    versions: tuple[tuple[SecretParameterId, SecretVersion], ...]
     asks: bool = False
 
 
 class Value(msgspec.Struct, frozen=True):
     """One secret in transit. `data` is empty for a deletion."""
 
-    key: SecretKey
+    key: SecretParameterId
     version: SecretVersion
     data: bytes
 
@@ -57,7 +57,7 @@ class Batch(msgspec.Struct, frozen=True, tag="batch"):
 
 
 Message = Announcement | Batch
-_CODEC: SideMessageCodec[Message] = SideMessageCodec("secrets", Message)
+_CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("secrets", Message)
 SECRET_MESSAGE_PREFIX = _CODEC.prefix
 """Every encoded message of this module starts with these bytes."""
 encode = _CODEC.encode
@@ -74,7 +74,7 @@ def decode(payload: bytes) -> Message:
         versions = message.versions
     if len(versions) > SECRETS_MAX:
         raise Malformed("secrets", "too many secrets")
-    if not all(key.is_valid and 0 <= version.stamp_us < TIMESTAMP_US_MAX for key, version in versions):
+    if not all(key.is_valid and 0 <= version.stamp_us < SECRET_TIMESTAMP_US_MAX for key, version in versions):
         raise Malformed("secrets", "a name or version is invalid")
     return message
 
@@ -93,12 +93,12 @@ class SecretExchange:
         self._local = local
         self.is_encrypted = is_encrypted
         self._members: tuple[NodeId, ...] = ()
-        self._versions: dict[NodeId, dict[SecretKey, SecretVersion]] = {local: {}}
+        self._versions: dict[NodeId, dict[SecretParameterId, SecretVersion]] = {local: {}}
         self._awaited: dict[NodeId, None] = {}
         self._awaited_until_us = 0
         self._announce_us: int | None = None
         self._asks = False
-        self._sent: dict[SecretKey, tuple[int, int]] = {}
+        self._sent: dict[SecretParameterId, tuple[int, int]] = {}
         """The number of attempts to send each secret, and the time of the next attempt."""
 
     def check(self) -> None:
@@ -118,9 +118,9 @@ class SecretExchange:
         self._versions = {node: known for node, known in self._versions.items() if node in stayed or node == self._local}
         self._awaited = {node: None for node in self._awaited if node in members}
         if joined:
-            self.request_announcements(now_us)
+            self.request_version_announcements(now_us)
 
-    def request_announcements(self, now_us: int) -> None:
+    def request_version_announcements(self, now_us: int) -> None:
         """Ask all members to read their secret files again and to announce the versions that they have."""
         self._awaited = dict.fromkeys(node for node in self._members if node != self._local)
         self._awaited_until_us = now_us + ANNOUNCEMENT_TIMEOUT_US
@@ -128,7 +128,7 @@ class SecretExchange:
         self._asks = True
         self._sent.clear()
 
-    def on_secret_files_read(self, now_us: int, versions: Mapping[SecretKey, SecretVersion]) -> None:
+    def on_secret_files_read(self, now_us: int, versions: Mapping[SecretParameterId, SecretVersion]) -> None:
         """Record the versions of this node's intact secrets, and announce them if they have changed."""
         if self.is_encrypted:
             own = dict(versions)
@@ -163,7 +163,7 @@ class SecretExchange:
 
     # ---- what to send ----
 
-    def due_announcement(self, now_us: int) -> Announcement | None:
+    def take_due_version_announcement(self, now_us: int) -> Announcement | None:
         """Return the list of this node's secret versions if it is due to be broadcast, or None.
 
         The list is due again every RESEND_INTERVAL_US until it has been delivered.
@@ -173,28 +173,28 @@ class SecretExchange:
         self._announce_us = now_us + RESEND_INTERVAL_US
         return Announcement(tuple(self._versions[self._local].items()), self._asks)
 
-    def secrets_to_broadcast(self, now_us: int) -> tuple[SecretKey, ...]:
+    def secrets_to_broadcast(self, now_us: int) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose values this node must broadcast now."""
-        due: list[SecretKey] = []
+        due: list[SecretParameterId] = []
         for key in self._versions[self._local] if self.is_encrypted else ():
             attempts, next_us = self._sent.get(key, (0, 0))
-            if attempts >= SECRET_SEND_ATTEMPTS_MAX or now_us < next_us or len(due) == BATCH_SECRETS_MAX:
+            if attempts >= SECRET_SEND_ATTEMPTS_MAX or now_us < next_us or len(due) == SECRETS_PER_BATCH_MAX:
                 continue
             if self._is_needed_by_another_node(key) and self._node_that_sends_secret(key) == self._local:
                 self._sent[key] = (attempts + 1, now_us + RESEND_INTERVAL_US)
                 due.append(key)
         return tuple(due)
 
-    def _is_needed_by_another_node(self, key: SecretKey) -> bool:
+    def _is_needed_by_another_node(self, key: SecretParameterId) -> bool:
         own = self._versions[self._local].get(key)
         return own is not None and any(_is_older(known.get(key), own) for known in self._versions.values())
 
-    def _node_that_sends_secret(self, key: SecretKey) -> NodeId:
+    def _node_that_sends_secret(self, key: SecretParameterId) -> NodeId:
         return min((-known[key].stamp_us, node) for node, known in self._versions.items() if key in known)[1]
 
     # ---- queries ----
 
-    def is_up_to_date(self, now_us: int) -> bool:
+    def has_newest_secrets(self, now_us: int) -> bool:
         """Return True if this node has the newest version of every secret, and is not waiting for any member's list of
         secrets.
 
@@ -208,7 +208,7 @@ class SecretExchange:
             return False
         return not self.is_encrypted or not any(map(self._has_outdated_secrets, self._versions))
 
-    def current_secrets_by_member(self) -> dict[NodeId, tuple[SecretKey, ...]]:
+    def current_secrets_by_member(self) -> dict[NodeId, tuple[SecretParameterId, ...]]:
         """Map each member to the secrets that it has in their newest version. Members that have sent no list are omitted."""
         newest = self._newest_versions()
         return {
@@ -216,7 +216,7 @@ class SecretExchange:
             for node, known in self._versions.items()
         }
 
-    def conflicts(self) -> tuple[SecretKey, ...]:
+    def conflicts(self) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose newest timestamp belongs to different values on different members."""
         return tuple(
             key
@@ -231,8 +231,8 @@ class SecretExchange:
         known = self._versions[node]
         return any(_is_older(known.get(key), newest) for key, newest in self._newest_versions().items())
 
-    def _newest_versions(self) -> dict[SecretKey, SecretVersion]:
-        newest: dict[SecretKey, SecretVersion] = {}
+    def _newest_versions(self) -> dict[SecretParameterId, SecretVersion]:
+        newest: dict[SecretParameterId, SecretVersion] = {}
         for known in self._versions.values():
             newest |= {key: version for key, version in known.items() if _is_older(newest.get(key), version)}
         return newest

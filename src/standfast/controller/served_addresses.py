@@ -10,7 +10,7 @@ from standfast.agents.ip.ip_effects import KeeperRequest, RunIpOperation
 from standfast.agents.ip.ipaddr2_parameters import parse
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
-from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceChanged, Rc
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.report import Refused
 
 
@@ -41,7 +41,7 @@ class ServedAddressTracker:
         self._started: dict[str, ServedAddress] = {}
         self._up: dict[str, ServedAddress] = {}
 
-    def on_request(self, request: KeeperRequest) -> Changes:
+    def on_ip_operation_request(self, request: KeeperRequest) -> Changes:
         match request:
             case RunIpOperation(action="start" | "monitor"):
                 self._operations[request.run] = request
@@ -51,7 +51,7 @@ class ServedAddressTracker:
                 self._operations.pop(request.run, None)
         return ()
 
-    def on_answer(self, answer: NativeOperationDone | NativeResourceChanged) -> Changes:
+    def on_ip_result_or_state_change(self, answer: NativeOperationDone | NativeResourceStateChanged) -> Changes:
         if isinstance(answer, NativeOperationDone):
             operation = self._operations.pop(answer.run, None)
             return () if operation is None else self._update_address_state(operation.resource, _address_of(operation), answer.rc)

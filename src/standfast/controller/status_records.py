@@ -26,12 +26,17 @@ from standfast.base.operations import OpStatus
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.element_lookup import children_with_id
-from standfast.compat.xml_text import AttributeSetLocation, new_nvpair_id, set_attribute_xml, transient_attribute_location
+from standfast.compat.xml_text import (
+    AttributeSetLocation,
+    build_attribute_update_xml,
+    new_nvpair_id,
+    transient_attribute_location,
+)
 from standfast.controller import cib_queries
 from standfast.controller.present_managers import PresentManagers
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.lrm_rsc_op import DEGRADED_EXIT_CODES, LrmRscOp
-from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_ATTRIBUTE
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE, option_value
 from standfast.scheduler.plan_result import Plan
 
@@ -42,11 +47,11 @@ DC_VERSION = "2.1.5-standfast"
 """The version that crm_mon shows. Tools parse the number before the dash to decide which options they can use."""
 
 
-def _modify_operation(scope: str, xml: str) -> Operation:
+def _build_modify_operation(scope: str, xml: str) -> Operation:
     return Operation(OpKind.MODIFY, scope, xml=xml, allow_create=True)
 
 
-def _delete_operations(*paths: str) -> tuple[Operation, ...]:
+def _build_delete_operations(*paths: str) -> tuple[Operation, ...]:
     return tuple(Operation(OpKind.DELETE, xpath=path, multiple=True) for path in paths)
 
 
@@ -88,11 +93,11 @@ def set_node_state(node: NodeKey, name: str, **values: str) -> Operation:
     With no `values`, the operation changes nothing. A node sends such an empty change only for its timestamp, which shows the
     node's clock to the other members.
     """
-    return _modify_operation("status", f"<node_state{format_xml_attributes({'id': str(node), 'uname': name, **values})}/>")
+    return _build_modify_operation("status", f"<node_state{format_xml_attributes({'id': str(node), 'uname': name, **values})}/>")
 
 
 def delete_node_and_its_state(node: NodeKey) -> tuple[Operation, ...]:
-    return _delete_operations(f"/cib/configuration/nodes/node[@id='{node}']", _node_state_xpath(node))
+    return _build_delete_operations(f"/cib/configuration/nodes/node[@id='{node}']", _node_state_xpath(node))
 
 
 def node_join_operations(
@@ -127,11 +132,11 @@ def node_join_operations(
     if origin:
         lrm_attributes["crm_debug_origin"] = origin
     lrm = xml_element_text("lrm", history, **lrm_attributes)
-    operations = [_modify_operation("nodes", xml_element_text("node", id=node, uname=node_name))]
+    operations = [_build_modify_operation("nodes", xml_element_text("node", id=node, uname=node_name))]
     if is_new_start and standby:
         operations += set_permanent_attributes(node, node_name, {"standby": standby})
-    operations += _delete_operations(*drop)
-    operations.append(_modify_operation("status", node_state(node, node_name, lrm, member=True, manager=True)))
+    operations += _build_delete_operations(*drop)
+    operations.append(_build_modify_operation("status", node_state(node, node_name, lrm, member=True, manager=True)))
     return tuple(operations)
 
 
@@ -148,8 +153,8 @@ def set_permanent_attributes(node: NodeKey, node_name: str, attributes: Mapping[
     where = f"/cib/configuration/nodes/node[@id='{node}']/instance_attributes/nvpair"
     others = [f"{where}[@name='{key}' and @id!='{own}']" for key, own in ids.items()]
     return (
-        *_delete_operations(*others),
-        _modify_operation("nodes", xml_element_text("node", content, id=node, uname=node_name)),
+        *_build_delete_operations(*others),
+        _build_modify_operation("nodes", xml_element_text("node", content, id=node, uname=node_name)),
     )
 
 
@@ -160,7 +165,7 @@ def mark_manager_offline(node: NodeKey, node_name: str, *, member: bool, expecte
     as unclean and fences it.
     """
     xml = node_state(node, node_name, member=member, manager=False, expected=expected)
-    return _modify_operation("status", xml), *_delete_operations(f"{_node_state_xpath(node)}/transient_attributes")
+    return _build_modify_operation("status", xml), *_build_delete_operations(f"{_node_state_xpath(node)}/transient_attributes")
 
 
 def mark_fenced(node: str, node_name: str, *, member: bool) -> tuple[Operation, ...]:
@@ -175,7 +180,7 @@ def mark_fenced(node: str, node_name: str, *, member: bool) -> tuple[Operation, 
         values = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
     if not node.isdecimal():  # A non-numeric id means a remote node, which has no cluster membership fields.
         values = {"in_ccm": "false", "node_fenced": "1"}
-    return set_node_state(node, node_name, **values), *_delete_operations(
+    return set_node_state(node, node_name, **values), *_build_delete_operations(
         f"{_node_state_xpath(node)}/lrm", f"{_node_state_xpath(node)}/transient_attributes"
     )
 
@@ -226,11 +231,11 @@ def status_changes_to_operations(changes: Iterable[StatusChange]) -> tuple[Opera
 def _history_update_operations(records: dict[tuple[NodeKey, str], HistoryRecord]) -> list[Operation]:
     operations: list[Operation] = []
     for node in dict.fromkeys(node for node, _ in records):
-        operations += _history_operations_for_node([record for record in records.values() if record.node == node])
+        operations += _build_history_update_for_node([record for record in records.values() if record.node == node])
     return operations
 
 
-def _history_operations_for_node(records: list[HistoryRecord]) -> tuple[Operation, ...]:
+def _build_history_update_for_node(records: list[HistoryRecord]) -> tuple[Operation, ...]:
     node = records[0].node
     name = records[0].name
     resources = "".join(lrm_resource(r.resource, r.agent, (e.xml() for e in r.entries)) for r in records)
@@ -238,7 +243,7 @@ def _history_operations_for_node(records: list[HistoryRecord]) -> tuple[Operatio
     deletions: list[Operation] = []
     for record in records:
         deletions += [delete_history_entry(node, record.resource, entry.id) for entry in record.entries]
-    return (*deletions, _modify_operation("status", xml_element_text("node_state", lrm, id=node, uname=name)))
+    return (*deletions, _build_modify_operation("status", xml_element_text("node_state", lrm, id=node, uname=name)))
 
 
 def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[str]) -> str:
@@ -264,7 +269,7 @@ def delete_degraded_history_entries(node: NodeKey, resource: str, operation_key:
     """Return a CIB operation that deletes the history entries in which a resource operation returned a "degraded" exit code.
 
     The entries must go when that resource operation is cancelled. Otherwise an old entry would become the resource's latest
-    result (see `lrm_rsc_op.is_degraded_entry_of`).
+    result (see `lrm_rsc_op.entry_records_degraded_result`).
     """
     is_degraded = " or ".join(f"@rc-code='{int(rc)}'" for rc in DEGRADED_EXIT_CODES)
     entry = f"lrm_rsc_op[@operation_key='{operation_key}'][@op-status='{int(OpStatus.DONE)}'][{is_degraded}]"
@@ -279,7 +284,7 @@ def set_transient_attribute(node: NodeKey, node_name: str, key: str, value: str)
 
 def set_attribute(location: AttributeSetLocation, key: str, value: str) -> Operation:
     """Return an operation that sets an attribute in the first attribute set at `location`."""
-    return _modify_operation(location.scope, set_attribute_xml(location, key, value))
+    return _build_modify_operation(location.scope, build_attribute_update_xml(location, key, value))
 
 
 def delete_transient_attribute(node: NodeKey, name: str) -> Operation:
@@ -305,7 +310,7 @@ def set_cluster_properties(options: Iterable[tuple[str, str]], ids: Mapping[str,
         for name, value in options
     )
     content = xml_element_text("cluster_property_set", pairs, id="cib-bootstrap-options")
-    return _modify_operation("crm_config", content)
+    return _build_modify_operation("crm_config", content)
 
 
 # ---- Timestamps in the future ----
@@ -387,7 +392,7 @@ def mark_remote_online(node_name: str, *, is_new: bool) -> tuple[Operation, ...]
         drop = [_node_state_xpath(node_name)]
     return (
         _add_remote_node(node_name),
-        *_delete_operations(*drop),
+        *_build_delete_operations(*drop),
         set_node_state(node_name, node_name, remote_node="true", in_ccm="true", node_fenced="0"),
     )
 
@@ -405,7 +410,7 @@ def mark_remote_offline(node_name: str, *, is_removed: bool) -> tuple[Operation,
     """
     if is_removed:
         return delete_node_and_its_state(node_name)
-    return *_delete_operations(f"{_node_state_xpath(node_name)}/transient_attributes"), set_node_state(
+    return *_build_delete_operations(f"{_node_state_xpath(node_name)}/transient_attributes"), set_node_state(
         node_name, node_name, in_ccm="false"
     )
 
@@ -426,7 +431,7 @@ def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
         is_here = found.get("in_ccm") == "true"
         if is_here and name not in known:
             out.append(_add_remote_node(name))
-        elif name in known and not cib_queries.has_connection_resource(root, name):
+        elif name in known and not cib_queries.is_remote_node_configured(root, name):
             histories = root.iterfind("status/node_state/lrm/lrm_resources/lrm_resource")
             if not (is_here and any(history.get("id") == name for history in histories)):
                 out += delete_node_and_its_state(name)
@@ -435,7 +440,7 @@ def repair_remote_node_list(root: Element) -> tuple[Operation, ...]:
 
 def _add_remote_node(node_name: str) -> Operation:
     node = f'<node id="{escape_xml(node_name)}" type="remote" uname="{escape_xml(node_name)}"/>'
-    return _modify_operation("nodes", node)
+    return _build_modify_operation("nodes", node)
 
 
 def mark_guests_fenced(names: tuple[str, ...]) -> tuple[Operation, ...]:
@@ -519,8 +524,8 @@ def repair_node_list(root: Element, managers: PresentManagers) -> tuple[Operatio
             if other_name == name and other != node:
                 out += delete_node_and_its_state(other)
         if known.get(node) != name:
-            out.append(_modify_operation("nodes", xml_element_text("node", id=node, uname=name)))
-    return (*out, *_restore_lost_nodes(root, managers, known))
+            out.append(_build_modify_operation("nodes", xml_element_text("node", id=node, uname=name)))
+    return (*out, *_re_add_lost_nodes_to_node_list(root, managers, known))
 
 
 def restore_member_states(root: Element, managers: PresentManagers) -> tuple[Operation, ...]:
@@ -531,10 +536,12 @@ def restore_member_states(root: Element, managers: PresentManagers) -> tuple[Ope
     """
     lacking = sorted(set(managers.present_node_ids) - cib_queries.online_nodes(root))
     found = [node_state(node, managers.name(node), member=True, manager=True) for node in lacking]
-    return tuple(_modify_operation("status", xml) for xml in found)
+    return tuple(_build_modify_operation("status", xml) for xml in found)
 
 
-def _restore_lost_nodes(root: Element, managers: PresentManagers, configured_names: Mapping[NodeId, str]) -> Iterator[Operation]:
+def _re_add_lost_nodes_to_node_list(
+    root: Element, managers: PresentManagers, configured_names: Mapping[NodeId, str]
+) -> Iterator[Operation]:
     """Yield the operations that add lost nodes back to `<nodes>`, because they may still be running services.
 
     An unlisted node would be neither fenced nor waited for. `crm node delete` also removes the node's state, so a deleted node
@@ -546,7 +553,7 @@ def _restore_lost_nodes(root: Element, managers: PresentManagers, configured_nam
         key = found.get("id", "")
         name = found.get("uname", "")
         if key.isdecimal() and name and name not in taken and NodeId(int(key)) not in {*configured_names, *members}:
-            yield _modify_operation("nodes", xml_element_text("node", id=int(key), uname=name))
+            yield _build_modify_operation("nodes", xml_element_text("node", id=int(key), uname=name))
 
 
 def update_builtin_cluster_options(root: Element, cluster_name: str) -> tuple[Operation, ...]:
@@ -563,7 +570,7 @@ def update_builtin_cluster_options(root: Element, cluster_name: str) -> tuple[Op
     return _set_cluster_options(root, due)
 
 
-def set_have_watchdog(root: Element, *, is_fed: bool) -> tuple[Operation, ...]:
+def set_have_watchdog_option(root: Element, *, is_fed: bool) -> tuple[Operation, ...]:
     """Return the operation that sets the cluster option have-watchdog to `is_fed`, or nothing if it has that value already.
 
     `is_fed` is True if this host's watchdog is in use. As in Pacemaker, the coordinator's value applies to the whole cluster.
@@ -595,6 +602,6 @@ def set_watchdog_timeout(root: Element, node_name: str, resets_in_s: int) -> tup
         return ()
     key = node.get("id") or ""
     if not value:
-        where = f"/cib/configuration/nodes/node[@id='{key}']/instance_attributes/nvpair[@name='{WATCHDOG_RESET_ATTRIBUTE}']"
+        where = f"/cib/configuration/nodes/node[@id='{key}']/instance_attributes/nvpair[@name='{WATCHDOG_RESET_TIME_ATTRIBUTE}']"
         return (Operation(OpKind.DELETE, xpath=where, multiple=True),)
-    return set_permanent_attributes(key, node_name, {WATCHDOG_RESET_ATTRIBUTE: value})
+    return set_permanent_attributes(key, node_name, {WATCHDOG_RESET_TIME_ATTRIBUTE: value})

@@ -29,13 +29,13 @@ from standfast.cib import element_lookup
 from standfast.cib.apply_change import query
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.cib_document import Cib
-from standfast.cib.merge_conflicts import status_fields_from_cib
-from standfast.compat.status_text_parts import ALL
+from standfast.cib.merge_conflicts import cluster_status_fields_from_cib
+from standfast.compat.status_text_parts import ALL_SECTIONS_DISPLAY_OPTIONS
 from standfast.compat.status_xml import render_xml
 from standfast.compat.xml_text import (
     AttributeSetLocation,
+    location_of_option_set,
     new_nvpair_id,
-    option_set_location,
     permanent_attribute_location,
     transient_attribute_location,
     unclean_node_state_xpath,
@@ -44,21 +44,21 @@ from standfast.controller import status_records
 from standfast.controller.pending_answers import Json
 from standfast.controller.tool_requests import ApiRequest
 
-ARGUMENTS_MAX = 32
-STATUS_BYTES_MAX_FOR_LOCATE = 1 << 18
+TOOL_CALL_ARGUMENTS_MAX = 32
+RESOURCE_LOCATE_STATUS_BYTES_MAX = 1 << 18
 """The largest cluster status, in bytes, for which the manager itself answers `crm_resource --locate`.
 
 That is about 800 resources, parsed in 2 ms. A larger status would block the manager, so the Python tool handles it.
 """
-STATUS_BYTES_MAX_FOR_CRM_MON = 1 << 16
+CRM_MON_STATUS_BYTES_MAX = 1 << 16
 """The largest cluster status that the manager renders as crm_mon XML: about 150 resources, which takes 12 ms."""
-CIB_CHARS_MAX = 1 << 19
+TOOL_CALL_CIB_CHARS_MAX = 1 << 19
 """The largest CIB XML that the manager prints or parses for a tool call."""
 _PLAIN_XML_ID_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 """Matches the XML ids that need no escaping. Calls that involve other ids are left to the Python tools."""
 
 
-def _option_spellings(**spellings_by_option: str) -> dict[str, str]:
+def _option_name_by_spelling(**spellings_by_option: str) -> dict[str, str]:
     spellings = {}
     for key, names in spellings_by_option.items():
         for name in names.split():
@@ -66,34 +66,40 @@ def _option_spellings(**spellings_by_option: str) -> dict[str, str]:
     return spellings
 
 
-_VALUE_OPTIONS = {
-    "crm_attribute": _option_spellings(
+_VALUE_TAKING_OPTIONS_BY_TOOL = {
+    "crm_attribute": _option_name_by_spelling(
         name="-n --name --attr-name", node="-N --node --node-uname -U --uname", lifetime="-l --lifetime", section="-t --type",
         update="-v --update --attr-value", default="-d --default", promotion="-p --promotion", set="-s --set-name",
     ),
-    "crm_master": _option_spellings(
+    "crm_master": _option_name_by_spelling(
         promotion="-r --resource", node="-N --node -U --uname", lifetime="-l --lifetime", update="-v --update --attr-value"
     ),
-    "attrd_updater": _option_spellings(
+    "attrd_updater": _option_name_by_spelling(
         name="-n --name", node="-N --node", update="-U --update -v -B --update-both", delay="-d --delay",
         lifetime="-l --lifetime -S --section",
     ),
-    "crm_mon": _option_spellings(form="--output-as"),
-    "cibadmin": _option_spellings(scope="-o --scope", xpath="-A --xpath"),
+    "crm_mon": _option_name_by_spelling(form="--output-as"),
+    "cibadmin": _option_name_by_spelling(scope="-o --scope", xpath="-A --xpath"),
     "crm_node": {},
-    "crm_resource": _option_spellings(resource="-r --resource"),
+    "crm_resource": _option_name_by_spelling(resource="-r --resource"),
 }  # fmt: skip
 """For each tool, maps every spelling of an option that takes a value to the option's canonical name."""
-_OPTIONAL_VALUE_OPTIONS = {"crm_attribute": ("-p", "--promotion")}
+_OPTIONAL_VALUE_OPTIONS_BY_TOOL = {"crm_attribute": ("-p", "--promotion")}
 """The options of each tool that may be given without a value. The value is then the id of the calling agent's resource."""
-_FLAG_OPTIONS = {
-    "crm_attribute": _option_spellings(query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"),
-    "crm_master": _option_spellings(query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"),
-    "attrd_updater": _option_spellings(query="-Q --query", delete="-D --delete", quiet="-q --quiet", private="-p --private"),
-    "crm_mon": _option_spellings(once="-1 --one-shot"),
-    "cibadmin": _option_spellings(query="-Q --query"),
-    "crm_node": _option_spellings(local="-n --name"),
-    "crm_resource": _option_spellings(locate="-W --locate", quiet="-Q --quiet"),
+_FLAG_OPTIONS_BY_TOOL = {
+    "crm_attribute": _option_name_by_spelling(
+        query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"
+    ),
+    "crm_master": _option_name_by_spelling(
+        query="-G --query --get-value", delete="-D --delete --delete-attr", quiet="-q -Q --quiet"
+    ),
+    "attrd_updater": _option_name_by_spelling(
+        query="-Q --query", delete="-D --delete", quiet="-q --quiet", private="-p --private"
+    ),
+    "crm_mon": _option_name_by_spelling(once="-1 --one-shot"),
+    "cibadmin": _option_name_by_spelling(query="-Q --query"),
+    "crm_node": _option_name_by_spelling(local="-n --name"),
+    "crm_resource": _option_name_by_spelling(locate="-W --locate", quiet="-Q --quiet"),
 }
 
 
@@ -119,7 +125,11 @@ class _ToolCommandLine:
 def execute_tool_call(request: ApiRequest) -> None:
     """Execute a simple tool call inside the manager. Raise Refused if the call needs the Python tool."""
     words = request.fields.get("words")
-    if not isinstance(words, list) or not 0 < len(words) <= ARGUMENTS_MAX or not all(isinstance(word, str) for word in words):
+    if (
+        not isinstance(words, list)
+        or not 0 < len(words) <= TOOL_CALL_ARGUMENTS_MAX
+        or not all(isinstance(word, str) for word in words)
+    ):
         raise _unsupported_call_error()
     tool = words[0]
     if tool not in _HANDLERS:
@@ -145,13 +155,13 @@ def _parse_options(tool: str, words: list[str], resource: str) -> dict[str, str]
             name = word
             joined = ""
             value = ""
-        key = _FLAG_OPTIONS[tool].get(name)
+        key = _FLAG_OPTIONS_BY_TOOL[tool].get(name)
         if key is not None and not joined:
             value = "yes"
         else:
-            key = _VALUE_OPTIONS[tool].get(name)
+            key = _VALUE_TAKING_OPTIONS_BY_TOOL[tool].get(name)
             if not joined:
-                is_alone = name in _OPTIONAL_VALUE_OPTIONS.get(tool, ()) and (not rest or rest[-1].startswith("-"))
+                is_alone = name in _OPTIONAL_VALUE_OPTIONS_BY_TOOL.get(tool, ()) and (not rest or rest[-1].startswith("-"))
                 if is_alone:
                     value = resource
                 elif rest:
@@ -176,7 +186,7 @@ def _run_crm_attribute(request: ApiRequest, call: _ToolCommandLine) -> None:
     if "set" in call.options:
         if section != "crm_config":
             raise _unsupported_call_error()
-        attribute = _attribute_in_property_set(attribute, call.option("set"))
+        attribute = _restrict_attribute_to_property_set(attribute, call.option("set"))
 
     action = _requested_action(call, "query")
     if action != "query":
@@ -266,7 +276,7 @@ class _ResourceLocations(msgspec.Struct):
     resources: list[_ResourceLocation]
 
 
-_DECODE_LOCATIONS = msgspec.json.Decoder(_ResourceLocations).decode
+_DECODE_RESOURCE_LOCATIONS = msgspec.json.Decoder(_ResourceLocations).decode
 
 
 def _run_crm_resource(request: ApiRequest, call: _ToolCommandLine) -> None:
@@ -276,9 +286,9 @@ def _run_crm_resource(request: ApiRequest, call: _ToolCommandLine) -> None:
         raise _unsupported_call_error()
 
     def render(situation: bytes) -> Json:
-        if len(situation) > STATUS_BYTES_MAX_FOR_LOCATE:
+        if len(situation) > RESOURCE_LOCATE_STATUS_BYTES_MAX:
             return {}
-        resources = _DECODE_LOCATIONS(situation).resources
+        resources = _DECODE_RESOURCE_LOCATIONS(situation).resources
         members: list[_ResourceLocation] = []
         for item in resources:
             if item.kind == "group":
@@ -303,14 +313,14 @@ def _run_crm_mon(request: ApiRequest, call: _ToolCommandLine) -> None:
     given = None if call.cib is None else _parse_supplied_cib(call.cib)
 
     def render(situation: bytes) -> Json:
-        if len(situation) > STATUS_BYTES_MAX_FOR_CRM_MON:
+        if len(situation) > CRM_MON_STATUS_BYTES_MAX:
             return {}
         if given is None:
             reply = request.status(situation)
-            view = ALL
+            view = ALL_SECTIONS_DISPLAY_OPTIONS
         else:
-            reply = status_fields_from_cib(given.root, request.out.now.wall_s)
-            view = replace(ALL, daemon=False)
+            reply = cluster_status_fields_from_cib(given.root, request.out.now.wall_s)
+            view = replace(ALL_SECTIONS_DISPLAY_OPTIONS, daemon=False)
         return _tool_reply(out=render_xml({**reply, "situation": msgspec.json.decode(situation)}, " ".join(call.words), view))
 
     request.plan(render, None if given is None else given.to_compact_xml(), only_situation=True)
@@ -318,7 +328,7 @@ def _run_crm_mon(request: ApiRequest, call: _ToolCommandLine) -> None:
 
 def _parse_supplied_cib(xml: str) -> Cib:
     """Parse a CIB that the caller supplied. Raise Refused if it is too large, invalid, or needs a schema upgrade."""
-    if len(xml) > CIB_CHARS_MAX:
+    if len(xml) > TOOL_CALL_CIB_CHARS_MAX:
         raise _unsupported_call_error()
     cib = Cib.parse(xml.encode(), "the given CIB")
     if str(cib.root.get("validate-with")).startswith(("pacemaker-1.", "pacemaker-2.")):
@@ -339,7 +349,7 @@ def _run_cibadmin(request: ApiRequest, call: _ToolCommandLine) -> None:
         why = f"Call failed: No such device or address\ncibadmin: {refused.reports[0].what}\n"
         request.answer(**_tool_reply(err=why, exit_code=EXIT_NO_SUCH_OBJECT))
         return
-    if len(xml) > CIB_CHARS_MAX:
+    if len(xml) > TOOL_CALL_CIB_CHARS_MAX:
         raise _unsupported_call_error()
     request.answer(**_tool_reply(out=xml))
 
@@ -347,7 +357,7 @@ def _run_cibadmin(request: ApiRequest, call: _ToolCommandLine) -> None:
 # ---- Attributes in the CIB ----
 
 
-class _Attribute(NamedTuple):
+class _AttributeReference(NamedTuple):
     """The name and CIB location of a node attribute or a cluster option."""
 
     place: AttributeSetLocation
@@ -360,16 +370,16 @@ class _Attribute(NamedTuple):
         return new_nvpair_id(self.place.set_id, self.name)
 
 
-def _locate_attribute(request: ApiRequest, call: _ToolCommandLine, section: str, name: str) -> _Attribute:
+def _locate_attribute(request: ApiRequest, call: _ToolCommandLine, section: str, name: str) -> _AttributeReference:
     if section == "crm_config":
-        return _Attribute(option_set_location(section), name)
+        return _AttributeReference(location_of_option_set(section), name)
     node, node_name = _target_node(request, call)
     if section == "nodes":
-        return _Attribute(permanent_attribute_location(node), name, node_name)
-    return _Attribute(transient_attribute_location(node_name, node), name, node_name)
+        return _AttributeReference(permanent_attribute_location(node), name, node_name)
+    return _AttributeReference(transient_attribute_location(node_name, node), name, node_name)
 
 
-def _attribute_in_property_set(attribute: _Attribute, set_id: str) -> _Attribute:
+def _restrict_attribute_to_property_set(attribute: _AttributeReference, set_id: str) -> _AttributeReference:
     """Return `attribute` restricted to the property set `set_id`.
 
     MariaDB's agent needs this, because it stores its binary log position in a set of its own.
@@ -410,7 +420,7 @@ def _attribute_sets(request: ApiRequest, location: AttributeSetLocation) -> list
     return cast("list[Element]", found)
 
 
-def _attribute_values(request: ApiRequest, attribute: _Attribute) -> list[str]:
+def _attribute_values(request: ApiRequest, attribute: _AttributeReference) -> list[str]:
     """Return the attribute's values from all sets that define it."""
     values: list[str] = []
     for block in _attribute_sets(request, attribute.place):
@@ -418,7 +428,7 @@ def _attribute_values(request: ApiRequest, attribute: _Attribute) -> list[str]:
     return values
 
 
-def _attribute_exists(request: ApiRequest, attribute: _Attribute) -> bool:
+def _attribute_exists(request: ApiRequest, attribute: _AttributeReference) -> bool:
     """Return True if the attribute exists in the CIB.
 
     Raise Refused if the attribute or its set has a custom XML id, because only the Python tool handles such ids.
@@ -436,7 +446,7 @@ def _attribute_exists(request: ApiRequest, attribute: _Attribute) -> bool:
     return bool(ids)
 
 
-def _set_or_delete_attribute(request: ApiRequest, call: _ToolCommandLine, attribute: _Attribute, value: str) -> None:
+def _set_or_delete_attribute(request: ApiRequest, call: _ToolCommandLine, attribute: _AttributeReference, value: str) -> None:
     """Set the attribute to `value`, or delete it if `value` is empty."""
     place = attribute.place
     client = "attrd_updater" if call.tool == "attrd_updater" else "crm_attribute"

@@ -20,7 +20,7 @@ from standfast.api import permissions
 from standfast.api.api_protocol import STATUS_FIELDS
 from standfast.api.request_fields import first_invalid_field_error
 from standfast.base.effects import SetTimer
-from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_OLD_VERSION, EXIT_PRIVILEGES, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_OLD_VERSION, EXIT_USAGE
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, error
 from standfast.cib import merge_conflicts
@@ -113,7 +113,7 @@ class ApiRequest:
             str(event.request.get("verb")), event.uid, event.gid, tools.node.identity.admin_gid
         )
         if refusal is not None:
-            raise Refused(refusal, exit_code=EXIT_PRIVILEGES)
+            raise Refused(refusal, exit_code=EXIT_INSUFFICIENT_PRIVILEGES)
         # Validate the fields here too, because requests from remote nodes bypass the validation at the local socket.
         fault = first_invalid_field_error(event.request)
         if fault is not None:
@@ -149,7 +149,9 @@ class ApiRequest:
     def require_admin(self, action: str) -> None:
         if self.is_restricted:
             why = f"with enable-acl only root and hacluster may {action}"
-            raise Refused(error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_PRIVILEGES)
+            raise Refused(
+                error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
+            )
 
     def require_synced_cib(self) -> None:
         if self.managers.view is None or not self._tools.replica.is_synced:
@@ -238,7 +240,7 @@ class ApiRequest:
             state = "disconnected"
         return (
             dict.fromkeys(STATUS_FIELDS)
-            | merge_conflicts.status_fields_from_cib(root, self.out.now.wall_s)
+            | merge_conflicts.cluster_status_fields_from_cib(root, self.out.now.wall_s)
             | {
                 "stack": "corosync",
                 "dc": managers.name(managers.coordinator) if managers.coordinator is not None else "",

@@ -371,10 +371,10 @@ def add_continuation_backslashes(text: str) -> str:
 
 
 TEMPLATE_BODY_MARKER = "%generate"
-_FORM_PLACEHOLDER_PATTERN = re.compile(r"(=?)%([\w-]+:[\w-]+)")
+_CRMSH_TEMPLATE_PLACEHOLDER_PATTERN = re.compile(r"(=?)%([\w-]+:[\w-]+)")
 
 
-def expand_template_form(text: str, name: str) -> str:
+def expand_crmsh_template(text: str, name: str) -> str:
     """Return the `crm configure` statements that a filled-in crmsh template (from `template new`) generates.
 
     Raise Refused, listing all required values that are missing.
@@ -417,9 +417,9 @@ def _parse_template_values(header: str) -> tuple[dict[str, str], list[str]]:
 def _fill_template_line(line: str, values: dict[str, str]) -> str:
     """Fill the values into one line of a crmsh template. A line that starts with `opt` is dropped if a value is missing."""
     is_optional = line.startswith("opt ")
-    if is_optional and any(match[2] not in values for match in _FORM_PLACEHOLDER_PATTERN.finditer(line)):
+    if is_optional and any(match[2] not in values for match in _CRMSH_TEMPLATE_PLACEHOLDER_PATTERN.finditer(line)):
         return ""
     shown = line.removeprefix("opt ").lstrip()
-    return _FORM_PLACEHOLDER_PATTERN.sub(
+    return _CRMSH_TEMPLATE_PLACEHOLDER_PATTERN.sub(
         lambda match: f'="{values.get(match[2], "")}"' if match[1] else values.get(match[2], match[0]), shown
     )

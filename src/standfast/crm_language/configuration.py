@@ -206,7 +206,7 @@ def member_resources(element: etree._Element) -> list[etree._Element]:
     return list(element.iterchildren(*grammar_tables.CONTAINER_MEMBER_TAGS))
 
 
-def get_or_create_operations(primitive: etree._Element) -> etree._Element:
+def get_or_create_operations_element(primitive: etree._Element) -> etree._Element:
     """Return the primitive's `<operations>` element, creating it if it is missing."""
     found = primitive.find("operations")
     return found if found is not None else etree.SubElement(primitive, "operations")
@@ -297,7 +297,7 @@ def replace_id_references(element: etree._Element, old: str, new: str) -> None:
         element.set("template", new)
 
 
-def detach(element: etree._Element) -> None:
+def remove_from_parent(element: etree._Element) -> None:
     """Remove an element from its parent, and discard the text that follows it."""
     parent = element.getparent()
     if parent is not None:
@@ -354,13 +354,13 @@ def _inherit_ids(element: etree._Element, previous: etree._Element | None) -> No
     for child in element.iterchildren(etree.Element):
         if _is_id_reference(child):
             continue
-        pair = next((old for old in free if _is_new_version_of(child, old)), None)
+        pair = next((old for old in free if _is_replacement_for(child, old)), None)
         if pair is not None:
             free.remove(pair)
             _inherit_ids(child, pair)
 
 
-def _is_new_version_of(new: etree._Element, old: etree._Element) -> bool:
+def _is_replacement_for(new: etree._Element, old: etree._Element) -> bool:
     if new.tag != old.tag or (new.get("id") is not None and new.get("id") != old.get("id")):
         return False
     keys = grammar_tables.IDENTIFYING_ATTRIBUTES_BY_TAG.get(str(new.tag), ())

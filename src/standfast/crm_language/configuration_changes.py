@@ -23,9 +23,9 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_OLD_VERSION
 from standfast.base.report import Refused, error
-from standfast.crm_language.configuration import Configuration, detach
+from standfast.crm_language.configuration import Configuration, remove_from_parent
 from standfast.crm_language.configuration_text import is_same_configuration
-from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_ATTRIBUTE
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 
 Json = dict[str, object]
 Key = tuple[str, str, str]
@@ -33,11 +33,11 @@ Key = tuple[str, str, str]
 
 COMMIT_ATTEMPTS_MAX = 8
 """How often a commit is attempted while other clients keep changing the configuration."""
-SINGLE_CHANGES_PER_SECTION_MAX = 200
+CHANGES_BEFORE_SECTION_REPLACE_MAX = 200
 """The most changes to one CIB section that a commit sends one by one. With more, replacing the whole section is faster."""
 
 _SECTIONS_REPLACED_WHOLE = frozenset(("fencing-topology",))
-_NAMES_WRITTEN_BY_CLUSTER = frozenset(
+_NVPAIR_NAMES_WRITTEN_BY_CLUSTER = frozenset(
     (
         "have-watchdog",
         "dc-version",
@@ -45,7 +45,7 @@ _NAMES_WRITTEN_BY_CLUSTER = frozenset(
         "cluster-name",
         "last-lrm-refresh",
         "openstack-id",
-        WATCHDOG_RESET_ATTRIBUTE,
+        WATCHDOG_RESET_TIME_ATTRIBUTE,
     )
 )
 _AUTOMATIC_NODE_ATTRIBUTES = frozenset(("id", "uname", "type"))
@@ -93,7 +93,7 @@ def cib_operations_between(before: Configuration, after: Configuration) -> list[
     renamed = _sections_with_only_renames(before, after) if changes and before.version else set()
     existing = {str(section.tag) for section in before.configuration.iterchildren(etree.Element)}
     counts = Counter(item.key[0] for item in changes if item.key[1])
-    many = {name for name, count in counts.items() if count > SINGLE_CHANGES_PER_SECTION_MAX and before.version}
+    many = {name for name, count in counts.items() if count > CHANGES_BEFORE_SECTION_REPLACE_MAX and before.version}
     whole = {name for name in many | renamed if name in existing}
     out: list[Json] = []
     made: dict[str, etree._Element] = {}
@@ -188,10 +188,10 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
         section, tag, ident = item.key
         found, element = present.get(item.key), copy.deepcopy(item.after)
         if item.key in their_changes:
-            from standfast.cib.merge_configurations import Conflict, merge_object  # rarely needed, and slow to import
+            from standfast.cib.merge_configurations import Conflict, merge_shadow_cib_object  # rarely needed, and slow to import
 
-            before = item.before if item.before is not None else _merge_base_of_cluster_made_object(found)
-            both = merge_object(before, element, found, _is_same_ignoring_cluster_writes)
+            before = item.before if item.before is not None else _merge_ancestor_for_auto_created_object(found)
+            both = merge_shadow_cib_object(before, element, found, _is_same_ignoring_cluster_writes)
             if isinstance(both, Conflict):
                 conflicts.append(ident or section)
             if isinstance(both, Conflict) or both is found:
@@ -204,7 +204,7 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
             else:
                 (merged.section(section) if tag else merged.configuration).append(element)
         if found is not None:
-            detach(found)
+            remove_from_parent(found)
 
     if conflicts:
         what = f"changed by someone else in the meantime: {', '.join(conflicts)}"
@@ -235,7 +235,7 @@ def _serialize_element(element: etree._Element) -> str:
     return etree.tostring(clean, encoding="unicode")
 
 
-def _merge_base_of_cluster_made_object(new: etree._Element | None) -> etree._Element | None:
+def _merge_ancestor_for_auto_created_object(new: etree._Element | None) -> etree._Element | None:
     """Return a common ancestor for merging the object `new`, which the cluster created by itself, with a user's version of it.
 
     An example is a `node` entry that both added at the same time. The ancestor is a copy of `new` without the values that the
@@ -263,8 +263,8 @@ def _without_cluster_written_values(element: etree._Element) -> etree._Element:
     """Return a copy of an object without the values that the cluster itself writes."""
     out = copy.deepcopy(element)
     if out.tag in ("cluster_property_set", "node"):
-        for pair in [pair for pair in out.iter("nvpair") if pair.get("name") in _NAMES_WRITTEN_BY_CLUSTER]:
-            detach(pair)
+        for pair in [pair for pair in out.iter("nvpair") if pair.get("name") in _NVPAIR_NAMES_WRITTEN_BY_CLUSTER]:
+            remove_from_parent(pair)
     for empty in [each for each in out.findall("instance_attributes") if not len(each)]:
         out.remove(empty)
     return out

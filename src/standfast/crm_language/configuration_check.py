@@ -42,14 +42,14 @@ from standfast.crm_language.configuration import (
     ConfigObject,
     Configuration,
     assign_unique_ids,
-    get_or_create_operations,
+    get_or_create_operations_element,
     parent_resource,
     referenced_resource_ids,
     used_ids,
 )
 from standfast.crm_language.option_names import check_meta_attributes, check_operations, check_property_or_defaults_set
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
-from standfast.fencing.fencing_delay import delay_ms
+from standfast.fencing.fencing_delay import random_fencing_delay_ms
 from standfast.fencing.fencing_devices import can_fence
 from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, interval_ms, option_value
 
@@ -59,7 +59,7 @@ Agents = Callable[[str, str, str], AgentMetadata | None]
 HostAddresses = Callable[[], Mapping[str, str]]
 """A function that returns the hosts' permanent addresses, each mapped to its host's name. No resource may manage them."""
 
-GLUE_PLUGIN_REPLACEMENTS = {
+FENCE_AGENT_HINT_BY_GLUE_PLUGIN = {
     "external/sbd": "crm ra info stonith:fence_sbd (package fence-agents), which runs in its place",
     "external/ipmi": "crm ra info stonith:fence_ipmilan",
     "external/vcenter": "crm ra info stonith:fence_vmware_rest",
@@ -197,7 +197,7 @@ def check_new_definition(
     return tuple(found)
 
 
-def merge_template(configuration: Configuration, element: etree._Element) -> etree._Element | None:
+def merge_primitive_with_template(configuration: Configuration, element: etree._Element) -> etree._Element | None:
     """Return the primitive merged with its template, or None if the template does not exist."""
     name = element.get("template")
     if not name:
@@ -248,7 +248,7 @@ def _check_acl_xpath_quotes(item: ConfigObject) -> Iterator[Report]:
 
 
 def _check_primitive(context: CheckContext, item: ConfigObject, agents: Agents) -> Iterator[Report]:
-    element = merge_template(context.configuration, item.element)
+    element = merge_primitive_with_template(context.configuration, item.element)
     if element is None:
         yield error("crm.no-template", f"{item.ident}: there is no template {item.element.get('template')}")
         return
@@ -293,7 +293,7 @@ def _check_primitive(context: CheckContext, item: ConfigObject, agents: Agents) 
 def _missing_agent_report(item: ConfigObject, agent_class: str, name: str) -> Report:
     plugin = name.partition(":")[2]
     if agent_class == "stonith" and is_cluster_glue_plugin(plugin):
-        successor = GLUE_PLUGIN_REPLACEMENTS.get(plugin, "crm ra list stonith")
+        successor = FENCE_AGENT_HINT_BY_GLUE_PLUGIN.get(plugin, "crm ra list stonith")
         why = "it is not installed here, so this device cannot fence from this node"
         return warning(
             "crm.glue-plugin", f"{item.ident}: {plugin} is a plugin of cluster-glue", why, f"install it, or see {successor}"
@@ -436,7 +436,12 @@ def _check_constraint(context: CheckContext, item: ConfigObject) -> Iterator[Rep
     for name in referenced_resource_ids(item.element):
         resource = context.configuration.find_resource(name)
         if resource is None and name not in context.tags:
-            yield error("crm.no-resource", f"{item.ident}: resource {name} does not exist", "", _suggest_resource(context, name))
+            yield error(
+                "crm.no-resource",
+                f"{item.ident}: resource {name} does not exist",
+                "",
+                _suggest_similar_resource_name(context, name),
+            )
         holder = parent_resource(resource) if resource is not None else None
         if holder is None:
             continue
@@ -448,7 +453,7 @@ def _check_constraint(context: CheckContext, item: ConfigObject) -> Iterator[Rep
             yield warning("crm.grouped", what)
 
 
-def _suggest_resource(context: CheckContext, name: str) -> str:
+def _suggest_similar_resource_name(context: CheckContext, name: str) -> str:
     return did_you_mean(name, context.configuration.resource_names())
 
 
@@ -459,10 +464,13 @@ def _check_fencing_topology(context: CheckContext, item: ConfigObject) -> Iterat
             yield warning("crm.no-node", f"{item.ident}: target {target} is not a node")
         for device in (level.get("devices") or "").split(","):
             found = context.configuration.find(device)
-            element = merge_template(context.configuration, found.element) if found is not None else None
+            element = merge_primitive_with_template(context.configuration, found.element) if found is not None else None
             if element is None:
                 yield warning(
-                    "crm.no-resource", f"{item.ident}: resource {device} does not exist", "", _suggest_resource(context, device)
+                    "crm.no-resource",
+                    f"{item.ident}: resource {device} does not exist",
+                    "",
+                    _suggest_similar_resource_name(context, device),
                 )
             elif element.get("class") != "stonith":
                 yield warning("crm.no-device", f"{item.ident}: {device} is not a stonith resource")
@@ -472,7 +480,7 @@ def _check_unique_parameters(context: CheckContext, agents: Agents, only_ids: Co
     """Yield an error if resources share the value of a parameter that the agent marks as unique, such as an address."""
     users: dict[tuple[str, str, str, str, str], list[str]] = {}
     for item in context.objects:
-        element = merge_template(context.configuration, item.element) if item.keyword == "primitive" else None
+        element = merge_primitive_with_template(context.configuration, item.element) if item.keyword == "primitive" else None
         if element is None:
             continue
         kind, provider, agent_type = (element.get(name) or "" for name in ("class", "provider", "type"))
@@ -504,7 +512,7 @@ def _disks_needing_fencing(context: CheckContext) -> dict[str, str]:
     """Return, by resource id, the shared disks that two hosts must never use at once."""
     disks: dict[str, str] = {}
     for item in context.objects:
-        element = merge_template(context.configuration, item.element) if item.keyword == "primitive" else None
+        element = merge_primitive_with_template(context.configuration, item.element) if item.keyword == "primitive" else None
         if element is not None and (disk := disk_needing_fencing(element.get("type") or "", parameters_of(element))):
             disks[item.ident] = disk
     return disks
@@ -523,7 +531,7 @@ def _check_fencing(context: CheckContext) -> Iterator[Report]:
         if item.keyword == "property":
             options |= {pair.get("name") or "": pair.get("value") or "" for pair in item.element.iterchildren("nvpair")}
         elif item.keyword == "primitive":
-            element = merge_template(context.configuration, item.element)
+            element = merge_primitive_with_template(context.configuration, item.element)
             is_device = element is not None and element.get("class") == "stonith"
             has_device, has_resource = has_device or is_device, has_resource or not is_device
 
@@ -617,7 +625,7 @@ def fence_race_warning(root: Element) -> Report | None:
 def _fencing_delay_ms(devices: list[FenceDevice], target: str) -> int | None:
     """Return the minimum delay before `target` is fenced, or None if the delay is random or no device can fence it."""
     fit = [device.parameters for device in devices if can_fence(device, target) is not False]
-    least, other = ([delay_ms(given, target, chance) for given in fit] for chance in (0, 1))
+    least, other = ([random_fencing_delay_ms(given, target, chance) for given in fit] for chance in (0, 1))
     return min(least) if fit and least == other else None
 
 
@@ -642,7 +650,7 @@ def set_advised_timeouts(element: etree._Element, metadata: AgentMetadata, *, is
         if action.name in missing:
             missing.remove(action.name)
             etree.SubElement(
-                get_or_create_operations(element), "op", {"name": action.name, "timeout": action.timeout, "interval": "0"}
+                get_or_create_operations_element(element), "op", {"name": action.name, "timeout": action.timeout, "interval": "0"}
             )
             changes = True
 

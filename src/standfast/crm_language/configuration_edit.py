@@ -27,20 +27,20 @@ from standfast.crm_language.configuration import (
     WorkingCopy,
     assign_operation_id,
     assign_unique_ids,
-    detach,
-    get_or_create_operations,
+    get_or_create_operations_element,
     member_resources,
     outermost_container,
     parent_resource,
     referenced_resource_ids,
+    remove_from_parent,
     replace_id_references,
     used_ids,
 )
 from standfast.crm_language.configuration_text import expand_fencing_levels, is_same_configuration
-from standfast.crm_language.format_objects import name_for_secret_masking
+from standfast.crm_language.format_objects import name_that_decides_masking
 from standfast.crm_language.lexer import ID
 from standfast.crm_language.option_names import modernise_properties
-from standfast.crm_language.remove_objects import redirect_constraints, remove
+from standfast.crm_language.remove_objects import redirect_constraints_to_container, remove
 from standfast.crm_language.statement_parser import Definition
 
 
@@ -115,7 +115,7 @@ def load(
     definitions = _split_nested_resources([part for parts, _ in pairs for part in parts])
     _refuse_duplicates(definitions)
 
-    named = {(item.keyword == "node", _id_in_configuration(draft.document, item)) for item in definitions}
+    named = {(item.keyword == "node", _id_of_defined_object(draft.document, item)) for item in definitions}
     old = _objects_replaced_by_load(draft.document, method, selected_objects)
     if method is LoadMethod.EDIT:
         _refuse_edit_outside_selection(draft.document, definitions, old)
@@ -175,7 +175,7 @@ def _split_nested_resources(definitions: Sequence[Definition]) -> list[Definitio
             for child in list(definition.element.iterchildren(*grammar_tables.CONTAINER_MEMBER_TAGS)):
                 ident = child.get("id") or ""
                 child.addprevious(etree.Element("member", {"id": ident}))
-                detach(child)
+                remove_from_parent(child)
                 if ident not in known:
                     known.add(ident)
                     keyword = grammar_tables.KEYWORD_OF_TAG[str(child.tag)]
@@ -240,7 +240,7 @@ def rename(configuration: Configuration, old: str, new: str, running: Collection
     return draft.finish(), ()
 
 
-def without_missing_members(configuration: Configuration, definition: Definition) -> tuple[Definition, tuple[Report, ...]]:
+def drop_missing_group_members(configuration: Configuration, definition: Definition) -> tuple[Definition, tuple[Report, ...]]:
     """Return a group's definition without the members that do not exist in `configuration`, and a warning for each.
 
     If none of the members exists, return the definition unchanged, so that it is rejected later.
@@ -252,7 +252,7 @@ def without_missing_members(configuration: Configuration, definition: Definition
     element = copy.deepcopy(definition.element)
     for member in element.findall("member"):
         if member.get("id") in {found.get("id") for found in missing}:
-            detach(member)
+            remove_from_parent(member)
     notices = [
         Report(
             "crm.no-member", Severity.WARNING, f"{definition.ident} is created without {member.get('id')}, which does not exist"
@@ -276,12 +276,12 @@ def _create_or_update_object(draft: WorkingCopy, definition: Definition, *, keep
 
     previous = _existing_object(draft.document, definition)
     element = _build_element(draft, definition, previous, keeps=keeps)
-    members = _resolve_member_placeholders(draft, element, definition)
+    members = _find_resources_for_placeholders(draft, element, definition)
 
     old = previous.element if previous is not None else None
     if old is not None:
         draft.used -= used_ids(old)
-    new_children = _insert_members(members)
+    new_children = _replace_member_placeholders(members)
     assign_unique_ids(element, draft.used, old)
     for comment in reversed(definition.comments):
         element.insert(0, etree.Comment(comment.replace("--", "- -")))
@@ -294,7 +294,7 @@ def _create_or_update_object(draft: WorkingCopy, definition: Definition, *, keep
         section = grammar_tables.SECTION_OF_KEYWORD[definition.keyword]
         (draft.document.section(section) if section else draft.document.configuration).append(element)
         for child in new_children:
-            redirect_constraints(draft, child.get("id") or "", definition.ident)
+            redirect_constraints_to_container(draft, child.get("id") or "", definition.ident)
 
     draft.document.add_to_index(element)
     if definition.keyword in grammar_tables.CONSTRAINT_KEYWORDS:
@@ -320,16 +320,16 @@ def _build_element(draft: WorkingCopy, definition: Definition, previous: ConfigO
     if previous is not None and previous.keyword != definition.keyword:
         _raise_definition_error(definition.where, f"{definition.ident} is already in use by a {previous.keyword}")
     if previous is not None and keeps and definition.keyword in (*grammar_tables.PROPERTY_SET_KEYWORDS, "node"):
-        _refuse_rule_affecting_other_options(definition, previous)
+        _refuse_rule_on_set_with_other_options(definition, previous)
         element = _merge_attributes(previous.element, element)
         if definition.keyword == "property":
-            _update_option_aliases(draft, element, definition.element)
+            _sync_old_and_new_option_names(draft, element, definition.element)
 
     _resolve_id_refs(draft, element, definition.where)
     return element
 
 
-def _update_option_aliases(draft: WorkingCopy, merged: etree._Element, new_set: etree._Element) -> None:
+def _sync_old_and_new_option_names(draft: WorkingCopy, merged: etree._Element, new_set: etree._Element) -> None:
     """Keep the two names of a renamed cluster option at the same value.
 
     `new_set` holds the properties that the user sets, and `merged` is the resulting property set. An option's new name takes
@@ -346,7 +346,7 @@ def _update_option_aliases(draft: WorkingCopy, merged: etree._Element, new_set: 
                 draft.add_notice(f"{name} is another name of {other}, and was set too")
 
 
-def _insert_members(members: list[tuple[etree._Element, etree._Element]]) -> list[etree._Element]:
+def _replace_member_placeholders(members: list[tuple[etree._Element, etree._Element]]) -> list[etree._Element]:
     """Replace the `<member>` placeholders of a parsed group or clone with the real resources.
 
     Return the resources that were not in a group or clone before.
@@ -388,7 +388,7 @@ def _merge_attributes(old: etree._Element, new: etree._Element) -> etree._Elemen
     return merged
 
 
-def _resolve_member_placeholders(
+def _find_resources_for_placeholders(
     draft: WorkingCopy, element: etree._Element, definition: Definition
 ) -> list[tuple[etree._Element, etree._Element]]:
     """Return (placeholder, resource) for each member of a group or clone. The parser leaves a `<member>` placeholder for each.
@@ -441,7 +441,7 @@ def _add_monitor_operation(draft: WorkingCopy, definition: Definition) -> None:
             _raise_definition_error(
                 definition.where, f"{definition.ident} already has a monitor with interval {op.get('interval')}"
             )
-    get_or_create_operations(element).append(op)
+    get_or_create_operations_element(element).append(op)
     assign_operation_id(op, definition.ident, draft.used)
     assign_unique_ids(element, draft.used, None)
 
@@ -509,7 +509,7 @@ def _raise_definition_error(where: str, message: str, why: str = "", remedy: str
     raise Refused(error("crm.meaning", message, why, remedy, where))
 
 
-def _refuse_rule_affecting_other_options(definition: Definition, previous: ConfigObject) -> None:
+def _refuse_rule_on_set_with_other_options(definition: Definition, previous: ConfigObject) -> None:
     """Raise Refused if `definition` adds a rule to an option set (`previous`) that also holds other options.
 
     A rule applies to its whole set, so it would restrict options that the user did not mention.
@@ -580,7 +580,7 @@ def _objects_replaced_by_load(
     return [item for item in configuration.objects() if item.keyword not in ("node", "xml")]
 
 
-def _id_in_configuration(configuration: Configuration, definition: Definition) -> str:
+def _id_of_defined_object(configuration: Configuration, definition: Definition) -> str:
     found = _existing_object(configuration, definition) if definition.keyword == "node" else None
     return found.ident if found is not None else definition.ident
 
@@ -600,7 +600,7 @@ def _restore_masked_secrets(configuration: Configuration, definitions: Iterable[
     """
     settings = ((each, pair) for each in definitions for pair in each.element.iter("nvpair", "recipient"))
     for definition, pair in settings:
-        name = name_for_secret_masking(pair)
+        name = name_that_decides_masking(pair)
         shown = pair.get("value") or ""
         if shown != SECRET_MASK and not (SECRET_MASK in shown and secret_spans(name, shown)):
             continue
@@ -625,5 +625,5 @@ def _settings_matching_masked_value(element: etree._Element, name: str, shown: s
 
     These are the nvpairs and alert recipients in `element` that are called `name`, and are displayed as `shown`.
     """
-    named = (inner for inner in element.iter("nvpair", "recipient") if name_for_secret_masking(inner) == name)
+    named = (inner for inner in element.iter("nvpair", "recipient") if name_that_decides_masking(inner) == name)
     return [inner for inner in named if shown in (SECRET_MASK, masked_value(name, inner.get("value") or ""))]

@@ -14,19 +14,19 @@ from standfast.base.unknown_names import did_you_mean
 from standfast.crm_language import grammar_tables
 from standfast.crm_language.configuration import ConfigObject, Configuration, assign_unique_ids, referenced_resource_ids, used_ids
 from standfast.crm_language.format_objects import (
-    ALL_SECRETS_MASK_PATTERN,
+    MASK_ALL_SECRETS_KEYWORD,
     FormatContext,
     format_statement,
     format_xml_statement,
-    name_for_secret_masking,
+    name_that_decides_masking,
     referenced_ids,
     value_masked_by_patterns,
 )
-from standfast.crm_language.lexer import statements
-from standfast.crm_language.parse_objects import Providers, default_heartbeat_provider
+from standfast.crm_language.lexer import split_into_statements
+from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider
 from standfast.crm_language.statement_parser import parse
 
-DEFAULT_MASK_PATTERNS = ("passw*", ALL_SECRETS_MASK_PATTERN)
+DEFAULT_MASK_PATTERNS = ("passw*", MASK_ALL_SECRETS_KEYWORD)
 """The default glob patterns for the names whose values `show` masks. crmsh's default is `passw*` alone."""
 MERGE_CONFLICTS_SET_ID = "merge-conflicts"
 """The id of the property set that lists the configuration changes that lost in a merge after a split brain.
@@ -39,7 +39,7 @@ def show(
     configuration: Configuration,
     objects: Iterable[ConfigObject] | None = None,
     masked_patterns: Sequence[str] = (),
-    providers: Providers = default_heartbeat_provider,
+    providers: Providers = assume_heartbeat_provider,
 ) -> str:
     """Return the statements for `objects` (default: all), without a trailing newline."""
     chosen = configuration.objects() if objects is None else list(objects)
@@ -59,7 +59,7 @@ def format_as_xml(
         root.append(shown)
     else:
         shown = etree.SubElement(root, "configuration")
-        _copy_objects(configuration, shown, list(objects))
+        _copy_objects_into_sections(configuration, shown, list(objects))
     _mask_values(shown, tuple(masked_patterns))
     clean = etree.fromstring(etree.tostring(root), etree.XMLParser(remove_blank_text=True))
     for container in clean.iter("group", "clone", "master"):
@@ -72,10 +72,10 @@ def format_as_xml(
 def _mask_values(element: etree._Element, patterns: tuple[str, ...]) -> None:
     for found in element.iter("nvpair", "recipient") if patterns else ():
         if (value := found.get("value")) is not None:
-            found.set("value", value_masked_by_patterns(name_for_secret_masking(found), value, patterns))
+            found.set("value", value_masked_by_patterns(name_that_decides_masking(found), value, patterns))
 
 
-def _copy_objects(configuration: Configuration, destination: etree._Element, objects: list[ConfigObject]) -> None:
+def _copy_objects_into_sections(configuration: Configuration, destination: etree._Element, objects: list[ConfigObject]) -> None:
     wanted = {id(item.element) for item in objects}
     for section in configuration.configuration.iterchildren(etree.Element):
         if id(section) in wanted:
@@ -91,7 +91,7 @@ def _format_as_crm_or_xml(
     configuration: Configuration, item: ConfigObject, plain: FormatContext, masked: FormatContext, ids_in_use: set[str]
 ) -> str:
     if item.keyword != "xml":
-        is_common = is_simple_object(item)
+        is_common = is_simple_enough_to_round_trip(item)
         if not is_common and not ids_in_use:
             ids_in_use |= used_ids(configuration.root)
         if is_common or round_trips_as_crm_text(configuration, item, plain, ids_in_use):
@@ -104,7 +104,7 @@ def _format_as_crm_or_xml(
 _SIMPLE_NAME_PATTERN = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _SIMPLE_NODE_NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _SIMPLE_VALUE_PATTERN = re.compile(r"[ !#-\[\]-~]*")
-_SIMPLE_SET_TAGS = frozenset(("instance_attributes", "meta_attributes", "utilization"))
+_ATTRIBUTE_SET_TAGS = frozenset(("instance_attributes", "meta_attributes", "utilization"))
 _SIMPLE_NVPAIR_ATTRIBUTES = frozenset(("id", "name", "value"))
 _SIMPLE_SCORE_PATTERN = re.compile(r"0|-?[1-9][0-9]{0,5}|-?INFINITY")
 _SIMPLE_CONSTRAINT_ATTRIBUTES = {
@@ -120,7 +120,7 @@ _RESERVED_WORDS = frozenset(("params", "meta", "attributes", "utilization", "ope
 """Words that the parser would read as keywords, not as names."""
 
 
-def is_simple_object(item: ConfigObject) -> bool:
+def is_simple_enough_to_round_trip(item: ConfigObject) -> bool:
     """Return True if the object is so simple that its crm statement is certain to parse back to the same XML.
 
     `show` verifies the statements of other objects by parsing them again, which would be slow for thousands of objects.
@@ -191,7 +191,7 @@ def _is_simple_primitive(item: ConfigObject) -> bool:
             names = [(op.get("name"), op.get("interval")) for op in child]
             if child.attrib or len(set(names)) < len(names) or not all(_is_simple_operation(op) for op in child):
                 return False
-        elif child.tag not in _SIMPLE_SET_TAGS or not _is_simple_attribute_set(child):
+        elif child.tag not in _ATTRIBUTE_SET_TAGS or not _is_simple_attribute_set(child):
             return False
     return all(map(_SIMPLE_VALUE_PATTERN.fullmatch, item.element.values()))
 
@@ -217,7 +217,7 @@ def round_trips_as_crm_text(
     """
     text = format_statement(item.keyword, item.element, context)
     try:
-        found = statements(text)
+        found = split_into_statements(text)
         if len(found) != 1:
             return False
         definition = parse(found[0], context.providers)
@@ -245,7 +245,7 @@ def round_trips_as_crm_text(
     assign_unique_ids(element, ids_in_use, item.element)
     ids_in_use -= used_ids(element) - taken
     ids_in_use |= own
-    return _comparable_structure(element) == _comparable_structure(item.element)
+    return _to_comparable_tuples(element) == _to_comparable_tuples(item.element)
 
 
 def expand_fencing_levels(element: etree._Element, nodes: Sequence[str]) -> etree._Element:
@@ -263,13 +263,13 @@ Shape = tuple[str, tuple[tuple[str, str], ...], tuple["Shape", ...]]
 """The comparable form of an element: (tag, attributes, children)."""
 
 
-def _comparable_structure(element: etree._Element, *, with_ids: bool = True) -> Shape:
+def _to_comparable_tuples(element: etree._Element, *, with_ids: bool = True) -> Shape:
     """Convert an element to nested tuples for comparison, ignoring comments, indentation and attribute order.
 
     The schema allows children in any order, but a parsed crm statement always has a group's members after its attributes.
     To ignore that difference, children are sorted by tag. Children with the same tag keep their order.
     """
-    children = [_comparable_structure(child, with_ids=with_ids) for child in element.iterchildren(etree.Element)]
+    children = [_to_comparable_tuples(child, with_ids=with_ids) for child in element.iterchildren(etree.Element)]
     # Sort children by tag. Sort fencing levels completely, because their `index` attribute defines their order.
     children.sort(key=None if element.tag == "fencing-topology" else lambda shape: shape[0])
     defaults = (("boolean-op", "and"), ("sequential", "true"), ("require-all", "true"), ("type", "normal"))
@@ -279,7 +279,7 @@ def _comparable_structure(element: etree._Element, *, with_ids: bool = True) -> 
 
 def is_same_configuration(element: etree._Element, other: etree._Element, *, with_ids: bool = True) -> bool:
     """Return True if two elements express the same configuration. Ids are compared only if `with_ids` is set."""
-    return _comparable_structure(element, with_ids=with_ids) == _comparable_structure(other, with_ids=with_ids)
+    return _to_comparable_tuples(element, with_ids=with_ids) == _to_comparable_tuples(other, with_ids=with_ids)
 
 
 def select(configuration: Configuration, filters: Sequence[str], changed: frozenset[str] = frozenset()) -> list[ConfigObject]:
@@ -328,7 +328,7 @@ def _objects_matching_filter(
         named = [found.get("id") for found in tag.element.iterchildren("obj_ref")] if tag is not None else []
         return [item for item in objects if item.ident in named]
     if colon and kind == "related":
-        return [item for item in objects if _is_related_to_name(item, name)]
+        return [item for item in objects if _matches_related_filter(item, name)]
 
     found = [
         item for item in objects if fnmatch.fnmatchcase(item.name, filter_text) or fnmatch.fnmatchcase(item.ident, filter_text)
@@ -345,7 +345,7 @@ def unknown_object_error(configuration: Configuration, name: str) -> Refused:
     return Refused(error("crm.no-object", f"object {name} does not exist", "", remedy))
 
 
-def _is_related_to_name(item: ConfigObject, name: str) -> bool:
+def _matches_related_filter(item: ConfigObject, name: str) -> bool:
     """Return True if the object is called `name`, refers to resource `name`, or uses the agent `name`."""
     element = item.element
     if item.keyword in grammar_tables.CONSTRAINT_KEYWORDS:

@@ -16,7 +16,7 @@ from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 from standfast.crm_language import grammar_tables
-from standfast.crm_language.parse_objects import Providers, default_heartbeat_provider, split_agent_spec
+from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider, split_agent_spec
 
 UNQUOTED_VALUE_PATTERN = re.compile(r"[\w.-]+")
 ATTRIBUTE_NAME_CACHE_SIZE = 1024
@@ -44,7 +44,7 @@ class FormatContext:
     referenced: frozenset[tuple[str, str]] = frozenset()
     obscured: tuple[str, ...] = ()
     nodes: int = 0
-    providers: Providers = default_heartbeat_provider
+    providers: Providers = assume_heartbeat_provider
 
     def is_referenced(self, element: etree._Element) -> bool:
         """Return True if an `id-ref` elsewhere refers to this element."""
@@ -75,7 +75,7 @@ def format_nvpair(element: etree._Element, context: FormatContext) -> str:
     return f"${ident}:{text}" if ident and context.is_referenced(element) else text
 
 
-ALL_SECRETS_MASK_PATTERN = "<secrets>"
+MASK_ALL_SECRETS_KEYWORD = "<secrets>"
 """A special pattern that masks every value that looks like a secret, such as a password (see base/secret_values.py)."""
 
 
@@ -83,10 +83,10 @@ def value_masked_by_patterns(name: str, value: str, patterns: tuple[str, ...]) -
     """Return the value of the attribute `name`, masked according to the patterns."""
     if _matches_mask_pattern(name, patterns):
         return SECRET_MASK
-    return masked_value(name, value) if ALL_SECRETS_MASK_PATTERN in patterns else value
+    return masked_value(name, value) if MASK_ALL_SECRETS_KEYWORD in patterns else value
 
 
-def name_for_secret_masking(element: etree._Element) -> str:
+def name_that_decides_masking(element: etree._Element) -> str:
     """Return the name that decides whether the value of an nvpair or alert recipient is masked as a secret."""
     return ALERT_RECIPIENT_SETTING_NAME if element.tag == "recipient" else element.get("name") or ""
 
@@ -222,7 +222,7 @@ def format_statement(keyword: str, element: etree._Element, context: FormatConte
     comments = []
     for child in element:
         if not isinstance(child.tag, str):  # This child is an XML comment.
-            comments.append(_comment(child.text or ""))
+            comments.append(_format_comment_line(child.text or ""))
         else:
             lines.extend(_child_element_lines(keyword, child, context))
     if keyword == "fencing_topology":
@@ -245,7 +245,7 @@ def format_xml_statement(element: etree._Element, keyword: str = "") -> str:
     return "xml " + " \\\n".join(line for line in text.split("\n") if line.strip())
 
 
-def _comment(text: str) -> str:
+def _format_comment_line(text: str) -> str:
     first = text.strip().split("\n", 1)[0]
     return first if first.startswith("#") else f"# {first}"
 
@@ -377,18 +377,18 @@ def _format_acl_entry(child: etree._Element) -> str:
         if child.get("description"):
             parts.append(format_name_value("description", child.get("description")))
         parts.extend(
-            _format_acl_spec(name, child.get(key))
+            _format_acl_selector(name, child.get(key))
             for key, name in grammar_tables.ACL_XML_ATTRIBUTE_KEYWORD_PAIRS
             if child.get(key) is not None
         )
         return " ".join(parts)
     if child.tag in ("role", "role_ref"):
         return child.get("id", "") if child.tag == "role" else f"role:{child.get('id')}"
-    specs = (_format_acl_spec(name, child.get(name)) for name in grammar_tables.LEGACY_ACL_RULE_KEYWORDS if child.get(name))
+    specs = (_format_acl_selector(name, child.get(name)) for name in grammar_tables.LEGACY_ACL_RULE_KEYWORDS if child.get(name))
     return " ".join([str(child.tag), *specs])
 
 
-def _format_acl_spec(name: str, value: str | None) -> str:
+def _format_acl_selector(name: str, value: str | None) -> str:
     """Format the part of an ACL rule that selects CIB elements, such as `xpath:...`.
 
     If the crm language has a shortcut for the XPath, return the shortcut instead.

@@ -5,7 +5,7 @@ Sources: Pacemaker's schemas 3.9 (`resources`, `rule`, `constraints`) and the te
 
 from __future__ import annotations
 
-_TAG_SECTION_RANK_BY_KEYWORD = {
+_TAG_SECTION_AND_SHOW_ORDER_BY_KEYWORD = {
     "node": ("node", "nodes", 0),
     "rsc_template": ("template", "resources", 1),
     "primitive": ("primitive", "resources", 2),
@@ -33,9 +33,9 @@ _TAG_SECTION_RANK_BY_KEYWORD = {
 The positions are chosen so that an object is shown before the objects that refer to it.
 """
 
-TAG_OF_KEYWORD = {keyword: tag for keyword, (tag, _, _) in _TAG_SECTION_RANK_BY_KEYWORD.items()}
-SECTION_OF_KEYWORD = {keyword: section for keyword, (_, section, _) in _TAG_SECTION_RANK_BY_KEYWORD.items()}
-SHOW_ORDER_BY_KEYWORD = {keyword: rank for keyword, (_, _, rank) in _TAG_SECTION_RANK_BY_KEYWORD.items()} | {"xml": 16}
+TAG_OF_KEYWORD = {keyword: tag for keyword, (tag, _, _) in _TAG_SECTION_AND_SHOW_ORDER_BY_KEYWORD.items()}
+SECTION_OF_KEYWORD = {keyword: section for keyword, (_, section, _) in _TAG_SECTION_AND_SHOW_ORDER_BY_KEYWORD.items()}
+SHOW_ORDER_BY_KEYWORD = {keyword: rank for keyword, (_, _, rank) in _TAG_SECTION_AND_SHOW_ORDER_BY_KEYWORD.items()} | {"xml": 16}
 KEYWORD_OF_TAG = {tag: keyword for keyword, tag in TAG_OF_KEYWORD.items() if tag != "meta_attributes"}
 KEYWORD_ALIASES = {"master": "ms", "collocation": "colocation"}
 
@@ -149,7 +149,7 @@ ACL_SHORTCUTS: dict[str, tuple[str, ...]] = {
 }
 """Shortcuts for common XPaths in ACL roles. Each `@@` is replaced by one argument of the shortcut."""
 
-ALERT_SELECTIONS = ("nodes", "fencing", "resources", "attributes")
+ALERT_EVENT_KINDS = ("nodes", "fencing", "resources", "attributes")
 
 RSC_META_ATTRIBUTES = frozenset((
     "allow-migrate", "allow-unhealthy-nodes", "container-attribute-target", "critical", "description", "failure-timeout",

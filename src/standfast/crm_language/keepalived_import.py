@@ -20,14 +20,14 @@ from standfast.crm_language.format_objects import format_name_value, quote
 from standfast.crm_language.keepalived_commands import looks_like_shell_code, split_words, to_shell_command
 
 NESTING_DEPTH_MAX = 16
-LINES_MAX = 100_000
+EXPANDED_LINES_MAX = 100_000
 """The maximum number of lines in a keepalived.conf, counted after its includes and variables are expanded.
 
 Without a limit, variables that refer to other variables could multiply the lines until memory runs out.
 """
 LINE_CHARS_MAX = 64 * 1024
 """The longest line, before and after its variables are expanded. keepalived itself cuts lines at 1,024 characters."""
-TOTAL_CHARS_MAX = 4 * 1024 * 1024
+EXPANDED_CHARS_MAX = 4 * 1024 * 1024
 """The most characters that all input files may have in total, counting the expansions of their variables."""
 DEFAULT_VRRP_PRIORITY = 100
 _TOKEN_PATTERN = re.compile(
@@ -205,7 +205,7 @@ def _script_command(statement: Statement | None) -> str:
     return "" if statement is None else "".join(statement.words[1:2])
 
 
-def _command_pitfall_remarks(statement: Statement) -> Iterator[str]:
+def _remarks_on_surprising_command_syntax(statement: Statement) -> Iterator[str]:
     """Yield a remark for each part of a `script` or `notify` command that keepalived interprets in a surprising way."""
     further = " ".join(statement.words[2:])
     if further and statement.words[0] == "script":
@@ -238,7 +238,8 @@ def _unconverted_statements(statements: Sequence[Statement]) -> Iterator[tuple[s
                 yield inner.line, f"{shown}: {word} is given twice, the {'first' if word.startswith('notify') else 'last'} counts"
             elif word in COMMAND_KEYWORDS:
                 yield from (
-                    (inner.line, f"{word} {_script_command(inner)}: {remark}") for remark in _command_pitfall_remarks(inner)
+                    (inner.line, f"{word} {_script_command(inner)}: {remark}")
+                    for remark in _remarks_on_surprising_command_syntax(inner)
                 )
             seen.add(word)
             for entry in inner.block or () if word.startswith("virtual_ipaddress") else ():
@@ -436,8 +437,10 @@ class _Preprocessor:
         _refuse_overlong_line(chars, position)
         self._count += 1
         self._chars += chars
-        if self._count > LINES_MAX or self._chars > TOTAL_CHARS_MAX:
-            what = f"the files and their variables exceed the limit of {LINES_MAX} lines or {TOTAL_CHARS_MAX} characters"
+        if self._count > EXPANDED_LINES_MAX or self._chars > EXPANDED_CHARS_MAX:
+            what = (
+                f"the files and their variables exceed the limit of {EXPANDED_LINES_MAX} lines or {EXPANDED_CHARS_MAX} characters"
+            )
             raise Refused(error("keepalived.names", what, "", _RECURSIVE_VARIABLE_HINT, position))
 
 
@@ -531,7 +534,7 @@ _STOP_KEEPALIVED_COMMAND_PATTERN = re.compile(
 
 
 @dataclass(frozen=True, slots=True)
-class Host:
+class HostConfiguration:
     """A host's name and its keepalived.conf. If `is_named` is False, the name is guessed from router_id."""
 
     name: str
@@ -540,7 +543,7 @@ class Host:
 
 
 def convert_to_crm(
-    hosts: Sequence[Host], scripts: Mapping[str, str] = MappingProxyType({}), notify_agent: str = NOTIFY_AGENT
+    hosts: Sequence[HostConfiguration], scripts: Mapping[str, str] = MappingProxyType({}), notify_agent: str = NOTIFY_AGENT
 ) -> str:
     """Return the crm statements for the hosts' keepalived configurations, followed by remarks as comments.
 
@@ -551,7 +554,7 @@ def convert_to_crm(
 
 
 class _KeepalivedConverter:
-    def __init__(self, hosts: Sequence[Host], scripts: Mapping[str, str], notify_agent: str) -> None:
+    def __init__(self, hosts: Sequence[HostConfiguration], scripts: Mapping[str, str], notify_agent: str) -> None:
         self._hosts = hosts
         self._scripts = scripts
         self._notify_agent = notify_agent
@@ -617,13 +620,13 @@ class _KeepalivedConverter:
             if script is None or not script.command:
                 self._remarks.append(f"line {instance.line}: {instance.name} tracks {tracked.name}, which is not defined")
             else:
-                yield from self._track_script_statements(instance, base, script, tracked)
+                yield from self._statements_for_track_script(instance, base, script, tracked)
         for tracked in instance.interfaces:
             # Skip the VRRP instance's own interface: the IPaddr2 resource already monitors it.
             if tracked.name != instance.interface:
                 command = f"grep -q 1 /sys/class/net/{quoted(tracked.name)}/carrier"
                 cable = CheckScript(f"{tracked.name}-carrier", instance.line, command, weight=tracked.weight or 0)
-                yield from self._track_script_statements(instance, base, cable, tracked)
+                yield from self._statements_for_track_script(instance, base, cable, tracked)
         yield from self._notify_alert_statements(instance.notify, ("instance", instance.name), members[-1], [instance])
 
     def _preferred_host_constraint(self, instance: VrrpInstance, resource_id: str) -> Iterator[str]:
@@ -638,7 +641,7 @@ class _KeepalivedConverter:
             self._warn_of_guessed_host_name(ranks[0])
             yield f"location {self._unique_id(f'{resource_id}-at-home')} {resource_id} {score}: {quote(ranks[0])}"
 
-    def _track_script_statements(
+    def _statements_for_track_script(
         self, instance: VrrpInstance, resource_id: str, script: CheckScript, tracked: TrackedScriptOrInterface
     ) -> Iterator[str]:
         name = script.name

@@ -19,7 +19,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 
-TEXT_CHARS_MAX = 8 * 1024 * 1024
+INPUT_TEXT_CHARS_MAX = 8 * 1024 * 1024
 TOKENS_PER_STATEMENT_MAX = 50_000
 STATEMENTS_MAX = 50_000
 NAME_CHARS_MAX = 255
@@ -76,7 +76,7 @@ def _describe_typographic_character(word: str) -> str:
     return f"{found} is U+{ord(found):04X}, not {_ASCII_BY_TYPOGRAPHIC_VARIANT[found]}" if found else ""
 
 
-def refuse(source: str, line: int, column: int, message: str, why: str = "", remedy: str = "") -> NoReturn:
+def raise_syntax_error(source: str, line: int, column: int, message: str, why: str = "", remedy: str = "") -> NoReturn:
     """Raise Refused for a syntax error at the given position."""
     raise Refused(error("crm.syntax", message, why, remedy, f"{source}:{line}:{column}"))
 
@@ -100,7 +100,7 @@ class _LogicalLine:
         return line, column + offset - self.offsets[index]
 
 
-def statements(text: str, source: str = "input") -> tuple[Statement, ...]:
+def split_into_statements(text: str, source: str = "input") -> tuple[Statement, ...]:
     """Split `text` into statements. Raise Refused at the first error. `source` is the file name used in messages."""
     found = []
     for item in iter_statements_or_errors(text, source):
@@ -115,21 +115,23 @@ def iter_statements_or_errors(text: str, source: str) -> Iterator[Statement | Re
 
     Raise Refused if the text is too large or contains a forbidden character.
     """
-    if len(text) > TEXT_CHARS_MAX:
-        refuse(source, 1, 1, f"the text is longer than {TEXT_CHARS_MAX} characters", remedy="split it into several files")
+    if len(text) > INPUT_TEXT_CHARS_MAX:
+        raise_syntax_error(
+            source, 1, 1, f"the text is longer than {INPUT_TEXT_CHARS_MAX} characters", remedy="split it into several files"
+        )
     bad = _INVALID_XML_CHAR_PATTERN.search(text)
     if bad:
         line = text.count("\n", 0, bad.start()) + 1
         column = bad.start() - (text.rfind("\n", 0, bad.start()) + 1) + 1
         what = f"the character U+{ord(bad.group()):04X} is not allowed in a configuration"
-        refuse(source, line, column, what, remedy="remove it")
+        raise_syntax_error(source, line, column, what, remedy="remove it")
 
     if "crm(" in text:
         # Replace pasted prompts with spaces, so that the column numbers in error messages stay correct.
         text = _PASTED_PROMPT_PATTERN.sub(lambda found: " " * len(found.group()), text)
     # Count the statements before parsing any, so that an oversized text is rejected quickly.
     if text.count("\n") >= STATEMENTS_MAX and sum(1 for line in _logical_lines(text) if line.text) > STATEMENTS_MAX:
-        refuse(source, 1, 1, f"the text has more than {STATEMENTS_MAX} statements", remedy="load it in several parts")
+        raise_syntax_error(source, 1, 1, f"the text has more than {STATEMENTS_MAX} statements", remedy="load it in several parts")
     comments: list[str] = []
     for logical in _logical_lines(text):
         if logical.text.startswith("#"):
@@ -192,11 +194,11 @@ def statement_from_words(words: Sequence[str], source: str = "command line") -> 
     for word in filter(str.strip, words):
         bad = _INVALID_XML_CHAR_PATTERN.search(word)
         if bad:
-            refuse(source, 1, column, f"the character U+{ord(bad.group()):04X} is not allowed in a configuration")
+            raise_syntax_error(source, 1, column, f"the character U+{ord(bad.group()):04X} is not allowed in a configuration")
         tokens.append(Token(word, 1, column))
         column += len(word) + 1
     if not tokens or len(tokens) > TOKENS_PER_STATEMENT_MAX:
-        refuse(
+        raise_syntax_error(
             source, 1, 1, "nothing was given" if not tokens else f"more than {TOKENS_PER_STATEMENT_MAX} words in one statement"
         )
     return Statement(tuple(tokens), " ".join(words), source, (1, column))
@@ -239,7 +241,9 @@ def _iter_tokens(logical_line: _LogicalLine, source: str) -> Iterator[Token]:
             continue
         count += 1
         if count > TOKENS_PER_STATEMENT_MAX:
-            refuse(source, *logical_line.position(offset), f"more than {TOKENS_PER_STATEMENT_MAX} words in one statement")
+            raise_syntax_error(
+                source, *logical_line.position(offset), f"more than {TOKENS_PER_STATEMENT_MAX} words in one statement"
+            )
         word, following = _read_word(logical_line, source, offset)
         yield Token(word, *logical_line.position(offset))
         offset = following
@@ -258,7 +262,7 @@ def _read_word(logical_line: _LogicalLine, source: str, start: int) -> tuple[str
         elif char == "\\":
             if offset + 1 == len(text):
                 remedy = "write \\\\ for a backslash"
-                refuse(source, *logical_line.position(offset), "a backslash with nothing after it", remedy=remedy)
+                raise_syntax_error(source, *logical_line.position(offset), "a backslash with nothing after it", remedy=remedy)
             parts.append(text[offset + 1])
             offset += 2
         else:
@@ -266,7 +270,7 @@ def _read_word(logical_line: _LogicalLine, source: str, start: int) -> tuple[str
             assert plain is not None
             typographic = None if plain.group().isascii() else _TYPOGRAPHIC_QUOTE_PATTERN.search(plain.group())
             if typographic is not None and (offset == start or typographic.start(1)):
-                refuse(
+                raise_syntax_error(
                     source,
                     *logical_line.position(offset + typographic.start(1)),
                     _describe_typographic_character(typographic[1]),
@@ -296,19 +300,21 @@ def _read_quoted(logical_line: _LogicalLine, source: str, start: int) -> tuple[s
             offset += 1
         parts.append(char)
         offset += 1
-    refuse(source, *logical_line.position(start), f"the quote {quote} is never closed", remedy=f"add a closing {quote}")
+    raise_syntax_error(
+        source, *logical_line.position(start), f"the quote {quote} is never closed", remedy=f"add a closing {quote}"
+    )
 
 
 # ---- token cursor ----------------------------------------------------------------------------------------------------
 
 
 ID = re.compile(r"[A-Za-z_][\w.-]*\Z", re.ASCII)
-IDENTIFIER_PATTERN = re.compile(r"[A-Za-z0-9_#$-][^=]*\Z")
+LENIENT_ID_PATTERN = re.compile(r"[A-Za-z0-9_#$-][^=]*\Z")
 RESOURCE_NAME_PATTERN = re.compile(r"[A-Za-z_#$][^=]*\Z")
 DESCRIPTION_PATTERN = re.compile(r"description=(.+)\Z", re.IGNORECASE | re.DOTALL)
 
 
-class Cursor:
+class TokenCursor:
     """Walks the tokens of `statement` once, left to right. Invariant: 0 <= index <= len(tokens)."""
 
     def __init__(self, statement: Statement) -> None:
@@ -383,7 +389,7 @@ class Cursor:
 
     def expect_id(self, expected: str) -> str:
         """Consume and return a valid XML id: a letter or underscore, then letters, digits, dots, dashes or underscores."""
-        ident = self.expect(IDENTIFIER_PATTERN, expected).group()
+        ident = self.expect(LENIENT_ID_PATTERN, expected).group()
         if not ID.fullmatch(ident):
             self.refuse_previous_word(
                 f"{ident!r} cannot be an id", "an id starts with a letter or _ and continues with letters, digits, . - _"
@@ -413,7 +419,7 @@ class Cursor:
         if index < len(self.tokens):
             token = self.tokens[index]
             line, column, why = token.line, token.column, _describe_typographic_character(token.text) or why
-        refuse(self.statement.source, line, column, f"{self.tokens[0].text.lower()}: {message}", why, remedy)
+        raise_syntax_error(self.statement.source, line, column, f"{self.tokens[0].text.lower()}: {message}", why, remedy)
 
     def refuse_previous_word(self, message: str, why: str = "", remedy: str = "") -> NoReturn:
         """Raise a syntax error located at the word just consumed."""

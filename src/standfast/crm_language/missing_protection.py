@@ -12,13 +12,13 @@ from collections.abc import Iterator, Mapping
 from lxml import etree
 
 from standfast.base.cib_values import is_true
-from standfast.base.quoting import quoted, quoted_words
+from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.base.report import Report, warning
 from standfast.crm_language.configuration import ConfigObject, Configuration, parent_resource
 from standfast.crm_language.configuration_check import (
     default_timeout_ms,
     disk_needing_fencing,
-    merge_template,
+    merge_primitive_with_template,
     parameters_of,
     parse_duration_ms,
 )
@@ -34,7 +34,7 @@ MARIADB_START_TIMEOUT_MIN_S = 900
 
 def missing_data_protection_warnings(configuration: Configuration) -> Iterator[Report]:
     for item in configuration.objects():
-        element = merge_template(configuration, item.element) if item.keyword == "primitive" else None
+        element = merge_primitive_with_template(configuration, item.element) if item.keyword == "primitive" else None
         if (
             element is not None
             and f"{element.get('class')}:{element.get('type', '').removesuffix('.service')}" in _MARIADB_AGENTS
@@ -48,7 +48,7 @@ def missing_data_protection_warnings(configuration: Configuration) -> Iterator[R
             yield from _check_disk_monitor(configuration, item, element)
         elif agent in ("mysql", "pgsql") and parent is not None and _is_promotable(parent):
             if agent == "mysql" or given.get("rep_mode") in _PGSQL_REPLICATION_MODES:
-                yield from _check_clone_notify(parent)
+                yield from _warn_if_clone_lacks_notify(parent)
             if agent == "mysql":
                 yield from _check_replica_lag_settings(configuration, item, element, given)
 
@@ -87,7 +87,7 @@ def _check_disk_monitor(configuration: Configuration, item: ConfigObject, elemen
         )
 
 
-def _check_clone_notify(clone: etree._Element) -> Iterator[Report]:
+def _warn_if_clone_lacks_notify(clone: etree._Element) -> Iterator[Report]:
     if not any(_has_meta_attribute(holder, "notify") for holder in (clone, *clone.iterchildren("primitive", "group"))):
         what = f"{clone.get('id')}: the servers do not learn which of them is the new primary"
         why = "a replica may follow none, or have rows that the primary lacks"
@@ -105,7 +105,7 @@ def _check_replica_lag_settings(
     commands = [] if _ocf_check_levels(element) else _commands_to_set_check_level(item, element, "10")
     restarts = "max_slave_lag" not in parameters
     if restarts:
-        commands.append(f"crm resource param {quoted(item.ident)} set {quoted_words(' '.join(missing).split())}")
+        commands.append(f"crm resource param {quoted(item.ident)} set {shell_quote_and_join(' '.join(missing).split())}")
     if commands:
         what = f"{item.ident}: a replica that is behind, or gets no data, is considered eligible to take over"
         why = f"what it lacks would be lost{'; the last command restarts the servers' if restarts else ''}"

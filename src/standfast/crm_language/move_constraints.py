@@ -66,19 +66,23 @@ class MoveOrBanRequest(NamedTuple):
         if self.to:
             name = self.resource
             rule_ids = (f"{PREFER}rule-{name}", f"{PREFER}expr-{name}", f"{PREFER}lifetime-end-{name}")
-            made.append(self._constraint(f"{PREFER}{name}", self.to, "INFINITY", rule_ids))
+            made.append(self._build_location_constraint(f"{PREFER}{name}", self.to, "INFINITY", rule_ids))
         if self.off:
             ident = ban_constraint_id(self.resource, self.off)
-            made.append(self._constraint(ident, self.off, "-INFINITY", (f"{ident}-rule", f"{ident}-expr", f"{ident}-lifetime")))
+            made.append(
+                self._build_location_constraint(
+                    ident, self.off, "-INFINITY", (f"{ident}-rule", f"{ident}-expr", f"{ident}-lifetime")
+                )
+            )
         return made
 
-    def superseded_ids(self, existing: Sequence[MoveOrBanConstraint]) -> list[str]:
+    def superseded_constraint_ids(self, existing: Sequence[MoveOrBanConstraint]) -> list[str]:
         """Return the ids of the existing constraints that this request supersedes, such as a previous move."""
         mine = [item for item in existing if item.is_for_resource(self.resource)]
         ended = [item for item in mine if self.to and (item.is_move or item.node == self.to)]
         return [item.id for item in mine if item in ended or item.id == ban_constraint_id(self.resource, self.off)]
 
-    def _constraint(self, ident: str, node: str, score: str, rule_ids: tuple[str, str, str]) -> Element:
+    def _build_location_constraint(self, ident: str, node: str, score: str, rule_ids: tuple[str, str, str]) -> Element:
         element = etree.Element("rsc_location", {"id": ident, "rsc": self.resource, "role": self.role})
         if not self.until:
             element.set("node", node)

@@ -13,14 +13,14 @@ from collections.abc import Collection, Mapping
 from lxml import etree
 
 from standfast.crm_language import grammar_tables
-from standfast.crm_language.lexer import IDENTIFIER_PATTERN, Cursor
+from standfast.crm_language.lexer import LENIENT_ID_PATTERN, TokenCursor
 
 NAME_VALUE_PATTERN = re.compile(r"([^=@$][^=]*)=(.*)", re.DOTALL)
 NVPAIR_WITH_ID_PATTERN = re.compile(r"\$([^:=]+)(?::([^=]+))?=(.*)", re.DOTALL)
 NVPAIR_REFERENCE_PATTERN = re.compile(r"@([^:]+)(?::(.+))?")
 NVPAIR_NAME_PATTERN = re.compile(r"[^:=]+")
 ID_OR_ID_REF_PATTERN = re.compile(r"\$(id-ref|id)=(.*)", re.IGNORECASE)
-SCORE = re.compile(r"([^:=]+):")
+SCORE_PREFIX_PATTERN = re.compile(r"([^:=]+):")
 ROLE_OPTION_PATTERN = re.compile(r"\$?role=(.+)", re.IGNORECASE)
 NUMERIC_SCORE_PATTERN = re.compile(r"([+-]?)(?:(inf|INF)(?:inity|INITY)?|([0-9]+))")
 VALUE_SOURCE_PATTERN = re.compile(r"(param|meta)\{([^\s{}]+)\}")
@@ -34,13 +34,13 @@ def new_element(tag: str, **attributes: str) -> etree._Element:
     return etree.Element(tag, {name.rstrip("_").replace("_", "-"): value for name, value in attributes.items() if value})
 
 
-def read_description(cursor: Cursor, element: etree._Element) -> None:
+def read_description(cursor: TokenCursor, element: etree._Element) -> None:
     if text := cursor.description():
         element.set("description", text)
 
 
 def read_name_value_pairs(
-    cursor: Cursor, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS, *, needs_values: bool = False
+    cursor: TokenCursor, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS, *, needs_values: bool = False
 ) -> list[etree._Element]:
     """Parse consecutive `name=value`, `name`, `$id[:name]=value` and `@id[:name]` words into nvpair elements.
 
@@ -72,7 +72,7 @@ def read_name_value_pairs(
 
 
 def read_attribute_set(
-    cursor: Cursor, tag: str, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS
+    cursor: TokenCursor, tag: str, terminators: Collection[str] = grammar_tables.ATTRIBUTE_LIST_END_KEYWORDS
 ) -> etree._Element:
     """Parse one attribute set into a `tag` element. An `$id-ref` is resolved against the CIB later."""
     element = etree.Element(tag)
@@ -83,7 +83,7 @@ def read_attribute_set(
         element.set(name, value)
         if name == "id-ref":
             return element
-    if cursor.accept(SCORE):
+    if cursor.accept(SCORE_PREFIX_PATTERN):
         kind, value = read_score(cursor, cursor.group(1))
         if kind != "score":
             cursor.refuse_previous_word(f"{value!r} is not a score", remedy="a number or inf")
@@ -94,7 +94,7 @@ def read_attribute_set(
 
 
 def read_attribute_sets(
-    cursor: Cursor,
+    cursor: TokenCursor,
     out: etree._Element,
     names: Mapping[str, str],
     implicit: str = "",
@@ -112,7 +112,7 @@ def read_attribute_sets(
         out.append(read_attribute_set(cursor, names[name], terminators))
 
 
-def read_rules(cursor: Cursor) -> list[etree._Element]:
+def read_rules(cursor: TokenCursor) -> list[etree._Element]:
     """Parse zero or more rules."""
     rules = []
     while cursor.accept_word("rule"):
@@ -120,7 +120,7 @@ def read_rules(cursor: Cursor) -> list[etree._Element]:
     return rules
 
 
-def _read_rule(cursor: Cursor) -> etree._Element:
+def _read_rule(cursor: TokenCursor) -> etree._Element:
     rule = etree.Element("rule")
     if cursor.accept(ID_OR_ID_REF_PATTERN):
         rule.set(cursor.group(1).lower(), cursor.group(2))
@@ -131,7 +131,7 @@ def _read_rule(cursor: Cursor) -> etree._Element:
     if rule.get("id-ref"):
         return rule
 
-    if cursor.accept(SCORE):
+    if cursor.accept(SCORE_PREFIX_PATTERN):
         rule.set(*read_score(cursor, cursor.group(1)))
     else:
         rule.set("score", "INFINITY")
@@ -149,11 +149,11 @@ def _read_rule(cursor: Cursor) -> etree._Element:
     return rule
 
 
-def _read_expression(cursor: Cursor) -> etree._Element:
+def _read_expression(cursor: TokenCursor) -> etree._Element:
     if cursor.accept_word("date"):
         return _read_date(cursor)
     unary = cursor.accept_word(*grammar_tables.UNARY_OPERATIONS)
-    attribute = cursor.expect(IDENTIFIER_PATTERN, "the name of an attribute").group()
+    attribute = cursor.expect(LENIENT_ID_PATTERN, "the name of an attribute").group()
     if unary:
         return new_element("expression", operation=unary, attribute=attribute)
     match = cursor.expect(COMPARISON_OPERATOR_PATTERN, f"a comparison ({', '.join(grammar_tables.BINARY_OPERATIONS)})")
@@ -166,7 +166,7 @@ def _read_expression(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_date(cursor: Cursor) -> etree._Element:
+def _read_date(cursor: TokenCursor) -> etree._Element:
     word = cursor.accept_word(*grammar_tables.DATE_OPERATIONS)
     if word is None:
         cursor.refuse("date needs lt, gt, in or spec")
@@ -193,7 +193,7 @@ def _read_date(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_date_fields(cursor: Cursor) -> dict[str, str]:
+def _read_date_fields(cursor: TokenCursor) -> dict[str, str]:
     fields: dict[str, str] = {}
     while cursor.accept(NAME_VALUE_PATTERN):
         name, value = cursor.group(1).lower(), cursor.group(2)
@@ -207,7 +207,7 @@ def _read_date_fields(cursor: Cursor) -> dict[str, str]:
     return fields
 
 
-def read_score(cursor: Cursor, text: str) -> tuple[str, str]:
+def read_score(cursor: TokenCursor, text: str) -> tuple[str, str]:
     """Return `("score", N)` for a number or (-)inf. Otherwise return `("score-attribute", NAME)` for a node attribute."""
     word = grammar_tables.SCORE_BY_WORD.get(text.lower())
     if word:
@@ -215,12 +215,12 @@ def read_score(cursor: Cursor, text: str) -> tuple[str, str]:
     number = NUMERIC_SCORE_PATTERN.fullmatch(text)
     if number:
         return "score", number.group(1) + ("INFINITY" if number.group(2) else number.group(3))
-    if not IDENTIFIER_PATTERN.fullmatch(text):
+    if not LENIENT_ID_PATTERN.fullmatch(text):
         cursor.refuse_previous_word(f"{text!r} is neither a score nor the name of a node attribute")
     return "score-attribute", text
 
 
-def expect_known_word(cursor: Cursor, word: str, known: Collection[str], expected: str) -> str:
+def expect_known_word(cursor: TokenCursor, word: str, known: Collection[str], expected: str) -> str:
     """Return the entry of `known` that equals `word` ignoring case, or raise a syntax error."""
     found = [wanted for wanted in known if wanted.lower() == word.lower()]
     if not found:

@@ -27,12 +27,12 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.crm_language import grammar_tables
-from standfast.crm_language.configuration import get_or_create_operations
-from standfast.crm_language.lexer import IDENTIFIER_PATTERN, Cursor, Token, refuse
+from standfast.crm_language.configuration import get_or_create_operations_element
+from standfast.crm_language.lexer import LENIENT_ID_PATTERN, Token, TokenCursor, raise_syntax_error
 from standfast.crm_language.parse_attributes import (
     ID_OR_ID_REF_PATTERN,
     NAME_VALUE_PATTERN,
-    SCORE,
+    SCORE_PREFIX_PATTERN,
     expect_known_word,
     new_element,
     read_attribute_set,
@@ -57,13 +57,13 @@ Providers = Callable[[str], tuple[str, ...]]
 """The type of a function that returns the OCF providers which have a given agent, such as `IPaddr2`, on this host."""
 
 
-def default_heartbeat_provider(agent_type: str) -> tuple[str, ...]:
+def assume_heartbeat_provider(agent_type: str) -> tuple[str, ...]:
     """Return `heartbeat` as the provider of every agent. This is the fallback if agents cannot be looked up."""
     assert agent_type
     return ("heartbeat",)
 
 
-def read_node(cursor: Cursor) -> etree._Element:
+def read_node(cursor: TokenCursor) -> etree._Element:
     element = etree.Element("node")
     if cursor.accept(NODE_ID_PATTERN):
         element.set("id", cursor.group(1) or cursor.group(2))
@@ -80,7 +80,7 @@ def read_node(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_primitive(cursor: Cursor, tag: str, providers: Providers) -> etree._Element:
+def read_primitive(cursor: TokenCursor, tag: str, providers: Providers) -> etree._Element:
     """Parse a `primitive` or `rsc_template` statement."""
     element = new_element(tag, id=cursor.expect_id("an id"))
     if tag == "primitive" and cursor.accept(TEMPLATE_REFERENCE_PATTERN):
@@ -95,9 +95,9 @@ def read_primitive(cursor: Cursor, tag: str, providers: Providers) -> etree._Ele
         if cursor.peek_is("operations"):
             cursor.take("operations")
             match = cursor.expect(ID_OR_ID_REF_PATTERN, "$id=ID or $id-ref=ID")
-            get_or_create_operations(element).set(match.group(1).lower(), match.group(2))
+            get_or_create_operations_element(element).set(match.group(1).lower(), match.group(2))
         elif cursor.peek_is("op"):
-            get_or_create_operations(element).append(_read_op(cursor))
+            get_or_create_operations_element(element).append(_read_op(cursor))
         elif is_first or cursor.peek_is(*PRIMITIVE_SET_TAG_BY_KEYWORD):
             read_attribute_sets(cursor, element, PRIMITIVE_SET_TAG_BY_KEYWORD, "params" if is_first else "")
         is_first = False
@@ -108,7 +108,7 @@ def read_primitive(cursor: Cursor, tag: str, providers: Providers) -> etree._Ele
     return element
 
 
-def read_group(cursor: Cursor) -> etree._Element:
+def read_group(cursor: TokenCursor) -> etree._Element:
     """Parse a `group` statement. Its members must precede its attributes."""
     element = new_element("group", id=cursor.expect_id("an id"))
     members: list[str] = []
@@ -126,7 +126,7 @@ def read_group(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_clone(cursor: Cursor, tag: str) -> etree._Element:
+def read_clone(cursor: TokenCursor, tag: str) -> etree._Element:
     """Parse a `clone` or `ms` statement."""
     element = new_element(tag, id=cursor.expect_id("an id"))
     child = cursor.expect_resource()
@@ -137,7 +137,7 @@ def read_clone(cursor: Cursor, tag: str) -> etree._Element:
     return element
 
 
-def read_bundle(cursor: Cursor) -> etree._Element:
+def read_bundle(cursor: TokenCursor) -> etree._Element:
     element = new_element("bundle", id=cursor.expect_id("an id"))
     read_description(cursor, element)
     parts = (*grammar_tables.CONTAINER_ENGINES, "network", "storage", "meta", "primitive")
@@ -152,7 +152,7 @@ def read_bundle(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_monitor(cursor: Cursor) -> etree._Element:
+def read_monitor(cursor: TokenCursor) -> etree._Element:
     """Parse `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]` into an `<op rsc=...>`, which configuration_edit.py adds to the resource."""
     resource, _, role = cursor.expect_resource().partition(":")
     element = new_element("op", name="monitor", rsc=resource)
@@ -187,7 +187,7 @@ def split_agent_spec(name: str, providers: Providers) -> tuple[str, str, str]:
     return kind, known[0] if known else "heartbeat", parts[-1]
 
 
-def _read_agent(cursor: Cursor, element: etree._Element, providers: Providers) -> None:
+def _read_agent(cursor: TokenCursor, element: etree._Element, providers: Providers) -> None:
     name = cursor.expect(AGENT, "an agent ([CLASS:[PROVIDER:]]TYPE)").group()
     kind, provider, agent_type = split_agent_spec(name, providers)
     if not agent_type:
@@ -195,10 +195,10 @@ def _read_agent(cursor: Cursor, element: etree._Element, providers: Providers) -
     element.attrib.update({name: part for name, part in (("class", kind), ("provider", provider), ("type", agent_type)) if part})
 
 
-def _read_op(cursor: Cursor) -> etree._Element:
+def _read_op(cursor: TokenCursor) -> etree._Element:
     """Parse one `op` clause. The interval defaults to 0. Unknown attributes become parameters of the operation."""
     cursor.take("op")
-    element = new_element("op", name=cursor.expect(IDENTIFIER_PATTERN, "the name of an operation").group())
+    element = new_element("op", name=cursor.expect(LENIENT_ID_PATTERN, "the name of an operation").group())
     parameters = etree.Element("instance_attributes")
     for pair in read_name_value_pairs(cursor):
         name = pair.get("name") or ""
@@ -216,7 +216,7 @@ def _read_op(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_bundle_clause(cursor: Cursor, tag: str, parts: tuple[str, ...]) -> etree._Element:
+def _read_bundle_clause(cursor: TokenCursor, tag: str, parts: tuple[str, ...]) -> etree._Element:
     """Parse a bundle's docker, podman, rkt, network or storage clause, with its attributes and mappings."""
     element = etree.Element(tag)
     target = element
@@ -246,7 +246,7 @@ BOOLEAN_BY_WORD = {"true": True, "yes": True, "on": True, "1": True, "false": Fa
 CLOSING_BRACKETS = {"(": ")", "[": "]"}
 
 
-def read_location(cursor: Cursor) -> etree._Element:
+def read_location(cursor: TokenCursor) -> etree._Element:
     element = new_element("rsc_location", id=cursor.expect_id("an id"))
     if cursor.accept(RESOURCE_REGEX_PATTERN):
         element.set("rsc-pattern", cursor.group(1))
@@ -262,9 +262,9 @@ def read_location(cursor: Cursor) -> etree._Element:
         element.set("rsc", cursor.expect_resource())
 
     _read_location_attributes(cursor, element)
-    if cursor.accept(SCORE):
+    if cursor.accept(SCORE_PREFIX_PATTERN):
         element.set(*read_score(cursor, cursor.group(1)))
-        element.set("node", cursor.expect(IDENTIFIER_PATTERN, "the name of a node").group())
+        element.set("node", cursor.expect(LENIENT_ID_PATTERN, "the name of a node").group())
         _read_location_attributes(cursor, element)
     else:
         rules = read_rules(cursor)
@@ -276,9 +276,9 @@ def read_location(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_colocation(cursor: Cursor) -> etree._Element:
+def read_colocation(cursor: TokenCursor) -> etree._Element:
     element = new_element("rsc_colocation", id=cursor.expect_id("an id"))
-    cursor.expect(SCORE, "SCORE:")
+    cursor.expect(SCORE_PREFIX_PATTERN, "SCORE:")
     kind, value = read_score(cursor, cursor.group(1))
     # A colocation's score must be a number, because CIB schema 3.0 removed scores taken from a node attribute.
     if kind != "score":
@@ -290,10 +290,10 @@ def read_colocation(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_order(cursor: Cursor) -> etree._Element:
+def read_order(cursor: TokenCursor) -> etree._Element:
     """Parse an `order` statement. A legacy numeric score means Optional if it is 0, otherwise Mandatory."""
     element = new_element("rsc_order", id=cursor.expect_id("an id"))
-    if cursor.accept(SCORE):
+    if cursor.accept(SCORE_PREFIX_PATTERN):
         word = cursor.group(1)
         kinds = {kind.lower(): kind for kind in grammar_tables.ORDER_KINDS}
         if word.lower() in kinds:
@@ -310,23 +310,23 @@ def read_order(cursor: Cursor) -> etree._Element:
     return element
 
 
-def read_ticket(cursor: Cursor) -> etree._Element:
+def read_ticket(cursor: TokenCursor) -> etree._Element:
     element = new_element("rsc_ticket", id=cursor.expect_id("an id"))
-    element.set("ticket", cursor.expect(SCORE, "TICKET:").group(1))
+    element.set("ticket", cursor.expect(SCORE_PREFIX_PATTERN, "TICKET:").group(1))
     if tail := _take_trailing_option(cursor, LOSS_POLICY_OPTION_PATTERN):
         element.set("loss-policy", tail.lower())
     _read_constraint_resources(cursor, element, "role", ("rsc",))
     return element
 
 
-def _read_location_attributes(cursor: Cursor, element: etree._Element) -> None:
+def _read_location_attributes(cursor: TokenCursor, element: etree._Element) -> None:
     while cursor.accept(LOCATION_OPTION_PATTERN):
         name, value = cursor.group(1).lower(), cursor.group(2)
         known = grammar_tables.ROLES if name == "role" else grammar_tables.RESOURCE_DISCOVERY_MODES
         element.set(name, expect_known_word(cursor, value, known, f"a value of {name}"))
 
 
-def _take_trailing_option(cursor: Cursor, pattern: re.Pattern[str]) -> str:
+def _take_trailing_option(cursor: TokenCursor, pattern: re.Pattern[str]) -> str:
     """If the statement's last word matches `pattern`, remove it and return its value. Otherwise return ""."""
     match = pattern.fullmatch(cursor.tokens[-1].text) if cursor.has_more else None
     if match is None:
@@ -335,7 +335,9 @@ def _take_trailing_option(cursor: Cursor, pattern: re.Pattern[str]) -> str:
     return match.group(1)
 
 
-def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifier: str, attribute_names: tuple[str, ...]) -> None:
+def _read_constraint_resources(
+    cursor: TokenCursor, element: etree._Element, qualifier: str, attribute_names: tuple[str, ...]
+) -> None:
     """Parse the resources that a constraint refers to, and store them in the constraint's XML `element`.
 
     `attribute_names` are the attributes of the constraint's simple form, such as `first` and `then`. It is used if there is
@@ -352,7 +354,7 @@ def _read_constraint_resources(cursor: Cursor, element: etree._Element, qualifie
         element.extend(_read_resource_sets(cursor, cursor.take_rest(), qualifier))
 
 
-def _read_constraint_resource(cursor: Cursor, element: etree._Element, qualifier: str, name: str) -> None:
+def _read_constraint_resource(cursor: TokenCursor, element: etree._Element, qualifier: str, name: str) -> None:
     resource, colon, word = cursor.take("a resource").partition(":")
     if not resource or "=" in resource:
         cursor.refuse_previous_word(f"{resource!r} is not a resource")
@@ -364,13 +366,13 @@ def _read_constraint_resource(cursor: Cursor, element: etree._Element, qualifier
         element.set(f"{name}-{qualifier}", expect_known_word(cursor, word, known, f"a valid {qualifier}"))
 
 
-def _read_resource_sets(cursor: Cursor, tokens: list[Token], qualifier: str) -> list[etree._Element]:
+def _read_resource_sets(cursor: TokenCursor, tokens: list[Token], qualifier: str) -> list[etree._Element]:
     """Parse tokens into `<resource_set>` elements.
 
     `qualifier` is "role" or "action", and says what the suffix in `RESOURCE:SUFFIX` means.
     """
     reader = _ResourceSetReader(cursor, qualifier)
-    for token in _split_brackets(tokens):
+    for token in _split_brackets_from_names(tokens):
         reader.read(token)
     reader.close()
     if not reader.sets:
@@ -378,7 +380,7 @@ def _read_resource_sets(cursor: Cursor, tokens: list[Token], qualifier: str) -> 
     return reader.sets
 
 
-def _split_brackets(tokens: list[Token]) -> list[Token]:
+def _split_brackets_from_names(tokens: list[Token]) -> list[Token]:
     """Split brackets that are attached to a name into separate tokens."""
     split: list[Token] = []
     for token in tokens:
@@ -402,7 +404,7 @@ class _ResourceSetReader:
     A new set begins at each bracket, and wherever the suffix of `RESOURCE:ROLE` or `RESOURCE:ACTION` changes.
     """
 
-    cursor: Cursor
+    cursor: TokenCursor
     qualifier: str
     sets: list[etree._Element] = field(default_factory=list)
     members: list[str] = field(default_factory=list)
@@ -415,9 +417,9 @@ class _ResourceSetReader:
         if token.text == "_rsc_set_":
             return
         if token.text in CLOSING_BRACKETS:
-            self._open_bracket(token)
+            self._on_opening_bracket(token)
         elif token.text in CLOSING_BRACKETS.values():
-            self._close_bracket(token)
+            self._on_closing_bracket(token)
         elif flag:
             if flag.group(2).lower() not in BOOLEAN_BY_WORD:
                 self.refuse(token, f"{flag.group(2)!r} is neither true nor false")
@@ -431,28 +433,28 @@ class _ResourceSetReader:
         """Finish the last set at the end of the statement, and reject an unclosed bracket."""
         if self.opened is not None:
             self.refuse(self.opened, f"the bracket {self.opened.text} is never closed")
-        self._add_collected_set()
+        self._finish_current_set()
 
     def refuse(self, token: Token, message: str, remedy: str = "") -> None:
-        refuse(self.cursor.statement.source, token.line, token.column, message, "", remedy)
+        raise_syntax_error(self.cursor.statement.source, token.line, token.column, message, "", remedy)
 
-    def _open_bracket(self, token: Token) -> None:
+    def _on_opening_bracket(self, token: Token) -> None:
         if self.opened is not None:
             self.refuse(token, "resource sets cannot be nested")
-        self._add_collected_set()
+        self._finish_current_set()
         self.opened = token
         self.flags = {"sequential": False}
         if token.text == "[":
             self.flags["require-all"] = False
 
-    def _close_bracket(self, token: Token) -> None:
+    def _on_closing_bracket(self, token: Token) -> None:
         if self.opened is None:
             self.refuse(token, f"there is no bracket for {token.text} to close")
         elif token.text != CLOSING_BRACKETS[self.opened.text]:
             self.refuse(token, f"{token.text} does not close {self.opened.text}")
         elif not self.members:
             self.refuse(token, "the resource set is empty")
-        self._add_collected_set()
+        self._finish_current_set()
         self.opened, self.flags = None, {}
 
     def _add_member(self, token: Token) -> None:
@@ -466,11 +468,11 @@ class _ResourceSetReader:
                 self.refuse(token, f"{word!r} is not a valid {self.qualifier}", f"one of: {', '.join(known)}")
             word = found[0]
         if word != self.word:
-            self._add_collected_set()
+            self._finish_current_set()
             self.word = word
         self.members.append(name)
 
-    def _add_collected_set(self) -> None:
+    def _finish_current_set(self) -> None:
         """Add the members collected so far as one set."""
         if not self.members:
             return

@@ -26,10 +26,10 @@ from standfast.crm_language.configuration import (
     ConfigObject,
     WorkingCopy,
     assign_unique_ids,
-    detach,
     member_resources,
     parent_resource,
     referenced_resource_ids,
+    remove_from_parent,
     used_ids,
 )
 
@@ -64,7 +64,7 @@ def remove(draft: WorkingCopy, items: Iterable[ConfigObject], *, quietly: bool =
         _drop_references(draft, gone, quietly=quietly)
 
 
-def redirect_constraints(draft: WorkingCopy, member: str, container: str) -> None:
+def redirect_constraints_to_container(draft: WorkingCopy, member: str, container: str) -> None:
     """Make the constraints on the resource `member` apply to `container`, the group or clone that it was put into.
 
     A constraint that would then relate the container only to itself is deleted.
@@ -79,7 +79,7 @@ def redirect_constraints(draft: WorkingCopy, member: str, container: str) -> Non
         if len(set(names)) == 1 and item.keyword in _CONSTRAINT_RELATION_TEXT:
             _remove_object(draft, item, quietly=True)
         else:
-            _simplify_sets(item.element)
+            _convert_sets_to_simple_constraint(item.element)
 
 
 _CONSTRAINT_RELATION_TEXT = {"order": "comes before", "colocation": "runs with"}
@@ -94,7 +94,7 @@ def _transfer_constraints_to_members(draft: WorkingCopy, container: str, members
         if len(members) == 1:
             draft.rename_references(item, container, members[0])
         else:
-            _replace_with_members(item.element, container, members)
+            _replace_group_with_members(item.element, container, members)
             assign_unique_ids(item.element, draft.used)
             draft.index_constraint(item)
         draft.add_notice(f"{item.keyword}:{item.ident} now applies to {', '.join(members)} instead of {container}")
@@ -117,11 +117,11 @@ def _remove_object(draft: WorkingCopy, item: ConfigObject, *, quietly: bool) -> 
         if children and not quietly:
             _transfer_constraints_to_members(draft, item.ident, [child.get("id") or "" for child in children])
     section = element.getparent()
-    detach(element)
+    remove_from_parent(element)
     draft.document.remove_from_index(item)
     draft.used -= used_ids(element)
     if section is not None and not len(section) and section.tag in ("rsc_defaults", "op_defaults", "tags", "acls", "alerts"):
-        detach(section)
+        remove_from_parent(section)
 
 
 def _drop_references(draft: WorkingCopy, deleted_ids: Collection[str], *, quietly: bool) -> None:
@@ -136,14 +136,14 @@ def _drop_references(draft: WorkingCopy, deleted_ids: Collection[str], *, quietl
             continue
         for reference in named:
             holder = reference.getparent()
-            detach(reference)
+            remove_from_parent(reference)
             if holder is not None and holder.tag == "resource_set" and not len(holder):
-                detach(holder)
+                remove_from_parent(holder)
         is_empty = next(element.iter("resource_ref", "obj_ref"), None) is None and not referenced_resource_ids(element)
         if is_half or (is_empty and not element.get("rsc-pattern")):
             _remove_object(draft, item, quietly=True)
         else:
-            _simplify_sets(element)
+            _convert_sets_to_simple_constraint(element)
         if not quietly:
             label = f"{item.keyword}:{item.ident}"
             draft.add_notice(f"{label} updated" if draft.contains(element) else f"hanging {label} deleted")
@@ -189,7 +189,7 @@ def _deduplicate_references(constraint: etree._Element, resource_id: str) -> Pai
     if len(places) < 2:
         return frozenset()
     wanted = constrained_resource_pairs(constraint)
-    trials = [(_copy_with_single_reference(constraint, resource_id, place), place) for place in range(len(places))]
+    trials = [(_copy_constraint_keeping_one_reference(constraint, resource_id, place), place) for place in range(len(places))]
     best, _ = max(trials, key=lambda trial: (len(constrained_resource_pairs(trial[0]) & wanted), trial[1]))
     for found in constraint.findall("resource_set"):
         constraint.remove(found)
@@ -197,7 +197,7 @@ def _deduplicate_references(constraint: etree._Element, resource_id: str) -> Pai
     return wanted - constrained_resource_pairs(constraint)
 
 
-def _copy_with_single_reference(constraint: etree._Element, resource_id: str, index: int) -> etree._Element:
+def _copy_constraint_keeping_one_reference(constraint: etree._Element, resource_id: str, index: int) -> etree._Element:
     """Return a copy of the constraint that mentions the resource `resource_id` only once. `index` selects the mention to keep."""
     copy = etree.fromstring(etree.tostring(constraint, with_tail=False))
     named = [reference for reference in copy.iterfind("resource_set/resource_ref") if reference.get("id") == resource_id]
@@ -216,7 +216,7 @@ def _remove_resource_reference(reference: etree._Element) -> None:
         constraint.remove(holder)
 
 
-def _replace_with_members(element: etree._Element, name: str, members: Sequence[str]) -> None:
+def _replace_group_with_members(element: etree._Element, name: str, members: Sequence[str]) -> None:
     """Make a constraint name the resources `members` in place of their group `name`.
 
     A constraint without resource sets is first converted to sets. The new sets have no ids yet.
@@ -251,7 +251,7 @@ def _convert_to_resource_sets(constraint: etree._Element) -> None:
         constraint.insert(0, found)
 
 
-def _simplify_sets(constraint: etree._Element) -> None:
+def _convert_sets_to_simple_constraint(constraint: etree._Element) -> None:
     """Rewrite a constraint with resource sets as a simple one (such as `first`/`then`), if the meaning stays the same."""
     sets = constraint.findall("resource_set")
     named = [reference for found in sets for reference in found]

@@ -113,7 +113,9 @@ def set_resource_attribute(
     owners = _resources_to_modify(resource, selector, "update", print_message)
     if selector.set_id or selector.pair_id:
         owners = owners[-1:]
-    return [set_or_add_nvpair(owner, _unambiguous_matches(owner, selector, print_message), selector, value) for owner in owners]
+    return [
+        set_or_add_nvpair(owner, _find_at_most_one_nvpair(owner, selector, print_message), selector, value) for owner in owners
+    ]
 
 
 def delete_resource_attribute(resource: Element, selector: AttributeSelector, print_message: Tell) -> list[ChangedNvpair]:
@@ -128,14 +130,14 @@ def delete_resource_attribute(resource: Element, selector: AttributeSelector, pr
     found = [
         ChangedNvpair(owner, pair, selector.set_id)
         for owner in owners
-        for pair in _unambiguous_matches(owner, selector, print_message)
+        for pair in _find_at_most_one_nvpair(owner, selector, print_message)
     ]
     for owner, pair, _ in found:
         delete_nvpair(owner, pair)
     return found
 
 
-def _unambiguous_matches(owner: Element, selector: AttributeSelector, print_message: Tell) -> list[Element]:
+def _find_at_most_one_nvpair(owner: Element, selector: AttributeSelector, print_message: Tell) -> list[Element]:
     found = matching_nvpairs(owner, selector)
     if len(found) > 1:
         _print_matching_attributes(found, selector.name, print_message)

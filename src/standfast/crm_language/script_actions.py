@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 
-from standfast.base.cib_values import FALSE, TRUE
+from standfast.base.cib_values import FALSE_SPELLINGS, TRUE_SPELLINGS
 from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
@@ -29,7 +29,7 @@ from standfast.crm_language.cluster_script import (
 from standfast.crm_language.configuration_check import is_single_host_filesystem
 from standfast.crm_language.lexer import ID
 
-EXCLUSIVE_DISK_PLACEHOLDER = "own-disk"
+SINGLE_HOST_FILESYSTEM_PLACEHOLDER = "own-disk"
 """The placeholder with which a script tests whether its file system may be mounted by only one host at a time.
 
 Users do not set it. It is set automatically if the script's parameters describe a writable file system of that kind.
@@ -121,7 +121,7 @@ def _expand_script(
             faults.append(error("script.missing", what, parameter.shortdesc, f"{prefix}{parameter.name}=VALUE"))
 
     if is_single_host_filesystem({name: value for name, value in values.items() if isinstance(value, str)}):
-        values[EXCLUSIVE_DISK_PLACEHOLDER] = "true"
+        values[SINGLE_HOST_FILESYSTEM_PLACEHOLDER] = "true"
     done: dict[str, list[ScriptStep]] = {}
     for part in script.parts:
         if not part.name:
@@ -191,8 +191,8 @@ def _validate_value(parameter: ScriptParameter, value: str, prefix: str, faults:
     if "\n" in value or "\r" in value:
         faults.append(error("script.value", f"{prefix}{parameter.name} is more than one line"))
         return ""
-    if parameter.type == "boolean" and value.lower() in TRUE | FALSE:
-        return "true" if value.lower() in TRUE else "false"
+    if parameter.type == "boolean" and value.lower() in TRUE_SPELLINGS | FALSE_SPELLINGS:
+        return "true" if value.lower() in TRUE_SPELLINGS else "false"
     if parameter.type == "enum":
         for allowed in parameter.values:
             if allowed.lower() == value.lower():

@@ -20,7 +20,7 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.unknown_names import did_you_mean
 from standfast.crm_language import grammar_tables, parse_objects
-from standfast.crm_language.lexer import ID, Cursor, Statement, statements
+from standfast.crm_language.lexer import ID, Statement, TokenCursor, split_into_statements
 from standfast.crm_language.parse_attributes import (
     ID_OR_ID_REF_PATTERN,
     new_element,
@@ -29,9 +29,9 @@ from standfast.crm_language.parse_attributes import (
     read_name_value_pairs,
     read_rules,
 )
-from standfast.crm_language.parse_objects import Providers, default_heartbeat_provider
+from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider
 
-SET_ID_PATTERN = re.compile(r"([\w.-]+):", re.ASCII)
+ID_WITH_COLON_PATTERN = re.compile(r"([\w.-]+):", re.ASCII)
 TAG_ID_PATTERN = re.compile(r"([A-Za-z_][^\s:]*):?")
 TARGET = re.compile(r"([^:]+):")
 FENCE_TARGET_ATTRIBUTE_PATTERN = re.compile(r"attr:([\w-]+)=([\w.-]+)", re.IGNORECASE)
@@ -45,10 +45,10 @@ ALERT_SET_TAG_BY_KEYWORD = {"attributes": "instance_attributes", "meta": "meta_a
 ALERT_ATTRIBUTE_TERMINATORS = frozenset(("attributes", "meta", "to", "select", "}", "rule"))
 
 
-def _read_property_set(cursor: Cursor, keyword: str) -> etree._Element:
+def _read_property_set(cursor: TokenCursor, keyword: str) -> etree._Element:
     """Parse a `property`, `rsc_defaults` or `op_defaults` statement, using the default id if none is given."""
     element = etree.Element(grammar_tables.TAG_OF_KEYWORD[keyword])
-    if cursor.accept(SET_ID_PATTERN):
+    if cursor.accept(ID_WITH_COLON_PATTERN):
         element.set("id", cursor.group(1))
     elif cursor.accept(ID_OR_ID_REF_PATTERN):
         if not ID.fullmatch(cursor.group(2)):
@@ -72,7 +72,7 @@ def _read_property_set(cursor: Cursor, keyword: str) -> etree._Element:
     return element
 
 
-def _read_fencing_topology(cursor: Cursor) -> etree._Element:
+def _read_fencing_topology(cursor: TokenCursor) -> etree._Element:
     """Parse a `fencing_topology` statement.
 
     A fencing level that names no target node applies to all nodes. It gets no target here, and is copied for each node later.
@@ -98,7 +98,7 @@ def _read_fencing_topology(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_tag(cursor: Cursor) -> etree._Element:
+def _read_tag(cursor: TokenCursor) -> etree._Element:
     element = new_element("tag", id=cursor.expect(TAG_ID_PATTERN, "the name of a tag").group(1))
     while cursor.has_more:
         element.append(new_element("obj_ref", id=cursor.expect_resource()))
@@ -107,7 +107,7 @@ def _read_tag(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_acl(cursor: Cursor, keyword: str) -> etree._Element:
+def _read_acl(cursor: TokenCursor, keyword: str) -> etree._Element:
     """Parse a `role`, `user`, `acl_target` or `acl_group` statement."""
     element = new_element(grammar_tables.TAG_OF_KEYWORD[keyword], id=cursor.expect(ACL_NAME_PATTERN, "a name").group())
     if keyword == "role":
@@ -126,7 +126,7 @@ def _read_acl(cursor: Cursor, keyword: str) -> etree._Element:
     return element
 
 
-def _read_permissions(cursor: Cursor) -> list[etree._Element]:
+def _read_permissions(cursor: TokenCursor) -> list[etree._Element]:
     """Parse one `read`, `write` or `deny` clause of an ACL role.
 
     Return one `<acl_permission>` for each xpath, reference and object type that the clause names.
@@ -134,7 +134,7 @@ def _read_permissions(cursor: Cursor) -> list[etree._Element]:
     right = cursor.accept_word(*grammar_tables.ACL_RIGHTS)
     if right is None:
         cursor.refuse(f"{' / '.join(grammar_tables.ACL_RIGHTS)} expected")
-    ident = cursor.group(1) if cursor.accept(SET_ID_PATTERN) else ""
+    ident = cursor.group(1) if cursor.accept(ID_WITH_COLON_PATTERN) else ""
     text = cursor.description()
     specs: dict[str, str] = {}
     while (cursor.peek() or "").partition(":")[0] in (
@@ -164,7 +164,7 @@ def _read_permissions(cursor: Cursor) -> list[etree._Element]:
     return found
 
 
-def _read_legacy_acl_rule(cursor: Cursor) -> etree._Element:
+def _read_legacy_acl_rule(cursor: TokenCursor) -> etree._Element:
     """Parse an access right in a `user` statement, which is the ACL syntax from before Pacemaker 1.1.12."""
     right = cursor.accept_word(*grammar_tables.ACL_RIGHTS)
     if right is None:
@@ -180,7 +180,7 @@ def _read_legacy_acl_rule(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _expand_acl_shortcut(cursor: Cursor, name: str, value: str) -> str:
+def _expand_acl_shortcut(cursor: TokenCursor, name: str, value: str) -> str:
     """Expand an ACL shortcut to its XPath. The colon-separated parts of `value` replace the `@@` placeholders in order."""
     values = value.split(":") if value else []
     xpath = ""
@@ -197,7 +197,7 @@ def _expand_acl_shortcut(cursor: Cursor, name: str, value: str) -> str:
     return xpath
 
 
-def _read_alert(cursor: Cursor) -> etree._Element:
+def _read_alert(cursor: TokenCursor) -> etree._Element:
     element = new_element("alert", id=cursor.expect_id("an id"))
     element.set("path", cursor.take("the path of a program"))
     read_description(cursor, element)
@@ -215,9 +215,9 @@ def _read_alert(cursor: Cursor) -> etree._Element:
     return element
 
 
-def _read_alert_select(cursor: Cursor) -> etree._Element:
+def _read_alert_select(cursor: TokenCursor) -> etree._Element:
     element = etree.Element("select")
-    while cursor.peek_is(*grammar_tables.ALERT_SELECTIONS):
+    while cursor.peek_is(*grammar_tables.ALERT_EVENT_KINDS):
         following = cursor.tokens[cursor.index + 1].text if cursor.remaining_word_count > 1 else ""
         if cursor.peek_is("attributes") and following != "{":
             break  # Only `attributes {` belongs to an alert's `select` list. A bare `attributes` starts the alert's parameters.
@@ -228,11 +228,11 @@ def _read_alert_select(cursor: Cursor) -> etree._Element:
             while not cursor.accept_word("}"):
                 selection.append(new_element("attribute", name=cursor.take("the name of an attribute, or }")))
     if not len(element):
-        cursor.refuse(f"select needs one of: {', '.join(grammar_tables.ALERT_SELECTIONS)}")
+        cursor.refuse(f"select needs one of: {', '.join(grammar_tables.ALERT_EVENT_KINDS)}")
     return element
 
 
-def _read_recipient(cursor: Cursor, ident: str) -> etree._Element:
+def _read_recipient(cursor: TokenCursor, ident: str) -> etree._Element:
     is_braced = cursor.accept_word("{") is not None
     element = new_element("recipient", id=ident)
     element.set("value", cursor.take("a recipient"))
@@ -243,7 +243,7 @@ def _read_recipient(cursor: Cursor, ident: str) -> etree._Element:
     return element
 
 
-def _read_xml(cursor: Cursor) -> etree._Element:
+def _read_xml_statement(cursor: TokenCursor) -> etree._Element:
     """Parse the element of an `xml <...>` statement."""
     statement = cursor.statement
     text = statement.raw[len(statement.tokens[0].text) :].strip()
@@ -275,7 +275,7 @@ class Definition:
     comments: tuple[str, ...] = ()
 
 
-_READERS: dict[str, Callable[[Cursor], etree._Element]] = {
+_READERS: dict[str, Callable[[TokenCursor], etree._Element]] = {
     "node": parse_objects.read_node,
     "group": parse_objects.read_group,
     "clone": lambda cursor: parse_objects.read_clone(cursor, "clone"),
@@ -291,7 +291,7 @@ _READERS: dict[str, Callable[[Cursor], etree._Element]] = {
     "tag": _read_tag,
     **{keyword: partial(_read_acl, keyword=keyword) for keyword in ("role", "user", "acl_target", "acl_group")},
     "alert": _read_alert,
-    "xml": _read_xml,
+    "xml": _read_xml_statement,
 }
 
 KEYWORDS = frozenset((*_READERS, "primitive", "rsc_template", *grammar_tables.KEYWORD_ALIASES))
@@ -304,9 +304,9 @@ def canonical_keyword(word: str) -> str:
     return grammar_tables.KEYWORD_ALIASES.get(written, written) if written in KEYWORDS else ""
 
 
-def parse(statement: Statement, providers: Providers = default_heartbeat_provider) -> Definition:
+def parse(statement: Statement, providers: Providers = assume_heartbeat_provider) -> Definition:
     """Parse one statement. Raise Refused (`crm.syntax`) with line and column if it is invalid."""
-    cursor = Cursor(statement)
+    cursor = TokenCursor(statement)
     written = cursor.take("a keyword").lower()
     keyword = canonical_keyword(written)
     if keyword not in grammar_tables.PROPERTY_SET_KEYWORDS:
@@ -322,9 +322,9 @@ def parse(statement: Statement, providers: Providers = default_heartbeat_provide
     return Definition(keyword, _definition_id(keyword, element), element, statement.where, statement.comments)
 
 
-def parse_text(text: str, source: str = "input", providers: Providers = default_heartbeat_provider) -> tuple[Definition, ...]:
+def parse_text(text: str, source: str = "input", providers: Providers = assume_heartbeat_provider) -> tuple[Definition, ...]:
     """Parse all statements of a text in order. Raise Refused at the first error."""
-    return tuple(parse(statement, providers) for statement in statements(text, source))
+    return tuple(parse(statement, providers) for statement in split_into_statements(text, source))
 
 
 def _definition_id(keyword: str, element: etree._Element) -> str:
@@ -337,7 +337,7 @@ def _definition_id(keyword: str, element: etree._Element) -> str:
     return element.get("id") or element.get("id-ref") or ""
 
 
-def _definition_from_raw_xml(cursor: Cursor, element: etree._Element) -> Definition:
+def _definition_from_raw_xml(cursor: TokenCursor, element: etree._Element) -> Definition:
     tag = str(element.tag)
     keyword = grammar_tables.KEYWORD_OF_TAG.get(tag, "")
     if tag in ("rsc_defaults", "op_defaults"):

@@ -15,7 +15,7 @@ from standfast.base import exit_reasons
 from standfast.base.cib_values import is_true
 from standfast.base.cluster_status import ObservedClusterState, OperationStatus, ResourceStatus
 from standfast.base.exit_reasons import ReasonCode
-from standfast.base.node_attributes import REPLICA_IN_SYNC_SUFFIX
+from standfast.base.node_attributes import REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.compat.date_text import ctime_text
@@ -28,7 +28,7 @@ from standfast.compat.status_text_resources import (
     resource_state_flags,
 )
 from standfast.diagnosis.explain.english_grammar import english_list, join_without_repeating_subject
-from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice, OutageHeadline, QuotedFailure
+from standfast.diagnosis.explain.explanation import NON_CLUSTER_HOST_NOTE, Advice, OutageHeadline, ShortFailureReason
 from standfast.diagnosis.fault_reports import (
     RUNS_WITHOUT_QUORUM_TEXT,
     SET_CLOCKS_REMEDY,
@@ -39,9 +39,9 @@ from standfast.diagnosis.fault_reports import (
     disk_fault_reports,
     engine_network_faults,
     faults_of_absent_nodes,
+    join_blocked_by_disk_reports,
     network_fault_reports,
     partition_causes,
-    reports_if_disk_prevents_joining,
 )
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 PROMOTED_ROLE_NAMES = ("Promoted", "Master")
 LISTED_NAMES_MAX = 3
 _NEEDS_PHYSICAL_ACCESS_NOTE = "it takes a person at the host or the switch"
-_NO_COMMAND_REASON_BY_CODE = {"cib.disk-full": "only you know which files may go", "links.address-taken": NON_CLUSTER_HOST_NOTE}
+_WHY_NO_FIX_COMMAND_BY_CODE = {"cib.disk-full": "only you know which files may go", "links.address-taken": NON_CLUSTER_HOST_NOTE}
 EXPLAINED_OUTAGES_MAX = 20
 """Causes are looked up for at most this many services that are down. The rest probably have the same causes."""
 
@@ -88,7 +88,7 @@ class Finding(NamedTuple):
     cause: str = ""
     effect: str = ""
     without_why: str = ""
-    quoted_failures: frozenset[QuotedFailure] = frozenset()
+    quoted_failures: frozenset[ShortFailureReason] = frozenset()
 
     @classmethod
     def from_advice(cls, headline: str, why: str, advice: Advice, resource: str = "", node: str = "") -> Finding:
@@ -117,7 +117,7 @@ class Finding(NamedTuple):
         """The root cause and its details, as far as they are known."""
         return tuple(filter(None, (self.cause, self.why)))
 
-    def format_state_cause_fix(self) -> str:
+    def format_symptom_cause_and_fix(self) -> str:
         """Format the finding as its state, its cause and its fix. The cause is left out if it is unknown."""
         causes = [f"  cause: {cause}" for cause in self.causes[:1]]
         return "\n".join([self.state, *causes, f"  fix:   {self.remedy}"])
@@ -174,7 +174,9 @@ def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableSe
                 yield UnavailableService(each.id, f"is promoted on {english_list(promoted)} at once", each.id)
 
 
-def headline(status: Mapping[str, Any], situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
+def cluster_status_headline(
+    status: Mapping[str, Any], situation: ObservedClusterState, problem_findings: Sequence[Finding]
+) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
     here, found, problems = str(status["local_node"]), unavailable_services(situation), len(problem_findings)
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
@@ -187,7 +189,7 @@ def headline(status: Mapping[str, Any], situation: ObservedClusterState, problem
         return f"{here} is cut off, and does not serve {english_list(suspended)}"
     if found:
         return english_list([f"{lack.resource} {lack.what}" for lack in found[:LISTED_NAMES_MAX]])
-    if off := resources_limited_by_target_role(situation):
+    if off := resources_with_restricting_target_role(situation):
         word = "held back" if any(leaf.nodes for leaf in all_primitives(off)) else "stopped"
         runs = f"{_service_names_with_is_or_are([each.id for each in off])} {word} by an administrator"
     else:
@@ -201,7 +203,7 @@ def _service_names_with_is_or_are(names: Sequence[str]) -> str:
     return f"{english_list(names)} {'is' if len(names) == 1 else 'are'}"
 
 
-def resources_limited_by_target_role(situation: ObservedClusterState) -> list[ResourceStatus]:
+def resources_with_restricting_target_role(situation: ObservedClusterState) -> list[ResourceStatus]:
     """Return the resources that are stopped or unpromoted because of their target-role. A stopped group is listed instead of
     its members.
     """
@@ -225,16 +227,16 @@ def outage_findings(
 
     `cib` is a function that fetches the CIB. It is called only if a cause must be looked up.
     """
-    if reports_if_disk_prevents_joining(status):
+    if join_blocked_by_disk_reports(status):
         return ()
     adviser = _lazy_advisor(status, cib)
-    found = [*_outage_findings(situation, adviser)]
+    found = [*_unavailable_service_findings(situation, adviser)]
     for apart in partition_causes(status, None):
         found = _with_partition_cause_first(apart, found, status, adviser)
     return tuple(found)
 
 
-def _outage_findings(situation: ObservedClusterState, adviser: Adviser) -> tuple[Finding, ...]:
+def _unavailable_service_findings(situation: ObservedClusterState, adviser: Adviser) -> tuple[Finding, ...]:
     found: dict[str, list[UnavailableService]] = {}
     for lack in unavailable_services(situation):
         found.setdefault(lack.behind, []).append(lack)
@@ -349,7 +351,7 @@ def node_status_notes(situation: ObservedClusterState, engine: Mapping[str, Any]
     ]
 
 
-def findings(
+def find_cluster_problems(
     status: Mapping[str, Any],
     situation: ObservedClusterState,
     engine: Mapping[str, Any] | None = None,
@@ -364,7 +366,7 @@ def findings(
     `readiness` lists the problems that would keep a standby node from taking over (evidence.py). By default, that list is
     taken from `status`.
     """
-    for disk in reports_if_disk_prevents_joining(status):
+    for disk in join_blocked_by_disk_reports(status):
         yield Finding.from_advice(disk.what, disk.why, Advice(disk.remedy))._replace(code=disk.code, is_outage=True)
         return
     known = [*partition_causes(status, engine)]
@@ -412,7 +414,7 @@ def _with_partition_cause_first(
     """
     costs_quorum, advice = (
         not (status["quorate"] or cause.are_members),
-        _with_failback_interruptions(adviser, cause.nodes, cause.advice),
+        _add_failback_interruptions_to_advice(adviser, cause.nodes, cause.advice),
     )
     guesses = {f"crm {verb} {quoted(node)}" for verb in ("cluster start", "node clearstate") for node in cause.nodes}
 
@@ -428,7 +430,7 @@ def _with_partition_cause_first(
     return [*(each._replace(is_outage=bool(outages)) for each in (first, *outages)), *filterfalse(follows, all_findings)]
 
 
-def _with_failback_interruptions(adviser: Adviser, nodes: Sequence[str], advice: Advice) -> Advice:
+def _add_failback_interruptions_to_advice(adviser: Adviser, nodes: Sequence[str], advice: Advice) -> Advice:
     """Return `advice` with a list of the services that would be interrupted by moving back to `nodes` when those rejoin."""
     return advice._replace(interrupts=advisor.services_interrupted_by_failback(nodes)) if (advisor := adviser()) else advice
 
@@ -436,14 +438,14 @@ def _with_failback_interruptions(adviser: Adviser, nodes: Sequence[str], advice:
 def _findings_from_status(
     status: Mapping[str, Any], situation: ObservedClusterState, engine: Mapping[str, Any] | None, adviser: Adviser
 ) -> Iterator[Finding]:
-    yield from _outage_findings(situation, adviser)
+    yield from _unavailable_service_findings(situation, adviser)
     policy = dict(situation.options).get("no-quorum-policy", "")
     reports = (
         *disk_fault_reports(status),
         *network_fault_reports(engine, {node.id: node.name for node in situation.nodes}, policy),
     )
     for report in reports:
-        advice = Advice(report.remedy, no_command=_NO_COMMAND_REASON_BY_CODE.get(report.code, ""))
+        advice = Advice(report.remedy, no_command=_WHY_NO_FIX_COMMAND_BY_CODE.get(report.code, ""))
         yield Finding.from_advice(report.what, report.why, advice)._replace(code=report.code)
     if not status["quorate"] and all(each.code != "quorum.none" for each in reports):
         what = RUNS_WITHOUT_QUORUM_TEXT if policy == "ignore" else "no quorum"
@@ -512,7 +514,7 @@ def _offline_node_finding(
     """
     what, code = f"node {node_name} is offline", absence.get("code")
     outcome = f"{node_name} rejoins, or the command says what keeps it from starting, such as the mode of its key"
-    start = _with_failback_interruptions(
+    start = _add_failback_interruptions_to_advice(
         adviser, [node_name], Advice(commands=(f"crm cluster start {quoted(node_name)}",), outcome=outcome)
     )
     if code == "links.left":
@@ -578,7 +580,7 @@ def _failed_operation_finding(
     `is_connected` is True if the failed resource is the connection to a Pacemaker Remote node that is online again.
     """
     resource, nodes = failures[0].resource, sorted({failure.node for failure in failures})
-    if exit_reasons.is_retried_connection_failure(failure_reason, failures[0].rc) and not is_connected:
+    if exit_reasons.is_retryable_connection_failure(failure_reason, failures[0].rc) and not is_connected:
         advice = Advice(
             f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
         )
@@ -593,7 +595,7 @@ def _failed_operation_finding(
 
 
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
-DUPLICATE_STOP_AFTER_PROBE_MAX_S = 120
+PROBE_TO_DUPLICATE_STOP_S_MAX = 120
 """The time limit for recognizing a resource that was running on two nodes at once.
 
 That is assumed if a probe finds the resource running, and the cluster stops it within this time.
@@ -648,7 +650,7 @@ def _was_running_at_boot_then_stopped(probe: OperationStatus, node_history: Sequ
     """
     own = [op for op in node_history if op.resource == probe.resource and op.task == "stop" and op.call > probe.call]
     is_first = probe.call <= len({op.resource for op in node_history}) + 1
-    return is_first and any(op.last_rc_change_s - probe.last_rc_change_s <= DUPLICATE_STOP_AFTER_PROBE_MAX_S for op in own)
+    return is_first and any(op.last_rc_change_s - probe.last_rc_change_s <= PROBE_TO_DUPLICATE_STOP_S_MAX for op in own)
 
 
 def _started_outside_cluster_finding(resource_id: str, agent: str, node: str) -> Finding:
@@ -674,7 +676,7 @@ def _failure_reason(failure: OperationStatus) -> str:
 
 
 REPLICATION_LAG_REMEDY = "if this persists: mysql -e 'show slave status\\G' there says why (docs/databases.md, MariaDB)"
-UNTRUSTED_REPLICA_REMEDY = "wait a minute; if this persists, copy the data there again (PostgreSQL: docs/databases.md)"
+RECOPY_REPLICA_DATA_REMEDY = "wait a minute; if this persists, copy the data there again (PostgreSQL: docs/databases.md)"
 
 
 def _unusable_replica_findings(situation: ObservedClusterState) -> Iterator[Finding]:
@@ -692,13 +694,13 @@ def _unusable_replica_findings(situation: ObservedClusterState) -> Iterator[Find
             nodes = english_list(sorted(node for _, node in waiting))
             cause = f"the agent of {clone.id} does not trust the data on {nodes}"
             advice = Advice(
-                UNTRUSTED_REPLICA_REMEDY, no_command="a new copy deletes the data there, and only you know whether it is needed"
+                RECOPY_REPLICA_DATA_REMEDY, no_command="a new copy deletes the data there, and only you know whether it is needed"
             )
             yield Finding.from_cause_and_effect(cause, "no replica could take over", "", advice, clone.id)
         behind = [
             node
             for each, node in waiting
-            if scores.get(node, {}).get(_id_without_instance_number(each) + REPLICA_IN_SYNC_SUFFIX) == "0"
+            if scores.get(node, {}).get(_id_without_instance_number(each) + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0"
         ]
         if behind:
             yield Finding(

@@ -6,15 +6,15 @@ from collections.abc import Callable, Mapping
 
 from standfast.base.report import Refused
 from standfast.cib.journal import recover_newest_record
-from standfast.engine.quorum_settings import QUORUM_FILE, load_stored_quorum_file
+from standfast.engine.quorum_settings import QUORUM_STATE_FILE, load_stored_quorum_file
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE, decode_view_number_file
 
 JOURNAL_FILE = "journal"
-VIEW_SEQUENCE_FILE = f"engine/{VIEW_NUMBER_FILE}"
+MEMBERSHIP_NUMBER_FILE = f"engine/{VIEW_NUMBER_FILE}"
 READERS: Mapping[str, Callable[[bytes], object]] = {
     JOURNAL_FILE: recover_newest_record,
-    VIEW_SEQUENCE_FILE: decode_view_number_file,
-    f"engine/{QUORUM_FILE}": load_stored_quorum_file,
+    MEMBERSHIP_NUMBER_FILE: decode_view_number_file,
+    f"engine/{QUORUM_STATE_FILE}": load_stored_quorum_file,
 }
 """Maps each state file that a node needs for starting to the function that parses it.
 

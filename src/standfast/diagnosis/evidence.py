@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
-from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, REPLICA_IN_SYNC_SUFFIX
+from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX
 from standfast.base.quoting import quoted
 from standfast.diagnosis import readiness_faults, readiness_plan
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
-from standfast.diagnosis.followed_checks import FollowedChecks
-from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, EvidenceSeverity, Fault
+from standfast.diagnosis.followed_checks import ClusterCheckResources
+from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, Fault, ObstacleSeverity
 from standfast.diagnosis.readiness_report import ProblemCode, ReadinessReport, ResourceResult, decode_report
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Node, Resource
@@ -23,7 +23,7 @@ from standfast.scheduler.cluster_options import Role
 
 READINESS_TEST_COMMAND = "crm cluster readiness"
 DRILL_FAILED_REPORT_CODE = "readiness.drill"
-CHECK_FAILED_REPORT_CODE = "readiness.check"
+HEALTH_CHECK_FAILED_REPORT_CODE = "readiness.check"
 _NODE_LOSS_PROBLEM_CODES = (ProblemCode.LOSS_ENDS_SERVICE, ProblemCode.LOSS_LOSES_DATA)
 _RUNNING_INSTANCE_FAULT_CODES = (
     *(PORT_CLOSED_CODE, CERTIFICATE_EXPIRED_CODE, "readiness.command"),
@@ -38,17 +38,17 @@ _DRBD_IN_SYNC_SCORE = 10_000
 
 
 _PHRASE_BY_SEVERITY = {
-    EvidenceSeverity.FAILS: "would not work on",
-    EvidenceSeverity.LOSES_DATA: "would lose data on",
-    EvidenceSeverity.DOUBT: "may not work on",
-    EvidenceSeverity.WARNING: "will soon not work on",
+    ObstacleSeverity.FAILS: "would not work on",
+    ObstacleSeverity.LOSES_DATA: "would lose data on",
+    ObstacleSeverity.DOUBT: "may not work on",
+    ObstacleSeverity.WARNING: "will soon not work on",
 }
 
 
 class TakeoverObstacle(NamedTuple):
     """One reason why a resource might not work on a node if it failed over there. `text` describes it and names the node."""
 
-    weight: EvidenceSeverity
+    weight: ObstacleSeverity
     code: str
     resource: str
     node: str
@@ -65,14 +65,14 @@ class TakeoverEvidence:
     def __init__(self, scheduler_input: SchedulerInput) -> None:
         self.cluster = run_scheduler(scheduler_input).cluster
         self._instances = readiness_plan.instances_by_id(self.cluster)
-        self.checks = FollowedChecks(self.cluster, self._instances)
+        self.checks = ClusterCheckResources(self.cluster, self._instances)
         self._reports = {node.name: decode_report(node.attrs.get(READINESS_ATTRIBUTE, "")) for node in self.cluster.nodes}
         self._objections: dict[tuple[str, str], list[TakeoverObstacle]] = {}
 
     def readiness_report_of(self, node: str) -> ReadinessReport | None:
         return self._reports.get(node)
 
-    def primitive_instance(self, resource: str) -> Resource | None:
+    def find_instance_of_primitive(self, resource: str) -> Resource | None:
         """Return an instance of the primitive, preferably a running one, or None if it is not configured."""
         copies = self._instances.get(resource, [])
         return max(copies, key=lambda rsc: rsc.role, default=None)
@@ -81,7 +81,7 @@ class TakeoverEvidence:
         """Return the reasons why the resource might not work on the node after a failover, the most serious first."""
         return [each for each in self._all_obstacles_on_node(resource, node_name) if each.code not in _NODE_LOSS_PROBLEM_CODES]
 
-    def obstacles_of_running_instance(self, resource: str, node_name: str) -> list[TakeoverObstacle]:
+    def obstacles_to_serving_more_clients(self, resource: str, node_name: str) -> list[TakeoverObstacle]:
         """Return the reasons why the node's running clone instance could not serve the clients of an instance that is lost."""
         return [each for each in self._all_obstacles_on_node(resource, node_name) if each.code in _RUNNING_INSTANCE_FAULT_CODES]
 
@@ -108,7 +108,7 @@ class TakeoverEvidence:
 
     def lacks_readiness_results(self, resource: str, node_name: str) -> bool:
         """Return True if the node could test whether it can run the resource, but has not tested the current configuration."""
-        rsc = self.primitive_instance(resource)
+        rsc = self.find_instance_of_primitive(resource)
         node = self.cluster.find_node(node_name)
         if rsc is None or node is None:
             return False
@@ -116,7 +116,7 @@ class TakeoverEvidence:
 
     def _all_obstacles_on_node(self, resource: str, node_name: str) -> list[TakeoverObstacle]:
         if (resource, node_name) not in self._objections:
-            rsc = self.primitive_instance(resource)
+            rsc = self.find_instance_of_primitive(resource)
             node = self.cluster.find_node(node_name)
             found = (
                 [] if rsc is None or node is None else sorted(self._collect_obstacles(rsc, node), key=lambda each: each.weight)
@@ -129,12 +129,12 @@ class TakeoverEvidence:
 
         Return "" if there is evidence that the resource would work.
         """
-        rsc = self.primitive_instance(resource)
+        rsc = self.find_instance_of_primitive(resource)
         node = self.cluster.find_node(node_name)
         if rsc is None or node is None:
             return ""
         for objection in self.obstacles_on_node(resource, node_name):
-            if objection.weight == EvidenceSeverity.DOUBT:
+            if objection.weight == ObstacleSeverity.DOUBT:
                 return f"{objection.text} (crm doctor)"
         result = self._readiness_result(rsc, node)
         is_testable = readiness_plan.are_readiness_tests_enabled(rsc, node)
@@ -146,13 +146,17 @@ class TakeoverEvidence:
             # A fence device counts as tried even if it never ran on this node.
             # Starting a device only logs in to it, and `crm cluster readiness` tests the same login.
             has_run = True
-        if not has_run and self.checks.is_tied_to_elected_leader(rsc):
+        if not has_run and self.checks.must_follow_elected_leader(rsc):
             return f"{resource} has never run on {node_name} (switch the leader over once)"
         if not has_run:
             return f"{resource} has never run on {node_name} (crm drill {quoted(resource)})"
         if is_testable and result is None:
             return no_readiness_results_text(resource, node_name)
-        if rsc.agent[2] == "mysql" and rsc.role == Role.PROMOTED and resource + REPLICA_IN_SYNC_SUFFIX not in node.attrs:
+        if (
+            rsc.agent[2] == "mysql"
+            and rsc.role == Role.PROMOTED
+            and resource + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX not in node.attrs
+        ):
             return f"nothing watches the replication of {resource} on {node_name} (crm verify)"
         return ""
 
@@ -198,7 +202,7 @@ class TakeoverEvidence:
         if rsc.role == Role.PROMOTED and node not in rsc.active_nodes and self._is_replica_lagging(rsc, node):
             text = f"its replica on {node.name} is behind"
             yield TakeoverObstacle(
-                EvidenceSeverity.LOSES_DATA, ProblemCode.REPLICA_BEHIND, rsc.xml_id, node.name, text, "see docs/databases.md"
+                ObstacleSeverity.LOSES_DATA, ProblemCode.REPLICA_BEHIND, rsc.xml_id, node.name, text, "see docs/databases.md"
             )
         for weight, code, text, remedy in (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node)):
             yield TakeoverObstacle(weight, code, rsc.xml_id, node.name, text, remedy)
@@ -209,14 +213,14 @@ class TakeoverEvidence:
         Only the health checks that the resource's location rules refer to are considered.
         """
         for check in self.checks.checks_used_by_location_rules(rsc):
-            if not self.checks.fails_on(check, node) or not any(map(check.succeeds_on, rsc.active_nodes)):
+            if not self.checks.does_check_fail_on(check, node) or not any(map(check.succeeds_on, rsc.active_nodes)):
                 continue
             if check.is_ping:
                 text = f"{node.name} reaches none of the hosts that {check.resource} pings"
-                yield EvidenceSeverity.FAILS, "readiness.ping", text, f"check the cables and routes of {node.name}"
+                yield ObstacleSeverity.FAILS, "readiness.ping", text, f"check the cables and routes of {node.name}"
             else:
                 text = f"its check {check.resource} fails on {node.name}"
-                yield EvidenceSeverity.FAILS, CHECK_FAILED_REPORT_CODE, text, f"repair what it checks on {node.name}"
+                yield ObstacleSeverity.FAILS, HEALTH_CHECK_FAILED_REPORT_CODE, text, f"repair what it checks on {node.name}"
 
     def _readiness_faults(self, rsc: Resource, node: Node) -> Iterator[Fault]:
         result = self._readiness_result(rsc, node)
@@ -226,7 +230,9 @@ class TakeoverEvidence:
         is_running = node in places
         holder = next((place for place in places if place is not node), None)
         held = None if holder is None else self._readiness_result(rsc, holder)
-        yield from readiness_faults.single_node_faults(result, held, rsc, node.name, self.cluster.now_s, is_running=is_running)
+        yield from readiness_faults.faults_needing_no_comparison(
+            result, held, rsc, node.name, self.cluster.now_s, is_running=is_running
+        )
         if holder is None or held is None:
             return
         yield from readiness_faults.closed_port_faults(result, held, node.name)
@@ -241,12 +247,12 @@ class TakeoverEvidence:
             *readiness_faults.file_access_faults(result, held, node.name, holder.name),
             *readiness_faults.user_account_faults(result, held, node.name, holder.name, has_shared_files=has_shared_files),
             *readiness_faults.routing_faults(result, held, node.name, holder.name),
-            *readiness_faults.port_faults(result, held, node.name, self._ports_of_related_resources(rsc, node)),
+            *readiness_faults.unbindable_port_faults(result, held, node.name, self._ports_of_related_resources(rsc, node)),
         ]
         yield from faults
         # A fatal fault usually makes the agent's `validate-all` fail too, and should not be reported twice.
         # So compare the two nodes' `validate-all` results only if there is no fatal fault.
-        if all(weight != EvidenceSeverity.FAILS for weight, *_ in faults):
+        if all(weight != ObstacleSeverity.FAILS for weight, *_ in faults):
             yield from readiness_faults.agent_validation_faults(result, held, node.name)
 
     def _checksum_key_id(self, node: Node) -> str:
@@ -279,7 +285,7 @@ class TakeoverEvidence:
             return
         remedy = f"repair the cause, then run: crm drill {quoted(rsc.xml_id)}"
         yield TakeoverObstacle(
-            EvidenceSeverity.FAILS,
+            ObstacleSeverity.FAILS,
             DRILL_FAILED_REPORT_CODE,
             rsc.xml_id,
             node.name,
@@ -289,7 +295,7 @@ class TakeoverEvidence:
 
     def _is_replica_lagging(self, rsc: Resource, node: Node) -> bool:
         """Return True if the attributes that the database's agent sets show that the replica on the node lacks data."""
-        if node.attrs.get(rsc.xml_id + REPLICA_IN_SYNC_SUFFIX) == "0":
+        if node.attrs.get(rsc.xml_id + REPLICA_IN_SYNC_ATTRIBUTE_SUFFIX) == "0":
             return True
         if rsc.agent[2] == "pgsql":
             return node.attrs.get(f"{rsc.xml_id}-data-status") == "DISCONNECT"
@@ -310,10 +316,10 @@ def takeover_obstacles_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, An
     """
     found = []
     for each in sorted(evidence.all_obstacles(), key=lambda each: each.weight):
-        rsc = evidence.primitive_instance(each.resource)
+        rsc = evidence.find_instance_of_primitive(each.resource)
         if each.code in _NODE_LOSS_PROBLEM_CODES:
-            state = "would not survive the loss of" if each.weight == EvidenceSeverity.FAILS else "would lose data without"
-        elif each.weight == EvidenceSeverity.FAILS and rsc is not None and each.node in [node.name for node in rsc.active_nodes]:
+            state = "would not survive the loss of" if each.weight == ObstacleSeverity.FAILS else "would lose data without"
+        elif each.weight == ObstacleSeverity.FAILS and rsc is not None and each.node in [node.name for node in rsc.active_nodes]:
             state = "is at risk on"
         else:
             state = _PHRASE_BY_SEVERITY[each.weight]

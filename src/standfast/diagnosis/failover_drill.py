@@ -51,12 +51,12 @@ The location constraint that causes the move expires later still, by the same ma
 """
 MANAGER_SILENCE_TIMEOUT_S = 30.0
 PINGED_ADDRESSES_MAX = 8
-FAILURE_CLEANUPS_MAX = 3
+CLEANUPS_ON_TARGET_NODE_MAX = 3
 """How many times a drill runs a resource cleanup on the node that it moved a service to.
 
 A failure that keeps returning needs an administrator.
 """
-PING = "ping "
+PING_PROBE_NAME_PREFIX = "ping "
 """The prefix in the name of a check that pings a service, as in "ping 192.0.2.10". A TCP check is named ADDRESS:PORT."""
 
 Json = dict[str, Any]
@@ -89,7 +89,7 @@ class _SimulatedMoveResult(NamedTuple):
     timeouts_s: int
 
 
-def plan_round_trips(
+def plan_service_round_trips(
     scheduler_input: SchedulerInput, situation: ObservedClusterState, chosen: Collection[str] = ()
 ) -> tuple[list[ServiceRoundTrip], dict[str, str]]:
     """Plan a round trip for each service: a move to another host and back.
@@ -241,7 +241,7 @@ def drill_constraint_expiries(root: Element) -> dict[str, int]:
 # ---- the drill ----------------------------------------------------------------------------------------------------------
 
 
-class ProbeTimes(NamedTuple):
+class NetworkProbeTimes(NamedTuple):
     """When one ping or TCP check of a service was sent, and when it was answered.
 
     `answered_s` is None if there was no answer before the next check was sent.
@@ -259,7 +259,7 @@ class ClusterSnapshot(NamedTuple):
     situation: ObservedClusterState
     findings: Sequence[Finding]
     is_at_rest: bool
-    asked: Sequence[ProbeTimes] = ()
+    asked: Sequence[NetworkProbeTimes] = ()
 
 
 class ManagerRequestFailed(NamedTuple):
@@ -284,7 +284,7 @@ class ReplaceDrillConstraints(NamedTuple):
     added: tuple[Element, ...]
 
 
-class CleanUpFailures(NamedTuple):
+class ResourceCleanupRequest(NamedTuple):
     """Asks the caller to clean up the resource failures that the drill has caused on a node.
 
     Without the cleanup, the failures would ban the resources from that node, or even from all nodes.
@@ -356,7 +356,7 @@ class Drill:
     @property
     def probes(self) -> tuple[str, ...]:
         """Return the names of the ping and TCP probes that watch the services during the current move."""
-        return (*(PING + address for address in self._trips[0].addresses), *self._given)
+        return (*(PING_PROBE_NAME_PREFIX + address for address in self._trips[0].addresses), *self._given)
 
     def check(self) -> None:
         assert self._trips, "the last trip stays, for what is said at the end"
@@ -365,7 +365,7 @@ class Drill:
 
     def step(
         self, now_s: float, event: ClusterSnapshot | ManagerRequestFailed | DrillInterrupted
-    ) -> tuple[ReplaceDrillConstraints | CleanUpFailures | MoveFinished | DrillFinished, ...]:
+    ) -> tuple[ReplaceDrillConstraints | ResourceCleanupRequest | MoveFinished | DrillFinished, ...]:
         if self._began_s is None:
             self._began_s = self._seen_s = now_s
         if isinstance(event, ClusterSnapshot):
@@ -379,7 +379,7 @@ class Drill:
 
     def _on_cluster_snapshot(
         self, now_s: float, snapshot: ClusterSnapshot
-    ) -> Iterator[ReplaceDrillConstraints | CleanUpFailures | MoveFinished | DrillFinished]:
+    ) -> Iterator[ReplaceDrillConstraints | ResourceCleanupRequest | MoveFinished | DrillFinished]:
         own = {
             name
             for name in drill_constraint_expiries(snapshot.question.root)
@@ -388,10 +388,10 @@ class Drill:
         was_written, self._is_written = self._is_written, own == {each.get("id") for each in self._wanted}
         self._has_moved |= bool(own)
         self._places = host_by_service(snapshot.situation)
-        self._record_probe_downtime(snapshot.asked)
+        self._accumulate_downtime_from_probes(snapshot.asked)
         is_at_rest = snapshot.is_at_rest and self._is_written
-        self._rests_since_s = _condition_true_since(self._rests_since_s, now_s, holds=is_at_rest)
-        self._well_since_s = _condition_true_since(
+        self._rests_since_s = _update_condition_start_time_s(self._rests_since_s, now_s, holds=is_at_rest)
+        self._well_since_s = _update_condition_start_time_s(
             self._well_since_s, now_s, holds=is_at_rest and not self._reason_to_keep_waiting(snapshot)
         )
         if self._phase is not _DrillPhase.END:
@@ -409,11 +409,11 @@ class Drill:
             and self._phase is _DrillPhase.BACK
             and self._is_written
             and is_at_rest
-            and self._cleanups < FAILURE_CLEANUPS_MAX
+            and self._cleanups < CLEANUPS_ON_TARGET_NODE_MAX
         ):
             self._cleanups += 1
             self._rests_since_s = self._well_since_s = None
-            yield CleanUpFailures(tuple(failed), self._trips[0].target)
+            yield ResourceCleanupRequest(tuple(failed), self._trips[0].target)
 
         if self._phase is _DrillPhase.END and (not own or self._is_phase_overdue(now_s)):
             yield self._drill_finished_event()
@@ -430,7 +430,7 @@ class Drill:
         elif self._phase is _DrillPhase.BEFORE and is_steady:
             self._enter_phase(now_s, _DrillPhase.THERE, {trip.service: trip.target}, snapshot.question.now_s)
         elif self._phase is _DrillPhase.THERE and (is_steady or self._abort_reason):
-            self._record_if_service_worked_on_target(snapshot, has_worked=is_steady and not self._abort_reason)
+            self._record_verdict_for_target_node(snapshot, has_worked=is_steady and not self._abort_reason)
             yield self._move_finished_event(now_s, trip.homes[trip.service], trip.target)
             self._phase, self._began_s = _DrillPhase.TURN, now_s
             self._rests_since_s = self._well_since_s = None
@@ -460,7 +460,7 @@ class Drill:
                 found.setdefault(name, failure.exit_reason or f"its {failure.task} ended with exit code {failure.rc}")
         return found
 
-    def _record_if_service_worked_on_target(self, snapshot: ClusterSnapshot, *, has_worked: bool) -> None:
+    def _record_verdict_for_target_node(self, snapshot: ClusterSnapshot, *, has_worked: bool) -> None:
         """Record in `verdicts` whether the moved service worked on the target node.
 
         An aborted drill does not always mean that the target node is at fault. So a failure is recorded only if the service
@@ -574,7 +574,7 @@ class Drill:
             etree.tostring(each) for each in found if not each.get("id", "").startswith(DRILL_CONSTRAINT_ID_PREFIX + self._mark)
         ]
 
-    def _record_probe_downtime(self, probe_times: Iterable[ProbeTimes]) -> None:
+    def _accumulate_downtime_from_probes(self, probe_times: Iterable[NetworkProbeTimes]) -> None:
         """Add up how long each service address did not answer its pings or TCP checks.
 
         An outage lasts from the first unanswered request to the next answer. An outage that is shorter than the longest pause
@@ -613,7 +613,7 @@ class Drill:
         return DrillFinished(PASSED if not reason else ENDED if self._has_moved else REFUSED, reason, away)
 
 
-def _condition_true_since(since_s: float | None, now_s: float, *, holds: bool) -> float | None:
+def _update_condition_start_time_s(since_s: float | None, now_s: float, *, holds: bool) -> float | None:
     return None if not holds else now_s if since_s is None else since_s
 
 
@@ -626,7 +626,7 @@ def _has_condition_lasted(since_s: float | None, now_s: float, duration_s: float
 WEEKLY_DRILL_PROPERTY_SET_ID = "weekly-drill"
 """The id of the property set that holds the weekly schedule. It is in the CIB, so every node has it."""
 AT, NEXT, SERVICES, PROBES = "drill-at", "drill-next", "drill-services", "drill-probes"
-WEEKLY_DRILL_OVERDUE_MAX_S = 3600
+WEEKLY_DRILL_START_DELAY_S_MAX = 3600
 """A weekly drill is skipped if it is overdue by more than this, so that a nightly drill does not start in the morning."""
 _WEEKDAY_NAMES = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _WEEKDAY_AND_TIME_PATTERN = re.compile(r"([a-z]{3,9}) +([01]?\d|2[0-3]):([0-5]\d)", re.ASCII)

@@ -30,18 +30,18 @@ from standfast.diagnosis.cluster_findings import LISTED_NAMES_MAX, unavailable_s
 from standfast.diagnosis.evidence import TakeoverEvidence, TakeoverObstacle, no_readiness_results_text, takeover_obstacles_to_json
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
-from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, Clause, join_clauses
+from standfast.diagnosis.explain.explanation import OFFLINE_PHRASE, ExplanationClause, join_clauses
 from standfast.diagnosis.explain.remedies import Advisor
 from standfast.diagnosis.explain.what_if import simulate_monitor_failures, simulate_until_settled
-from standfast.diagnosis.followed_checks import FollowedChecks
+from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, recovery_step_of
-from standfast.diagnosis.readiness_faults import EvidenceSeverity
+from standfast.diagnosis.readiness_faults import ObstacleSeverity
 from standfast.diagnosis.readiness_plan import instances_by_id, resource_dependencies
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, self_and_ancestors, walk_resources
-from standfast.scheduler.cluster_options import Role, interval_ms, option_value, parse_int_or
+from standfast.scheduler.cluster_options import Role, interval_ms, option_value, parse_int_or_default
 from standfast.scheduler.plan_result import Plan
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 
@@ -60,9 +60,9 @@ DETECTION_TIMEOUT_ROUNDING_MS = 25
 
 Without rounding, every small change of that timeout would trigger a new simulation.
 """
-FREEZE_TO_CRASH_OUTAGE_RATIO_MIN = 1.25
+REPORTED_FREEZE_TO_CRASH_RATIO_MIN = 1.25
 """How many times longer than after a power cut the outage after a host freezes must be, to be reported separately."""
-SUMMARY_FAULTS_PER_KIND_MAX = 32
+FAULTS_PER_KIND_IN_SUMMARY_MAX = 32
 """The maximum number of harmful faults of each kind in the summary, which is part of every status reply."""
 
 Json = dict[str, Any]
@@ -218,7 +218,9 @@ class SingleFaultAnalysis:
 
     def summary(self) -> Json:
         """Return the summary that the manager includes in its status reply (api/api_protocol.py)."""
-        harmful = [loss for kind in (HOST, NETWORK, SERVICE) for loss in self.harmful_faults(kind)[:SUMMARY_FAULTS_PER_KIND_MAX]]
+        harmful = [
+            loss for kind in (HOST, NETWORK, SERVICE) for loss in self.harmful_faults(kind)[:FAULTS_PER_KIND_IN_SUMMARY_MAX]
+        ]
         timed = [loss for loss in self.losses if loss.cost_ms is not None and not loss.effect and not self.down]
         return {
             "text": self.sentence(),
@@ -227,7 +229,7 @@ class SingleFaultAnalysis:
             "left_out": len(self.left_out),
             "unproven": [loss.subject for loss in self.losses if loss.unproven],
             "down": len(self.down),
-            "findings": list(self.findings[:SUMMARY_FAULTS_PER_KIND_MAX]),
+            "findings": list(self.findings[:FAULTS_PER_KIND_IN_SUMMARY_MAX]),
         }
 
 
@@ -238,7 +240,7 @@ def _outage_text(predictions: Sequence[FaultPrediction], label: str = "outage") 
     bound = "at least " if any(loss.unmeasured for loss in predictions) else ""
     text = f"{label} {bound}{_seconds_text(worst_ms)}"
     frozen_ms = max(loss.frozen_cost_ms or 0 for loss in predictions)
-    if frozen_ms > worst_ms * FREEZE_TO_CRASH_OUTAGE_RATIO_MIN:
+    if frozen_ms > worst_ms * REPORTED_FREEZE_TO_CRASH_RATIO_MIN:
         return f"{text}, or {_seconds_text(frozen_ms)} if it freezes"
     return text
 
@@ -323,7 +325,7 @@ def simulate_single_faults(
         return SingleFaultAnalysis((), (), down, findings)
     members = _online_members(start.cluster)
     if {split.subject for split in partitions_by_fault if split.kind == HOST} != set(members):
-        partitions_by_fault = [_partitions_by_vote_count(start.cluster, name) for name in members]
+        partitions_by_fault = [_derive_partitions_by_counting_votes(start.cluster, name) for name in members]
     trials: dict[Fault, Callable[[], FaultPrediction]] = {
         (split.kind, split.subject): partial(start.predict_host_or_link_failure, split) for split in partitions_by_fault
     }
@@ -369,7 +371,7 @@ def faults_worsened_by_change(
     return worse, len(after.left_out) + len(before.left_out)
 
 
-def _partitions_by_vote_count(cluster: Cluster, lost_node: str) -> PartitionsAfterFault:
+def _derive_partitions_by_counting_votes(cluster: Cluster, lost_node: str) -> PartitionsAfterFault:
     """Derive the partition that remains after `lost_node` fails, and whether it has quorum, by counting one vote per node.
     Two-node clusters are assumed to keep quorum, through two_node or a third vote.
     """
@@ -420,12 +422,12 @@ class _FaultSimulator:
         clones = {name for name, places in self.services.items() if len(places) > 1}
         self._timer = OutageEstimator(operation_durations(scheduler_input.root, fencings), self._parallel_action_limits(), clones)
         self._recovering: set[str] | None = None
-        self._checks = FollowedChecks(self.cluster, instances_by_id(self.cluster))
+        self._checks = ClusterCheckResources(self.cluster, instances_by_id(self.cluster))
 
     def _parallel_action_limits(self) -> dict[str, int]:
         """Return how many operations each node runs at once, or 0 if that is unknown."""
         options = merge_attribute_sets(self._question.root.iterfind("configuration/crm_config/cluster_property_set"))
-        configured = parse_int_or(options.get("node-action-limit"), 0)
+        configured = parse_int_or_default(options.get("node-action-limit"), 0)
         limits = {}
         for node in self.cluster.nodes:
             report = None if self._evidence is None else self._evidence.readiness_report_of(node.name)
@@ -443,11 +445,11 @@ class _FaultSimulator:
             # If two partitions have quorum, the survivor is the one that fences first.
             sides = sides[:1]
         endings = [self._simulate_isolated_partition(side) for side in sides]
-        loss = self._with_worst_effect_on_services(fault, endings, partitions.addresses)
+        loss = self._add_worst_effect_to_prediction(fault, endings, partitions.addresses)
         if loss.effect or partitions.kind != HOST:
             return loss
         loss = self._apply_readiness_evidence(loss, endings[0])
-        return loss if loss.effect else self._with_outage_time(loss, partitions, endings[0].plans)
+        return loss if loss.effect else self._add_outage_time_to_prediction(loss, partitions, endings[0].plans)
 
     def predict_resource_failure(self, resource_id: str, rsc: Resource) -> FaultPrediction:
         fault = FaultPrediction(SERVICE, resource_id)
@@ -458,23 +460,23 @@ class _FaultSimulator:
                 replace(fault, effect=DOWN, resources=(resource_id,), why=why) if len(self.services[resource_id]) == 1 else fault
             )
         if self._recovering is None:
-            self._recovering = self._primitives_known_to_recover()
+            self._recovering = self._primitives_certain_to_recover()
         loss = (
             fault
             if resource_id in self._recovering
-            else self._with_worst_effect_on_services(fault, [self._simulate_resource_failures([rsc])])
+            else self._add_worst_effect_to_prediction(fault, [self._simulate_resource_failures([rsc])])
         )
         if loss.effect or self._evidence is None or len(self.services.get(resource_id, ())) > 1:
             return loss
         for objection in self._evidence.obstacles_on_node(resource_id, rsc.active_nodes[0].name):
-            if objection.weight == EvidenceSeverity.FAILS:
+            if objection.weight == ObstacleSeverity.FAILS:
                 return replace(fault, effect=DOWN, resources=(resource_id,), why=objection.text)
         return loss
 
     def _simulate_resource_failures(self, resources: Sequence[Resource]) -> _PartitionOutcome:
         return self._simulate_partition_outcome(simulate_monitor_failures(self._question, self.cluster, resources), ())
 
-    def _primitives_known_to_recover(self) -> set[str]:
+    def _primitives_certain_to_recover(self) -> set[str]:
         """Return the ids of the primitives that would certainly recover from a failure.
 
         This saves one scheduler run for each of them. Most primitives are simply restarted on their node, and need no
@@ -498,7 +500,7 @@ class _FaultSimulator:
             elif not is_tied and rsc.parent is None and rsc.xml.get("template") is None:
                 independent[name] = rsc
         if len(independent) > 1:
-            together = self._with_worst_effect_on_services(
+            together = self._add_worst_effect_to_prediction(
                 FaultPrediction(SERVICE, ""), [self._simulate_resource_failures(list(independent.values()))]
             )
             found |= independent.keys() - set(together.resources)
@@ -523,13 +525,13 @@ class _FaultSimulator:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
         doubts = []
         for plan, target in _planned_fencings(root, ending.plans):
-            obstacle, doubt = self._check_partition_can_fence(plan, target, partition)
+            obstacle, doubt = self._fencing_obstacle_and_doubt(plan, target, partition)
             if obstacle:
                 return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
             doubts.append(doubt)
         return ending._replace(doubts=tuple(filter(None, doubts)))
 
-    def _check_partition_can_fence(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
+    def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
         """Check whether the nodes of `partition` can fence the node `target`.
 
         Return (why fencing would fail, why it is unknown whether fencing works). Both are "" if fencing is known to work.
@@ -537,7 +539,7 @@ class _FaultSimulator:
         ways = []
         for chain in fencing_alternatives(plan.fencing, target, "reboot"):
             devices = [
-                [self._check_fence_device_on_node(each.id, node) for node in each.nodes if node in partition.nodes]
+                [self._fence_device_obstacle_and_doubt(each.id, node) for node in each.nodes if node in partition.nodes]
                 for each, _ in chain
             ]
             if all(devices):
@@ -549,11 +551,11 @@ class _FaultSimulator:
         obstacle, doubt = min(ways)
         return obstacle and f"{target} cannot be fenced: {obstacle}", doubt
 
-    def _check_fence_device_on_node(self, device: str, node: str) -> tuple[str, str]:
+    def _fence_device_obstacle_and_doubt(self, device: str, node: str) -> tuple[str, str]:
         if self._evidence is None:
             return "", ""
         for objection in self._evidence.obstacles_on_node(device, node):
-            if objection.weight == EvidenceSeverity.FAILS:
+            if objection.weight == ObstacleSeverity.FAILS:
                 return objection.text, ""
         if self._evidence.has_failed(device, node):
             return f"the fence device {device} has failed on {node}", ""
@@ -574,9 +576,9 @@ class _FaultSimulator:
         objections: list[TakeoverObstacle] = [
             *self._evidence.database_risks_if_node_is_lost(prediction.subject),
             *(objection for name, node in takeovers for objection in self._evidence.obstacles_on_node(name, node)),
-            *(each for name, node in instances for each in self._evidence.obstacles_of_running_instance(name, node)),
+            *(each for name, node in instances for each in self._evidence.obstacles_to_serving_more_clients(name, node)),
         ]
-        for weight, effect in ((EvidenceSeverity.FAILS, DOWN), (EvidenceSeverity.LOSES_DATA, LOSES_DATA)):
+        for weight, effect in ((ObstacleSeverity.FAILS, DOWN), (ObstacleSeverity.LOSES_DATA, LOSES_DATA)):
             if found := [objection for objection in objections if objection.weight == weight]:
                 resources = tuple(dict.fromkeys(objection.resource for objection in found))
                 why = found[0].text if len(resources) == 1 else f"for {resources[0]}, {found[0].text}"
@@ -587,7 +589,7 @@ class _FaultSimulator:
         ]
         doubts = (
             *(self._evidence.missing_evidence_message(name, node) for name, node in takeovers),
-            *(f"{each.text} (crm doctor)" for each in objections if each.weight == EvidenceSeverity.DOUBT),
+            *(f"{each.text} (crm doctor)" for each in objections if each.weight == ObstacleSeverity.DOUBT),
             *(
                 no_readiness_results_text(name, node)
                 for name, node in needed
@@ -611,14 +613,16 @@ class _FaultSimulator:
             for name, rsc in self.primitives.items()
             if rsc.outermost_parent().clone is not None and rsc.agent != HEALTH_CHECK_AGENT
         }
-        loose_clones = [name for name in sorted(clones) if not _is_colocated(evidence.primitive_instance(name))]
+        loose_clones = [
+            name for name in sorted(clones) if not _has_colocation_constraint(evidence.find_instance_of_primitive(name))
+        ]
         found: dict[tuple[str, str], None] = {}
         for moved, node in takeovers if clones else ():
-            rsc = evidence.primitive_instance(moved)
+            rsc = evidence.find_instance_of_primitive(moved)
             if rsc is None:
                 continue
             needed = [each.xml_id for each in resource_dependencies(rsc) if each.xml_id in clones]
-            if rsc.agent[2] in ADDRESS_AGENTS and rsc.parent is None and not _is_colocated(rsc):
+            if rsc.agent[2] in ADDRESS_AGENTS and rsc.parent is None and not _has_colocation_constraint(rsc):
                 needed = loose_clones
             found |= {(name, node): None for name in needed if node in self.services.get(name, ())}
         return list(found)
@@ -636,7 +640,7 @@ class _FaultSimulator:
         question = replace(self._question, root=end)
         return _PartitionOutcome(_nodes_by_service(question.unpack(), lost_nodes), question, plans)
 
-    def _with_worst_effect_on_services(
+    def _add_worst_effect_to_prediction(
         self, fault: FaultPrediction, outcomes: Sequence[_PartitionOutcome], link_addresses: Sequence[str] = ()
     ) -> FaultPrediction:
         """Return a copy of the prediction `fault` that names the services which would run twice or, if none would, stay down.
@@ -650,7 +654,7 @@ class _FaultSimulator:
             promoted = [node for places in sides for node, is_promoted in places.items() if is_promoted]
             if not sides or (any(before.values()) and not promoted):
                 found[DOWN].append(name)
-            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._depends_on_ip_on_other_network(
+            elif self._would_run_twice(name, len(sides), len(promoted)) and not self._depends_on_ip_unaffected_by_link(
                 name, link_addresses
             ):
                 found[TWICE].append(name)
@@ -668,23 +672,25 @@ class _FaultSimulator:
             return partition_count > 1 and not rsc.uses_builtin_ipaddr2
         return partition_count > 1 and promoted_count > sum(self.services[resource_id].values()) > 0
 
-    def _depends_on_ip_on_other_network(self, resource_id: str, link_addresses: Sequence[str]) -> bool:
+    def _depends_on_ip_unaffected_by_link(self, resource_id: str, link_addresses: Sequence[str]) -> bool:
         """Return True if the service depends on a failover IP whose network is not affected by the failed cluster link.
 
         Such a service does not run twice in a split brain. The other partition still gets ARP replies for the failover IP, so
         it starts neither the IP nor the service.
         """
-        rsc = self.primitives.get(resource_id) if self._evidence is None else self._evidence.primitive_instance(resource_id)
+        rsc = (
+            self.primitives.get(resource_id) if self._evidence is None else self._evidence.find_instance_of_primitive(resource_id)
+        )
         if rsc is None or not link_addresses or rsc.outermost_parent().clone is not None:
             return False
         for address in resource_dependencies(rsc, is_mandatory=True):
-            if address.agent == FAILOVER_IP and not _may_ip_share_network_with(
+            if address.agent == FAILOVER_IP and not _could_ip_be_in_same_network(
                 rsc_params(self.cluster, address, None), link_addresses
             ):
                 return True
         return False
 
-    def _with_outage_time(
+    def _add_outage_time_to_prediction(
         self, prediction: FaultPrediction, partitions: PartitionsAfterFault, plans: Sequence[Plan]
     ) -> FaultPrediction:
         if partitions.address_ms is None or partitions.service_ms is None or partitions.fencing_ms is None or self._is_in_cloud:
@@ -698,11 +704,11 @@ class _FaultSimulator:
         return replace(prediction, cost_ms=cost_ms, unmeasured=unmeasured, frozen_cost_ms=frozen.cost_ms)
 
 
-def _is_colocated(rsc: Resource | None) -> bool:
+def _has_colocation_constraint(rsc: Resource | None) -> bool:
     return rsc is not None and bool(rsc.outermost_parent().this_with or rsc.outermost_parent().with_this)
 
 
-def _may_ip_share_network_with(parameters: Mapping[str, str], addresses: Sequence[str]) -> bool:
+def _could_ip_be_in_same_network(parameters: Mapping[str, str], addresses: Sequence[str]) -> bool:
     """Return True if the failover IP with these parameters shares a network with one of `addresses`.
 
     Also return True if the network of the failover IP is unknown.
@@ -736,7 +742,7 @@ def _running_service_primitives(cluster: Cluster) -> Iterator[Resource]:
 
 def _why_resource_is_down(scheduler_input: SchedulerInput, resource: str, failed_node: str) -> str:
     """Return why the resource is down, leaving out the obvious fact that the failed node is offline."""
-    obvious = Clause(OFFLINE_PHRASE, (failed_node,))
+    obvious = ExplanationClause(OFFLINE_PHRASE, (failed_node,))
     return join_clauses(clause for clause in Advisor(scheduler_input).why_unavailable(resource) if clause != obvious)
 
 

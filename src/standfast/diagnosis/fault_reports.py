@@ -18,16 +18,16 @@ from standfast.base.report import Report, Severity
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
 
-MINUTE_MS = 60_000
+MS_PER_MINUTE = 60_000
 NETWORK_FAULTS_SHOWN_MAX = 10
 """The maximum number of network faults shown. One failed switch can cause a fault for every node and link."""
-CLOCK_SKEW_WARNING_S = 60
+CLOCK_SKEW_WARNING_THRESHOLD_S = 60
 """The smallest difference between the nodes' clocks that causes a warning.
 
 Message delays make the measurement wrong by a few seconds. Unsynchronised clocks drift a minute apart within weeks.
 """
 SET_CLOCKS_REMEDY = "date shows which clock is wrong; there: timedatectl set-ntp true, or chronyc makestep"
-SLOW_OPERATION_WARNING_S = 10
+SLOW_OPERATION_THRESHOLD_S = 10
 OP_STATUS_PENDING = -1
 """The op-status of an operation that is still running."""
 
@@ -46,7 +46,7 @@ def engine_network_faults(engine: Engine) -> Sequence[Fault]:
     return faults
 
 
-def node_names(status: Mapping[str, Any]) -> dict[str, str]:
+def node_name_by_id(status: Mapping[str, Any]) -> dict[str, str]:
     """Return each node's name by its id, from the manager's status reply."""
     return {str(node["id"]): str(node["name"]) for node in status["situation"]["nodes"]}
 
@@ -92,7 +92,7 @@ def partition_causes(status: Mapping[str, Any], engine: Engine) -> Iterator[Part
         yield PartitionCause((), (name,), f"the manager of {name} has stopped or hangs", why, advice, are_members=True)
     if not absent_node_ids_by_address(engine):
         return
-    names, absences, wire = node_names(status), faults_of_absent_nodes(engine), (engine or {}).get("wire") or {}
+    names, absences, wire = node_name_by_id(status), faults_of_absent_nodes(engine), (engine or {}).get("wire") or {}
     here, port, sent_to = status["local_node"], wire.get("port"), wire.get("sent_to", {})
     kinds: dict[str, dict[str, str]] = {}
     for host, node in absent_node_ids_by_address(engine).items():
@@ -107,14 +107,14 @@ def partition_causes(status: Mapping[str, Any], engine: Engine) -> Iterator[Part
         if kind == "links.other-key":
             file = next((value for key, _, value in (engine or {}).get("cmap", ()) if key == "totem.keyfile"), KEY_FILE)
             cause = f"the authkey of {who} differs from that of {here}"
-            yield PartitionCause(ids, nodes, cause, "", _copy_file_advice(file, hosts, is_quorate=status["quorate"]))
+            yield PartitionCause(ids, nodes, cause, "", _advice_to_copy_file(file, hosts, is_quorate=status["quorate"]))
         elif kind == "port":
             cause = f"the port (mcastport) in corosync.conf of {who} differs from that of {here}"
             why = f"it is {english_list(sorted({str(sent_to[host]) for host in hosts}))} there and {port} here"
-            yield PartitionCause(ids, nodes, cause, why, _copy_file_advice(CONF_FILE, hosts, is_quorate=status["quorate"]))
+            yield PartitionCause(ids, nodes, cause, why, _advice_to_copy_file(CONF_FILE, hosts, is_quorate=status["quorate"]))
         elif kind == "firewall":
             cause = f"the firewall of {here} drops UDP port {port} ({english_list(wire['dropped'])})"
-            yield PartitionCause(ids, nodes, cause, "", _open_firewall_port_advice(wire["openings"], port))
+            yield PartitionCause(ids, nodes, cause, "", _advice_to_open_firewall_port(wire["openings"], port))
         elif kind == "links.deaf-peer" and wire:
             cause = f"a firewall on {who}, or on the way there, drops UDP port {port}"
             why = f"datagrams from there arrive, and those that {here} sends do not"
@@ -132,7 +132,7 @@ def advice_to_run_doctor_on(hosts: Iterable[str]) -> Advice:
     return Advice(commands=tuple(f"ssh {quoted(host)} crm doctor" for host in hosts), outcome=outcome)
 
 
-def _open_firewall_port_advice(commands: Sequence[str], port: object) -> Advice:
+def _advice_to_open_firewall_port(commands: Sequence[str], port: object) -> Advice:
     if not commands:
         return Advice(f"open UDP port {port}, and check rp_filter", no_command="neither nft nor iptables shows what drops it")
     is_saved = all(command.startswith(("ufw", "firewall-cmd")) for command in commands)
@@ -140,7 +140,7 @@ def _open_firewall_port_advice(commands: Sequence[str], port: object) -> Advice:
     return Advice(commands=tuple(commands), outcome=outcome)
 
 
-def _copy_file_advice(file: str, hosts: Collection[str], *, is_quorate: bool) -> Advice:
+def _advice_to_copy_file(file: str, hosts: Collection[str], *, is_quorate: bool) -> Advice:
     """Return the advice to copy `file` from the partition with quorum to the nodes without quorum.
 
     `hosts` are the addresses of the nodes whose file differs from the local one.
@@ -206,7 +206,7 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
         for node in status.get("situation", {}).get("nodes", ())
         if (folder := dict(node["attributes"]).get(DISK_FULL_ATTRIBUTE))
     )
-    return reports_if_disk_prevents_joining(status) or full + tuple(
+    return join_blocked_by_disk_reports(status) or full + tuple(
         Report(
             "cib.no-journal",
             Severity.ERROR,
@@ -218,7 +218,7 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
     )
 
 
-def reports_if_disk_prevents_joining(status: Mapping[str, Any]) -> tuple[Report, ...]:
+def join_blocked_by_disk_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
     """Return a report if this node cannot join the cluster because its disk is unwritable.
 
     The cluster engine must save a membership's number to disk before it joins that membership. While the node cannot join, the
@@ -241,15 +241,15 @@ def _report_with_node_names(fault: Fault, names: Mapping[str, str]) -> Report:
     what, why, remedy = _fault_headline(fault), str(fault["why"]), str(fault["remedy"])
     # The report of lost quorum uses addresses only to name nodes, so replace every address with the node's name.
     if fault["code"] == "quorum.none":
-        what, why, remedy = (_replace_engine_node_names(text, names, 0) for text in (what, why, remedy))
+        what, why, remedy = (_replace_engine_names_with_cib_names(text, names, 0) for text in (what, why, remedy))
     # Replace only the first occurrence of a node's address with the node's name.
     # Later occurrences, and those in the remedy, refer to the address itself.
     elif fault["code"] != "links.address-taken":
-        what, why = (_replace_engine_node_names(text, names, 1) for text in (what, why))
+        what, why = (_replace_engine_names_with_cib_names(text, names, 1) for text in (what, why))
     return Report(fault["code"], Severity(fault["severity"]), what, why, remedy)
 
 
-def _replace_engine_node_names(text: str, names: Mapping[str, str], count: int) -> str:
+def _replace_engine_names_with_cib_names(text: str, names: Mapping[str, str], count: int) -> str:
     """Replace each node's address or corosync.conf name in a message of the cluster engine with the node's name in the CIB.
 
     `names` maps what the engine calls a node to its name in the CIB. Each is replaced at most `count` times, or everywhere if
@@ -261,7 +261,7 @@ def _replace_engine_node_names(text: str, names: Mapping[str, str], count: int) 
 
 
 def _fault_headline(fault: Fault) -> str:
-    minutes = int(fault["lasts_ms"]) // MINUTE_MS
+    minutes = int(fault["lasts_ms"]) // MS_PER_MINUTE
     if not minutes:
         return str(fault["what"])
     hours, rest = divmod(minutes, 60)
@@ -269,14 +269,14 @@ def _fault_headline(fault: Fault) -> str:
 
 
 def clock_skew_warnings(status: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning for each node whose clock is at least CLOCK_SKEW_WARNING_S away from the median clock."""
+    """Yield a warning for each node whose clock is at least CLOCK_SKEW_WARNING_THRESHOLD_S away from the median clock."""
     ahead_s: Mapping[str, int] = status.get("clocks_ahead_s") or {}
     names = sorted(ahead_s, key=lambda name: (ahead_s[name], name))
     middle = names[(len(names) - 1) // 2] if names else ""
     for name in names:
         # Round to minutes, because message delays make the seconds unreliable.
         apart_s = round((ahead_s[name] - ahead_s[middle]) / 60) * 60
-        if abs(apart_s) >= CLOCK_SKEW_WARNING_S:
+        if abs(apart_s) >= CLOCK_SKEW_WARNING_THRESHOLD_S:
             way = "ahead of" if apart_s > 0 else "behind"
             yield (
                 f"the clock of {name} is {format_duration(abs(apart_s) * 1000)} {way} that of {middle}: "
@@ -285,7 +285,7 @@ def clock_skew_warnings(status: Mapping[str, Any]) -> Iterator[str]:
 
 
 def slow_operation_warnings(status: Mapping[str, Any], situation: ObservedClusterState) -> Iterator[str]:
-    """Yield a warning for each one-shot operation that has been running for at least SLOW_OPERATION_WARNING_S."""
+    """Yield a warning for each one-shot operation that has been running for at least SLOW_OPERATION_THRESHOLD_S."""
     # Operations on lost nodes never finish, and nothing waits for them.
     lost = {node.name for node in situation.nodes if not node.online}
     for each in situation.operations:
@@ -293,6 +293,6 @@ def slow_operation_warnings(status: Mapping[str, Any], situation: ObservedCluste
             continue
         now_s = status["now_s"] + (status.get("clocks_ahead_s") or {}).get(each.node, 0)
         taken_s = now_s - each.last_rc_change_s
-        if taken_s >= SLOW_OPERATION_WARNING_S:
+        if taken_s >= SLOW_OPERATION_THRESHOLD_S:
             what = f"{each.task} of {each.resource} on {each.node} is slow: {format_duration(1000 * taken_s)} so far"
             yield f"{what}; what depends on it waits until its timeout"

@@ -11,10 +11,10 @@ from typing import Any
 
 CHAIN_JUMP_DEPTH_MAX = 16
 """The deepest nesting of chains that the kernel allows."""
-_ACCEPT = "accept"
-_DROP = "drop"
-_RETURN = "return"
-_IPTABLES_MATCHES_NOT_FOR_NEW_TCP = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
+_ACCEPT_VERDICT = "accept"
+_DROP_VERDICT = "drop"
+_RETURN_VERDICT = "return"
+_IPTABLES_MODULES_NOT_MATCHING_NEW_TCP = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
 """The iptables match extensions (`-m NAME`) that are assumed never to match a new TCP connection.
 
 nft does not show their arguments, so they cannot be evaluated. Rules normally use them for established connections or for
@@ -46,7 +46,7 @@ class Firewall:
         """Return True if any input chain drops or rejects the first packet of every connection to the port."""
         for chain in self._hooks:
             verdict = self._chain_verdict((chain["family"], chain["table"]), chain["name"], port, 0)
-            if verdict == _DROP or (verdict == _RETURN and chain.get("policy") == _DROP):
+            if verdict == _DROP_VERDICT or (verdict == _RETURN_VERDICT and chain.get("policy") == _DROP_VERDICT):
                 return True
         return False
 
@@ -57,7 +57,7 @@ class Firewall:
         accepts the packet, and skipped otherwise.
         """
         if depth > CHAIN_JUMP_DEPTH_MAX:
-            return _ACCEPT
+            return _ACCEPT_VERDICT
         for statements in self._rules.get((*table, chain), ()):
             is_certain = True
             for statement in statements:
@@ -66,9 +66,9 @@ class Firewall:
                     break
                 is_certain = is_certain and matches is True
                 verdict = self._statement_verdict(table, statement, port, depth)
-                if verdict == _ACCEPT or (verdict and is_certain):
+                if verdict == _ACCEPT_VERDICT or (verdict and is_certain):
                     return verdict
-        return _RETURN
+        return _RETURN_VERDICT
 
     def _statement_verdict(self, table: tuple[str, str], statement: Json, port: int, depth: int) -> str:
         """Return the statement's verdict, or "" if the packet continues with the next statement."""
@@ -76,17 +76,17 @@ class Firewall:
             return self._vmap_verdict(table, statement["vmap"], port, depth)
         if "jump" in statement:
             verdict = self._chain_verdict(table, statement["jump"]["target"], port, depth + 1)
-            return "" if verdict == _RETURN else verdict
+            return "" if verdict == _RETURN_VERDICT else verdict
         if "goto" in statement:
             return self._chain_verdict(table, statement["goto"]["target"], port, depth + 1)
         if "reject" in statement or (statement.get("xt") or {}).get("name") == "REJECT":
-            return _DROP
-        return next((verdict for verdict in (_ACCEPT, _DROP, _RETURN) if verdict in statement), "")
+            return _DROP_VERDICT
+        return next((verdict for verdict in (_ACCEPT_VERDICT, _DROP_VERDICT, _RETURN_VERDICT) if verdict in statement), "")
 
     def _vmap_verdict(self, table: tuple[str, str], vmap: Json, port: int, depth: int) -> str:
         values = self._packet_field_values(vmap["key"], port)
         if values is None or not isinstance(vmap["data"], dict):
-            return _ACCEPT
+            return _ACCEPT_VERDICT
         for key, statement in vmap["data"]["set"]:
             if any(self._rule_value_matches(table, key, value) for value in values):
                 return self._statement_verdict(table, statement, port, depth)
@@ -98,7 +98,7 @@ class Firewall:
             extension = statement["xt"] or {}
             if extension.get("type") == "target" or extension.get("name") == "comment":
                 return True
-            return False if extension.get("name") in _IPTABLES_MATCHES_NOT_FOR_NEW_TCP else None
+            return False if extension.get("name") in _IPTABLES_MODULES_NOT_MATCHING_NEW_TCP else None
         if "match" not in statement:
             return None if "limit" in statement else True
         match = statement["match"]

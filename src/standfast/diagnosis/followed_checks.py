@@ -18,7 +18,7 @@ from standfast.scheduler.cluster_model import Cluster, Node, Resource, self_and_
 _PING_AGENT = ("ocf", "pacemaker", "ping")
 
 
-class FollowedCheck(NamedTuple):
+class CheckResource(NamedTuple):
     """A health check or ping resource, whose result location rules can use.
 
     The check stores its result in a node attribute, where 0 means failure.
@@ -36,7 +36,7 @@ class FollowedCheck(NamedTuple):
         return node.attrs.get(self.attribute, "0") != "0"
 
 
-class FollowedChecks:
+class ClusterCheckResources:
     """The health checks and ping resources of one cluster.
 
     The scheduler must already have run on `cluster`. `instances` maps each primitive to its instances.
@@ -45,7 +45,9 @@ class FollowedChecks:
     def __init__(self, cluster: Cluster, instances: Mapping[str, Sequence[Resource]]) -> None:
         self._cluster = cluster
         self.checks = [
-            _followed_check(cluster, rsc) for rsc, *_ in instances.values() if rsc.agent in (HEALTH_CHECK_AGENT, _PING_AGENT)
+            _build_check_resource(cluster, rsc)
+            for rsc, *_ in instances.values()
+            if rsc.agent in (HEALTH_CHECK_AGENT, _PING_AGENT)
         ]
         self._attributes_by_rule: dict[str, set[str]] = {}
         for location in cluster.root.iterfind("configuration/constraints/rsc_location[rule]") if self.checks else ():
@@ -58,19 +60,19 @@ class FollowedChecks:
             if ReasonCode.CHECK_FAILED in exit_reasons.parse(failure.entry.exit_reason).codes
         }
 
-    def checks_used_by_location_rules(self, rsc: Resource) -> list[FollowedCheck]:
+    def checks_used_by_location_rules(self, rsc: Resource) -> list[CheckResource]:
         """Return the checks that the location rules of the resource, its group or its clone refer to."""
         locations = [location.id for part in self_and_ancestors(rsc) for location in part.locations] if self.checks else []
         return [each for each in self.checks if any(each.attribute in self._attributes_by_rule.get(id_, ()) for id_ in locations)]
 
-    def is_tied_to_elected_leader(self, rsc: Resource) -> bool:
+    def must_follow_elected_leader(self, rsc: Resource) -> bool:
         """Return True if a location rule of the resource refers to a check that succeeds only on an elected leader.
 
         Such a rule may ban the resource from the other nodes, but only until another leader is elected.
         """
         return any(check.finds_leader for check in self.checks_used_by_location_rules(rsc))
 
-    def fails_on(self, check: FollowedCheck, node: Node) -> bool:
+    def does_check_fail_on(self, check: CheckResource, node: Node) -> bool:
         """Return True if the check fails on the node.
 
         A check for an elected leader, such as Patroni's, does not count as failing merely because another node is the leader.
@@ -79,7 +81,7 @@ class FollowedChecks:
             return False
         return not check.finds_leader or (check.resource, node.name) in self._degraded
 
-    def elections(self, lost_nodes: Collection[str]) -> Iterator[tuple[FollowedCheck, str]]:
+    def elections(self, lost_nodes: Collection[str]) -> Iterator[tuple[CheckResource, str]]:
         """Predict the leader elections that losing `lost_nodes` would cause in other software, such as Patroni.
 
         Yield (check, successor) for each election. `check` is the health check that shows which node is the leader.
@@ -90,13 +92,15 @@ class FollowedChecks:
             leaders = [node.name for node in self._cluster.nodes if node.online and check.succeeds_on(node)]
             if not (check.finds_leader and leaders and set(leaders) <= set(lost_nodes)):
                 continue
-            candidates = [node.name for node in survivors if check.attribute in node.attrs and not self.fails_on(check, node)]
+            candidates = [
+                node.name for node in survivors if check.attribute in node.attrs and not self.does_check_fail_on(check, node)
+            ]
             if candidates:
                 yield check, candidates[0]
 
 
-def _followed_check(cluster: Cluster, rsc: Resource) -> FollowedCheck:
+def _build_check_resource(cluster: Cluster, rsc: Resource) -> CheckResource:
     parameters = rsc_params(cluster, rsc, None)
     is_ping = rsc.agent == _PING_AGENT
     attribute = parameters.get("name") or ("pingd" if is_ping else rsc.xml_id)
-    return FollowedCheck(rsc.xml_id, attribute, is_ping, finds_leader=bool(parameters.get("elsewhere")))
+    return CheckResource(rsc.xml_id, attribute, is_ping, finds_leader=bool(parameters.get("elsewhere")))

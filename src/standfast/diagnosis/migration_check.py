@@ -18,13 +18,13 @@ from standfast.base.primitive_settings import agent_of, fencing_devices, paramet
 from standfast.base.quoting import quoted
 from standfast.base.renamed_options import NEW_OPTION_NAME_BY_OLD
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
-from standfast.cib.element_lookup import attribute_value
+from standfast.cib.element_lookup import option_value_in_section
 from standfast.compat.sbd_times import watchdog_timeout_s
 from standfast.config.cluster_config import COROSYNC_TOKEN_COEFFICIENT_MS, ClusterConfig
 from standfast.config.service_defaults import SbdSettings
 from standfast.crm_language.configuration_check import needs_dlm
 from standfast.diagnosis import migration_state
-from standfast.scheduler.verify_configuration import verify
+from standfast.scheduler.verify_configuration import verify_cib
 
 COROSYNC_DEFAULT_TOKEN_MS = 3000
 COROSYNC_CONSENSUS_FACTOR = 1.2
@@ -36,7 +36,7 @@ _KEEP_COROSYNC_REMEDY = "keep Corosync: add `standfast { engine: corosync }` to 
 
 
 @dataclass(frozen=True, slots=True)
-class NodeFacts:
+class MigrationCheckInput:
     """The facts about this node and its cluster on which the migration check is based.
 
     - `cib` is the running cluster's CIB.
@@ -58,10 +58,10 @@ class NodeFacts:
     """True on Debian-based hosts. Unlike on RPM hosts, removing Pacemaker there keeps the ocf:pacemaker agents."""
 
 
-def check_migration_to_standfast(facts: NodeFacts) -> list[Report]:
+def check_migration_to_standfast(facts: MigrationCheckInput) -> list[Report]:
     """Return the findings for a move from Pacemaker to Standfast."""
     found = [
-        *_engine_findings(facts),
+        *_etcd_engine_findings(facts),
         *_authkey_findings(facts),
         *_failure_timeout_findings(facts),
         *_corosync_client_findings(facts),
@@ -69,17 +69,17 @@ def check_migration_to_standfast(facts: NodeFacts) -> list[Report]:
         *_pacemaker_agent_findings(facts),
         *_sbd_findings(facts),
     ]
-    faults = [_as_blocking_finding(report) for report in verify(facts.cib, facts.now_s).errors]
+    faults = [_as_blocking_finding(report) for report in verify_cib(facts.cib, facts.now_s).errors]
     if faults:
         # Do not run the scheduler on an invalid configuration, because it would only repeat these errors.
         return [*found, *faults]
     return [*found, *_cluster_state_findings(facts)]
 
 
-def check_migration_to_pacemaker(facts: NodeFacts) -> list[Report]:
+def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
     """Return the findings for a move from Standfast back to Pacemaker."""
     return [
-        *_engine_findings(facts),
+        *_etcd_engine_findings(facts),
         *_standfast_only_feature_findings(facts),
         *_sbd_findings(facts),
         *_cluster_state_findings(facts),
@@ -90,13 +90,13 @@ def _as_blocking_finding(report: Report) -> Report:
     return error("migrate.configuration", "Standfast rejects the configuration", report.what, report.remedy or "crm_verify -LV")
 
 
-def _engine_findings(facts: NodeFacts) -> Iterator[Report]:
+def _etcd_engine_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     if facts.config.own.engine == "etcd":
         remedy = "migrate with the embedded engine; docs/engines.md shows how to switch"
         yield error("migrate.etcd", "corosync.conf selects etcd", "Pacemaker runs only on Corosync", remedy)
 
 
-def _authkey_findings(facts: NodeFacts) -> Iterator[Report]:
+def _authkey_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     if facts.config.own.engine != "embedded":
         return
     if facts.key_faults:
@@ -119,7 +119,7 @@ def _totem_settings(config: ClusterConfig) -> dict[str, str]:
     return {item.key: item.value for section in config.tree.sections("totem") for item in section.pairs()}
 
 
-def _failure_timeout_findings(facts: NodeFacts) -> Iterator[Report]:
+def _failure_timeout_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     """Report how soon Standfast declares a silent node down, compared with Corosync."""
     config = facts.config
     if config.own.engine != "embedded":
@@ -145,7 +145,7 @@ def _failure_timeout_findings(facts: NodeFacts) -> Iterator[Report]:
     yield warning("migrate.times", what, why, remedy)
 
 
-def _corosync_client_findings(facts: NodeFacts) -> Iterator[Report]:
+def _corosync_client_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     dlm = [
         primitive.get("id") or ""
         for primitive in facts.cib.iterfind("configuration/resources//primitive")
@@ -165,7 +165,7 @@ def _corosync_client_findings(facts: NodeFacts) -> Iterator[Report]:
         yield notice("migrate.corosync-users", "nothing but Pacemaker uses Corosync on this node")
 
 
-def _agent_findings(facts: NodeFacts) -> Iterator[Report]:
+def _agent_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     primitives = list(facts.cib.iterfind("configuration/resources//primitive"))
     faults = [report for primitive in primitives for report in _unusable_agent_findings(facts, primitive)]
     yield from faults
@@ -189,7 +189,7 @@ def _agent_findings(facts: NodeFacts) -> Iterator[Report]:
         )
 
 
-def _pacemaker_agent_findings(facts: NodeFacts) -> Iterator[Report]:
+def _pacemaker_agent_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     """Warn if removing Pacemaker's package may delete agents that the cluster uses."""
     if facts.has_debian_packages:
         return
@@ -202,7 +202,7 @@ def _pacemaker_agent_findings(facts: NodeFacts) -> Iterator[Report]:
         yield warning("migrate.pacemaker-agents", what, why, remedy)
 
 
-def _unusable_agent_findings(facts: NodeFacts, primitive: Element) -> Iterator[Report]:
+def _unusable_agent_findings(facts: MigrationCheckInput, primitive: Element) -> Iterator[Report]:
     name = primitive.get("id") or ""
     standard, provider, agent_type = agent_of(primitive)
     agent = ":".join(part for part in (standard, provider, agent_type) if part)
@@ -235,7 +235,7 @@ def _ipaddr2_parameter_findings(resource_id: str, primitive: Element) -> Iterato
         yield error("migrate.address", f"the built-in {FAILOVER_IP[2]} refuses {resource_id}", why, remedy)
 
 
-def _sbd_findings(facts: NodeFacts) -> Iterator[Report]:
+def _sbd_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     """Report the risk that SBD resets a host during the migration.
 
     Diskless SBD blocks the migration, because the last node of the old cluster would lose quorum and be reset. SBD with disks
@@ -251,7 +251,7 @@ def _sbd_findings(facts: NodeFacts) -> Iterator[Report]:
         yield warning("migrate.sbd", "SBD guards this node", why, "after the move: crm cluster health sbd")
 
 
-def _standfast_only_feature_findings(facts: NodeFacts) -> Iterator[Report]:
+def _standfast_only_feature_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     """Report the features that the cluster uses but that Pacemaker or Corosync lacks."""
     primitives = facts.cib.iterfind("configuration/resources//primitive")
     checks = [primitive.get("id") or "" for primitive in primitives if agent_of(primitive) == HEALTH_CHECK_AGENT]
@@ -262,7 +262,9 @@ def _standfast_only_feature_findings(facts: NodeFacts) -> Iterator[Report]:
             "migrate.checks", f"Pacemaker has no {':'.join(HEALTH_CHECK_AGENT)}: {_format_name_list(checks)}", why, remedy
         )
     device = facts.config.quorum.device
-    if attribute_value(facts.cib, "crm_config", "openstack-cloud") or (device is not None and device.model == "openstack"):
+    if option_value_in_section(facts.cib, "crm_config", "openstack-cloud") or (
+        device is not None and device.model == "openstack"
+    ):
         why = "addresses would no longer be allowed on the nodes' ports"
         yield error("migrate.openstack", "Pacemaker has no OpenStack integration", why, "turn it off first (docs/openstack.md)")
     for alert in facts.cib.iterfind("configuration/alerts/alert"):
@@ -270,14 +272,14 @@ def _standfast_only_feature_findings(facts: NodeFacts) -> Iterator[Report]:
             why = f"{alert.get('path')} is removed with Standfast"
             yield warning("migrate.alert", f"the alert {alert.get('id')} will stop working", why, "use another alert agent")
     for old, new in NEW_OPTION_NAME_BY_OLD.items():
-        value = attribute_value(facts.cib, "crm_config", new)
-        if value is not None and value != attribute_value(facts.cib, "crm_config", old):
+        value = option_value_in_section(facts.cib, "crm_config", new)
+        if value is not None and value != option_value_in_section(facts.cib, "crm_config", old):
             what = f"Pacemaker before 3.0.2 ignores {new}"
             remedy = f"crm configure property {quoted(old)}={quoted(value)}"
             yield warning("migrate.new-name", what, f"it reads only {old}", remedy)
 
 
-def _cluster_state_findings(facts: NodeFacts) -> Iterator[Report]:
+def _cluster_state_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     cib = facts.cib
     if migration_state.migration_marker(cib):
         yield notice("migrate.begun", "the move has begun, and the cluster is in maintenance mode")
@@ -301,15 +303,15 @@ def _cluster_state_findings(facts: NodeFacts) -> Iterator[Report]:
         why = "the move stops in maintenance mode if resources depend on them"
         remedy = "when it does, grant them again and repeat the command"
         yield warning("migrate.tickets", f"tickets are not carried over: {_format_name_list(granted)}", why, remedy)
-    yield from _placement_findings(facts)
+    yield from _placement_change_findings(facts)
 
 
-def _placement_findings(facts: NodeFacts) -> Iterator[Report]:
+def _placement_change_findings(facts: MigrationCheckInput) -> Iterator[Report]:
     changes = migration_state.changes_if_maintenance_ends(facts.cib, facts.now_s, facts.utc_offset_s)
     if not changes:
         yield notice("migrate.placement", "Standfast's scheduler leaves every resource where it is")
         return
-    listed = _format_name_list([migration_state.change_text(change) for change in changes])
+    listed = _format_name_list([migration_state.format_planned_change(change) for change in changes])
     if not any(map(migration_state.is_disruptive, changes)):
         yield warning("migrate.placement", "resources will start after the move", listed, "disable those that are to stay down")
         return

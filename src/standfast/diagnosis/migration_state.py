@@ -21,19 +21,19 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.primitive_settings import fencing_devices
-from standfast.cib.element_lookup import attribute_value, node_state
+from standfast.cib.element_lookup import node_state, option_value_in_section
 from standfast.scheduler.cluster_options import (
     OUT_OF_CLUSTER_ATTRIBUTE,
     QUORUM_POLICIES_THAT_KEEP_RESOURCES,
     option_value,
-    parse_int_or,
+    parse_int_or_default,
 )
 from standfast.scheduler.plan import cluster_status_from_cib, schedule
 from standfast.scheduler.plan_result import ActionKind, Change
 
 MIGRATION_MARKER_OPTION = "standfast-migration"
-MARKER_END_MAINTENANCE = "ends-maintenance"
-MARKER_KEEP_MAINTENANCE = "keeps-maintenance"
+END_MAINTENANCE_AFTER_MIGRATION = "ends-maintenance"
+KEEP_MAINTENANCE_AFTER_MIGRATION = "keeps-maintenance"
 """The value of MIGRATION_MARKER_OPTION that says to stay in maintenance mode after the migration.
 
 It is used if the administrator had turned on maintenance mode before the migration began.
@@ -45,7 +45,7 @@ SAVED_QUORUM_POLICY_OPTION = "standfast-migration-policy"
 """The cluster option that saves the original no-quorum-policy, which is temporarily set to freeze during the migration."""
 
 _BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
-_OLD_STACK_NODE_ATTRIBUTES = frozenset(
+_NODE_ATTRIBUTES_NOT_MIGRATED = frozenset(
     ("shutdown", "terminate", "probe_complete", "#feature-set", OUT_OF_CLUSTER_ATTRIBUTE, SAVED_CIB_VERSION_ATTRIBUTE)
 )
 """The transient node attributes that are not copied in a migration, because they only concern the cluster software being left."""
@@ -60,17 +60,17 @@ Version = tuple[int, int]
 
 def migration_marker(cib: Element) -> str:
     """Return the value of MIGRATION_MARKER_OPTION, or "" if no migration is in progress."""
-    return attribute_value(cib, "crm_config", MIGRATION_MARKER_OPTION) or ""
+    return option_value_in_section(cib, "crm_config", MIGRATION_MARKER_OPTION) or ""
 
 
-def migration_marker_to_set(cib: Element) -> str:
+def choose_migration_marker(cib: Element) -> str:
     """Return the value to store in MIGRATION_MARKER_OPTION, which says whether maintenance mode ends after the migration.
 
     If the option is already set, return its current value.
     """
     if migration_marker(cib):
         return migration_marker(cib)
-    return MARKER_KEEP_MAINTENANCE if is_in_maintenance(cib) else MARKER_END_MAINTENANCE
+    return KEEP_MAINTENANCE_AFTER_MIGRATION if is_in_maintenance(cib) else END_MAINTENANCE_AFTER_MIGRATION
 
 
 def quorum_policy_to_override(cib: Element) -> str:
@@ -84,7 +84,7 @@ def quorum_policy_to_override(cib: Element) -> str:
 
 def saved_quorum_policy(cib: Element) -> str:
     """Return the original no-quorum-policy to restore after the migration, or "" if the migration did not change it."""
-    return attribute_value(cib, "crm_config", SAVED_QUORUM_POLICY_OPTION) or ""
+    return option_value_in_section(cib, "crm_config", SAVED_QUORUM_POLICY_OPTION) or ""
 
 
 def is_in_maintenance(cib: Element) -> bool:
@@ -97,7 +97,7 @@ def is_cib_empty(cib: Element) -> bool:
 
 
 def version(cib: Element) -> Version:
-    return parse_int_or(cib.get("admin_epoch"), 0), parse_int_or(cib.get("epoch"), 0)
+    return parse_int_or_default(cib.get("admin_epoch"), 0), parse_int_or_default(cib.get("epoch"), 0)
 
 
 def saved_cib_version_text(cib: Element) -> str:
@@ -121,7 +121,7 @@ def transient_attributes_to_migrate(cib: Element, node: str) -> dict[str, str]:
     Resource placement depends on them. Many agents would set them again only in a recurring monitor, which does not run in
     maintenance mode.
     """
-    return {name: value for name, value in _transient_attributes(cib, node).items() if name not in _OLD_STACK_NODE_ATTRIBUTES}
+    return {name: value for name, value in _transient_attributes(cib, node).items() if name not in _NODE_ATTRIBUTES_NOT_MIGRATED}
 
 
 def saved_cib_version_by_node(cib: Element) -> dict[str, Version]:
@@ -133,11 +133,11 @@ def saved_cib_version_by_node(cib: Element) -> dict[str, Version]:
     for node in members(cib):
         if text := _transient_attributes(cib, node).get(SAVED_CIB_VERSION_ATTRIBUTE):
             admin_epoch, _, epoch = text.partition(".")
-            found[node] = (parse_int_or(admin_epoch, 0), parse_int_or(epoch, 0))
+            found[node] = (parse_int_or_default(admin_epoch, 0), parse_int_or_default(epoch, 0))
     return found
 
 
-def node_that_loads_cib(version_by_node: dict[str, Version]) -> str:
+def node_with_newest_saved_cib(version_by_node: dict[str, Version]) -> str:
     """Return the node that has saved the newest CIB. That node loads its CIB into the cluster software being migrated to.
 
     Each node saves the CIB when it leaves the old cluster, so a node that left later may have a newer version.
@@ -145,16 +145,16 @@ def node_that_loads_cib(version_by_node: dict[str, Version]) -> str:
     return max(sorted(version_by_node), key=version_by_node.__getitem__)
 
 
-def cib_for_new_stack(saved: Element, empty: Element) -> Element:
+def build_cib_for_new_stack(saved: Element, empty: Element) -> Element:
     """Return the CIB to load into the new cluster software, made from the CIB `saved` of the old one.
 
     The result is in maintenance mode, has MIGRATION_MARKER_OPTION set, and has an empty status section. `empty` is the new
     software's current CIB. The result takes its `dc-version` from `empty`, and has a higher epoch than both.
     """
     cib = deepcopy(saved)
-    _set_option(cib, MIGRATION_MARKER_OPTION, migration_marker_to_set(saved))
+    _set_option(cib, MIGRATION_MARKER_OPTION, choose_migration_marker(saved))
     _set_option(cib, MAINTENANCE_MODE_OPTION, "true")
-    if software := attribute_value(empty, "crm_config", "dc-version"):
+    if software := option_value_in_section(empty, "crm_config", "dc-version"):
         _set_option(cib, "dc-version", software)
     etree.strip_elements(cib, "status")
     etree.SubElement(cib, "status")
@@ -199,7 +199,7 @@ def is_disruptive(change: Change) -> bool:
     return change.verb not in _NON_DISRUPTIVE_CHANGE_VERBS
 
 
-def change_text(change: Change) -> str:
+def format_planned_change(change: Change) -> str:
     """Return a change as one line, such as `Move web (alfa -> bravo)`."""
     detail = " ".join(change.detail.split())
     return f"{change.verb} {change.subject} ({detail})" if detail else f"{change.verb} {change.subject}"

@@ -33,7 +33,7 @@ class FailoverDelays(NamedTuple):
     fencing_ms: int
 
 
-class Outage(NamedTuple):
+class PredictedOutage(NamedTuple):
     """The predicted downtime of the service that is down longest.
 
     `unmeasured` names the operations whose duration has never been measured. If there are any, the real downtime may be
@@ -56,7 +56,7 @@ class OutageEstimator:
         self._action_limits = action_limits
         self._clones = clones
 
-    def outage(self, plans: Sequence[Plan], delays: FailoverDelays) -> Outage:
+    def outage(self, plans: Sequence[Plan], delays: FailoverDelays) -> PredictedOutage:
         """Return the longest time for which any service is down while `plans` are carried out after the loss of a host.
 
         A service on the lost host is down from the start. A service on a surviving node is down only from the moment it is
@@ -81,7 +81,7 @@ class OutageEstimator:
                 elif operation == "promote" or (operation == "start" and is_single):
                     cost_ms = max(cost_ms, end_ms - out_since_ms.get(name, 0))
             begin_ms = max((end_ms for _, _, end_ms in spans), default=begin_ms)
-        return Outage(cost_ms, tuple(unmeasured) if cost_ms else ())
+        return PredictedOutage(cost_ms, tuple(unmeasured) if cost_ms else ())
 
     def _simulate_action_times(self, plan: Plan, begin_ms: int, delays: FailoverDelays) -> list[tuple[Action, int, int]]:
         """Return each action with the times at which it is ready and done, in the order in which the actions become ready."""

@@ -25,18 +25,18 @@ from standfast.scheduler.iso8601_dates import datetime_from_epoch
 CERTIFICATE_EXPIRING_CODE = "readiness.certificate-expiring"
 CERTIFICATE_EXPIRED_CODE = "readiness.certificate"
 PORT_CLOSED_CODE = "readiness.port-closed"
-_CODES_COMPARED_WITH_ACTIVE_NODE = (ProblemCode.INTERFACE, ProblemCode.LIBRARY)
+_CODES_IGNORED_IF_ALSO_ON_ACTIVE_NODE = (ProblemCode.INTERFACE, ProblemCode.LIBRARY)
 """The problems that are reported for a standby node only if the node that runs the resource does not have them too.
 
 The readiness tests can be wrong about network interfaces and libraries on an unusual host. If the resource runs despite such a
 problem, the problem is a false alarm.
 """
-_EXEMPTION_HINT = f"if it differs on purpose, add it to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
+_INTENDED_DIFFERENCE_HINT = f"if it differs on purpose, add it to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
 _READ_AND_EXECUTE = 0o5
 _READ_WRITE_AND_EXECUTE = 0o7
 
 
-class EvidenceSeverity(IntEnum):
+class ObstacleSeverity(IntEnum):
     """How serious a problem on a standby node would be if that node had to take over. The most serious comes first."""
 
     FAILS = 0
@@ -45,17 +45,17 @@ class EvidenceSeverity(IntEnum):
     WARNING = 3
 
 
-_SEVERITY_BY_CODE: dict[str, EvidenceSeverity] = {
-    ProblemCode.REPLICA_BEHIND: EvidenceSeverity.LOSES_DATA,
-    ProblemCode.LOSS_LOSES_DATA: EvidenceSeverity.LOSES_DATA,
-    ProblemCode.REPLICATION_UNKNOWN: EvidenceSeverity.DOUBT,
+_SEVERITY_BY_CODE: dict[str, ObstacleSeverity] = {
+    ProblemCode.REPLICA_BEHIND: ObstacleSeverity.LOSES_DATA,
+    ProblemCode.LOSS_LOSES_DATA: ObstacleSeverity.LOSES_DATA,
+    ProblemCode.REPLICATION_UNKNOWN: ObstacleSeverity.DOUBT,
 }
 
-Fault = tuple[EvidenceSeverity, str, str, str]
+Fault = tuple[ObstacleSeverity, str, str, str]
 """One reason why a node might not take over a resource, as (severity, code, text, remedy)."""
 
 
-def single_node_faults(
+def faults_needing_no_comparison(
     result: ResourceResult, active_result: ResourceResult | None, rsc: Resource, node: str, now_s: int, *, is_running: bool
 ) -> Iterator[Fault]:
     """Yield the faults in one node's readiness test `result` that need no second node, such as an expired certificate.
@@ -64,16 +64,16 @@ def single_node_faults(
     false alarms.
     """
     for problem in result.problems:
-        if problem.code in _CODES_COMPARED_WITH_ACTIVE_NODE and (
+        if problem.code in _CODES_IGNORED_IF_ALSO_ON_ACTIVE_NODE and (
             is_running or (active_result and problem.code in [each.code for each in active_result.problems])
         ):
             continue
-        weight = _SEVERITY_BY_CODE.get(problem.code, EvidenceSeverity.FAILS)
+        weight = _SEVERITY_BY_CODE.get(problem.code, ObstacleSeverity.FAILS)
         yield weight, problem.code, problem.text, problem.remedy
     if result.is_newly_invalid:
         text = f"it no longer validates on {node}: {result.validation_text}"
         yield (
-            EvidenceSeverity.FAILS,
+            ObstacleSeverity.FAILS,
             "readiness.validation",
             text,
             f"correct the configuration of {rsc.xml_id} before it restarts",
@@ -85,14 +85,14 @@ def single_node_faults(
         day = f"{datetime_from_epoch(file.expires_s):%Y-%m-%d}"
         if file.expires_s > now_s:
             yield (
-                EvidenceSeverity.WARNING,
+                ObstacleSeverity.WARNING,
                 CERTIFICATE_EXPIRING_CODE,
                 f"the certificate {file.path} on {node} expires on {day}",
                 remedy,
             )
         else:
             yield (
-                EvidenceSeverity.FAILS,
+                ObstacleSeverity.FAILS,
                 CERTIFICATE_EXPIRED_CODE,
                 f"the certificate {file.path} on {node} expired on {day}",
                 remedy,
@@ -108,23 +108,23 @@ def file_faults(
     for path, file in theirs.items():
         if file.state == FILE_MISSING:
             continue
-        remedy = f"copy it from {holder}; {_EXEMPTION_HINT}"
+        remedy = f"copy it from {holder}; {_INTENDED_DIFFERENCE_HINT}"
         if path in own:
             state = own[path].state
-        elif not result.is_truncated and _is_referencing_file_identical(file, own, theirs, is_comparable=is_comparable):
+        elif not result.is_truncated and _is_named_by_identical_config_file(file, own, theirs, is_comparable=is_comparable):
             state = FILE_MISSING
         else:
             continue
         if state == FILE_MISSING and file.is_output:
-            remedy = f"create it as on {holder}, under /run with tmpfiles.d(5); {_EXEMPTION_HINT}"
-            yield EvidenceSeverity.DOUBT, "readiness.directory-missing", f"the directory {path} is missing on {node}", remedy
+            remedy = f"create it as on {holder}, under /run with tmpfiles.d(5); {_INTENDED_DIFFERENCE_HINT}"
+            yield ObstacleSeverity.DOUBT, "readiness.directory-missing", f"the directory {path} is missing on {node}", remedy
         elif state == FILE_MISSING:
-            yield EvidenceSeverity.FAILS, "readiness.file-missing", f"{path} is missing on {node}", remedy
+            yield ObstacleSeverity.FAILS, "readiness.file-missing", f"{path} is missing on {node}", remedy
         elif is_comparable and state != file.state and FILE_PRESENT not in (state, file.state):
-            yield EvidenceSeverity.DOUBT, "readiness.file-differs", f"{path} differs between {holder} and {node}", remedy
+            yield ObstacleSeverity.DOUBT, "readiness.file-differs", f"{path} differs between {holder} and {node}", remedy
 
 
-def _is_referencing_file_identical(
+def _is_named_by_identical_config_file(
     file: FileResult, standby_files: dict[str, FileResult], active_files: dict[str, FileResult], *, is_comparable: bool
 ) -> bool:
     """Return True if the configuration file that mentions `file` is identical on the active node and the standby node.
@@ -136,7 +136,9 @@ def _is_referencing_file_identical(
     return standby_files[file.named_in].state == active_files[file.named_in].state
 
 
-def port_faults(result: ResourceResult, active_result: ResourceResult, node: str, related_ports: set[int]) -> Iterator[Fault]:
+def unbindable_port_faults(
+    result: ResourceResult, active_result: ResourceResult, node: str, related_ports: set[int]
+) -> Iterator[Fault]:
     """Yield a fault for each of the resource's listening ports that could not be bound on the standby `node`.
 
     Either another program uses the port there, or the node lacks the address to listen on.
@@ -147,11 +149,11 @@ def port_faults(result: ResourceResult, active_result: ResourceResult, node: str
             continue
         if port.is_taken and port.number not in related_ports:
             remedy = f"stop the program that has it; to find it, run on {node}: ss -ltnp sport = :{port.number}"
-            yield EvidenceSeverity.FAILS, "readiness.port-taken", f"port {port.number} is in use on {node}", remedy
+            yield ObstacleSeverity.FAILS, "readiness.port-taken", f"port {port.number} is in use on {node}", remedy
         if port.lacks_address:
             text = f"{node} lacks the address on which it listens at port {port.number}"
             remedy = "listen on all addresses, or on a failover IP that starts first, or set the sysctl ip_nonlocal_bind there"
-            yield EvidenceSeverity.FAILS, "readiness.listen-address", text, remedy
+            yield ObstacleSeverity.FAILS, "readiness.listen-address", text, remedy
 
 
 def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
@@ -164,7 +166,7 @@ def agent_validation_faults(result: ResourceResult, active_result: ResourceResul
         return
     if result.validation_rc != active_result.validation_rc or active_result.is_newly_invalid:
         text = f"it does not validate on {node}: {result.validation_text}"
-        yield EvidenceSeverity.FAILS, "readiness.validation", text, f"correct that on {node}"
+        yield ObstacleSeverity.FAILS, "readiness.validation", text, f"correct that on {node}"
 
 
 def closed_port_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
@@ -173,7 +175,7 @@ def closed_port_faults(result: ResourceResult, active_result: ResourceResult, no
     for port in result.ports:
         if port.is_closed and port.number in reachable:
             remedy = f"open the port; to see the rules, run on {node}: nft list ruleset"
-            yield EvidenceSeverity.FAILS, PORT_CLOSED_CODE, f"the firewall of {node} closes port {port.number}", remedy
+            yield ObstacleSeverity.FAILS, PORT_CLOSED_CODE, f"the firewall of {node} closes port {port.number}", remedy
 
 
 def file_access_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
@@ -188,13 +190,13 @@ def file_access_faults(result: ResourceResult, active_result: ResourceResult, no
             continue
         if file.is_unwritable and not other.is_unwritable:
             text = f"the file system of {file.path} is full or read-only on {node}"
-            yield EvidenceSeverity.DOUBT, "readiness.disk-full", text, f"free some space on {node}, or mount it for writing"
+            yield ObstacleSeverity.DOUBT, "readiness.disk-full", text, f"free some space on {node}, or mount it for writing"
         if _standby_grants_fewer_rights(
             file.access, other.access, _READ_WRITE_AND_EXECUTE if file.is_output else _READ_AND_EXECUTE
         ):
             text = f"{file.path} has {_owner_and_mode_text(file.access)} on {node}"
-            remedy = f"give it {_owner_and_mode_text(other.access)}, as on {holder}; {_EXEMPTION_HINT}"
-            yield EvidenceSeverity.DOUBT, "readiness.file-access", text, remedy
+            remedy = f"give it {_owner_and_mode_text(other.access)}, as on {holder}; {_INTENDED_DIFFERENCE_HINT}"
+            yield ObstacleSeverity.DOUBT, "readiness.file-access", text, remedy
 
 
 def _standby_grants_fewer_rights(standby_access: FileAccess, active_access: FileAccess, rights: int) -> bool:
@@ -231,10 +233,10 @@ def user_account_faults(
         if theirs in (own, NO_SUCH_USER):
             continue
         if own == NO_SUCH_USER:
-            yield EvidenceSeverity.FAILS, "readiness.user", f"the user {name} is missing on {node}", f"create it on {node}"
+            yield ObstacleSeverity.FAILS, "readiness.user", f"the user {name} is missing on {node}", f"create it on {node}"
         elif has_shared_files:
             text = f"the user {name} has the id {theirs} on {holder}, but {own} on {node}"
-            yield EvidenceSeverity.DOUBT, "readiness.user", text, "give it the same id on all nodes, because its files move"
+            yield ObstacleSeverity.DOUBT, "readiness.user", text, "give it the same id on all nodes, because its files move"
 
 
 def routing_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
@@ -242,7 +244,7 @@ def routing_faults(result: ResourceResult, active_result: ResourceResult, node: 
     exemption = f"if that is on purpose, add {{}} to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
     if active_result.has_default_route and result.has_default_route is False:
         remedy = f"add one, as on {holder}; {exemption.format('/proc/net/route')}"
-        yield EvidenceSeverity.DOUBT, "readiness.default-route", f"{node} has no default route", remedy
+        yield ObstacleSeverity.DOUBT, "readiness.default-route", f"{node} has no default route", remedy
     if active_result.forwards and result.forwards is False:
         remedy = f"turn forwarding on there with sysctl; {exemption.format('/proc/sys/net')}"
-        yield EvidenceSeverity.DOUBT, "readiness.forwarding", f"{holder} forwards packets, but {node} does not", remedy
+        yield ObstacleSeverity.DOUBT, "readiness.forwarding", f"{holder} forwards packets, but {node} does not", remedy

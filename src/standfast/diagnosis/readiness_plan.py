@@ -12,7 +12,7 @@ from standfast.base.agent_names import ADDRESS_AGENTS, FENCE_WATCHDOG, REMOTE_CO
 from standfast.base.cib_values import INFINITY, is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
-from standfast.diagnosis.followed_checks import FollowedChecks
+from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
@@ -42,7 +42,7 @@ STORAGE_AGENTS = frozenset(
 )
 """The resource agents that provide storage, whose files or devices exist only on the node where the agent runs."""
 _LIFECYCLE_TASKS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from")
-_DIGEST_CHARS = 8
+_SHORT_DIGEST_CHARS = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ class ResourceUnderTest:
 def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTest]:
     """Yield the resources that may run on the node. The scheduler must have run on `cluster`, so that constraints are known."""
     instances = instances_by_id(cluster)
-    checks = FollowedChecks(cluster, instances)
+    checks = ClusterCheckResources(cluster, instances)
     mounts = tuple(
         directory
         for rsc, *_ in instances.values()
@@ -112,7 +112,7 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
             is_promoted=is_here and rsc.role == Role.PROMOTED,
             mounts=mounts,
             waits_for_storage=any(
-                each.agent[2] in STORAGE_AGENTS and not _is_serving_on_node(instances.get(each.xml_id, []), node)
+                each.agent[2] in STORAGE_AGENTS and not _is_started_or_promoted_on_node(instances.get(each.xml_id, []), node)
                 for each in needed
             ),
             addresses=tuple(
@@ -146,13 +146,13 @@ def are_readiness_tests_enabled(rsc: Resource, node: Node) -> bool:
     return is_true(rsc.meta.get(READINESS_ENABLED_SETTING, "true"))
 
 
-def could_take_over(rsc: Resource, node: Node, checks: FollowedChecks) -> bool:
+def could_take_over(rsc: Resource, node: Node, checks: ClusterCheckResources) -> bool:
     """Return True if location constraints let the resource run on the node, either now or after a leader election.
 
     A location rule may keep a resource with the current leader of other software, such as Patroni. Such a resource can move to
     any node that may be elected leader.
     """
-    return not is_banned(rsc, node) or (node.id in rsc.allowed and checks.is_tied_to_elected_leader(rsc))
+    return not is_banned(rsc, node) or (node.id in rsc.allowed and checks.must_follow_elected_leader(rsc))
 
 
 def is_banned(rsc: Resource, node: Node) -> bool:
@@ -173,7 +173,7 @@ def _has_target_role_stopped(rsc: Resource) -> bool:
     return rsc.meta.get("target-role", "").lower() == "stopped"
 
 
-def _is_serving_on_node(instances: list[Resource], node: Node) -> bool:
+def _is_started_or_promoted_on_node(instances: list[Resource], node: Node) -> bool:
     return any(node in rsc.active_nodes and rsc.role != Role.UNPROMOTED for rsc in instances)
 
 
@@ -220,7 +220,7 @@ def _resource_parameters_digest(cluster: Cluster, rsc: Resource, node: Node) -> 
 def agent_and_parameters_digest(cluster: Cluster, rsc: Resource, node: Node) -> str:
     """Return a short digest of the resource's agent and of its parameters on the node."""
     return parameters_digest({"agent": ":".join(rsc.agent), "parameters": _resource_parameters_digest(cluster, rsc, node)})[
-        :_DIGEST_CHARS
+        :_SHORT_DIGEST_CHARS
     ]
 
 
@@ -233,7 +233,7 @@ def readiness_test_input_digest(cluster: Cluster, rsc: Resource, node: Node) -> 
         name: rsc.meta.get(name, "")
         for name in (READINESS_ENABLED_SETTING, READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, READINESS_COMMAND_SETTING)
     }
-    return parameters_digest({**settings, "definition": agent_and_parameters_digest(cluster, rsc, node)})[:_DIGEST_CHARS]
+    return parameters_digest({**settings, "definition": agent_and_parameters_digest(cluster, rsc, node)})[:_SHORT_DIGEST_CHARS]
 
 
 def operation_history_on_node(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:

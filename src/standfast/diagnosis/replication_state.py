@@ -31,11 +31,11 @@ IsMirrored = fun(Q) -> case catch amqqueue:get_sync_slave_pids(Q) of [_|_] -> tr
 """The Erlang expression that queries RabbitMQ's queues and members. It asks for everything at once, because each call of
 rabbitmqctl costs about a second of CPU time.
 """
-PATRONI_LAG_BYTES_DEFAULT = 1024 * 1024
+PATRONI_DEFAULT_FAILOVER_LAG_BYTES_MAX = 1024 * 1024
 """Patroni's default of `maximum_lag_on_failover`."""
 
 
-def unknown_replication_problem(node: str, command: str) -> Problem:
+def replication_state_unknown_problem(node: str, command: str) -> Problem:
     """Return a Problem which says that the database server on `node` did not report a readable replication status.
 
     `command` is the shell command that the message suggests for querying the server.
@@ -61,7 +61,7 @@ def galera_problems(output: str, node: str, *, has_two_node_mode: bool = False) 
     command = "mysql -e \"show status like 'wsrep_%'\""
     state = values.get("wsrep_local_state_comment")
     if not state:
-        yield unknown_replication_problem(node, command)
+        yield replication_state_unknown_problem(node, command)
         return
     remedy = f"to see why, run on {node}: {command}"
     if values.get("wsrep_reject_queries", "NONE") != "NONE":
@@ -94,7 +94,7 @@ def rabbitmq_problems(output: str, node: str) -> Iterator[Problem]:
     """
     counts = {name: int(number) for name, number in re.findall(r"\{(\w+),(\d{1,9})\}", output)}
     if not counts.keys() >= {"unmirrored", "quorum_critical", "running", "members"}:
-        yield unknown_replication_problem(node, "rabbitmqctl cluster_status")
+        yield replication_state_unknown_problem(node, "rabbitmqctl cluster_status")
         return
     if "{pauses,true}" in output and 2 * (counts["running"] - 1) <= counts["members"]:
         text = f"the other RabbitMQ servers are a minority without {node}, so they pause"
@@ -167,12 +167,12 @@ class PatroniCluster(Struct, frozen=True):
 class PatroniSettings(Struct, frozen=True):
     """The Patroni settings that decide which replica may be promoted, from `GET /config` of the REST API."""
 
-    maximum_lag_on_failover: int | str = PATRONI_LAG_BYTES_DEFAULT
+    maximum_lag_on_failover: int | str = PATRONI_DEFAULT_FAILOVER_LAG_BYTES_MAX
     synchronous_mode: bool | str = False
 
     def is_too_far_behind(self, lag: int | str) -> bool:
         limit = str(self.maximum_lag_on_failover)
-        return isinstance(lag, str) or lag > (int(limit) if limit.isdecimal() else PATRONI_LAG_BYTES_DEFAULT)
+        return isinstance(lag, str) or lag > (int(limit) if limit.isdecimal() else PATRONI_DEFAULT_FAILOVER_LAG_BYTES_MAX)
 
 
 def patroni_problems(leader: PatroniStatus, cluster: PatroniCluster, settings: PatroniSettings, node: str) -> Iterator[Problem]:

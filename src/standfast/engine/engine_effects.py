@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, structs
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Report
@@ -218,7 +218,7 @@ EngineInput = (
     | ClientGone
     | OperatorInput
     | KeysReloaded
-    | ThirdVoteAnswer
+    | QuorumDeviceAnswer
     | ConfirmedMembership
     | LinkCheckResult
 )
@@ -385,7 +385,7 @@ EngineEffect = (
 )
 
 
-class MembershipSummary:
+class MembershipSummaryTracker:
     """Keeps a summary of the membership and quorum up to date from an engine's events.
 
     The summary is one ConfirmedMembership record. It is sent to the address keeper, the process that holds the failover IPs.
@@ -405,9 +405,9 @@ class MembershipSummary:
             case MembershipWithdrawn():
                 return self._update_record(structs.replace(self.current, until_us=0, is_withdrawn=True))
             case ViewInstalled(view, quorum):
-                return self._update_record(structs.replace(self._with_quorum(quorum), member_count=len(view.members)))
+                return self._update_record(structs.replace(self._summary_with_quorum(quorum), member_count=len(view.members)))
             case QuorumChanged(quorum):
-                return self._update_record(self._with_quorum(quorum))
+                return self._update_record(self._summary_with_quorum(quorum))
         return False
 
     def set_manager_absent(self, *, absent: bool) -> bool:
@@ -428,11 +428,11 @@ class MembershipSummary:
         """Record that the other nodes have formed a new membership without this node. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, until_us=0, is_left_behind=True))
 
-    def set_peers(self, addresses: tuple[str, ...]) -> bool:
+    def set_peer_addresses(self, addresses: tuple[str, ...]) -> bool:
         """Record the peers' addresses after a nodelist change. Return True if the membership record changed."""
         return self._update_record(structs.replace(self.current, peers=addresses))
 
-    def _with_quorum(self, quorum: Quorum) -> ConfirmedMembership:
+    def _summary_with_quorum(self, quorum: Quorum) -> ConfirmedMembership:
         """Return a copy of the current membership summary with the new `quorum`.
 
         If this partition has no majority of the votes, the copy is marked as a possible split brain. Such a partition runs
@@ -459,7 +459,7 @@ class StepOutput:
         self._effects: list[EngineEffect] = []
         self._halt: Halt | None = None
         self._deferred_events: list[ClientEvent] | None = None
-        self._membership = MembershipSummary()
+        self._membership = MembershipSummaryTracker()
         self._records: dict[NodeId, list[bytes]] = {}
         self._all_links_records: dict[NodeId, list[bytes]] = {}
         self.has_client = False
@@ -539,9 +539,9 @@ class StepOutput:
         if self._membership.mark_excluded_from_view():
             self._effects.append(ToKeeper(self._membership.current))
 
-    def set_peers(self, addresses: tuple[str, ...]) -> None:
+    def set_peer_addresses(self, addresses: tuple[str, ...]) -> None:
         """Send the peers' new node addresses to the process that holds the failover IPs (the address keeper)."""
-        if self._membership.set_peers(addresses):
+        if self._membership.set_peer_addresses(addresses):
             self._effects.append(ToKeeper(self._membership.current))
 
     def defer_client_events(self) -> None:

@@ -16,16 +16,16 @@ from standfast.engine.engine_effects import ToClient
 from standfast.engine.layer_outage import SingleNodeView
 from standfast.engine.view_numbers import encode_view_number_file
 
-ENGINE_GRACE_TIMER = "engine-grace"
+ENGINE_OUTAGE_GRACE_TIMER = "engine-grace"
 
-STALL_THRESHOLD_US = 200 * US_PER_MS
+MANAGER_STALL_THRESHOLD_US = 200 * US_PER_MS
 """How late a timer must fire to show that the manager process itself was frozen.
 
 A frozen manager had no chance to reconnect to the engine. It therefore gets this much extra time, once.
 """
 
 
-class EngineOutage:
+class EngineOutageHandler:
     """Makes the manager stop its services if the engine process stays away for longer than a grace period.
 
     To that end, the manager gets a view that contains only this node and has no quorum.
@@ -72,7 +72,7 @@ class EngineOutage:
         if self._deadline_us is None:
             self._deadline_us = now_us + self._grace_us
             self._was_extended = False
-        return (SetTimer(max(now_us, self._deadline_us), ENGINE_GRACE_TIMER),)
+        return (SetTimer(max(now_us, self._deadline_us), ENGINE_OUTAGE_GRACE_TIMER),)
 
     def on_engine_event(self, event: ClientEvent) -> None:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
@@ -88,9 +88,9 @@ class EngineOutage:
         """Install the single-node view if the engine is still gone after the grace period."""
         if self._is_connected or self.has_single_node_view or self._deadline_us is None or now_us < self._deadline_us:
             return ()
-        if now_us > self._deadline_us + STALL_THRESHOLD_US and not self._was_extended:
+        if now_us > self._deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
             self._was_extended = True
-            return (SetTimer(now_us + STALL_THRESHOLD_US, ENGINE_GRACE_TIMER),)
+            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, ENGINE_OUTAGE_GRACE_TIMER),)
 
         # The single-node view takes the next view number without saving it to disk.
         # That is safe, because the engine has already reserved that number on disk and will not reuse it.

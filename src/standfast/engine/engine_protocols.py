@@ -10,7 +10,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from standfast.base import message_frames
-from standfast.base.message_frames import MessageFrames
+from standfast.base.message_frames import MessageFrameCodec
 from standfast.engine.engine_contract import (
     PAYLOAD_BYTES_MAX,
     Alive,
@@ -61,38 +61,38 @@ class ConfirmedMembership(Struct, frozen=True):
     suspicion_us: int = 0
 
 
-MEMBERSHIP_FRAMES = MessageFrames((ConfirmedMembership,), 64 * 1024)
+MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)
 """The message framing of membership.sock. The engine sends each client its ConfirmedMembership, and then every update."""
 
 
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024
 
-_EVENT_FRAMES = message_frames.MessageFrames(
+_EVENT_CODEC = message_frames.MessageFrameCodec(
     (ViewInstalled, QuorumChanged, Delivered, Stable, ClientAbsent, MembershipConfirmed, Congested, Reported, LostNodes),
     FRAME_BYTES_MAX,
 )
-_REQUEST_FRAMES = message_frames.MessageFrames((Attach, Broadcast, Alive, Leave), FRAME_BYTES_MAX)
+_REQUEST_CODEC = message_frames.MessageFrameCodec((Attach, Broadcast, Alive, Leave), FRAME_BYTES_MAX)
 
 
 def encode_event(event: ClientEvent) -> bytes:
     """Encode an engine event as a complete frame, including its length prefix."""
-    return _EVENT_FRAMES.encode(event)
+    return _EVENT_CODEC.encode(event)
 
 
 def encode_request(request: ClientRequest) -> bytes:
     """Encode a manager request as a complete frame, including its length prefix."""
-    return _REQUEST_FRAMES.encode(request)
+    return _REQUEST_CODEC.encode(request)
 
 
 def decode_event(body: bytes) -> ClientEvent:
     """Decode the body of a frame from the engine. Raise Malformed if it is invalid."""
-    event: ClientEvent = _EVENT_FRAMES.decode(body)
+    event: ClientEvent = _EVENT_CODEC.decode(body)
     return event
 
 
 def decode_request(body: bytes) -> ClientRequest:
     """Decode the body of a frame from the manager. Raise Malformed if it is invalid."""
-    request: ClientRequest = _REQUEST_FRAMES.decode(body)
+    request: ClientRequest = _REQUEST_CODEC.decode(body)
     return request
 
 

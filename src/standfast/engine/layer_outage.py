@@ -42,7 +42,7 @@ from standfast.engine.engine_contract import (
 )
 from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.outbox import MessageQueue
-from standfast.engine.view_numbers import ViewNumbers
+from standfast.engine.view_numbers import ViewNumberAllocator
 
 MEMBERSHIP_CONFIRM_INTERVAL_US = 400 * US_PER_MS
 """The interval at which the engine confirms this node's membership during a short outage of Corosync or etcd.
@@ -50,7 +50,7 @@ MEMBERSHIP_CONFIRM_INTERVAL_US = 400 * US_PER_MS
 Without these confirmations, the failover IPs would expire in the kernel.
 """
 
-OUTAGE_MEMBERSHIP_VALIDITY_US = 1_500 * US_PER_MS
+MEMBERSHIP_LEASE_DURING_OUTAGE_US_MAX = 1_500 * US_PER_MS
 """The longest time for which this node's membership is confirmed in advance during an outage of Corosync or etcd."""
 
 VIEW_POLL_INTERVAL_US = 500 * US_PER_MS
@@ -61,7 +61,7 @@ The manager must wait for that view, because only Corosync or etcd may assign th
 
 
 @dataclass(frozen=True, slots=True)
-class LayerEventReceived:
+class ClusterLayerEventReceived:
     """Input: Corosync or etcd has produced an event for the manager."""
 
     event: ClientEvent
@@ -99,7 +99,7 @@ class ViewLost:
     reason: str
 
 
-OutageInput = LayerEventReceived | ClusterLayerLost | Requested | TimerFired
+OutageInput = ClusterLayerEventReceived | ClusterLayerLost | Requested | TimerFired
 OutageEffect = ToClient | ForwardToClusterLayer | ViewLost | SetTimer | Persist
 
 
@@ -111,7 +111,7 @@ class OutagePhase(Enum):
     ALONE = auto()
 
 
-class ClusterLayerOutage:
+class ClusterLayerOutageHandler:
     """Hides short outages of Corosync or etcd from the manager.
 
     During a long outage, the manager gets a single-node view without quorum, so that it stops its resources.
@@ -142,7 +142,7 @@ class ClusterLayerOutage:
     def step(self, now_us: int, event: OutageInput, *, is_connected: bool) -> tuple[OutageEffect, ...]:
         """Process one event and return its effects. `is_connected` is True if Corosync or etcd responds, even without a view."""
         match event:
-            case LayerEventReceived(said):
+            case ClusterLayerEventReceived(said):
                 self._on_layer_event(now_us, said)
             case ClusterLayerLost():
                 self._on_layer_lost(now_us, event)
@@ -212,7 +212,9 @@ class ClusterLayerOutage:
         if is_connected and now_us < self._kept_until_us:
             self._kept_until_us = max(self._kept_until_us, self._back_until_us)
         if now_us < self._kept_until_us:
-            self._out.append(ToClient(MembershipConfirmed(min(now_us + OUTAGE_MEMBERSHIP_VALIDITY_US, self._kept_until_us))))
+            self._out.append(
+                ToClient(MembershipConfirmed(min(now_us + MEMBERSHIP_LEASE_DURING_OUTAGE_US_MAX, self._kept_until_us)))
+            )
             self._out.append(SetTimer(min(now_us + MEMBERSHIP_CONFIRM_INTERVAL_US, self._kept_until_us)))
         elif self._deferred_events:
             self._end_outage(self._reason)
@@ -271,7 +273,7 @@ class SingleNodeView:
         self._names = names
         self._reports_transitional = tells_along
         self._persisted: list[Persist] = []
-        self._numbers = ViewNumbers(stored_file, lambda name, data: self._persisted.append(Persist(name, data)))
+        self._numbers = ViewNumberAllocator(stored_file, lambda name, data: self._persisted.append(Persist(name, data)))
         self._view: View | None = None
         self._count = 0
 
@@ -369,7 +371,7 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
         self._names = names or {}
         self._leave = leave
         self._out: list[Effect | SharedEffect] = []
-        self._reserved = ViewNumbers(stored_file, lambda name, data: self._out.append(Persist(name, data)))
+        self._reserved = ViewNumberAllocator(stored_file, lambda name, data: self._out.append(Persist(name, data)))
         self._congestion = Congested(congested=False)
         self._is_leaving = False
         self._malformed = 0

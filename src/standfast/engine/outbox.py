@@ -28,7 +28,7 @@ SEGMENTS_IN_FLIGHT_MAX = 64
 
 
 @dataclass(frozen=True, slots=True)
-class Segment:
+class MessageSegment:
     """A piece of a broadcast message that has been sent off to be put in total order.
 
     `number` restarts at 1 after each membership change.
@@ -83,7 +83,7 @@ class MessageQueue:
         assert self._bytes == sum(len(payload) for _, payload in self._messages) <= QUEUED_BYTES_MAX
 
 
-class Outbox(MessageQueue):
+class SegmentingOutbox(MessageQueue):
     """A message queue that splits messages into segments. Invariant: the segments in flight have consecutive numbers."""
 
     def __init__(self, segment_bytes: int) -> None:
@@ -92,7 +92,7 @@ class Outbox(MessageQueue):
         self._cursor = 0  # index of the next message to split into segments
         self._offset = 0
         self._number = 0
-        self.in_flight: deque[Segment] = deque()
+        self.in_flight: deque[MessageSegment] = deque()
 
     def requeue_segments_in_flight(self) -> None:
         """Forget the segments in flight, so that all queued messages are sent again in the new view."""
@@ -101,15 +101,15 @@ class Outbox(MessageQueue):
         self._number = 0
         self.in_flight.clear()
 
-    def next_segments(self) -> list[Segment]:
+    def next_segments(self) -> list[MessageSegment]:
         """Return as many new segments as the send window allows, and mark them as in flight."""
-        out: list[Segment] = []
+        out: list[MessageSegment] = []
         while len(self.in_flight) < SEGMENTS_IN_FLIGHT_MAX and self._cursor < len(self._messages):
             kind, payload = self._messages[self._cursor]
             end = self._offset + self._segment_bytes
             is_last = end >= len(payload)
             self._number += 1
-            segment = Segment(self._number, kind, is_last, payload[self._offset : end])
+            segment = MessageSegment(self._number, kind, is_last, payload[self._offset : end])
             self.in_flight.append(segment)
             out.append(segment)
             if is_last:

@@ -23,7 +23,7 @@ from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.quorum_settings import PeerVotes, read_peer_votes, write_peer_votes
+from standfast.engine.quorum_settings import AnnouncedQuorumState, read_peer_votes, write_peer_votes
 
 NO_VIEW = ViewId(0, NodeId(0))
 """The view id that a node reports before it has joined its first view (agreed list of members)."""
@@ -102,7 +102,7 @@ class Accept(Struct, frozen=True):
     id: ViewId
     old: ViewId
     held: int
-    votes: PeerVotes
+    votes: AnnouncedQuorumState
     level_in_use: int = LOWEST_PROTOCOL_LEVEL
     """The highest protocol version that the sender has ever used (engine/embedded/cluster_level.py)."""
 
@@ -145,7 +145,7 @@ class Origin(Struct, frozen=True):
     incarnation: Incarnation
     old: ViewId
     cut: int
-    votes: PeerVotes
+    votes: AnnouncedQuorumState
 
 
 class Install(Struct, frozen=True):
@@ -412,11 +412,11 @@ def _parse_entry_kind(value: int) -> EntryKind:
 # ---- infrequent records ---------------------------------------------------------------------------------------------
 
 
-def _write_view(writer: Writer, view: ViewId) -> Writer:
+def _write_view_id(writer: Writer, view: ViewId) -> Writer:
     return writer.raw(_VIEW_ID_STRUCT.pack(view.seq, view.coordinator))
 
 
-def _read_view(reader: Reader) -> ViewId:
+def _read_view_id(reader: Reader) -> ViewId:
     seq, coordinator = _VIEW_ID_STRUCT.unpack(reader.take("view", _VIEW_ID_STRUCT.size))
     return _validated_view_id(seq, coordinator)
 
@@ -457,7 +457,7 @@ def _write_gossip(record: Gossip) -> bytes:
         _write_incarnation(w, life)
     w.u16(len(views))
     for view, members in views:
-        _write_view(w, view).raw(sum(map(bit, members)).to_bytes(width, "big"))
+        _write_view_id(w, view).raw(sum(map(bit, members)).to_bytes(width, "big"))
     places = {each: i for i, each in enumerate(views)}
     w.u16(len(record.rows))
     for row in record.rows:
@@ -472,7 +472,7 @@ def _read_gossip(reader: Reader) -> Gossip:
     _require_ascending("gossip.lives", lives)
     width = (len(lives) + 7) // 8
     views = [
-        (_read_view(reader), _read_incarnation_bitmap(lives, width, reader))
+        (_read_view_id(reader), _read_incarnation_bitmap(lives, width, reader))
         for _ in range(reader.u16("gossip.views", len(lives)))
     ]
     rows = []
@@ -500,14 +500,14 @@ def _require_ascending(field: str, items: Sequence[Incarnation] | Sequence[NodeI
 
 
 def _write_propose(record: Propose) -> bytes:
-    w = _write_view(Writer(), record.id).u16(len(record.members))
+    w = _write_view_id(Writer(), record.id).u16(len(record.members))
     for life in record.members:
         _write_incarnation(w, life)
     return w.done()
 
 
 def _read_propose(reader: Reader) -> Propose:
-    view = _read_view(reader)
+    view = _read_view_id(reader)
     members = tuple(_read_incarnation(reader) for _ in range(reader.u16("propose.members", NODES_MAX)))
     _validate_members("propose.members", view, [life.node for life in members])
     return Propose(view, members)
@@ -515,7 +515,7 @@ def _read_propose(reader: Reader) -> Propose:
 
 def _write_accept(record: Accept) -> bytes:
     return (
-        _write_view(_write_view(Writer(), record.id), record.old)
+        _write_view_id(_write_view_id(Writer(), record.id), record.old)
         .u64(record.held)
         .raw(write_peer_votes(record.votes))
         .u8(record.level_in_use)
@@ -534,17 +534,17 @@ def _read_protocol_version(reader: Reader) -> int:
 
 
 def _write_install(record: Install) -> bytes:
-    w = _write_view(Writer(), record.id).u16(len(record.origins))
+    w = _write_view_id(Writer(), record.id).u16(len(record.origins))
     for origin in record.origins:
-        _write_view(_write_incarnation(w, origin.incarnation), origin.old).u64(origin.cut).raw(write_peer_votes(origin.votes))
+        _write_view_id(_write_incarnation(w, origin.incarnation), origin.old).u64(origin.cut).raw(write_peer_votes(origin.votes))
     return w.u8(record.level).done()
 
 
 def _read_install(reader: Reader) -> Install:
-    view = _read_view(reader)
+    view = _read_view_id(reader)
     count = reader.u16("install.origins", NODES_MAX)
     origins = [
-        Origin(_read_incarnation(reader), _read_view(reader), reader.u64("install.cut"), read_peer_votes(reader))
+        Origin(_read_incarnation(reader), _read_view_id(reader), reader.u64("install.cut"), read_peer_votes(reader))
         for _ in range(count)
     ]
     _validate_members("install.origins", view, [origin.incarnation.node for origin in origins])
@@ -560,12 +560,12 @@ def _validate_members(field: str, view: ViewId, nodes: list[NodeId]) -> None:
 def _write_file_version(record: FileVersionNotice | FileTransfer) -> Writer:
     w = Writer()
     for change in (record.version.agreed, record.version.apart):
-        _write_view(w, change.view).u32(change.number)
+        _write_view_id(w, change.view).u32(change.number)
     return w.u8(record.is_quorate)
 
 
 def _read_file_version(reader: Reader) -> tuple[FileVersion, bool]:
-    agreed, apart = (FileChange(_read_view(reader), reader.u32("file.change")) for _ in range(2))
+    agreed, apart = (FileChange(_read_view_id(reader), reader.u32("file.change")) for _ in range(2))
     return FileVersion(agreed, apart), _read_flag(reader, "file.quorate")
 
 
@@ -575,15 +575,15 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     Gossip: (2, _write_gossip),
     Propose: (3, _write_propose),
     Accept: (4, _write_accept),
-    Refuse: (5, lambda m: _write_view(_write_view(Writer(), m.id), m.promised).done()),
-    Recover: (6, lambda m: _write_view(_write_view(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()),
-    Ready: (7, lambda m: _write_view(Writer(), m.id).done()),
+    Refuse: (5, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.promised).done()),
+    Recover: (6, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()),
+    Ready: (7, lambda m: _write_view_id(Writer(), m.id).done()),
     Install: (8, _write_install),
-    Fetch: (9, lambda m: _write_view(Writer(), m.view).u64(m.first).u64(m.last).done()),
+    Fetch: (9, lambda m: _write_view_id(Writer(), m.view).u64(m.first).u64(m.last).done()),
     Submit: (10, _write_submit),
     Entry: (11, _write_entry),
     Ack: (12, _write_ack),
-    Progress: (13, lambda m: _write_view(Writer(), m.view).u64(m.stable).done()),
+    Progress: (13, lambda m: _write_view_id(Writer(), m.view).u64(m.stable).done()),
     Leaving: (14, lambda m: Writer().u8(m.is_answer).done()),
     FileVersionNotice: (15, lambda m: _write_file_version(m).u8(m.asks).u8(m.wants_file).done()),
     FileTransfer: (16, lambda m: _write_file_version(m).text(m.text).done()),
@@ -593,16 +593,16 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
 _READERS: dict[int, Callable[[Reader], Record]] = {
     2: _read_gossip,
     3: _read_propose,
-    4: lambda r: Accept(_read_view(r), _read_view(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)),
-    5: lambda r: Refuse(_read_view(r), _read_view(r)),
-    6: lambda r: Recover(_read_view(r), _read_view(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
-    7: lambda r: Ready(_read_view(r)),
+    4: lambda r: Accept(_read_view_id(r), _read_view_id(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)),
+    5: lambda r: Refuse(_read_view_id(r), _read_view_id(r)),
+    6: lambda r: Recover(_read_view_id(r), _read_view_id(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
+    7: lambda r: Ready(_read_view_id(r)),
     8: _read_install,
-    9: lambda r: Fetch(_read_view(r), r.u64("fetch.first"), r.u64("fetch.last")),
+    9: lambda r: Fetch(_read_view_id(r), r.u64("fetch.first"), r.u64("fetch.last")),
     10: _read_submit,
     11: _read_entry,
     12: _read_ack,
-    13: lambda r: Progress(_read_view(r), r.u64("progress.stable")),
+    13: lambda r: Progress(_read_view_id(r), r.u64("progress.stable")),
     14: lambda r: Leaving(_read_flag(r, "leaving.answer")),
     15: lambda r: FileVersionNotice(*_read_file_version(r), _read_flag(r, "file.asks"), _read_flag(r, "file.wanted")),
     16: lambda r: FileTransfer(*_read_file_version(r), r.text("file.text", COROSYNC_CONF_BYTES_MAX)),

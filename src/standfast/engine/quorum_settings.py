@@ -46,7 +46,7 @@ class QuorumSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class QuorumRules:
+class EffectiveQuorumRules:
     """The quorum rules in effect, after defaults are applied and contradictory settings are resolved.
 
     `tie_breaker` is None if auto_tie_breaker is off.
@@ -70,7 +70,9 @@ def quorum_device_votes(settings: QuorumSettings, node_count: int) -> int:
     return 0
 
 
-def resolve_quorum_rules(settings: QuorumSettings, votes_by_node: Mapping[NodeId, int]) -> tuple[QuorumRules, tuple[Report, ...]]:
+def resolve_quorum_rules(
+    settings: QuorumSettings, votes_by_node: Mapping[NodeId, int]
+) -> tuple[EffectiveQuorumRules, tuple[Report, ...]]:
     """Return the effective quorum rules and warnings about ignored settings. Raise Refused if Corosync would refuse to start."""
     device_votes = quorum_device_votes(settings, len(votes_by_node))
     configured = settings.expected_votes or sum(votes_by_node.values()) + device_votes
@@ -78,7 +80,7 @@ def resolve_quorum_rules(settings: QuorumSettings, votes_by_node: Mapping[NodeId
         what = f"{configured} expected votes are not 1 .. {VOTES_MAX}"
         raise Refused(error("quorum.no-votes", what, remedy="set nodelist or quorum.expected_votes in corosync.conf"))
 
-    rules = QuorumRules(
+    rules = EffectiveQuorumRules(
         expected_votes=configured,
         two_node=settings.two_node,
         wait_for_all=settings.two_node if settings.wait_for_all is None else settings.wait_for_all,
@@ -93,8 +95,8 @@ def resolve_quorum_rules(settings: QuorumSettings, votes_by_node: Mapping[NodeId
 
 
 def _resolve_contradictory_rules(
-    rules: QuorumRules, votes_by_node: Mapping[NodeId, int]
-) -> tuple[QuorumRules, tuple[Report, ...]]:
+    rules: EffectiveQuorumRules, votes_by_node: Mapping[NodeId, int]
+) -> tuple[EffectiveQuorumRules, tuple[Report, ...]]:
     reports: list[Report] = []
     # With a quorum device, votequorum ignores two_node and does not allow auto_tie_breaker or last_man_standing.
     if rules.device_votes:
@@ -140,7 +142,7 @@ _FLAG_HAS_HANDOVER = 128
 _VALID_FLAGS_MASK = _FLAG_QUORATE | _FLAG_LEAVING | _FLAG_WAIT_FOR_ALL | _FLAG_HAS_HANDOVER
 """All flag bits that a node's vote announcement may have. The first three equal NODE_FLAGS_* in Corosync."""
 
-QUORUM_FILE = "quorum"
+QUORUM_STATE_FILE = "quorum"
 _QUORUM_FILE_FORMAT_VERSION = 1
 
 
@@ -152,7 +154,7 @@ The wait grows with `token` in corosync.conf, and is about an hour for the large
 
 
 @dataclass(frozen=True, slots=True)
-class Handover:
+class ViewAndLostNodeHistory:
     """What a member knows about earlier views and lost nodes, which it tells the other members during a view change.
 
     - `quorate_seq` is the number of the last view in which the member had quorum, or 0.
@@ -169,7 +171,7 @@ class Handover:
 
 
 @dataclass(frozen=True, slots=True)
-class PeerVotes:
+class AnnouncedQuorumState:
     """The quorum state that a node announces to its peers during a view change.
 
     `is_quorate` is its state before the change. `is_waiting` is True while wait_for_all is unsatisfied. `is_leaving` marks a
@@ -181,13 +183,14 @@ class PeerVotes:
     is_quorate: bool = False
     is_waiting: bool = False
     is_leaving: bool = False
-    handover: Handover | None = None
+    handover: ViewAndLostNodeHistory | None = None
 
 
-def write_peer_votes(announcement: PeerVotes) -> bytes:
+def write_peer_votes(announcement: AnnouncedQuorumState) -> bytes:
     """Encode a node's votes and quorum flags in nine bytes.
 
-    If the announcement has a `Handover` record (what the node knows about earlier views and lost nodes), append that record.
+    If the announcement has a `ViewAndLostNodeHistory` record (what the node knows about earlier views and lost nodes),
+    append that record.
     """
     flags = (
         announcement.is_quorate * _FLAG_QUORATE
@@ -207,7 +210,7 @@ def write_peer_votes(announcement: PeerVotes) -> bytes:
     )
 
 
-def read_peer_votes(reader: Reader) -> PeerVotes:
+def read_peer_votes(reader: Reader) -> AnnouncedQuorumState:
     """Decode the output of `write_peer_votes` from within a longer message. Raise Malformed if it is invalid."""
     votes = reader.u32("votes", VOTES_MAX)
     expected_votes = reader.u32("expected_votes", VOTES_MAX)
@@ -216,10 +219,10 @@ def read_peer_votes(reader: Reader) -> PeerVotes:
         raise Malformed("flags", f"{flags} has unknown bits")
     handover = None
     if flags & _FLAG_HAS_HANDOVER:
-        handover = Handover(reader.u64("quorate_seq"), reader.u64("objection_seq"), reader.u64("stopping_us"))
+        handover = ViewAndLostNodeHistory(reader.u64("quorate_seq"), reader.u64("objection_seq"), reader.u64("stopping_us"))
         if handover.stopping_us > LOST_NODE_STOP_WAIT_US_MAX:
             raise Malformed("stopping_us", f"{handover.stopping_us} is more than {LOST_NODE_STOP_WAIT_US_MAX}")
-    return PeerVotes(
+    return AnnouncedQuorumState(
         votes,
         expected_votes,
         bool(flags & _FLAG_QUORATE),
@@ -264,6 +267,6 @@ def load_stored_quorum_file(data: bytes | None) -> StoredQuorum | None:
     try:
         return decode_stored_quorum(data)
     except Malformed as bad:
-        what = f"the file {QUORUM_FILE} in the engine's state directory is damaged"
+        what = f"the file {QUORUM_STATE_FILE} in the engine's state directory is damaged"
         remedy = "remove it if the votes in corosync.conf are correct"
         raise Refused(error("engine.quorum-unreadable", what, str(bad), remedy)) from None

@@ -12,10 +12,10 @@ from standfast.base.report import Refused, error
 
 VIEW_NUMBER_FILE = "view-seq"
 VIEW_NUMBER_FILE_BYTES_MAX = 4096
-RESERVATION_BLOCK_SIZE = 64
+VIEW_NUMBERS_PER_RESERVATION = 64
 RESERVED_NUMBERS_LOW_WATER_MARK = 16
 
-FIRST_PERSISTED_PROTOCOL_LEVEL = 3
+PERSISTED_PROTOCOL_LEVEL_MIN = 3
 """The lowest cluster protocol version that is recorded in the view number file, to block an unsafe downgrade.
 
 A host downgraded to release 0.1.0, which knows no protocol versions, would see no peers. In a two-node cluster, both nodes
@@ -23,7 +23,7 @@ would then run all resources. Older releases cannot parse a file with the versio
 """
 
 
-class ViewNumbers:
+class ViewNumberAllocator:
     """Ensures that no membership view number is used twice, by reserving numbers on disk before they are used.
 
     `seq` is the highest number that may have been used. `limit` is the highest reserved number, and `seq` never exceeds it.
@@ -51,7 +51,7 @@ class ViewNumbers:
             self._reserve_next_block()
 
     def _reserve_next_block(self) -> None:
-        self.limit = self.seq + RESERVATION_BLOCK_SIZE
+        self.limit = self.seq + VIEW_NUMBERS_PER_RESERVATION
         self._persist(VIEW_NUMBER_FILE, encode_view_number_file(self.limit))
 
     def check(self) -> None:
@@ -61,11 +61,11 @@ class ViewNumbers:
 def encode_view_number_file(seq: int, level: int = 1) -> bytes:
     """Return the content of the view number file: the number `seq` and its checksum.
 
-    The protocol version `level` is included too if it is at least FIRST_PERSISTED_PROTOCOL_LEVEL.
+    The protocol version `level` is included too if it is at least PERSISTED_PROTOCOL_LEVEL_MIN.
     """
     text = f"{seq}"
     mark = ""
-    if level >= FIRST_PERSISTED_PROTOCOL_LEVEL:
+    if level >= PERSISTED_PROTOCOL_LEVEL_MIN:
         mark = f" level {level}"
     return f"{text} {zlib.crc32(text.encode()):08x}{mark}\n".encode()
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from standfast.base.agent_names import effective_fence_agent, parameters_for_agent
+from standfast.base.agent_names import effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import Agent, AgentClass, OpStatus, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import printable_line
-from standfast.executor.exit_status import LOG_TO_STDERR_ENV_VARIABLE, REASON_PREFIX, Outcome, is_filesystem_write_test
+from standfast.executor.exit_status import EXIT_REASON_PREFIX, LOG_TO_STDERR_ENV_VARIABLE, Outcome, is_filesystem_write_test
 
 PARAMETER_VALUE_BYTES_MAX = 64 * 1024
 """The maximum size of one parameter value. The kernel allows 128 KiB per environment string."""
@@ -90,7 +90,7 @@ class SystemdUnitInvocation:
     verb: str
 
 
-def build_agent_invocation(request: Request, settings: Settings) -> ProcessInvocation | SystemdUnitInvocation:
+def build_agent_invocation(request: OperationRequest, settings: Settings) -> ProcessInvocation | SystemdUnitInvocation:
     """Return the process or systemd job that performs the operation. Raise Refused if a name or value is not allowed."""
     _check_name("resource", _RESOURCE_NAME_PATTERN, request.resource, request.resource)
     _check_name("action", _ACTION_NAME_PATTERN, request.action, request.resource)
@@ -122,12 +122,12 @@ def fence_agent_path(agent: Agent, settings: Settings) -> str:
     return dict(settings.own_fence_agents).get(name) or f"{settings.fence_dir}/{name}"
 
 
-def fence_agent_stdin(request: Request) -> bytes:
+def fence_agent_stdin(request: OperationRequest) -> bytes:
     """Return the standard input for a fence agent when its stonith resource is started or monitored.
 
     Both operations only check that the fence device is reachable. Raise Refused if a parameter contains a line break.
     """
-    given = dict(parameters_for_agent(request.agent.type, request.parameters))
+    given = dict(translate_glue_plugin_parameters(request.agent.type, request.parameters))
     lines = {"action": given.get("pcmk_monitor_action", "monitor")}
     for name, value in given.items():
         if name in _PARAMS_HIDDEN_FROM_FENCE_AGENTS or name.startswith("pcmk_"):
@@ -139,7 +139,7 @@ def fence_agent_stdin(request: Request) -> bytes:
     return "".join(f"{name}={value}\n" for name, value in lines.items()).encode()
 
 
-def systemd_unit_invocation(request: Request) -> SystemdUnitInvocation:
+def systemd_unit_invocation(request: OperationRequest) -> SystemdUnitInvocation:
     """Return the systemd unit and verb for the operation. Raise Refused for an invalid unit name or an unsupported action."""
     name = request.agent.type
     _check_name("unit", _UNIT_NAME_PATTERN, name, str(request.agent))
@@ -157,7 +157,7 @@ def package_hint(agent: Agent) -> str:
     return "install the package that ships it on this node, or correct the agent's name"
 
 
-def with_install_hint(request: Request, outcome: Outcome) -> Outcome:
+def with_install_hint(request: OperationRequest, outcome: Outcome) -> Outcome:
     """Return `outcome` with advice on which package to install, if the operation failed because the agent is missing."""
     if outcome.status is not OpStatus.NOT_INSTALLED:
         return outcome
@@ -190,7 +190,7 @@ def base_environment(settings: Settings) -> tuple[tuple[str, str], ...]:
     return tuple(sorted(values.items()))
 
 
-def ocf_environment(request: Request, settings: Settings) -> tuple[tuple[str, str], ...]:
+def ocf_environment(request: OperationRequest, settings: Settings) -> tuple[tuple[str, str], ...]:
     """Return the complete environment of an OCF agent (resource-agent-api 1.1 plus Pacemaker's additions), sorted by name.
 
     As in Pacemaker, the parameter OCF_CHECK_LEVEL gets no OCF_RESKEY_ prefix. Raise Refused if a name or value is invalid or
@@ -201,7 +201,7 @@ def ocf_environment(request: Request, settings: Settings) -> tuple[tuple[str, st
         "OCF_RA_VERSION_MAJOR": "1",
         "OCF_RA_VERSION_MINOR": "1",
         "OCF_ROOT": settings.ocf_root,
-        "OCF_EXIT_REASON_PREFIX": REASON_PREFIX,
+        "OCF_EXIT_REASON_PREFIX": EXIT_REASON_PREFIX,
         "OCF_OUTPUT_FORMAT": "text",
         "OCF_RESOURCE_INSTANCE": request.resource,
         "OCF_RESOURCE_TYPE": request.agent.type,

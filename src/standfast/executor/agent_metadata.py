@@ -161,7 +161,7 @@ def parse(xml: bytes) -> AgentMetadata:
 
 def _parse_parameters(root: etree._Element) -> Iterator[Parameter]:
     seen: set[str] = set()
-    for element in _children(root, "parameters", "parameter", PARAMETERS_MAX):
+    for element in _find_elements_within_limit(root, "parameters", "parameter", PARAMETERS_MAX):
         name = _validated_name_attribute(element)
         if name in seen:
             continue
@@ -195,7 +195,7 @@ def _parameter_aliases(parameter: etree._Element) -> tuple[str, ...]:
 
 
 def _parse_actions(root: etree._Element) -> Iterator[Action]:
-    for element in _children(root, "actions", "action", ACTIONS_MAX):
+    for element in _find_elements_within_limit(root, "actions", "action", ACTIONS_MAX):
         yield Action(
             name=_validated_name_attribute(element),
             timeout=_shortened_text(element.get("timeout", "")),
@@ -206,7 +206,7 @@ def _parse_actions(root: etree._Element) -> Iterator[Action]:
         )
 
 
-def _children(root: etree._Element, group: str, tag: str, limit: int) -> list[etree._Element]:
+def _find_elements_within_limit(root: etree._Element, group: str, tag: str, limit: int) -> list[etree._Element]:
     found = root.findall(f"{group}/{tag}")
     if len(found) > limit:
         raise Malformed(group, f"{len(found)} of them, more than {limit}")
@@ -249,11 +249,11 @@ def _is_ocf_1_1_or_newer(version: str) -> bool:
     return numbers >= [1, 1]
 
 
-REASON_CHARS_MAX = 1024
+EXIT_REASON_CHARS_MAX = 1024
 """The maximum length of an operation's exit reason (executor_effects.Result.reason)."""
 
 
-def printable_line(text: str, limit: int = REASON_CHARS_MAX) -> str:
+def printable_line(text: str, limit: int = EXIT_REASON_CHARS_MAX) -> str:
     r"""Return `text` as one line of at most `limit` characters, safe for terminals and XML. Unprintable characters become \xNN
     or \uNNNN.
     """

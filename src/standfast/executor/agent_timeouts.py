@@ -1,7 +1,7 @@
 """Decides what happens when an agent exceeds its timeout.
 
 An agent that exceeds its operation's `timeout` has failed. Its process group gets SIGTERM, then SIGKILL after
-TERM_GRACE_MS, and SIGKILL again every SIGKILL_REPEAT_INTERVAL_MS. The resource's next operation waits until the group is
+SIGTERM_GRACE_MS, and SIGKILL again every SIGKILL_REPEAT_INTERVAL_MS. The resource's next operation waits until the group is
 gone, because a running agent could undo that operation's work. The scheduler decides how to recover from a failure.
 """
 
@@ -10,12 +10,12 @@ from __future__ import annotations
 from standfast.base import exit_reasons
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import OpStatus, Rc, Request
+from standfast.base.operations import OperationRequest, OpStatus, Rc
 from standfast.base.report import Report, error
 from standfast.executor.exit_status import Outcome
 
 
-def outcome_of_timeout(request: Request) -> Outcome:
+def outcome_of_timeout(request: OperationRequest) -> Outcome:
     """Return the outcome of an operation that timed out."""
     timeout = format_interval(request.timeout_ms)
     if request.agent.parts == REMOTE_CONNECTION_AGENT:
@@ -42,7 +42,7 @@ def format_interval(ms: int) -> str:
     return "".join(parts)
 
 
-TERM_GRACE_MS = 1_000
+SIGTERM_GRACE_MS = 1_000
 """How long a process group has to exit after SIGTERM before it gets SIGKILL."""
 
 SIGKILL_REPEAT_INTERVAL_MS = 10_000
@@ -60,7 +60,7 @@ def next_kill_time_us(now_us: int, *, is_killed: bool) -> int:
 
     `is_killed` is True if that signal was SIGKILL, and False if it was SIGTERM.
     """
-    return now_us + (SIGKILL_REPEAT_INTERVAL_MS if is_killed else TERM_GRACE_MS) * US_PER_MS
+    return now_us + (SIGKILL_REPEAT_INTERVAL_MS if is_killed else SIGTERM_GRACE_MS) * US_PER_MS
 
 
 def unkillable_process_report(operation: str, resource: str) -> Report:

@@ -34,10 +34,10 @@ from standfast.base.operations import (
     CancelNativeOperation,
     KillAgent,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    OperationRequest,
     OpStatus,
     Rc,
-    Request,
     RunAgent,
     RunNativeOperation,
 )
@@ -52,19 +52,19 @@ from standfast.executor.executor_effects import (
     ExecutorInput,
     InheritedOperation,
     Result,
-    RunUnit,
+    RunSystemdJob,
     SetActionLimits,
-    WatchProcess,
+    WatchInheritedProcess,
 )
 from standfast.executor.exit_status import Outcome
-from standfast.executor.load_throttling import ActionLimit
+from standfast.executor.load_throttling import NodeActionLimiter
 from standfast.executor.monitor_retries import MONITOR_ACTIONS, monitor_retry_time_us
 from standfast.executor.operation_queues import (
+    ExecutionMethod,
     JobExecution,
     OperationQueue,
     QueuedOperation,
-    QueueSchedule,
-    RunKind,
+    QueueWakeupSchedule,
     RunState,
     RunStateEvent,
     blocked_job_deadline_us,
@@ -80,7 +80,7 @@ from standfast.executor.started_resources import (
     StartParameterCache,
 )
 
-QUEUED_PER_RESOURCE_MAX = 64
+QUEUED_OPERATIONS_PER_RESOURCE_MAX = 64
 """The maximum number of queued operations per resource, including recurring ones."""
 
 RESOURCES_MAX = 8192
@@ -89,7 +89,7 @@ RESOURCES_MAX = 8192
 READ_ONLY_ACTIONS = frozenset({"monitor", "status", "notify"})
 """Operations that do not change the resource's state, and therefore do not cancel its recurring operations."""
 
-_CANCELLED_BY_STOP = frozenset({"start", "promote", "monitor", "status", "reload", "reload-agent"})
+_ACTIONS_CANCELLED_BY_STOP = frozenset({"start", "promote", "monitor", "status", "reload", "reload-agent"})
 """Queued one-shot operations that a stop cancels. Others, such as demote, notify and migrations, stay in the queue."""
 
 
@@ -127,13 +127,13 @@ class Executor:
         assert parallel_max > 0, parallel_max
         self._settings = settings
         self._parallel_max = parallel_max
-        self._limit = ActionLimit(own_action_limit or parallel_max, max(1, parallel_max // 2), own_action_limit > 0)
+        self._limit = NodeActionLimiter(own_action_limit or parallel_max, max(1, parallel_max // 2), own_action_limit > 0)
         self._next_call_id = first_call_id
         self._next_run = 1
         self._next_order = 1
         self._queues: dict[str, OperationQueue] = {}
         self._runs: dict[int, JobExecution] = {}
-        self._agenda = QueueSchedule()
+        self._agenda = QueueWakeupSchedule()
         self._devices = StartedFenceDevices()
         self._agents = MetadataCache(RESOURCES_MAX if asks_agents else 0)
         self._started = StartParameterCache(RESOURCES_MAX)
@@ -143,7 +143,7 @@ class Executor:
         self._out: list[ExecutorEffect] = []
         self._returns_waited_starts = returns_waited_starts
         self._event: ExecutorInput | None = None
-        self._waited: list[Request] = []
+        self._waited: list[OperationRequest] = []
 
     def step(self, now_us: int, wall_s: int, event: ExecutorInput) -> tuple[ExecutorEffect, ...]:
         """Process one input and return the effects. `now_us` is monotonic, and `wall_s` is the time of day for records.
@@ -184,7 +184,7 @@ class Executor:
     def _resource_of_event(self, event: ExecutorInput) -> str:
         """Return the resource whose operation queue the event may change, or "" if the event concerns no single resource."""
         match event:
-            case Request() | InheritedOperation() | CancelRecurring() | NativeResourceChanged():
+            case OperationRequest() | InheritedOperation() | CancelRecurring() | NativeResourceStateChanged():
                 return event.resource
             case AgentExited() | NativeOperationDone():
                 run = self._runs.get(event.run)
@@ -199,7 +199,7 @@ class Executor:
 
     def _dispatch(self, event: ExecutorInput, due_resources: list[str]) -> None:
         match event:
-            case Request():
+            case OperationRequest():
                 self._enqueue(event)
             case InheritedOperation():
                 self._adopt_inherited_operation(event)
@@ -213,12 +213,12 @@ class Executor:
                 self._limit.load_threshold = load_threshold
             case NativeOperationDone():
                 self._on_native_operation_done(event)
-            case NativeResourceChanged():
+            case NativeResourceStateChanged():
                 self._on_native_resource_changed(event)
             case TimerFired():
                 self._on_timer(due_resources)
 
-    def _enqueue(self, request: Request) -> None:
+    def _enqueue(self, request: OperationRequest) -> None:
         request = self._started.with_ip_agent_used_at_start(request)
         job = QueuedOperation(
             request,
@@ -236,9 +236,11 @@ class Executor:
         if request.interval_ms:
             self._cancel_recurring_job(queue, request.action, request.interval_ms)
         elif request.action not in READ_ONLY_ACTIONS:
-            self._cancel_superseded_jobs(queue, _CANCELLED_BY_STOP if request.action == "stop" else frozenset())
-        if len(queue.waiting) >= QUEUED_PER_RESOURCE_MAX:
-            self._refuse_job_over_limit(job, f"{QUEUED_PER_RESOURCE_MAX} operations of {request.resource} are already queued")
+            self._cancel_superseded_jobs(queue, _ACTIONS_CANCELLED_BY_STOP if request.action == "stop" else frozenset())
+        if len(queue.waiting) >= QUEUED_OPERATIONS_PER_RESOURCE_MAX:
+            self._refuse_job_over_limit(
+                job, f"{QUEUED_OPERATIONS_PER_RESOURCE_MAX} operations of {request.resource} are already queued"
+            )
             return
         queue.waiting.append(job)
 
@@ -250,11 +252,13 @@ class Executor:
             # A manager never runs two operations on one resource, so another program must have started one of them.
             return
         times = (event.deadline_us, self._now_us, self._wall_s)
-        run = JobExecution(self._next_run, queue, None, RunKind.AGENT, *times, 0, event.resource, RunState.LEFT, self._now_us)
+        run = JobExecution(
+            self._next_run, queue, None, ExecutionMethod.AGENT, *times, 0, event.resource, RunState.LEFT, self._now_us
+        )
         self._next_run += 1
         self._runs[run.run] = run
         queue.active = run
-        self._out.append(WatchProcess(run.run, event.pid))
+        self._out.append(WatchInheritedProcess(run.run, event.pid))
 
     def _on_cancel_recurring(self, event: CancelRecurring) -> None:
         queue = self._queues.get(event.resource)
@@ -285,7 +289,7 @@ class Executor:
         self._release_finished_run(run)
         self._report_run_outcome(run, Outcome(event.status, event.rc, printable_line(event.reason)))
 
-    def _on_native_resource_changed(self, event: NativeResourceChanged) -> None:
+    def _on_native_resource_changed(self, event: NativeResourceStateChanged) -> None:
         queue = self._queues.get(event.resource)
         jobs = queue.jobs() if queue else ()
         recurring = [job for job in jobs if job.request.interval_ms]
@@ -325,7 +329,7 @@ class Executor:
         assert exited is not None, run
         outcome = run.outcome
         if outcome is None:
-            standard = AgentClass.SYSTEMD if run.kind is RunKind.UNIT else job.request.agent.standard
+            standard = AgentClass.SYSTEMD if run.kind is ExecutionMethod.UNIT else job.request.agent.standard
             outcome = exit_status.degrade_if_disk_is_full(
                 job.request, exit_status.outcome_of_exit(standard, job.request.action, exited), exited.stderr
             )
@@ -351,7 +355,7 @@ class Executor:
 
     def _on_run_timeout(self, run: JobExecution) -> None:
         job = run.pending_job
-        if run.kind is RunKind.UNIT and job.request.action in MONITOR_ACTIONS and not run.has_queried_systemd:
+        if run.kind is ExecutionMethod.UNIT and job.request.action in MONITOR_ACTIONS and not run.has_queried_systemd:
             # The monitor of a systemd unit has timed out, either because the unit is slow or because systemd hangs.
             # To find out which, send KillAgent: our D-Bus client then reports the cause at once.
             run.has_queried_systemd = True
@@ -363,27 +367,27 @@ class Executor:
         if outcome is None:
             outcome = agent_timeouts.outcome_of_timeout(job.request)
             self._log(warning("executor.timeout", f"{run.key} did not finish in time", outcome.reason, where=run.queue.resource))
-        self._end_run(run, force=False)
+        self._abort_running_operation(run, force=False)
         self._report_run_outcome(run, outcome)
 
     def _on_run_cancelled(self, run: JobExecution) -> None:
         job = run.pending_job
-        self._end_run(run, force=True)
+        self._abort_running_operation(run, force=True)
         run.job = None
         run.answered_us = self._now_us
         self._report_cancelled(job)
 
-    def _terminate(self, run: JobExecution) -> None:
-        self._end_run(run, force=False)
+    def _abort_run_with_sigterm(self, run: JobExecution) -> None:
+        self._abort_running_operation(run, force=False)
 
-    def _kill(self, run: JobExecution) -> None:
-        self._end_run(run, force=True)
+    def _abort_run_with_sigkill(self, run: JobExecution) -> None:
+        self._abort_running_operation(run, force=True)
 
-    def _kill_again(self, run: JobExecution) -> None:
+    def _repeat_sigkill(self, run: JobExecution) -> None:
         if not run.is_reported_unkillable:
             run.is_reported_unkillable = True
             self._log(unkillable_process_report(run.key, run.queue.resource))
-        self._end_run(run, force=True)
+        self._abort_running_operation(run, force=True)
 
     def _on_processes_gone(self, run: JobExecution) -> None:
         self._release_finished_run(run)
@@ -392,12 +396,12 @@ class Executor:
     def _ignore_cancellation(self, _run: JobExecution) -> None:
         """Do nothing, because the operation to be cancelled has no result left to report."""
 
-    def _end_run(self, run: JobExecution, *, force: bool) -> None:
+    def _abort_running_operation(self, run: JobExecution, *, force: bool) -> None:
         """Terminate a running operation, with SIGKILL if `force` is set and with SIGTERM if not.
 
         A built-in agent's operation ends immediately, but a process counts as alive until AgentExited arrives.
         """
-        if run.kind is RunKind.NATIVE:
+        if run.kind is ExecutionMethod.NATIVE:
             self._out.append(CancelNativeOperation(run.run))
             self._release_finished_run(run)
             return
@@ -414,13 +418,13 @@ class Executor:
         (RunState.RUNNING, RunStateEvent.DEADLINE): _on_run_timeout,
         (RunState.RUNNING, RunStateEvent.WITHDRAWN): _on_run_cancelled,
         (RunState.LEFT, RunStateEvent.EXITED): _on_processes_gone,
-        (RunState.LEFT, RunStateEvent.DEADLINE): _terminate,
+        (RunState.LEFT, RunStateEvent.DEADLINE): _abort_run_with_sigterm,
         (RunState.LEFT, RunStateEvent.WITHDRAWN): _ignore_cancellation,
         (RunState.TERMINATING, RunStateEvent.EXITED): _on_processes_gone,
-        (RunState.TERMINATING, RunStateEvent.DEADLINE): _kill,
+        (RunState.TERMINATING, RunStateEvent.DEADLINE): _abort_run_with_sigkill,
         (RunState.TERMINATING, RunStateEvent.WITHDRAWN): _ignore_cancellation,
         (RunState.KILLED, RunStateEvent.EXITED): _on_processes_gone,
-        (RunState.KILLED, RunStateEvent.DEADLINE): _kill_again,
+        (RunState.KILLED, RunStateEvent.DEADLINE): _repeat_sigkill,
         (RunState.KILLED, RunStateEvent.WITHDRAWN): _ignore_cancellation,
     }
     """The state machine of a running operation: the handler for each combination of state and event."""
@@ -445,7 +449,7 @@ class Executor:
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].sort_key))
         room = {True: self._parallel_max, False: self._limit.current_limit(self._now_us)}
         for run in self._runs.values():
-            if run.job is not None and run.kind is not RunKind.NATIVE:
+            if run.job is not None and run.kind is not ExecutionMethod.NATIVE:
                 room[run.job.request.interval_ms > 0] -= 1
 
         refused = False
@@ -478,20 +482,22 @@ class Executor:
 
         request = self._agents.with_supported_reload_action(self._started.with_start_parameters(job.request))
         job.request = request
-        kind = RunKind.NATIVE
+        kind = ExecutionMethod.NATIVE
         effect = None
         refusal = None
         if not request.native:
             try:
                 effect = agent_environment.build_agent_invocation(request, self._settings)
-                kind = RunKind.UNIT if isinstance(effect, agent_environment.SystemdUnitInvocation) else RunKind.AGENT
+                kind = (
+                    ExecutionMethod.UNIT if isinstance(effect, agent_environment.SystemdUnitInvocation) else ExecutionMethod.AGENT
+                )
             except Refused as refused:
                 refusal = exit_status.outcome_of_refused_operation(refused.reports[0])
 
         deadline_us = self._now_us + (request.timeout_ms + self._settings.patience_ms) * US_PER_MS
         queue_ms = (self._now_us - job.due_us) // US_PER_MS
         run = JobExecution(self._next_run, queue, job, kind, deadline_us, self._now_us, self._wall_s, queue_ms, request.key)
-        if outcome := self._devices.outcome_without_agent(request) or refusal:
+        if outcome := self._devices.outcome_without_running_agent(request) or refusal:
             self._report_run_outcome(run, outcome)
             return False
 
@@ -501,7 +507,7 @@ class Executor:
         if effect is None:
             self._out.append(RunNativeOperation(run.run, request))
         elif isinstance(effect, agent_environment.SystemdUnitInvocation):
-            self._out.append(RunUnit(run.run, effect.name, effect.verb))
+            self._out.append(RunSystemdJob(run.run, effect.name, effect.verb))
         else:
             self._out.append(RunAgent(run.run, effect.argv, effect.environment, effect.stdin, request.resource, run.deadline_us))
 
@@ -522,8 +528,8 @@ class Executor:
             self._report_run_outcome(run, exit_status.outcome_of_refused_operation(refused.reports[0]))
             return
         self._assign_new_run_id(run)
-        run.kind = RunKind.UNIT
-        self._out.append(RunUnit(run.run, unit.name, unit.verb))
+        run.kind = ExecutionMethod.UNIT
+        self._out.append(RunSystemdJob(run.run, unit.name, unit.verb))
 
     # ---- leaving the queue ------------------------------------------------------------------------------------------
 
@@ -550,7 +556,9 @@ class Executor:
             self._report_cancelled(job)
         run = queue.active
         if run is not None and run.job is not None:
-            is_waiting_start = run.kind is RunKind.NATIVE and run.job.request.action == "start" and "start" in obsolete_actions
+            is_waiting_start = (
+                run.kind is ExecutionMethod.NATIVE and run.job.request.action == "start" and "start" in obsolete_actions
+            )
             if run.job.request.interval_ms or is_waiting_start:
                 self._advance_run_state(run, RunStateEvent.WITHDRAWN)
 
@@ -650,11 +658,13 @@ class Executor:
         for run in active:
             assert self._runs.get(run.run) is run, f"run {run.run} is not found by its number"
             assert (run.job is not None) == (run.state is RunState.RUNNING), f"run {run.run} owes an answer, or does not"
-            assert run.kind is not RunKind.NATIVE or run.job is not None, f"native run {run.run} lives after its answer"
+            assert run.kind is not ExecutionMethod.NATIVE or run.job is not None, f"native run {run.run} lives after its answer"
         for name, queue in self._queues.items():
             assert name == queue.resource, f"{name} has the queue of {queue.resource}"
-            queue.check(QUEUED_PER_RESOURCE_MAX + 1)
-        repeated = sum(1 for r in active if r.job is not None and r.kind is not RunKind.NATIVE and r.job.request.interval_ms > 0)
+            queue.check(QUEUED_OPERATIONS_PER_RESOURCE_MAX + 1)
+        repeated = sum(
+            1 for r in active if r.job is not None and r.kind is not ExecutionMethod.NATIVE and r.job.request.interval_ms > 0
+        )
         assert repeated <= self._parallel_max, f"{repeated} repeated operations run at once"
         assert len(self._queues) <= RESOURCES_MAX, "too many resources"
         self._agenda.check(self._now_us, self._queues)

@@ -11,16 +11,16 @@ from standfast.base.operations import (
     CancelNativeOperation,
     KillAgent,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    OperationRequest,
     OpStatus,
-    Request,
     RunAgent,
     RunNativeOperation,
 )
 from standfast.base.report import LogReport
 from standfast.executor.agent_metadata import AgentMetadata
 
-OUTPUT_BYTES_MAX = 64 * 1024
+AGENT_OUTPUT_BYTES_MAX = 64 * 1024
 """At most this many bytes are kept from each of an agent's stdout and stderr. The rest is counted and discarded."""
 
 
@@ -31,7 +31,7 @@ class Result:
     `reason` is the agent's `ocf-exit-reason:` line or Standfast's own message. It is a single line of at most 1024 characters.
     """
 
-    request: Request
+    request: OperationRequest
     call_id: int
     status: OpStatus
     rc: int
@@ -66,13 +66,13 @@ class CancelRecurring:
     interval_ms: int
     transition_key: str
 
-    def as_request(self) -> Request:
+    def as_request(self) -> OperationRequest:
         """Return a placeholder Request that names the operation to cancel.
 
         Every Result must contain a Request, even if the operation to cancel does not exist.
         """
         nobody = Agent(AgentClass.OCF, "", "")
-        return Request(self.resource, nobody, self.action, self.interval_ms, 0, (), (), self.transition_key)
+        return OperationRequest(self.resource, nobody, self.action, self.interval_ms, 0, (), (), self.transition_key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,18 +85,18 @@ class SetActionLimits:
 
 ExecutorInput = (
     InheritedOperation
-    | Request
+    | OperationRequest
     | CancelRecurring
     | AgentExited
     | NativeOperationDone
-    | NativeResourceChanged
+    | NativeResourceStateChanged
     | SetActionLimits
     | TimerFired
 )
 
 
 @dataclass(frozen=True, slots=True)
-class WatchProcess:
+class WatchInheritedProcess:
     """Asks the runtime to report AgentExited when the agent process `pid` exits. A previous manager started that process."""
 
     run: int
@@ -104,7 +104,7 @@ class WatchProcess:
 
 
 @dataclass(frozen=True, slots=True)
-class RunUnit:
+class RunSystemdJob:
     """Asks the runtime to run a systemd job over D-Bus. `verb` is start, stop, restart or status.
 
     The runtime reports the result as AgentExited, with an OCF-like exit code.
@@ -122,13 +122,13 @@ class DelayedStartsDropped:
     The cluster must request them again if it still wants them.
     """
 
-    requests: tuple[Request, ...]
+    requests: tuple[OperationRequest, ...]
 
 
 ExecutorEffect = (
     RunAgent
-    | WatchProcess
-    | RunUnit
+    | WatchInheritedProcess
+    | RunSystemdJob
     | KillAgent
     | RunNativeOperation
     | CancelNativeOperation

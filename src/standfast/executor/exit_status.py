@@ -8,11 +8,11 @@ from dataclasses import replace
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
 from standfast.base.fencing_configuration import last_error_line
-from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc, Request
+from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
 from standfast.base.report import Report
 from standfast.executor.agent_metadata import printable_line
 
-REASON_PREFIX = "ocf-exit-reason:"
+EXIT_REASON_PREFIX = "ocf-exit-reason:"
 """The prefix of the stderr line in which an OCF agent gives its exit reason (ocf_exit_reason in ocf-shellfuncs)."""
 
 _RUNNING_EXIT_CODES = frozenset({Rc.OK, Rc.RUNNING_PROMOTED, Rc.DEGRADED, Rc.DEGRADED_PROMOTED})
@@ -50,7 +50,7 @@ def is_running_exit_code(rc: int) -> bool:
     return rc in _RUNNING_EXIT_CODES
 
 
-def lsb_to_ocf(action: str, rc: int) -> int:
+def lsb_to_ocf_exit_code(action: str, rc: int) -> int:
     """Convert an init script's exit code to an OCF exit code. A non-standard code becomes a generic error."""
     if action in ("status", "monitor"):
         return _LSB_STATUS.get(rc, Rc.UNKNOWN_ERROR)
@@ -73,7 +73,7 @@ def outcome_of_exit(standard: AgentClass, action: str, exited: AgentExited) -> O
         return Outcome(OpStatus.DONE, exited.rc, printable_line(exited.failure))
     if standard is AgentClass.STONITH:
         return _outcome_of_fence_agent(exited)
-    rc = lsb_to_ocf(action, exited.rc)
+    rc = lsb_to_ocf_exit_code(action, exited.rc)
     return Outcome(OpStatus.DONE, rc, _last_error_line(rc, exited.stderr))
 
 
@@ -95,11 +95,11 @@ def _outcome_of_fence_agent(exited: AgentExited) -> Outcome:
     return Outcome(OpStatus.ERROR, Rc.UNKNOWN_ERROR, reason)
 
 
-_FAULTS: dict[ProcessFault, tuple[OpStatus, Rc]] = {
-    ProcessFault.MISSING: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
-    ProcessFault.DENIED: (OpStatus.ERROR, Rc.INSUFFICIENT_PRIV),
-    ProcessFault.TIMED_OUT: (OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR),
-    ProcessFault.UNSUPPORTED: (OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE),
+_FAULTS: dict[NoExitCodeReason, tuple[OpStatus, Rc]] = {
+    NoExitCodeReason.MISSING: (OpStatus.NOT_INSTALLED, Rc.NOT_INSTALLED),
+    NoExitCodeReason.DENIED: (OpStatus.ERROR, Rc.INSUFFICIENT_PRIV),
+    NoExitCodeReason.TIMED_OUT: (OpStatus.TIMEOUT, Rc.UNKNOWN_ERROR),
+    NoExitCodeReason.UNSUPPORTED: (OpStatus.ERROR, Rc.UNIMPLEMENT_FEATURE),
 }
 
 
@@ -122,7 +122,7 @@ def _signal_description(signal_number: int) -> str:
 
 def exit_reason(stderr: bytes) -> str:
     """Return the text of the last `ocf-exit-reason:` line in an agent's stderr, or "" if there is none."""
-    _, found, after = stderr.rpartition(REASON_PREFIX.encode())
+    _, found, after = stderr.rpartition(EXIT_REASON_PREFIX.encode())
     if found:
         return printable_line(after.split(b"\n", 1)[0].decode(errors="replace"))
     return ""
@@ -139,13 +139,13 @@ _DISK_FULL_MESSAGES = (b": No space left on device", b": Disk quota exceeded")
 """The strerror(3) messages for a full disk, as dd and mkdir print them under LC_ALL=C."""
 
 
-def is_filesystem_write_test(request: Request) -> bool:
+def is_filesystem_write_test(request: OperationRequest) -> bool:
     """Return True if the request is a Filesystem monitor that writes a test file (OCF_CHECK_LEVEL=20)."""
     is_file_system = request.agent.parts == ("ocf", "heartbeat", "Filesystem")
     return is_file_system and request.action == "monitor" and _WRITE_TEST_CHECK_LEVEL in request.parameters
 
 
-def degrade_if_disk_is_full(request: Request, outcome: Outcome, stderr: bytes) -> Outcome:
+def degrade_if_disk_is_full(request: OperationRequest, outcome: Outcome, stderr: bytes) -> Outcome:
     """Change a Filesystem monitor's failure to "degraded" if the disk is merely full. Return any other outcome unchanged.
 
     With OCF_CHECK_LEVEL=20, the agent fails on a full disk just as on a broken one. A full disk is full on every host, so the

@@ -13,7 +13,8 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 | migrate_to, migrate_from | RSC_migrate_to_0, RSC_migrate_from_0, failed or not |
 | notify, meta-data, ... (UNRECORDED_OPERATIONS) | none |
 | cancelled | none, and the cancelled RSC_ACTION_INTERVAL is deleted (`cancelled_entry_id`) |
-| cancelled by the coordinator | none, and its RSC_last_failure_0 is deleted too if it is only degraded (`is_degraded_entry_of`) |
+| cancelled by the coordinator | none, and its RSC_last_failure_0 is deleted too if it is only degraded
+(`entry_records_degraded_result`) |
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.cib_values import escape_xml
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
-from standfast.base.operations import AgentClass, OpStatus, Rc, Request
+from standfast.base.operations import AgentClass, OperationRequest, OpStatus, Rc
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
 from standfast.base.releases import CRM_DEBUG_ORIGIN, FEATURE_SET
 from standfast.executor.agent_metadata import AgentMetadata
@@ -133,11 +134,11 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
     ids = _history_entry_ids(result)
     has_remark = is_disk_full(result) or has_reason_code(result.reason, ReasonCode.ALSO_CLAIMED)
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
-    shared = (*_attributes(result, node, reason), *_digests(result.request, metadata))
+    shared = (*_history_entry_attributes(result, node, reason), *_digest_attributes(result.request, metadata))
     return tuple(LrmRscOp((("id", name), *shared)) for name in ids)
 
 
-def pending_history_entries(request: Request, node: str, now_s: int) -> tuple[LrmRscOp, ...]:
+def pending_history_entries(request: OperationRequest, node: str, now_s: int) -> tuple[LrmRscOp, ...]:
     """Return the `lrm_rsc_op` entries that mark an operation as in progress (`record-pending`).
 
     Return no entries if the operation is in UNRECORDED_OPERATIONS.
@@ -157,7 +158,7 @@ def cancelled_entry_id(result: Result) -> str | None:
     return None
 
 
-def is_degraded_entry_of(entry: LrmRscOp, request: Request) -> bool:
+def entry_records_degraded_result(entry: LrmRscOp, request: OperationRequest) -> bool:
     """Return True if `entry` records that the operation `request` returned a "degraded" exit code.
 
     Such an entry must be deleted when the operation is cancelled, or it would become the resource's latest result. A failover
@@ -190,7 +191,7 @@ def _history_entry_ids(result: Result) -> tuple[str, ...]:
     return (request.key if request.interval_ms else f"{request.resource}_last_0",)
 
 
-def _attributes(result: Result, node: str, reason: str) -> tuple[tuple[str, str], ...]:
+def _history_entry_attributes(result: Result, node: str, reason: str) -> tuple[tuple[str, str], ...]:
     """Return the attributes of a history entry, except its id and its digests."""
     request = result.request
     task = _recorded_operation_name(result)
@@ -232,7 +233,7 @@ def _recorded_operation_name(result: Result) -> str:
     return result.request.action
 
 
-def parameters_for_op_digest(request: Request) -> dict[str, str]:
+def parameters_for_op_digest(request: OperationRequest) -> dict[str, str]:
     """Return the parameters from which the `op-digest` attribute is computed.
 
     For a recurring operation, they include the timeout that the scheduler requested. That is not always the timeout in effect,
@@ -242,7 +243,7 @@ def parameters_for_op_digest(request: Request) -> dict[str, str]:
     return parameters_covered_by_digest(dict(request.parameters)) | ({"CRM_meta_timeout": timeout} if request.interval_ms else {})
 
 
-def _digests(request: Request, metadata: AgentMetadata | None) -> tuple[tuple[str, str], ...]:
+def _digest_attributes(request: OperationRequest, metadata: AgentMetadata | None) -> tuple[tuple[str, str], ...]:
     parameters = parameters_for_op_digest(request)
     found = [("op-digest", parameters_digest(parameters))]
     if metadata is not None and request.agent.standard is AgentClass.OCF and request.action in _ACTIONS_NEEDING_METADATA:

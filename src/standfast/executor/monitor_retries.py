@@ -18,13 +18,13 @@ both. controller/node_commands.py handles a probe that is never answered.
 from __future__ import annotations
 
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault
+from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OpStatus
 from standfast.executor.exit_status import Outcome
-from standfast.executor.operation_queues import JobExecution, QueuedOperation, RunKind
+from standfast.executor.operation_queues import ExecutionMethod, JobExecution, QueuedOperation
 
 MONITOR_ACTIONS = frozenset({"monitor", "status"})
 
-RETRY_INTERVAL_MS = 1_000
+MONITOR_RETRY_INTERVAL_MS = 1_000
 MONITOR_RETRY_WINDOW_MS = 40_000
 """How long a monitor that gives no conclusive result is retried.
 
@@ -45,8 +45,8 @@ def monitor_retry_time_us(now_us: int, run: JobExecution, job: QueuedOperation, 
         return None
     if job.unanswered_us is None:
         job.unanswered_us = run.began_us
-    again_us = now_us + RETRY_INTERVAL_MS * US_PER_MS
-    is_endless = run.kind is RunKind.UNIT and job.request.interval_ms > 0
+    again_us = now_us + MONITOR_RETRY_INTERVAL_MS * US_PER_MS
+    is_endless = run.kind is ExecutionMethod.UNIT and job.request.interval_ms > 0
     if is_endless or again_us <= job.unanswered_us + MONITOR_RETRY_WINDOW_MS * US_PER_MS:
         return again_us
     return None
@@ -69,7 +69,7 @@ def _could_not_run_agent(exited: AgentExited, *, is_repeated: bool) -> bool:
     whose agent was there before. For a probe, "not installed" is a valid result.
     """
     if exited.rc is None:
-        if exited.fault is ProcessFault.MISSING:
+        if exited.fault is NoExitCodeReason.MISSING:
             return is_repeated
-        return exited.fault in (ProcessFault.OTHER, ProcessFault.UNANSWERED)
+        return exited.fault in (NoExitCodeReason.OTHER, NoExitCodeReason.UNANSWERED)
     return exited.rc < 0 or exited.rc in _CANNOT_EXECUTE_EXIT_CODES

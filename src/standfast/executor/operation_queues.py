@@ -10,7 +10,7 @@ from enum import Enum, auto
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc, Request
+from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
 from standfast.executor.exit_status import Outcome
 
 
@@ -34,7 +34,7 @@ class RunStateEvent(Enum):
     WITHDRAWN = auto()  # The operation was cancelled.
 
 
-class RunKind(Enum):
+class ExecutionMethod(Enum):
     """How an operation is executed: as an agent process, as a systemd job, or by an agent that is built into Standfast."""
 
     AGENT = auto()
@@ -49,7 +49,7 @@ class QueuedOperation:
     `last_reported` is the job's last reported result, and `changed_s` is the wall-clock time of that result in seconds.
     """
 
-    request: Request
+    request: OperationRequest
     call_id: int
     order: int
     due_us: int
@@ -79,7 +79,7 @@ class JobExecution:
     run: int
     queue: OperationQueue
     job: QueuedOperation | None
-    kind: RunKind
+    kind: ExecutionMethod
     deadline_us: int
     began_us: int
     began_s: int
@@ -108,7 +108,7 @@ class JobExecution:
     def lacks_init_script(self, event: AgentExited) -> bool:
         """Return True if a resource of class `service` has no init script, and must therefore be run as a systemd unit."""
         is_service = self.job is not None and self.job.request.agent.standard is AgentClass.SERVICE
-        return is_service and self.kind is RunKind.AGENT and event.rc is None and event.fault is ProcessFault.MISSING
+        return is_service and self.kind is ExecutionMethod.AGENT and event.rc is None and event.fault is NoExitCodeReason.MISSING
 
 
 @dataclass(slots=True, eq=False)
@@ -144,7 +144,7 @@ def blocked_job_deadline_us(run: JobExecution, job: QueuedOperation) -> int:
     return max(job.due_us, run.answered_us) + job.request.timeout_ms * US_PER_MS
 
 
-class QueueSchedule:
+class QueueWakeupSchedule:
     """Tracks which resources have an operation that can start now, and when each other resource next needs a timer.
 
     The executor therefore never has to scan all queues. Call `reschedule_resource` after each change to a queue.
@@ -228,7 +228,7 @@ def should_report_result(job: QueuedOperation, outcome: Outcome) -> bool:
     return (job.last_reported != (outcome.status, outcome.rc) or is_claim_new) and not is_demoted_early
 
 
-def note_pre_demote_notification(queue: OperationQueue, request: Request) -> None:
+def note_pre_demote_notification(queue: OperationQueue, request: OperationRequest) -> None:
     """If `request` is a pre-demote notification, tell the jobs in `queue` to expect the resource to be unpromoted.
 
     MariaDB's agent makes its server read-only as soon as it gets that notification. The next monitor must not report that

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from standfast.base.agent_names import FAILOVER_IP, FENCE_WATCHDOG
 from standfast.base.byte_reader import Malformed
-from standfast.base.operations import Agent, AgentClass, AgentExited, OpStatus, Rc, Request
+from standfast.base.operations import Agent, AgentClass, AgentExited, OperationRequest, OpStatus, Rc
 from standfast.executor.agent_metadata import AgentMetadata, parse
 from standfast.executor.exit_status import Outcome, is_running_exit_code
 
@@ -26,9 +26,9 @@ class StartParameterCache:
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._known: dict[str, Request] = {}
+        self._known: dict[str, OperationRequest] = {}
 
-    def with_ip_agent_used_at_start(self, request: Request) -> Request:
+    def with_ip_agent_used_at_start(self, request: OperationRequest) -> OperationRequest:
         """Return `request`, changed to use the same implementation of IPaddr2 that started the failover IP.
 
         The meta-attribute `native` selects either the built-in agent or the shell agent, and may change while the IP is up. If
@@ -40,14 +40,14 @@ class StartParameterCache:
             return request
         return replace(request, native=known.native)
 
-    def with_start_parameters(self, request: Request) -> Request:
+    def with_start_parameters(self, request: OperationRequest) -> OperationRequest:
         """Return the request to run. For a stop, its parameters are replaced by those that the resource was started with."""
         known = self._known.get(request.resource) if request.action == "stop" else None
         if known is None:
             return request
         return replace(request, parameters=known.parameters)
 
-    def on_result(self, request: Request, rc: int) -> None:
+    def on_result(self, request: OperationRequest, rc: int) -> None:
         """Remember the parameters of a resource that is now running, or forget them after a successful stop."""
         if request.action == "stop" and rc == Rc.OK:
             self._known.pop(request.resource, None)
@@ -71,11 +71,11 @@ class StartedFenceDevices:
     def __init__(self) -> None:
         self._started: set[str] = set()
 
-    def on_result(self, request: Request, rc: int) -> None:
+    def on_result(self, request: OperationRequest, rc: int) -> None:
         if request.agent.standard is AgentClass.STONITH and request.action == "start" and rc == Rc.OK:
             self._started.add(request.resource)
 
-    def outcome_without_agent(self, request: Request) -> Outcome | None:
+    def outcome_without_running_agent(self, request: OperationRequest) -> Outcome | None:
         """Return the outcome of a fencing device's operation if that is known without running the fence agent, or else None."""
         if request.agent.standard is not AgentClass.STONITH:
             return None
@@ -114,7 +114,7 @@ class MetadataCache:
         self._limit = limit
         self._known: dict[Agent, AgentMetadata] = {}
 
-    def needs_fetch(self, request: Request, outcome: Outcome) -> bool:
+    def needs_fetch(self, request: OperationRequest, outcome: Outcome) -> bool:
         """Return True if this operation found its resource running, and the OCF agent's meta-data is not cached yet.
 
         The caller must then fetch the meta-data before it reports the operation's `outcome`.
@@ -130,10 +130,10 @@ class MetadataCache:
         except Malformed:
             return  # Do not report invalid meta-data, because a broken agent also fails its operations, which are reported.
 
-    def metadata_for(self, request: Request) -> AgentMetadata | None:
+    def metadata_for(self, request: OperationRequest) -> AgentMetadata | None:
         return self._known.get(request.agent)
 
-    def with_supported_reload_action(self, request: Request) -> Request:
+    def with_supported_reload_action(self, request: OperationRequest) -> OperationRequest:
         """Return `request`, with a reload action renamed to the one that the agent supports.
 
         The scheduler always asks for reload-agent, but agents older than OCF 1.1 call that action reload.

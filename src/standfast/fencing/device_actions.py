@@ -31,9 +31,9 @@ from standfast.fencing.fencing_effects import (
     CancelUnstartedFencingJob,
     FencingApproved,
     FencingDenied,
+    FencingJob,
     FencingJobFinished,
     FencingJobResult,
-    Job,
     RequestFencingApproval,
     RunFencingJob,
     RunnerEffect,
@@ -41,7 +41,7 @@ from standfast.fencing.fencing_effects import (
 )
 
 AGENT_METADATA_BYTES_MAX = 1024 * 1024
-SBIN = "/usr/sbin"
+FENCE_AGENT_DIR = "/usr/sbin"
 _AGENT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}", re.ASCII)
 _CLUSTER_PARAMETER_PATTERN = re.compile(
     r"pcmk_(host_(map|list|check|argument)|delay_(base|max)|action_limit"
@@ -84,7 +84,7 @@ def parse_capabilities(xml: bytes) -> AgentCapabilities | None:
     return None
 
 
-def fence_agent_path(agent: str, sbin: str = SBIN, bundled_agents: Pairs = ()) -> str:
+def fence_agent_path(agent: str, sbin: str = FENCE_AGENT_DIR, bundled_agents: Pairs = ()) -> str:
     """Return the path of a fence agent, from the (name, path) pairs in `bundled_agents` or otherwise in `sbin`.
 
     Raise Refused for an invalid name, so that the configuration cannot point to an arbitrary file.
@@ -115,7 +115,7 @@ def agent_stdin(parameters: Pairs, action: str, extra_parameters: Pairs = ()) ->
     return "".join(f"{name}={value}\n" for name, value in out.items()).encode()
 
 
-def agent_stdin_for_target(job: Job, action: str, port_parameter: str, listed_port: str = "") -> bytes:
+def agent_stdin_for_target(job: FencingJob, action: str, port_parameter: str, listed_port: str = "") -> bytes:
     """Return the `name=value` lines that tell a fence agent to perform `action` on the node to be fenced.
 
     The lines include the node's name and, if the agent takes one, the node's port on the device. `listed_port` is that port as
@@ -130,7 +130,7 @@ def agent_stdin_for_target(job: Job, action: str, port_parameter: str, listed_po
     return agent_stdin(tuple(given.items()), action, tuple(extra))
 
 
-def target_port_name(job: Job) -> str:
+def target_port_name(job: FencingJob) -> str:
     """Return the device's name for the target: its entry in pcmk_host_map, or otherwise the node name."""
     name = fencing_devices.host_map_value(job.target, dict(job.parameters).get("pcmk_host_map", ""))
     if name is None:
@@ -142,12 +142,12 @@ JOBS_MAX = 256
 JOB_RESULTS_KEPT_MAX = 256
 SIGTERM_GRACE_US = 1_000_000
 RETRY_PAUSE_US = 1_000_000
-STATUS_CHECKS_MAX = 5
+STATUS_CHECKS_AFTER_OFF_MAX = 5
 """After an `off`, the status is checked up to this many times, a second apart. If the target is still on, the job fails."""
 POWER_ON_EXIT_CODE = 0
 POWER_OFF_EXIT_CODE = 2
 """The exit code with which a fence agent's `status` action reports that the target is off (FenceAgentAPI)."""
-REASON_CHARS_MAX = 300
+JOB_FAILURE_REASON_CHARS_MAX = 300
 _AGENT_ACTION_BY_HOST_CHECK = {"dynamic-list": "list", "status": "status"}
 
 
@@ -186,7 +186,7 @@ class _ActiveJob:
     - `may_retry` is False if the job was cancelled while an attempt was running.
     """
 
-    job: Job
+    job: FencingJob
     deadline_us: int
     stage: FencingJobStage = FencingJobStage.QUEUED
     run: int = 0
@@ -211,7 +211,7 @@ class FencingJobRunner:
     """
 
     def __init__(
-        self, node: str, environment: Pairs, entropy: str, sbin: str = SBIN, own: Pairs = (), *, asks: bool = False
+        self, node: str, environment: Pairs, entropy: str, sbin: str = FENCE_AGENT_DIR, own: Pairs = (), *, asks: bool = False
     ) -> None:
         """Create the runner of fencing jobs for the node named `node`.
 
@@ -263,7 +263,7 @@ class FencingJobRunner:
 
     # ---- jobs ----------------------------------------------------------------------------------------------------
 
-    def _accept_job(self, job: Job) -> None:
+    def _accept_job(self, job: FencingJob) -> None:
         if job.id in self._works:
             return
         if job.id in self._done:
@@ -276,7 +276,7 @@ class FencingJobRunner:
                 )
             )
             return
-        delay = self._delay_ms(job)
+        delay = self._total_fencing_delay_ms(job)
         self._works[job.id] = _ActiveJob(job, self._now_us + (job.timeout_ms + delay) * 1000, action=job.action)
 
     def _cancel_further_attempts(self, active_job: _ActiveJob, reason: str) -> None:
@@ -299,7 +299,9 @@ class FencingJobRunner:
         busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
         for work in list(self._works.values()):
             device = work.job.device
-            if work.stage is FencingJobStage.QUEUED and busy[device] < fencing_devices.action_limit(work.job.parameters):
+            if work.stage is FencingJobStage.QUEUED and busy[device] < fencing_devices.concurrent_action_limit(
+                work.job.parameters
+            ):
                 busy[device] += 1
                 self._fetch_agent_metadata(work)
 
@@ -354,7 +356,7 @@ class FencingJobRunner:
             self._start_fencing_delay(active_job)
 
     def _start_fencing_delay(self, active_job: _ActiveJob) -> None:
-        delay = self._delay_ms(active_job.job)
+        delay = self._total_fencing_delay_ms(active_job.job)
         if delay > 0:
             active_job.stage = FencingJobStage.DELAY
             active_job.wake_us = self._now_us + delay * 1000
@@ -411,7 +413,7 @@ class FencingJobRunner:
         self._next_run -= 1
         limit_ms = active_job.job.timeout_ms
         if stage is not FencingJobStage.ACT:
-            limit_ms = fencing_devices.timeout_ms(active_job.job.parameters, action, 20_000)
+            limit_ms = fencing_devices.action_timeout_ms(active_job.job.parameters, action, 20_000)
         active_job.limit_us = min(self._now_us + limit_ms * 1000, active_job.deadline_us)
         self._out.append(RunAgent(active_job.run, argv, self._environment, data, secrets_of=active_job.job.device))
 
@@ -452,7 +454,7 @@ class FencingJobRunner:
     def _on_host_check_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
         names: tuple[str, ...] = ()
         if active_job.check_action == "list":
-            names = fencing_devices.host_list(event.stdout.decode(errors="replace")) if event.rc == 0 else ()
+            names = fencing_devices.parse_host_list(event.stdout.decode(errors="replace")) if event.rc == 0 else ()
             wanted = target_port_name(active_job.job).lower()
             active_job.listed = next((name for name in names if name.lower() == wanted), "")
             is_fit = bool(active_job.listed)
@@ -477,7 +479,7 @@ class FencingJobRunner:
         reason = _agent_failure_reason(event)
         spent = self._now_us - active_job.stage_began_us
         may_retry = active_job.may_retry and event.rc is not None and spent < active_job.job.timeout_ms * 700
-        if may_retry and active_job.tries < fencing_devices.attempts_max(active_job.job.parameters, active_job.action):
+        if may_retry and active_job.tries < fencing_devices.action_attempts_max(active_job.job.parameters, active_job.action):
             what = f"{active_job.job.device} failed to {active_job.action} {active_job.job.target}; retrying"
             self._out.append(LogReport(warning("fencing.retry", what, reason)))
             active_job.last_failure = reason
@@ -489,7 +491,7 @@ class FencingJobRunner:
     def _on_status_result(self, active_job: _ActiveJob, event: AgentExited) -> None:
         if event.rc == POWER_OFF_EXIT_CODE:
             self._finish_job(active_job, ok=True)
-        elif event.rc == POWER_ON_EXIT_CODE and active_job.proofs < STATUS_CHECKS_MAX:
+        elif event.rc == POWER_ON_EXIT_CODE and active_job.proofs < STATUS_CHECKS_AFTER_OFF_MAX:
             active_job.stage = FencingJobStage.PAUSE
             active_job.wake_us = self._now_us + RETRY_PAUSE_US
         elif event.rc == POWER_ON_EXIT_CODE:
@@ -551,7 +553,7 @@ class FencingJobRunner:
         job = active_job.job
         del self._works[job.id]
         unfences = ok and job.action != "on" and self._agent_capabilities(active_job).unfences
-        ran = FencingJobResult(job.id, ok, reason[:REASON_CHARS_MAX], unfit, recalled, unfences)
+        ran = FencingJobResult(job.id, ok, reason[:JOB_FAILURE_REASON_CHARS_MAX], unfit, recalled, unfences)
         self._done[job.id] = ran
         while len(self._done) > JOB_RESULTS_KEPT_MAX:
             del self._done[next(iter(self._done))]
@@ -560,11 +562,11 @@ class FencingJobRunner:
             self._out.append(LogReport(error("fencing.failed", what, reason, f"try the agent by hand: {job.agent} -o status")))
         self._out.append(FencingJobFinished(ran))
 
-    def _delay_ms(self, job: Job) -> int:
+    def _total_fencing_delay_ms(self, job: FencingJob) -> int:
         if job.delay_ms < 0 or job.action == "on":
             return 0
         chance = int.from_bytes(hashlib.sha256(f"{self._entropy}{job.id}".encode()).digest()[:6], "big")
-        return job.delay_ms + fencing_delay.delay_ms(job.parameters, job.target, chance)
+        return job.delay_ms + fencing_delay.random_fencing_delay_ms(job.parameters, job.target, chance)
 
     def _agent_capabilities(self, active_job: _ActiveJob) -> AgentCapabilities:
         return self._abilities.get(active_job.job.agent, AgentCapabilities())
@@ -590,7 +592,7 @@ class FencingJobRunner:
         assert len(self._done) <= JOB_RESULTS_KEPT_MAX
 
 
-def _explain_target_not_in_host_list(job: Job, listed_hosts: tuple[str, ...]) -> str:
+def _explain_target_not_in_host_list(job: FencingJob, listed_hosts: tuple[str, ...]) -> str:
     """Return a message that says why the job's target is not among `listed_hosts`, the hosts that the fence agent has listed.
 
     An empty list gets its own message, because agents such as `fence_sbd` return one if they cannot reach their device.

@@ -12,14 +12,14 @@ from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, Pairs
 
 HOST_LIST_ENTRIES_MAX = 4096
-DEFAULT_ATTEMPTS = 2
+DEFAULT_ACTION_ATTEMPTS = 2
 
 
 def can_fence(device: FenceDevice, target: str) -> bool | None:
     """Return whether the device can fence the target according to its configuration, or None if its agent must be asked."""
     given = dict(device.parameters)
-    listed = host_list(given.get("pcmk_host_list", ""))
-    names = (*listed, *host_map(given.get("pcmk_host_map", "")))
+    listed = parse_host_list(given.get("pcmk_host_list", ""))
+    names = (*listed, *parse_host_map(given.get("pcmk_host_map", "")))
     check = given.get("pcmk_host_check", "").lower()
     if not check and names:
         check = "static-list"
@@ -59,14 +59,14 @@ def parse_duration_ms(text: str | None, default_ms: int) -> int:
     return value
 
 
-def host_list(text: str) -> tuple[str, ...]:
+def parse_host_list(text: str) -> tuple[str, ...]:
     """Split pcmk_host_list, or the output of an agent's `list` action, at whitespace, commas and semicolons."""
     if text.strip():
         return tuple(re.split(r"[\s,;]+", text.strip())[:HOST_LIST_ENTRIES_MAX])
     return ()
 
 
-def host_map(text: str) -> dict[str, str]:
+def parse_host_map(text: str) -> dict[str, str]:
     r"""Parse pcmk_host_map, such as `node1:1;node2:2,3`. A backslash escapes the next character (`node1:plug\;1`)."""
     found: dict[str, str] = {}
     for entry in re.findall(r"(?:\\.|[^;\s\\])+", text)[:HOST_LIST_ENTRIES_MAX]:
@@ -83,27 +83,27 @@ def is_host_in_list(host: str, hosts: Iterable[str]) -> bool:
 
 def host_map_value(host: str, text: str) -> str | None:
     """Look up the host, ignoring case, in a map such as `node1:1;node2:2`. Return None if it has no entry."""
-    return {name.lower(): value for name, value in host_map(text).items()}.get(host.lower())
+    return {name.lower(): value for name, value in parse_host_map(text).items()}.get(host.lower())
 
 
 def _unescape(text: str) -> str:
     return re.sub(r"\\(.)", r"\1", text)
 
 
-def timeout_ms(parameters: Pairs, action: str, default_ms: int) -> int:
+def action_timeout_ms(parameters: Pairs, action: str, default_ms: int) -> int:
     """Return the device's pcmk_ACTION_timeout, or the default if that is unset or zero."""
     return parse_duration_ms(dict(parameters).get(f"pcmk_{action}_timeout"), default_ms) or default_ms
 
 
-def attempts_max(parameters: Pairs, action: str) -> int:
+def action_attempts_max(parameters: Pairs, action: str) -> int:
     """Return the maximum number of attempts for the action (pcmk_ACTION_retries)."""
     text = dict(parameters).get(f"pcmk_{action}_retries", "")
     if text.isascii() and text.isdigit() and len(text) < 4:
         return max(1, int(text))
-    return DEFAULT_ATTEMPTS
+    return DEFAULT_ACTION_ATTEMPTS
 
 
-def action_limit(parameters: Pairs) -> int:
+def concurrent_action_limit(parameters: Pairs) -> int:
     """Return how many actions the device may run concurrently (pcmk_action_limit). A negative setting means unlimited."""
     text = dict(parameters).get("pcmk_action_limit", "1")
     number = int(text) if re.fullmatch(r"-?\d{1,4}", text, re.ASCII) else 1

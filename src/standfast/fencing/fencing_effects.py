@@ -17,7 +17,7 @@ from standfast.base.operations import (
 from standfast.base.report import LogReport
 
 
-class Phase(StrEnum):
+class FencingPhase(StrEnum):
     """The state of a fencing operation, with the names that stonith_admin uses."""
 
     PENDING = "pending"
@@ -26,7 +26,7 @@ class Phase(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class FencingJob:
     """A fencing job: one action of one fence device against `target`, to be run by one node.
 
     - `id` is new each time the job is assigned to a node.
@@ -63,7 +63,7 @@ class FencingJobResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class FencingRecord:
     """One fencing operation in the history. `client` on the node `origin` requested it, and the node `delegate` performed it.
 
     Times are wall-clock seconds. `start` identifies the manager process on the target node, and changes when that restarts.
@@ -74,7 +74,7 @@ class Record:
     action: str
     client: str
     origin: str
-    phase: Phase
+    phase: FencingPhase
     delegate: str = ""
     began_s: int = 0
     completed_s: int = 0
@@ -106,7 +106,7 @@ class FenceRequested:
 
 
 @dataclass(frozen=True, slots=True)
-class FencingJobReported:
+class FencingJobResultReceived:
     """A node has reported the result of a fencing job."""
 
     node: str
@@ -114,7 +114,7 @@ class FencingJobReported:
 
 
 @dataclass(frozen=True, slots=True)
-class FencingExecutorsChanged:
+class FencingExecutorNodesChanged:
     """The set of nodes that can run fencing jobs has changed.
 
     Unfinished jobs are sent again, because their messages may have been lost in the membership change. `late_members`
@@ -143,7 +143,7 @@ class NodeConfirmedDown:
 class RunFencingJob:
     """The coordinator asks this node to run a fencing job."""
 
-    job: Job
+    job: FencingJob
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,9 @@ class FencingDenied:
     reason: str
 
 
-RequestInput = FenceRequested | FencingJobReported | FencingExecutorsChanged | NodesRejoining | NodeConfirmedDown | TimerFired
+RequestInput = (
+    FenceRequested | FencingJobResultReceived | FencingExecutorNodesChanged | NodesRejoining | NodeConfirmedDown | TimerFired
+)
 RunnerInput = RunFencingJob | CancelUnstartedFencingJob | FencingApproved | FencingDenied | AgentExited | TimerFired
 
 # ---- effects --------------------------------------------------------------------------------------------------------
@@ -180,7 +182,7 @@ class AssignFencingJob:
     """Ask `node` to run a fencing job."""
 
     node: str
-    job: Job
+    job: FencingJob
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,7 +230,7 @@ class RequestFencingApproval:
     The check is needed because this host may have been frozen for a long time since it received the job.
     """
 
-    job: Job
+    job: FencingJob
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,18 +253,18 @@ class FencingHistory:
     FENCING_RECORDS_MAX records."""
 
     def __init__(self) -> None:
-        self._records: dict[str, Record] = {}
+        self._records: dict[str, FencingRecord] = {}
 
-    def add_or_update_record(self, record: Record) -> None:
+    def add_or_update_record(self, record: FencingRecord) -> None:
         """Add or update a record. A finished record never becomes pending again, and the earliest start time is kept."""
         old = self._records.get(record.id)
-        if old is not None and old.phase is not Phase.PENDING and record.phase is Phase.PENDING:
+        if old is not None and old.phase is not FencingPhase.PENDING and record.phase is FencingPhase.PENDING:
             return
         self._records[record.id] = record if old is None else replace(record, began_s=min(old.began_s, record.began_s))
         while len(self._records) > FENCING_RECORDS_MAX:
             del self._records[self._record_id_to_evict()]
 
-    def merge(self, records: Iterable[Record]) -> None:
+    def merge(self, records: Iterable[FencingRecord]) -> None:
         """Merge in the records from another node's fencing history."""
         for record in records:
             self.add_or_update_record(record)
@@ -270,28 +272,28 @@ class FencingHistory:
     def fail_pending_records(self, now_s: int, reason: str, *, but: frozenset[str] = frozenset()) -> None:
         """Mark all pending records as failed, except those whose ids are in `but`."""
         for record in list(self._records.values()):
-            if record.phase is Phase.PENDING and record.id not in but:
-                self._records[record.id] = replace(record, phase=Phase.FAILED, completed_s=now_s, reason=reason)
+            if record.phase is FencingPhase.PENDING and record.id not in but:
+                self._records[record.id] = replace(record, phase=FencingPhase.FAILED, completed_s=now_s, reason=reason)
 
     def delete_finished_records(self, target: str = "") -> None:
         """Delete the finished records of `target`, or of all nodes if `target` is empty."""
         for record in list(self._records.values()):
-            if target in ("", record.target) and record.phase is not Phase.PENDING:
+            if target in ("", record.target) and record.phase is not FencingPhase.PENDING:
                 del self._records[record.id]
 
-    def records(self, target: str = "") -> tuple[Record, ...]:
+    def records(self, target: str = "") -> tuple[FencingRecord, ...]:
         """Return the records of `target`, or of all nodes if it is empty. Pending records come first, then the newest."""
         found = [r for r in self._records.values() if target in ("", r.target)]
-        return tuple(sorted(found, key=lambda r: (r.phase is not Phase.PENDING, -r.completed_s, -r.began_s)))
+        return tuple(sorted(found, key=lambda r: (r.phase is not FencingPhase.PENDING, -r.completed_s, -r.began_s)))
 
     def last_fenced_manager_ids(self) -> tuple[str, ...]:
         """Return the ids of the cluster manager processes that fencing has ended.
 
         Only the latest fencing of each node counts, among those that recorded such an id.
         """
-        last: dict[str, Record] = {}
+        last: dict[str, FencingRecord] = {}
         for record in self._records.values():
-            if record.phase is Phase.SUCCESS and record.action != "on" and record.start:
+            if record.phase is FencingPhase.SUCCESS and record.action != "on" and record.start:
                 last[record.target] = max(record, last.get(record.target, record), key=lambda r: (r.completed_s, r.began_s))
         return tuple(record.start for record in last.values())
 
@@ -300,5 +302,5 @@ class FencingHistory:
         assert all(key == record.id for key, record in self._records.items())
 
     def _record_id_to_evict(self) -> str:
-        ended = [r for r in self._records.values() if r.phase is not Phase.PENDING] or list(self._records.values())
+        ended = [r for r in self._records.values() if r.phase is not FencingPhase.PENDING] or list(self._records.values())
         return min(ended, key=lambda r: (r.completed_s, r.began_s, r.id)).id

@@ -27,12 +27,12 @@ from standfast.fencing.fencing_effects import (
     AssignFencingJob,
     CancelFencingJob,
     FenceRequested,
-    FencingExecutorsChanged,
-    FencingJobReported,
+    FencingExecutorNodesChanged,
+    FencingJob,
     FencingJobResult,
+    FencingJobResultReceived,
     FencingOperationBegan,
     FencingOperationEnded,
-    Job,
     NodeConfirmedDown,
     NodesRejoining,
     RequestEffect,
@@ -69,7 +69,7 @@ class _FencingRequestState:
     step: int = 0
     nodes: list[str] = field(default_factory=list)
     node: str = ""
-    job: Job | None = None
+    job: FencingJob | None = None
     answer_by_us: int = 0
     delayed: bool = False
     was_away: bool = False
@@ -110,9 +110,9 @@ class Requests:
         match event:
             case FenceRequested():
                 self._on_request(event)
-            case FencingJobReported(node, ran):
+            case FencingJobResultReceived(node, ran):
                 self._on_job_result(node, ran)
-            case FencingExecutorsChanged(present, late_members):
+            case FencingExecutorNodesChanged(present, late_members):
                 self._late_members = late_members
                 self._on_executor_nodes_changed(present)
             case NodesRejoining(self._returning):
@@ -134,7 +134,7 @@ class Requests:
         """Return the ids of the requests in progress."""
         return frozenset(r.id for r in self._requests.values())
 
-    def is_completed_by_job(self, job_id: str, action: str) -> bool:
+    def is_fencing_completed_by_job(self, job_id: str, action: str) -> bool:
         """Return True if the job `job_id` has succeeded, and no other fence device has to act to complete `action`."""
         for ordered in [ordered for ordered in self.ordered.succeeded_jobs() if ordered.job.id == job_id]:
             chains = fencing_topology.fencing_alternatives(self.configuration, ordered.job.target, action)
@@ -187,7 +187,8 @@ class Requests:
             for device, action in chain:
                 total_ms += self._device_action_timeout_ms((device, action), fence_request)
                 delays_ms.append(
-                    fencing_delay.delay_ms(device.parameters, fence_request.target, 0) + self._longest_fencing_delay_ms(device)
+                    fencing_delay.random_fencing_delay_ms(device.parameters, fence_request.target, 0)
+                    + self._longest_fencing_delay_ms(device)
                 )
         most_ms = max(delays_ms)
         deadline_us = (
@@ -319,9 +320,11 @@ class Requests:
             delay_ms = -1
         target = request.want.target
         start = request.want.start
-        self._send_job(request, node, Job(name, device.id, device.agent, parameters, target, action, timeout_ms, delay_ms, start))
+        self._send_job(
+            request, node, FencingJob(name, device.id, device.agent, parameters, target, action, timeout_ms, delay_ms, start)
+        )
 
-    def _send_job(self, request: _FencingRequestState, node: str, job: Job) -> None:
+    def _send_job(self, request: _FencingRequestState, node: str, job: FencingJob) -> None:
         device, _ = request.alternatives[0][request.step]
         request.node = node
         request.job = job
@@ -380,7 +383,9 @@ class Requests:
 
     def _device_action_timeout_ms(self, step: Step, fence_request: FenceRequested) -> int:
         device, action = step
-        return fencing_devices.timeout_ms(device.parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms)
+        return fencing_devices.action_timeout_ms(
+            device.parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms
+        )
 
     @staticmethod
     def _longest_fencing_delay_ms(device: FenceDevice) -> int:
@@ -389,7 +394,8 @@ class Requests:
             fencing_devices.parse_duration_ms(text, 0) for text in (given.get("pcmk_delay_base"), given.get("pcmk_delay_max"))
         ]
         mapped = [
-            fencing_devices.parse_duration_ms(t, 0) for t in fencing_devices.host_map(given.get("pcmk_delay_base", "")).values()
+            fencing_devices.parse_duration_ms(t, 0)
+            for t in fencing_devices.parse_host_map(given.get("pcmk_delay_base", "")).values()
         ]
         return max(*base, *mapped, 0)
 
@@ -425,7 +431,7 @@ class AssignedJob:
     """
 
     node: str
-    job: Job
+    job: FencingJob
     took_access: frozenset[str] = frozenset()
     ran: FencingJobResult | None = None
 
@@ -456,7 +462,7 @@ class AssignedJobs:
     def __init__(self) -> None:
         self._jobs: dict[str, AssignedJob] = {}
 
-    def on_assigned(self, node: str, job: Job) -> None:
+    def on_assigned(self, node: str, job: FencingJob) -> None:
         """Record that a coordinator assigned the job to `node`. Recording the same job again has no effect."""
         known = self._jobs.pop(operation_id_of_job(job.id), None)
         if known is None:
@@ -468,7 +474,7 @@ class AssignedJobs:
         while len(self._jobs) > ASSIGNED_JOBS_MAX:
             del self._jobs[next(iter(self._jobs))]
 
-    def on_node_reported_jobs(self, node: str, jobs: Collection[Job]) -> None:
+    def on_node_reported_jobs(self, node: str, jobs: Collection[FencingJob]) -> None:
         """Replace the jobs recorded for `node` with those that the node itself reports. A restarted manager reports none."""
         for job in jobs:
             self.on_assigned(node, job)

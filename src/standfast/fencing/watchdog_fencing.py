@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping
 from standfast.base.agent_names import FENCE_WATCHDOG
 from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, Pairs
-from standfast.fencing.fencing_devices import WATCHDOG_AGENT, host_list, is_host_in_list
+from standfast.fencing.fencing_devices import WATCHDOG_AGENT, is_host_in_list, parse_host_list
 
 WATCHDOG_DEVICE_ID = "watchdog"
 """The id by which fencing levels refer to watchdog fencing. A resource that uses the FENCE_WATCHDOG agent must have this id."""
-WATCHDOG_RESET_ATTRIBUTE = "watchdog-reset-s"
+WATCHDOG_RESET_TIME_ATTRIBUTE = "watchdog-reset-s"
 """The node attribute that says how many seconds the node's watchdog takes to reset it.
 
 It is a permanent attribute, so it is known even for a node that has not been seen since the whole cluster restarted.
@@ -20,7 +20,9 @@ WATCHDOG_WAIT_PARAMETER = "wait_ms"
 WATCHDOG_REPLY_MARGIN_MS = 5_000
 
 
-def watchdog_device(option: str, resets_in_s: Mapping[str, str], devices: Iterable[FenceDevice]) -> FenceDevice | None:
+def build_watchdog_fence_device(
+    option: str, resets_in_s: Mapping[str, str], devices: Iterable[FenceDevice]
+) -> FenceDevice | None:
     """Return the pseudo-device for watchdog fencing, or None if no node can be fenced that way.
 
     With this kind of fencing, a lost node is reset by its own watchdog, and the other nodes only wait for that.
@@ -34,7 +36,7 @@ def watchdog_device(option: str, resets_in_s: Mapping[str, str], devices: Iterab
     """
     asked_ms = parse_ms(option) or 0
     limits = [dict(device.parameters).get("pcmk_host_list", "") for device in devices if device.agent == FENCE_WATCHDOG]
-    chosen = host_list(limits[0]) if limits else ()
+    chosen = parse_host_list(limits[0]) if limits else ()
     guarded = {}
     for node, seconds in resets_in_s.items():
         if not (seconds.isascii() and seconds.isdigit() and int(seconds)):

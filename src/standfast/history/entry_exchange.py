@@ -10,7 +10,7 @@ from collections.abc import Mapping
 import msgspec
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.side_messages import SideMessageCodec
+from standfast.base.side_messages import PiggybackedMessageCodec
 from standfast.history.history_entries import Row
 
 BATCH_ROWS_MAX = 100
@@ -47,8 +47,8 @@ class Part(msgspec.Struct, frozen=True, tag="part"):
 
 Message = Holdings | Part
 
-_CODEC: SideMessageCodec[Message] = SideMessageCodec("record", Message)
-MARK = _CODEC.prefix
+_CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("record", Message)
+HISTORY_MESSAGE_PREFIX = _CODEC.prefix
 
 
 def encode(message: Message, view: int) -> bytes:
@@ -58,10 +58,10 @@ def encode(message: Message, view: int) -> bytes:
 
 def decode(payload: bytes) -> Message | None:
     """Decode a history exchange message. Return None if the payload is of another kind, and raise Malformed if it is invalid."""
-    return _CODEC.decode(payload) if payload.startswith(MARK) else None
+    return _CODEC.decode(payload) if payload.startswith(HISTORY_MESSAGE_PREFIX) else None
 
 
-class EntryExchange:
+class HistoryReplicator:
     """The state machine that replicates history entries.
 
     Each member broadcasts its highest entry number for each node (`Holdings`). Of the members that have the most entries, the
@@ -91,7 +91,7 @@ class EntryExchange:
         A power cut can lose entries. The node then announces a lower number, so that the other members send the entries back.
         """
 
-    def fetch_own_missing_entries(self, node: str, number: int) -> None:
+    def begin_own_entry_recovery(self, node: str, number: int) -> None:
         """Start recovering this node's own history entries after entry `number`, which were lost. `node` is this node's name.
 
         Until the other members have sent the entries back, this node announces `number` as its highest entry number.

@@ -14,7 +14,7 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.history_entries import (
-    ADDRESS_RELEASED_CODES,
+    ADDRESS_RELEASED_REPORT_CODES,
     FAILED,
     HEALED,
     LOST,
@@ -29,7 +29,7 @@ BEFORE_US, AFTER_US = 10 * US_PER_S, 10 * US_PER_S
 """A failover's timeline includes the events this long before the outage and this long after its end."""
 
 _FENCING_ACTIONS_THAT_STOP_HOST = ("off", "reboot")
-SIMULTANEITY_WINDOW_US = 5 * US_PER_S
+SIMULTANEOUS_EVENTS_GAP_US_MAX = 5 * US_PER_S
 """Events on different members count as simultaneous if they are at most this far apart.
 
 The value allows for clock skew, and for the time that an isolated node takes to release its addresses.
@@ -78,7 +78,7 @@ class Failover:
         return {**who, "resource": self.resource, "from": self.source, "to": self.target, **facts}
 
 
-def failovers(entries: Iterable[Entry] | PlacementReplay) -> tuple[Failover, ...]:
+def failovers(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover, ...]:
     """Return all failovers in the history, oldest first.
 
     This includes failovers that no single node recorded, and that show only when the entries of several nodes are combined.
@@ -162,7 +162,9 @@ class Downtime:
         }
 
 
-def downtime_of_addresses(history: Sequence[Entry] | PlacementReplay, since_us: int, until_us: int) -> tuple[Downtime, ...]:
+def downtime_of_addresses(
+    history: Sequence[Entry] | PlacementReconstructor, since_us: int, until_us: int
+) -> tuple[Downtime, ...]:
     """Return the downtime of each failover IP in the history, between `since_us` and `until_us`.
 
     If the history begins after `since_us`, the period starts at its first entry.
@@ -214,15 +216,15 @@ class ReplayedResourceState:
     fenced: str = ""
 
 
-def replay_placements(entries: Iterable[Entry] | PlacementReplay) -> PlacementReplay:
-    """Return a PlacementReplay of the history entries, which must be oldest first.
+def replay_placements(entries: Iterable[Entry] | PlacementReconstructor) -> PlacementReconstructor:
+    """Return a PlacementReconstructor of the history entries, which must be oldest first.
 
-    If `entries` is already a PlacementReplay, return it unchanged.
+    If `entries` is already a PlacementReconstructor, return it unchanged.
     """
-    return entries if isinstance(entries, PlacementReplay) else PlacementReplay(tuple(entries))
+    return entries if isinstance(entries, PlacementReconstructor) else PlacementReconstructor(tuple(entries))
 
 
-class PlacementReplay:
+class PlacementReconstructor:
     """Reads all members' history entries in order, to reconstruct where each resource ran and when it was down.
 
     One member's entries alone can mislead. A member that loses contact with another records a takeover. But if only the
@@ -244,7 +246,7 @@ class PlacementReplay:
                     self._losses.setdefault((entry.node, lost), []).append(entry.at_us)
             elif _shows_resource_stopped(entry):
                 self._ends.setdefault((entry.node, str(entry.facts.get("resource"))), []).append(entry.at_us)
-        self._merged_us = -SIMULTANEITY_WINDOW_US
+        self._merged_us = -SIMULTANEOUS_EVENTS_GAP_US_MAX
         self._removed: dict[str, None] = {}  # Resources that were deleted from the configuration and have not started since.
         self._lost: dict[str, ReplayedResourceState] = {}  # Resources that have been down since their node was lost.
         self._loss_views: dict[str, Entry] = {}  # For each node that is still lost, the view in which another node lost it.
@@ -309,7 +311,7 @@ class PlacementReplay:
             if source is None and state.ended is not None and not state.on and not state.is_clone:
                 is_merge = abs(
                     state.ended.at_us - self._merged_us
-                ) < SIMULTANEITY_WINDOW_US and not self._is_stop_for_node_shutdown(state.ended)
+                ) < SIMULTANEOUS_EVENTS_GAP_US_MAX and not self._is_stop_for_node_shutdown(state.ended)
                 entry = _start_entry_with_outage(entry, state.ended, HEALED if is_merge else state.cause, state.fenced)
             state.on.pop(str(source), None)
             state.is_double = False
@@ -373,15 +375,17 @@ def _silence_before_node_loss_ms(view: Entry, node: str) -> int:
 
 
 def _is_any_time_near(times_us: Sequence[int], at_us: int) -> bool:
-    """Return True if any of the ascending `times_us` is within SIMULTANEITY_WINDOW_US of `at_us`."""
-    return bisect_right(times_us, at_us + SIMULTANEITY_WINDOW_US) > bisect_left(times_us, at_us - SIMULTANEITY_WINDOW_US)
+    """Return True if any of the ascending `times_us` is within SIMULTANEOUS_EVENTS_GAP_US_MAX of `at_us`."""
+    return bisect_right(times_us, at_us + SIMULTANEOUS_EVENTS_GAP_US_MAX) > bisect_left(
+        times_us, at_us - SIMULTANEOUS_EVENTS_GAP_US_MAX
+    )
 
 
 def _shows_resource_stopped(entry: Entry) -> bool:
     """Return True if the entry shows that the resource has stopped running on the entry's node."""
     if entry.kind == "failed":
         return entry.facts.get("operation") == "monitor" or entry.is_about_suspended_ip
-    return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_CODES
+    return entry.kind == "released" or entry.facts.get("code") in ADDRESS_RELEASED_REPORT_CODES
 
 
 def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *, is_clean_stop: bool) -> Iterator[Entry]:
@@ -425,7 +429,7 @@ def _start_entry_with_outage(entry: Entry, stop_entry: Entry, cause: str, fenced
     return replace(entry, facts={**entry.facts, **more})
 
 
-def history_metrics(history: Sequence[Entry] | PlacementReplay, now_us: int) -> Iterator[MetricSample]:
+def history_metrics(history: Sequence[Entry] | PlacementReconstructor, now_us: int) -> Iterator[MetricSample]:
     """Yield the Prometheus gauges that are computed from the history, grouped by name.
 
     They give the time since the membership, services or configuration last changed, each resource's last failover, and each

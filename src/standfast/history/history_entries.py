@@ -38,15 +38,15 @@ from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import US_PER_MS
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 
-FACTS_BYTES_MAX = 4096
-TEXT_CHARS_MAX = 500
+ENTRY_FACTS_BYTES_MAX = 4096
+ENTRY_TEXT_CHARS_MAX = 500
 ENTRIES_MAX = 20_000
 """The maximum number of stored entries for all nodes together, which is about 6 MB."""
 ENTRY_AGE_US_MAX = 400 * 86_400 * 1_000_000
 
 STORE_FORMAT_VERSION = 1
 """The version of the store's format (PRAGMA user_version). Readers accept this version and lower ones."""
-SCHEMA = (
+SCHEMA_SQL_STATEMENTS = (
     """CREATE TABLE IF NOT EXISTS entry (node TEXT, number INTEGER, at_us INTEGER, kind TEXT, facts TEXT,
     PRIMARY KEY (node, number)) WITHOUT ROWID""",
     "CREATE INDEX IF NOT EXISTS entry_time ON entry (at_us)",
@@ -64,13 +64,13 @@ PARTED and HEALED are not outages: they mark the beginning and the end of a netw
 two from the entries of all members.
 """
 
-NO_MANAGER_REASON = "its manager did not answer"
+MANAGER_UNRESPONSIVE_REASON = "its manager did not answer"
 """The reason recorded for an outage if a node stayed a cluster member but its manager process was gone or hung.
 
 The node's failover IPs were then released, but its other services kept running.
 """
 
-ADDRESS_RELEASED_CODES = ("ip.lost", "ip.suspended")
+ADDRESS_RELEASED_REPORT_CODES = ("ip.lost", "ip.suspended")
 """The codes of the log messages which say that this node has given up a failover IP."""
 
 OUTAGE_MEASUREMENT_TEXT_BY_CAUSE = {
@@ -86,7 +86,7 @@ PARSED_CHANGE_XML_CHARS_MAX = 64 * 1024
 
 For a larger change, the history records only which part of the CIB was changed.
 """
-WHOLE_DOCUMENT_SCOPES = ("", "cib", "configuration")
+WHOLE_CIB_SCOPES = ("", "cib", "configuration")
 CONTAINER_ELEMENT_TAGS = (
     *("configuration", "crm_config", "nodes", "resources", "constraints"),
     *("rsc_defaults", "op_defaults", "fencing-topology", "alerts", "acls", "tags"),
@@ -131,10 +131,10 @@ Row = tuple[str, int, int, str, str]
 
 
 def entry_to_row(entry: Entry) -> Row:
-    """Convert an entry to a database row. If its facts exceed FACTS_BYTES_MAX, the longest values are replaced by "..."."""
+    """Convert an entry to a database row. If its facts exceed ENTRY_FACTS_BYTES_MAX, the longest values are replaced by "..."."""
     facts = dict(entry.facts)
     text = _compact_json(facts)
-    while len(text.encode()) > FACTS_BYTES_MAX:
+    while len(text.encode()) > ENTRY_FACTS_BYTES_MAX:
         longest = max(facts, key=lambda name: len(_compact_json(facts[name])))
         facts[longest] = "..."
         text = _compact_json(facts)
@@ -148,7 +148,7 @@ def entry_from_json(data: Mapping[str, Any]) -> Entry:
 
 def entry_from_row(row: Sequence[Any]) -> Entry:
     """Parse an entry from a database row, which may come from another member. Raise Malformed if it is invalid."""
-    if len(row) != 5 or not isinstance(row[4], str) or len(row[4]) > FACTS_BYTES_MAX:
+    if len(row) != 5 or not isinstance(row[4], str) or len(row[4]) > ENTRY_FACTS_BYTES_MAX:
         raise Malformed("entry", "node, number, time, kind and facts are needed")
     try:
         facts = json.loads(row[4])
@@ -169,7 +169,7 @@ def _validated_entry(node: Any, number: Any, at_us: Any, kind: Any, facts: Any) 
 
 def truncate_for_entry(text: str) -> str:
     """Truncate a text to the maximum length allowed in a history entry."""
-    return text if len(text) <= TEXT_CHARS_MAX else text[: TEXT_CHARS_MAX - 3] + "..."
+    return text if len(text) <= ENTRY_TEXT_CHARS_MAX else text[: ENTRY_TEXT_CHARS_MAX - 3] + "..."
 
 
 def _compact_json(value: Any) -> str:
@@ -177,7 +177,7 @@ def _compact_json(value: Any) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
+class OutageOnset:
     """When and why a service's outage began.
 
     The outage began at the earliest of these events: the last heartbeat of the service's node, a failed operation, or the
@@ -202,7 +202,7 @@ class NodeLossTimestamps:
 
 
 @dataclass(frozen=True, slots=True)
-class Takeover:
+class TakeoverTimeline:
     """The timestamps of the steps by which this node took over and started one resource.
 
     All times are from the monotonic clock, and 0 means unknown.
@@ -213,7 +213,7 @@ class Takeover:
 
     resource: str
     address: str
-    outage: Outage | None
+    outage: OutageOnset | None
     view_us: int
     decided_us: int
     asked_us: int
@@ -235,9 +235,9 @@ class Takeover:
         if self.outage.reason:
             facts["reason"] = self.outage.reason
         basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[self.outage.cause].format(node=self.outage.node)
-        if self.outage.reason == NO_MANAGER_REASON and not self.address:
+        if self.outage.reason == MANAGER_UNRESPONSIVE_REASON and not self.address:
             return facts | {"unserved_ms": 0.0, "basis": f"assuming that it kept running on {self.outage.node} without a manager"}
-        if self.outage.reason == NO_MANAGER_REASON:
+        if self.outage.reason == MANAGER_UNRESPONSIVE_REASON:
             basis = f"from the moment when the manager of {self.outage.node} was declared lost to the service here"
         elif self.outage.cause == LOST and not is_known:
             basis = f"from the view without {self.outage.node}, whose last heartbeat is not known, to the service here"
@@ -280,7 +280,7 @@ def summarize_cib_change(operations: Sequence[Any], root: etree._Element) -> lis
     told = [operation for operation in operations[:CHANGE_SUMMARY_TEXTS_MAX] if isinstance(operation, dict)]
     written = [element for operation in told if (element := _parse_change_xml(str(operation.get("xml") or ""))) is not None]
     kept = {str(item.get("id")) for element in written for item in element.iter() if item.get("id")}
-    found = [_mask_xpath_values(text) for operation in told for text in _describe_operation(operation, root, kept)]
+    found = [_mask_xpath_values(text) for operation in told for text in _describe_cib_operation(operation, root, kept)]
     found += [f"{len(operations) - CHANGE_SUMMARY_TEXTS_MAX} more changes"] if len(operations) > CHANGE_SUMMARY_TEXTS_MAX else []
     return list(dict.fromkeys(found))[:CHANGE_SUMMARY_TEXTS_MAX]
 
@@ -302,7 +302,7 @@ def removed_object_ids(summary_lines: Any) -> tuple[str, ...]:
     return tuple(match[1] for match in found if match is not None)
 
 
-def _describe_operation(operation: Mapping[str, Any], root: etree._Element, rewritten_ids: Collection[str]) -> Iterator[str]:
+def _describe_cib_operation(operation: Mapping[str, Any], root: etree._Element, rewritten_ids: Collection[str]) -> Iterator[str]:
     """Yield descriptions of one CIB operation for the history.
 
     `rewritten_ids` holds the ids of the elements that the same change writes again. Their deletion is not reported.
@@ -312,7 +312,7 @@ def _describe_operation(operation: Mapping[str, Any], root: etree._Element, rewr
         return
 
     place = _XPATH_TAG_AND_ID_PATTERN.findall(xpath)
-    if kind in ("erase", "bump") or (kind == "replace" and not xpath and scope in WHOLE_DOCUMENT_SCOPES):
+    if kind in ("erase", "bump") or (kind == "replace" and not xpath and scope in WHOLE_CIB_SCOPES):
         yield {"bump": "only the version was raised"}.get(kind, f"the whole configuration was {kind}d")
         return
 
@@ -322,19 +322,25 @@ def _describe_operation(operation: Mapping[str, Any], root: etree._Element, rewr
     if kind == "delete" and place and place[-1][0] == "nvpair":
         yield from _describe_removed_setting(place[-1][1], root)
     elif kind == "delete":
-        what = _keyword_and_name(*place[-1]) if place else _element_label(element) if element is not None else xpath or scope
+        what = (
+            _format_crm_keyword_and_name(*place[-1])
+            if place
+            else _element_label(element)
+            if element is not None
+            else xpath or scope
+        )
         yield f"{what} was removed"
     elif kind == "patch" and element is not None:
         yield from _describe_patch(element)
     elif element is None:
-        yield f"{_keyword_and_name(*place[-1]) if place else xpath or scope or 'the configuration'} was changed"
+        yield f"{_format_crm_keyword_and_name(*place[-1]) if place else xpath or scope or 'the configuration'} was changed"
     else:
         if kind == "replace" and element.tag in CONTAINER_ELEMENT_TAGS:
             gone = (item for item in root.iterfind(f"configuration/{element.tag}/*") if item.get("id") not in rewritten_ids)
             yield from (f"{_element_label(item)} was removed" for item in gone)
         for item in element if element.tag in CONTAINER_ELEMENT_TAGS else [element]:
             if isinstance(item.tag, str):
-                yield from _describe_difference(item, root, is_whole=kind == "replace")
+                yield from _describe_element_change(item, root, is_whole=kind == "replace")
 
 
 def _describe_removed_setting(element_id: str, root: etree._Element) -> Iterator[str]:
@@ -351,7 +357,7 @@ def _describe_patch(patch: etree._Element) -> Iterator[str]:
     done = {"delete": "removed", "create": "extended", "move": "moved"}
     for change in patch.iterchildren("change"):
         place = _XPATH_TAG_AND_ID_PATTERN.findall(change.get("path", ""))
-        subject = _keyword_and_name(*place[-1]) if place else "the configuration"
+        subject = _format_crm_keyword_and_name(*place[-1]) if place else "the configuration"
         yield f"{subject} was {done.get(change.get('operation', ''), 'changed')}"
 
 
@@ -372,13 +378,14 @@ def _element_before_change(item: etree._Element, root: etree._Element) -> etree.
 def resource_with_new_target_role(change: str) -> str | None:
     """Return the resource whose target-role a configuration change has set, or None if it set no target-role.
 
-    `change` is a line of the change's summary in the history, so the parsing must match the wording of `_describe_difference`.
+    `change` is a line of the change's summary in the history, so the parsing must match the wording of
+    `_describe_element_change`.
     """
     name, _, settings = change.partition(": ")
     return name if "target-role=" in settings else None
 
 
-def _describe_difference(item: etree._Element, root: etree._Element, *, is_whole: bool) -> Iterator[str]:
+def _describe_element_change(item: etree._Element, root: etree._Element, *, is_whole: bool) -> Iterator[str]:
     before = _element_before_change(item, root)
     members = [
         child
@@ -451,8 +458,8 @@ def _describe_setting(name: str, value: str, old_value: str | None) -> str:
 
 
 def _element_label(item: etree._Element) -> str:
-    return _keyword_and_name(str(item.tag), item.get("uname") or item.get("id") or "")
+    return _format_crm_keyword_and_name(str(item.tag), item.get("uname") or item.get("id") or "")
 
 
-def _keyword_and_name(tag: str, name: str) -> str:
+def _format_crm_keyword_and_name(tag: str, name: str) -> str:
     return f"{CRM_KEYWORD_BY_TAG.get(tag, tag)} {name}".strip()

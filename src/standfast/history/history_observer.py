@@ -18,15 +18,15 @@ from standfast.base.ids import US_PER_S
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Report, Severity
 from standfast.history.history_entries import (
-    ADDRESS_RELEASED_CODES,
+    ADDRESS_RELEASED_REPORT_CODES,
     CHECKED,
     FAILED,
     LOST,
+    MANAGER_UNRESPONSIVE_REASON,
     MOVED,
-    NO_MANAGER_REASON,
     NodeLossTimestamps,
-    Outage,
-    Takeover,
+    OutageOnset,
+    TakeoverTimeline,
     truncate_for_entry,
 )
 
@@ -42,9 +42,9 @@ Json = Mapping[str, Any]
 CACHE_ITEMS_MAX = 1000
 """The maximum number of items in each of the observer's caches, such as those of outages and agent output."""
 REPEATED_REPORT_SUPPRESS_US = 60 * US_PER_S
-TAKEOVER_WINDOW_US = 3600 * US_PER_S
+TAKEOVER_AFTER_NODE_LOSS_US_MAX = 3600 * US_PER_S
 """A resource start counts as a takeover from a lost node only within this time after the loss."""
-RECOVERY_WINDOW_US = 5 * US_PER_S
+STOP_BLAMED_ON_FAILURE_WINDOW_US = 5 * US_PER_S
 """How long after a step in the recovery of a failed resource other stops on that node count as part of the recovery.
 
 For example, the stop of a crashed database's failover IP is then recorded as a failure and not as a planned move.
@@ -52,7 +52,7 @@ For example, the stop of a crashed database's failover IP is then recorded as a 
 HEALTHY_EXIT_CODES = {"monitor": (0, 8, 190, 191)}
 """The exit codes of a recurring monitor that are not failures: running, promoted, and their degraded variants."""
 RECORDED_SEVERITIES = (Severity.WARNING, Severity.ERROR, Severity.CRITICAL)
-RECORDED_NOTICES = (
+RECORDED_NOTICE_CODES = (
     "config.changed",
     "config.confirmed",
     "controller.stopped",
@@ -74,7 +74,7 @@ CODES_LOGGED_BY_ALL_MEMBERS = (
 """The codes of reports that every member logs at the same time. Only the first member of the view records them, so that the
 history has no duplicates.
 """
-_NUMBERS = re.compile(r"\d+")
+_DIGIT_SEQUENCE_PATTERN = re.compile(r"\d+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ class PendingHistoryEntry:
     kind: str
     known: Json
     about: tuple[str, ...] = ()
-    takeover: Takeover | None = None
+    takeover: TakeoverTimeline | None = None
     seen_us: int = 0
 
     def facts(self, loss_times: Mapping[str, NodeLossTimestamps]) -> dict[str, Any]:
@@ -176,7 +176,7 @@ class HistoryObserver:
         self.local = local
         self._members: tuple[str, ...] = ()
         self._lost: dict[str, int] = {}
-        self._outages: dict[str, Outage] = {}
+        self._outages: dict[str, OutageOnset] = {}
         self._asked: dict[str, int] = {}
         self._sources: dict[str, str] = {}
         """The node from which each resource is being live-migrated. Stopping the resource there is not an outage."""
@@ -185,10 +185,10 @@ class HistoryObserver:
         # Maps each node with a recent failure to (time of its last recovery step, failed resource, reason of the failure).
         self._recoveries: dict[str, tuple[int, str, str]] = {}
         self._view_us = self._decided_us = 0
-        self._manager_lost_us = -TAKEOVER_WINDOW_US
+        self._manager_lost_us = -TAKEOVER_AFTER_NODE_LOSS_US_MAX
 
     @property
-    def is_first_member(self) -> bool:
+    def is_first_in_member_list(self) -> bool:
         """Return True if this node is first in the list of cluster members.
 
         Only that node records the events that all members see, so that the history has no duplicates.
@@ -228,7 +228,7 @@ class HistoryObserver:
                 self._on_action_started(now_us, event, service)
             case "action":
                 return self._on_action_ended(now_us, event, service)
-            case "fencing" if self.is_first_member:
+            case "fencing" if self.is_first_in_member_list:
                 return (PendingHistoryEntry("fencing", _history_fields_of_event(event)),)
         return ()
 
@@ -237,20 +237,20 @@ class HistoryObserver:
         if report.code == "controller.manager-absent":
             self._manager_lost_us = now_us
         if (
-            report.severity not in RECORDED_SEVERITIES and report.code not in RECORDED_NOTICES
+            report.severity not in RECORDED_SEVERITIES and report.code not in RECORDED_NOTICE_CODES
         ) or report.code in UNRECORDED_REPORT_CODES:
             return ()
-        if report.code in CODES_LOGGED_BY_ALL_MEMBERS and not self.is_first_member:
+        if report.code in CODES_LOGGED_BY_ALL_MEMBERS and not self.is_first_in_member_list:
             return ()
         pattern = f"{report.code} {report.as_one_line()}"
         if report.code not in CODES_LOGGED_BY_ALL_MEMBERS:
-            pattern = _NUMBERS.sub("", pattern)
+            pattern = _DIGIT_SEQUENCE_PATTERN.sub("", pattern)
         last_us = self._last_recorded_us.get(pattern)
         if last_us is not None and now_us - last_us < REPEATED_REPORT_SUPPRESS_US:
             return ()
         _store_in_bounded_cache(self._last_recorded_us, pattern, now_us)
         text = truncate_for_entry(report.as_one_line())
-        about = {"resource": report.where} if report.code in ADDRESS_RELEASED_CODES else {}
+        about = {"resource": report.where} if report.code in ADDRESS_RELEASED_REPORT_CODES else {}
         return (PendingHistoryEntry("report", {"code": report.code, "severity": report.severity.value, "text": text, **about}),)
 
     def on_agent_failed(self, resource: str, operation: str, output: str) -> None:
@@ -289,13 +289,13 @@ class HistoryObserver:
         elif event["operation"] != "stop" or resource in self._outages or self._sources.get(resource) == node:
             return
         elif not self._runs_on_other_member(resource_facts, node):
-            recovered_us, failed, why = self._recoveries.get(node, (-RECOVERY_WINDOW_US, "", ""))
-            if now_us - recovered_us < RECOVERY_WINDOW_US:
+            recovered_us, failed, why = self._recoveries.get(node, (-STOP_BLAMED_ON_FAILURE_WINDOW_US, "", ""))
+            if now_us - recovered_us < STOP_BLAMED_ON_FAILURE_WINDOW_US:
                 why = why if failed == resource else f"{failed} had failed"
-                _store_in_bounded_cache(self._outages, resource, Outage(now_us, FAILED, node, why))
+                _store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, why))
             else:
                 _store_in_bounded_cache(
-                    self._outages, resource, Outage(now_us, MOVED, node, check=dict(resource_facts.against).get(node, ""))
+                    self._outages, resource, OutageOnset(now_us, MOVED, node, check=dict(resource_facts.against).get(node, ""))
                 )
 
     def _on_action_ended(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
@@ -324,7 +324,7 @@ class HistoryObserver:
     def _extend_recovery_window(self, now_us: int, resource: str, node: str) -> None:
         """Note that the cluster is still recovering `resource`, if that resource has failed on `node`.
 
-        For the next RECOVERY_WINDOW_US, the history attributes stops of other resources on `node` to that failure.
+        For the next STOP_BLAMED_ON_FAILURE_WINDOW_US, the history attributes stops of other resources on `node` to that failure.
         """
         if node in self._recoveries and self._is_down_after_failure_on(resource, node):
             self._recoveries[node] = now_us, *self._recoveries[node][1:]
@@ -354,17 +354,21 @@ class HistoryObserver:
         if not self._is_local_event(event):
             return ()
         others = [other for other in resource_facts.active_on if other != node]
-        gone = [other for other in others if now_us - self._lost.get(other, -TAKEOVER_WINDOW_US) < TAKEOVER_WINDOW_US]
+        gone = [
+            other
+            for other in others
+            if now_us - self._lost.get(other, -TAKEOVER_AFTER_NODE_LOSS_US_MAX) < TAKEOVER_AFTER_NODE_LOSS_US_MAX
+        ]
         unmanaged = [other for other in others if other in resource_facts.unmanaged_on]
         if [other for other in others if other not in (*gone, *unmanaged) and (outage is None or other != outage.node)]:
             outage = None  # The resource also runs on another node, so this start is of a clone instance and ends no outage.
         elif gone and (outage is None or outage.began_us > self._lost[gone[0]]):
-            outage = Outage(self._lost[gone[0]], LOST, gone[0])
-        elif unmanaged and outage is None and now_us - self._manager_lost_us < TAKEOVER_WINDOW_US:
-            outage = Outage(self._manager_lost_us, LOST, unmanaged[0], NO_MANAGER_REASON)
+            outage = OutageOnset(self._lost[gone[0]], LOST, gone[0])
+        elif unmanaged and outage is None and now_us - self._manager_lost_us < TAKEOVER_AFTER_NODE_LOSS_US_MAX:
+            outage = OutageOnset(self._manager_lost_us, LOST, unmanaged[0], MANAGER_UNRESPONSIVE_REASON)
         elif outage is not None and outage.cause == MOVED:
             outage = _attribute_outage_to_health_check(outage, node, resource_facts)
-        takeover = Takeover(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
+        takeover = TakeoverTimeline(resource, resource_facts.address, outage, self._view_us, self._decided_us, asked_us, now_us)
         about = (outage.node,) if outage is not None and outage.cause == LOST and not outage.reason else ()
         return (PendingHistoryEntry("taken", _remote_node_field(event), about, takeover),)
 
@@ -374,14 +378,14 @@ class HistoryObserver:
         source = self._sources.get(resource, "")
         if not source or not self._is_local_event(event):
             return ()
-        takeover = Takeover(resource, "", Outage(now_us, MOVED, source), self._view_us, self._decided_us, 0, now_us)
+        takeover = TakeoverTimeline(resource, "", OutageOnset(now_us, MOVED, source), self._view_us, self._decided_us, 0, now_us)
         return (PendingHistoryEntry("taken", _remote_node_field(event), (), takeover),)
 
     def _on_failure(self, now_us: int, event: Json, resource_facts: ResourceFacts) -> tuple[PendingHistoryEntry, ...]:
         resource, operation, node = event["resource"], event["operation"], event["node"]
         reason, outage = truncate_for_entry(event.get("reason") or ""), self._outages.get(resource)
         if operation == "monitor" and outage is None and not self._runs_on_other_member(resource_facts, node):
-            _store_in_bounded_cache(self._outages, resource, Outage(now_us, FAILED, node, reason))
+            _store_in_bounded_cache(self._outages, resource, OutageOnset(now_us, FAILED, node, reason))
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         elif operation == "start" and outage is not None and outage.cause == MOVED:
             self._outages[resource] = replace(outage, cause=FAILED, reason=reason)
@@ -397,7 +401,7 @@ class HistoryObserver:
         )
 
 
-def _attribute_outage_to_health_check(outage: Outage, node: str, resource_facts: ResourceFacts) -> Outage:
+def _attribute_outage_to_health_check(outage: OutageOnset, node: str, resource_facts: ResourceFacts) -> OutageOnset:
     """Return `outage` with a failed health check as its cause, if such a check explains why the resource now starts on `node`.
 
     There are two such cases. The check is failing on the resource's old node but not on `node`. Or the resource restarts on

@@ -15,15 +15,15 @@ from standfast.base import exit_reasons
 from standfast.base.durations import format_duration
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.quoting import quoted
-from standfast.history.failover_list import Downtime, Failover, PlacementReplay
+from standfast.history.failover_list import Downtime, Failover, PlacementReconstructor
 from standfast.history.history_entries import (
-    ADDRESS_RELEASED_CODES,
+    ADDRESS_RELEASED_REPORT_CODES,
     CHECKED,
     FAILED,
     HEALED,
     LOST,
+    MANAGER_UNRESPONSIVE_REASON,
     MOVED,
-    NO_MANAGER_REASON,
     PARTED,
     Entry,
 )
@@ -107,7 +107,7 @@ def _describe_takeover(node: str, facts: Facts) -> str:
             return (
                 f"{resource} is served by {node} alone again: {source} has released it, because both had it when the split healed"
             )
-        case "node-lost", _ if facts.get("reason") == NO_MANAGER_REASON:
+        case "node-lost", _ if facts.get("reason") == MANAGER_UNRESPONSIVE_REASON:
             how = f"not served for {gap}" if facts["unserved_ms"] else "it was not stopped there"
             return f"{node} took over {resource} from {source}, whose manager did not answer: {how}"
         case "node-lost", _:
@@ -139,7 +139,7 @@ def _describe_failure(node: str, facts: Facts) -> str:
         return failed
     lines = [line for line in facts.get("output", "").splitlines() if line.removeprefix("ocf-exit-reason:") != reason]
     output = f"; its agent said: {' / '.join(lines[-3:])}" if lines else ""
-    if exit_reasons.is_retried_connection_failure(reason, facts["rc"]):
+    if exit_reasons.is_retryable_connection_failure(reason, facts["rc"]):
         return f"{failed} (members keep trying to reconnect)"
     return f"{failed}{output} (after the repair: crm resource cleanup {quoted(facts['resource'])})"
 
@@ -168,7 +168,7 @@ def _describe_manager_start(node: str, facts: Facts) -> str:
     return f"the manager of {node} was started (release {facts['release']})"
 
 
-def drill_probe_downtimes_text(move: Facts) -> str:
+def describe_drill_client_outages(move: Facts) -> str:
     """Describe the outage that each test client saw while a drill (a planned test failover) moved a service."""
     said = []
     for probe in move["probes"]:
@@ -185,7 +185,7 @@ def drill_probe_downtimes_text(move: Facts) -> str:
 def _describe_drill_move(node: str, facts: Facts) -> str:
     way = f"{facts['service']} from {facts['from']} to {facts['to']}"
     moved = f"drill moved {way}" if facts["arrived"] else f"drill did not get {way}"
-    return f"{moved}; seen from {node}, {drill_probe_downtimes_text(facts)}" if facts["probes"] else moved
+    return f"{moved}; seen from {node}, {describe_drill_client_outages(facts)}" if facts["probes"] else moved
 
 
 def describe_drill_result(facts: Facts) -> str:
@@ -230,7 +230,7 @@ def without_duplicates(entries: Sequence[Entry]) -> tuple[Entry, ...]:
     Also mark two kinds of entries with the field `again`: a manager start after a crash, and the end of a partition.
     """
     told = _DuplicateFilter(entries)
-    found = map(told.deduplicate, PlacementReplay(entries).entries)
+    found = map(told.deduplicate, PlacementReconstructor(entries).entries)
     return tuple(entry for entry in found if entry is not None)
 
 
@@ -281,7 +281,9 @@ class _DuplicateFilter:
 
     def _is_duplicate(self, entry: Entry) -> bool:
         place = _node_and_resource(entry)
-        if entry.facts.get("code") in ADDRESS_RELEASED_CODES and _is_near_in_time(entry.at_us, self._failed.get(place, ())):
+        if entry.facts.get("code") in ADDRESS_RELEASED_REPORT_CODES and _is_near_in_time(
+            entry.at_us, self._failed.get(place, ())
+        ):
             # Hide the log message that an IP was released, because the entry of the failed operation already says so.
             # That entry also gives the remedy.
             return True
@@ -305,7 +307,7 @@ def replace_node_ids_with_names(text: str, names: Mapping[Any, str]) -> str:
     return _NODE_ID_PATTERN.sub(lambda found: names.get(found[1], found[0]), text)
 
 
-def events_text(entries: Iterable[Entry], clock: Clock) -> str:
+def format_entries_with_times(entries: Iterable[Entry], clock: Clock) -> str:
     return "\n".join(f"{clock(entry.at_us)}  {describe_entry(entry)}" for entry in entries)
 
 

@@ -87,7 +87,7 @@ def network_reports(configuration: Element, ports: Collection[int]) -> tuple[Rep
     return (*network_type_reports(addresses, links), *_probe_for_proxy_arp(addresses, links), *firewall)
 
 
-_PER_RESOURCE_REPORT_CODES = frozenset(("network.port", "network.vrf", "network.slaac"))
+_REPORT_CODES_FIXED_PER_RESOURCE = frozenset(("network.port", "network.vrf", "network.slaac"))
 """The codes of the findings whose remedy sets a parameter of one IP resource.
 
 Such a remedy is shown for each affected resource. All other findings are shown once per network interface.
@@ -109,7 +109,7 @@ def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequ
             continue
         of_address = _address_reports(resource, ip, parameters, link, near)
         for report in (*_interface_reports(resource, link), *of_address, *_sysctl_reports(resource, ip, link)):
-            is_fixed_per_resource = bool(report.remedy) and report.code in _PER_RESOURCE_REPORT_CODES
+            is_fixed_per_resource = bool(report.remedy) and report.code in _REPORT_CODES_FIXED_PER_RESOURCE
             if is_fixed_per_resource or (report.code, link["ifname"]) not in told:
                 told.add((report.code, link["ifname"]))
                 yield report
@@ -246,7 +246,9 @@ def _interface_reports(resource: str, link: Link) -> Iterator[Report]:
         yield warning("network.bond-unwatched", f"{name} does not monitor its ports", why, "set miimon=100 for it")
     if info.get("info_slave_kind") in ("bond", "bridge"):
         what = f"{resource} is on {name}, a port of {link['master']}"
-        yield warning("network.port", what, "a port receives nothing itself", _set_param_command(resource, "nic", link["master"]))
+        yield warning(
+            "network.port", what, "a port receives nothing itself", _crm_command_to_set_parameter(resource, "nic", link["master"])
+        )
 
 
 def _address_reports(
@@ -265,7 +267,9 @@ def _address_reports(
             prefix = next(
                 (own["prefixlen"] for own in _link_addresses_except(link, ip) if ip in _network_of_address(own)), ip.max_prefixlen
             )
-            remedy = f"{_set_param_command(resource, 'nic', name)}; {_set_param_command(resource, 'cidr_netmask', prefix)}"
+            set_nic = _crm_command_to_set_parameter(resource, "nic", name)
+            set_netmask = _crm_command_to_set_parameter(resource, "cidr_netmask", prefix)
+            remedy = f"{set_nic}; {set_netmask}"
             yield warning("network.vrf", what, "the main routing table does not show its network", remedy)
 
     others = [each for each in same_subnet_links if each is not link and each.get("master") == link.get("master")]
@@ -287,7 +291,7 @@ def _address_reports(
             yield notice("network.slaac", what)
         else:
             why = "the holder's own connections may use the failover IP as their source, and break when it moves"
-            yield notice("network.slaac", what, why, _set_param_command(resource, "lvs_ipv6_addrlabel", "true"))
+            yield notice("network.slaac", what, why, _crm_command_to_set_parameter(resource, "lvs_ipv6_addrlabel", "true"))
 
 
 def _link_addresses_except(link: Link, ip: IPv4Address | IPv6Address) -> Iterator[Mapping[str, Any]]:
@@ -299,7 +303,7 @@ def _network_of_address(address: Mapping[str, Any]) -> Any:
     return ip_interface(f"{address['local']}/{address['prefixlen']}").network
 
 
-def _set_param_command(resource: str, parameter: str, value: object) -> str:
+def _crm_command_to_set_parameter(resource: str, parameter: str, value: object) -> str:
     return f"crm resource param {quoted(resource)} set {quoted(parameter)} {quoted(value)}"
 
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from standfast.base.exit_codes import EXIT_TIMEOUT
-from standfast.base.operations import AgentClass, Request
+from standfast.base.operations import AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.executor import agent_environment
 from standfast.host.installed_agents import NATIVE_AGENT_PACKAGES, resolve_agent_name
@@ -67,7 +67,7 @@ def _run_agent_process(
 ) -> ActionResult:
     found = resolve_agent_name(agent)
     given = tuple(sorted(parameters.items()))
-    request = Request(resource, found, action, 0, int(timeout_s * 1000), given, (), "")
+    request = OperationRequest(resource, found, action, 0, int(timeout_s * 1000), given, (), "")
     how = agent_environment.build_agent_invocation(request, agent_environment.Settings(os.uname().nodename))
     argv: tuple[str, ...]
     if isinstance(how, agent_environment.SystemdUnitInvocation):

@@ -18,7 +18,7 @@ from standfast.base.operations import Agent, AgentClass
 from standfast.base.report import Refused, error
 from standfast.host import installed_agents
 
-SBIN = "/usr/sbin"
+FENCE_AGENT_DIR = "/usr/sbin"
 AGENT_TIMEOUT_S = 20.0
 DUMMY_FENCE_TARGET = "node1"
 """The made-up node name that is passed to a fence agent as its target when its parameters are validated.
@@ -37,7 +37,7 @@ class AgentOutput(NamedTuple):
 
 def installed_agent_names() -> list[str]:
     try:
-        found = {name for name in os.listdir(SBIN) if name.startswith("fence_")}
+        found = {name for name in os.listdir(FENCE_AGENT_DIR) if name.startswith("fence_")}
     except OSError:
         found = set()
     found |= set(filter(is_cluster_glue_plugin, installed_agents.list_agents(AgentClass.STONITH)))
@@ -87,4 +87,4 @@ def _agent_path(agent: str) -> str:
     Standfast's own agents are next to its Python interpreter, and take precedence over those in /usr/sbin.
     """
     own = Path(sys.executable).parent / agent
-    return str(own) if agent in OWN_FENCE_AGENTS and own.exists() else f"{SBIN}/{agent}"
+    return str(own) if agent in OWN_FENCE_AGENTS and own.exists() else f"{FENCE_AGENT_DIR}/{agent}"

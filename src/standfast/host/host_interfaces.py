@@ -18,14 +18,14 @@ from typing import Any
 
 from standfast.base.report import Refused, Report
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
+from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, ClusterConfig
 from standfast.config.nodelist import HostAddress, Interface, all_node_addresses, broken_link_reports, is_host_name
 from standfast.config.parse_corosync_conf import parse_config
 
 COMMAND_TIMEOUT_S = 5.0
 CAPTURE_DURATION_S = 1.5
 """How long to capture traffic. This is long enough, because an engine sends to each missing node at least once a second."""
-_FIREWALL_TRANSIT_TIME_S = 0.05
+_FIREWALL_PASSAGE_TIMEOUT_S = 0.05
 """More than enough time for a received datagram to pass through the firewall."""
 _LIBNFTABLES_SCRIPT = """
 import ctypes, sys
@@ -145,7 +145,11 @@ def local_link_problems(config: ClusterConfig | None = None) -> tuple[Report, ..
         if config is None:
             with open(CONFIG_FILE, "rb") as file:
                 config = parse_config(
-                    file.read(FILE_BYTES_MAX + 1), CONFIG_FILE, resolve_host_name, local_source_address, awaits_names=True
+                    file.read(COROSYNC_CONF_BYTES_MAX + 1),
+                    CONFIG_FILE,
+                    resolve_host_name,
+                    local_source_address,
+                    awaits_names=True,
                 )
     except (OSError, Refused):
         return ()
@@ -168,7 +172,7 @@ def capture_engine_traffic(hosts: Collection[str], port: int) -> dict[str, Any]:
     until_s = time.monotonic() + CAPTURE_DURATION_S
     with contextlib.ExitStack() as opened:
         inside = {host: opened.enter_context(_raw_udp_socket(host)) for host in hosts}
-        wire = opened.enter_context(_capture_socket())
+        wire = opened.enter_context(_open_capture_socket())
         while (left_s := until_s - time.monotonic()) > 0 and select.select([wire], [], [], left_s)[0]:
             packet, (_, _, kind, *_) = wire.recvfrom(128)
             is_v6 = packet[0] >> 4 == 6
@@ -180,7 +184,7 @@ def capture_engine_traffic(hosts: Collection[str], port: int) -> dict[str, Any]:
                 sent_to[by_bytes[source]] = int.from_bytes(packet[at + 2 : at + 4])
         senders = [host for host in hosts if sent_to.get(host) == port]
         dropped = {
-            "inbound": [host for host in senders if not select.select([inside[host]], [], [], _FIREWALL_TRANSIT_TIME_S)[0]],
+            "inbound": [host for host in senders if not select.select([inside[host]], [], [], _FIREWALL_PASSAGE_TIMEOUT_S)[0]],
             "outbound": [host for host in senders if host not in reached],
         }
     ways = [way for way, some in dropped.items() if some]
@@ -198,7 +202,7 @@ def _raw_udp_socket(host: str) -> socket.socket:
     return sock
 
 
-def _capture_socket() -> socket.socket:
+def _open_capture_socket() -> socket.socket:
     """Return a packet socket that captures the membership engine's datagrams on all interfaces and in both directions.
 
     Each captured packet starts at its IP header.

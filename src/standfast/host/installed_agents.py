@@ -25,14 +25,14 @@ from standfast.base import agent_names
 from standfast.base.agent_names import NATIVE_AGENTS
 from standfast.base.cib_values import escape_xml
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import Agent, AgentClass, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.executor import agent_environment
 
 if TYPE_CHECKING:
     from standfast.executor.agent_metadata import AgentMetadata
 
-DEADLINE_S = 10.0
+AGENT_METADATA_TIMEOUT_S = 10.0
 """The default timeout for an agent's meta-data action. Most agents recommend 5 s."""
 
 METADATA_BYTES_MAX = 1024 * 1024
@@ -58,15 +58,15 @@ class AgentDirectories:
     fence_dirs: tuple[str, ...] = ("/usr/sbin", "/usr/local/sbin")
 
 
-LOCAL_DIRECTORIES = AgentDirectories(fence_dirs=(str(Path(sys.executable).parent), *AgentDirectories().fence_dirs))
+LOCAL_AGENT_DIRECTORIES = AgentDirectories(fence_dirs=(str(Path(sys.executable).parent), *AgentDirectories().fence_dirs))
 """The agent directories of this host. Standfast's own fence agents, next to its Python interpreter, take precedence."""
 
 
-def classes() -> tuple[str, ...]:
+def list_agent_classes() -> tuple[str, ...]:
     return tuple(sorted(standard.value for standard in AgentClass))
 
 
-def providers(agent_type: str = "", places: AgentDirectories = LOCAL_DIRECTORIES) -> tuple[str, ...]:
+def providers(agent_type: str = "", places: AgentDirectories = LOCAL_AGENT_DIRECTORIES) -> tuple[str, ...]:
     """Return the sorted OCF providers on this host. With `agent_type`, return only those that provide that agent."""
     root = f"{places.ocf_root}/resource.d"
     found = [name for name in _list_folder(root) if os.path.isdir(f"{root}/{name}")]
@@ -74,7 +74,7 @@ def providers(agent_type: str = "", places: AgentDirectories = LOCAL_DIRECTORIES
     return tuple(name for name in found if not agent_type or agent_type in list_agents("ocf", name, places))
 
 
-def list_agents(standard: str, provider: str = "", places: AgentDirectories = LOCAL_DIRECTORIES) -> tuple[str, ...]:
+def list_agents(standard: str, provider: str = "", places: AgentDirectories = LOCAL_AGENT_DIRECTORIES) -> tuple[str, ...]:
     """Return the sorted names of this host's agents of one standard. For `ocf`, `provider` limits them to one provider.
 
     Raise Refused if the standard is unknown.
@@ -105,7 +105,7 @@ def list_agents(standard: str, provider: str = "", places: AgentDirectories = LO
             )
 
 
-def resolve_agent_name(text: str, places: AgentDirectories = LOCAL_DIRECTORIES) -> Agent:
+def resolve_agent_name(text: str, places: AgentDirectories = LOCAL_AGENT_DIRECTORIES) -> Agent:
     """Return the agent that `class:provider:type`, `class:type` or a bare OCF `type` refers to.
 
     Without a provider, heartbeat is preferred, then pacemaker, then any other. Raise Refused if no agent matches. A fully
@@ -126,7 +126,11 @@ def resolve_agent_name(text: str, places: AgentDirectories = LOCAL_DIRECTORIES) 
 
 
 def metadata(
-    agent: Agent, deadline_s: float = DEADLINE_S, places: AgentDirectories = LOCAL_DIRECTORIES, *, native: bool = True
+    agent: Agent,
+    deadline_s: float = AGENT_METADATA_TIMEOUT_S,
+    places: AgentDirectories = LOCAL_AGENT_DIRECTORIES,
+    *,
+    native: bool = True,
 ) -> bytes:
     """Return the agent's meta-data as XML.
 
@@ -140,7 +144,7 @@ def metadata(
             return _read_package_file(NATIVE_AGENT_PACKAGES[agent.provider, agent.type], "metadata.xml")
         case AgentClass.OCF:
             settings = agent_environment.Settings(os.uname().nodename, places.ocf_root, places.init_dir)
-            request = Request(agent.type, agent, "meta-data", 0, int(deadline_s * 1000), (), (), "")
+            request = OperationRequest(agent.type, agent, "meta-data", 0, int(deadline_s * 1000), (), (), "")
             process = agent_environment.build_agent_invocation(request, settings)
             assert isinstance(process, agent_environment.ProcessInvocation)
             return _run_agent_for_output(agent, process.argv, dict(process.environment), deadline_s)
@@ -150,13 +154,13 @@ def metadata(
             program = agent_names.effective_fence_agent(agent.type)
             if program == agent_names.GLUE_AGENT != agent.type:
                 return _run_stonith_command(agent, ("-t", agent.type, "-m"), deadline_s, places)
-            path = _find_in_folders(agent, places.fence_dirs, program)
+            path = _find_agent_file(agent, places.fence_dirs, program)
             if agent.type == agent_names.SBD_PLUGIN:
                 return _read_package_file("standfast.fencing", "external_sbd.xml")
             environment = agent_environment.base_environment(agent_environment.Settings(os.uname().nodename))
             return _run_agent_for_output(agent, (path, "-o", "metadata"), dict(environment), deadline_s)
         case AgentClass.LSB:
-            return _init_script_metadata(agent, _find_in_folders(agent, (places.init_dir,), agent.type))
+            return _init_script_metadata(agent, _find_agent_file(agent, (places.init_dir,), agent.type))
         case AgentClass.SYSTEMD:
             return _systemd_unit_metadata(agent, places)
         case AgentClass.SERVICE:
@@ -167,7 +171,9 @@ def metadata(
 def _list_cluster_glue_plugins(directories: AgentDirectories) -> list[str]:
     """Return the fence plugins of cluster-glue, or none if it is not installed or does not answer."""
     try:
-        listed = _run_stonith_command(Agent(AgentClass.STONITH, "", agent_names.GLUE_AGENT), ("-L",), DEADLINE_S, directories)
+        listed = _run_stonith_command(
+            Agent(AgentClass.STONITH, "", agent_names.GLUE_AGENT), ("-L",), AGENT_METADATA_TIMEOUT_S, directories
+        )
     except Refused:
         return []
     return [name for name in listed.decode(errors="replace").split() if agent_names.is_cluster_glue_plugin(name)]
@@ -177,7 +183,7 @@ def _run_stonith_command(agent: Agent, options: tuple[str, ...], deadline_s: flo
     """Return the output of cluster-glue's `stonith` command. Raise Refused if it is not installed, or fails."""
     environment = agent_environment.base_environment(agent_environment.Settings(os.uname().nodename))
     return _run_agent_for_output(
-        agent, (_find_in_folders(agent, directories.fence_dirs, "stonith"), *options), dict(environment), deadline_s
+        agent, (_find_agent_file(agent, directories.fence_dirs, "stonith"), *options), dict(environment), deadline_s
     )
 
 
@@ -187,8 +193,12 @@ def _read_package_file(package: str, name: str) -> bytes:
     return resources.files(package).joinpath(name).read_bytes()
 
 
-def parsed_metadata(
-    agent: Agent, deadline_s: float = DEADLINE_S, places: AgentDirectories = LOCAL_DIRECTORIES, *, native: bool = True
+def read_parsed_metadata(
+    agent: Agent,
+    deadline_s: float = AGENT_METADATA_TIMEOUT_S,
+    places: AgentDirectories = LOCAL_AGENT_DIRECTORIES,
+    *,
+    native: bool = True,
 ) -> AgentMetadata:
     """Return the agent's parsed meta-data. Raise Refused in the same cases as `metadata`, and if the XML is invalid."""
     from standfast.base.byte_reader import Malformed  # Import the parser late, because merely listing agents does not need it.
@@ -206,7 +216,7 @@ def _parse_agent_class(name: str) -> AgentClass:
         return AgentClass(name)
     except ValueError:
         what = f"there is no class {name!r} of agents"
-        raise Refused(error("agents.class", what, remedy=f"one of {', '.join(classes())}")) from None
+        raise Refused(error("agents.class", what, remedy=f"one of {', '.join(list_agent_classes())}")) from None
 
 
 def _sorted_unique_names(names: Iterable[str]) -> tuple[str, ...]:
@@ -224,7 +234,7 @@ def _list_executables(folder: str) -> list[str]:
     return [name for name in _list_folder(folder) if os.path.isfile(path := f"{folder}/{name}") and os.access(path, os.X_OK)]
 
 
-def _find_in_folders(agent: Agent, folders: Iterable[str], name: str) -> str:
+def _find_agent_file(agent: Agent, folders: Iterable[str], name: str) -> str:
     """Return the path of `name` in the first folder that has it. Raise Refused if there is none, or if the name is a path."""
     if "/" not in name and name not in ("", ".", ".."):
         for folder in folders:
@@ -233,7 +243,7 @@ def _find_in_folders(agent: Agent, folders: Iterable[str], name: str) -> str:
     raise _not_installed_error(agent)
 
 
-def _read_agent_file_start(agent: Agent, path: str) -> str:
+def _read_head_of_agent_file(agent: Agent, path: str) -> str:
     try:
         with open(path, "rb") as file:
             return file.read(_AGENT_FILE_READ_BYTES_MAX).decode(errors="replace")
@@ -242,7 +252,7 @@ def _read_agent_file_start(agent: Agent, path: str) -> str:
 
 
 def _init_script_metadata(agent: Agent, path: str) -> bytes:
-    header = {name: value.strip() for name, value in _LSB_HEADER.findall(_read_agent_file_start(agent, path))}
+    header = {name: value.strip() for name, value in _LSB_HEADER.findall(_read_head_of_agent_file(agent, path))}
     short = header.get("Short-Description") or f"init script {agent.type}"
     return _generate_metadata(
         agent, short, header.get("Description") or short, ("start", "stop", "status", "restart", "force-reload"), "15s"
@@ -253,10 +263,10 @@ def _systemd_unit_metadata(agent: Agent, directories: AgentDirectories) -> bytes
     name = agent.type if agent.type.endswith(agent_environment.UNIT_SUFFIXES) else f"{agent.type}.service"
     template = re.sub(r"@[^.]*\.", "@.", name)
     try:
-        path = _find_in_folders(agent, directories.unit_dirs, name)
+        path = _find_agent_file(agent, directories.unit_dirs, name)
     except Refused:
-        path = _find_in_folders(agent, directories.unit_dirs, template)
-    described = _UNIT_DESCRIPTION.search(_read_agent_file_start(agent, path))
+        path = _find_agent_file(agent, directories.unit_dirs, template)
+    described = _UNIT_DESCRIPTION.search(_read_head_of_agent_file(agent, path))
     text = described[1].strip() if described else f"systemd unit {name}"
     return _generate_metadata(agent, f"systemd unit file for {agent.type}", text, ("start", "stop", "status"), "100s")
 

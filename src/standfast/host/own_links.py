@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 NOT_RUNNING_REPORT_CODE = "client.not-running"
 
 
-def add_missing_address_cause(report: Report) -> Report:
+def with_missing_address_as_cause(report: Report) -> Report:
     """Extend a "cluster is not running" report with its cause, if this host lacks its address from corosync.conf.
 
     Return other reports unchanged.
     """
     if report.code != NOT_RUNNING_REPORT_CODE:
         return report
-    from standfast.config.nodelist import NO_ADDRESS_CODE
+    from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
     from standfast.host.host_interfaces import local_link_problems
 
     fault = (
-        next((fault for fault in local_link_problems() if fault.code == NO_ADDRESS_CODE), None)
+        next((fault for fault in local_link_problems() if fault.code == HOST_LACKS_ADDRESS_REPORT_CODE), None)
         or _read_waiting_for_address_report()
     )
     return report if fault is None else report._replace(why=f"{fault.what}: {fault.why}", remedy=fault.remedy)
@@ -51,7 +51,7 @@ def _read_waiting_for_address_report() -> Report | None:
         return None
 
 
-def link_faults_if_degraded(status: Mapping[str, Any], engine: Mapping[str, Any] | None = None) -> tuple[Report, ...]:
+def link_faults_if_cluster_degraded(status: Mapping[str, Any], engine: Mapping[str, Any] | None = None) -> tuple[Report, ...]:
     """Check this host's network links and return their problems, but only if the cluster is degraded.
 
     The cluster is degraded if `status` or the `engine` status shows, for example, an offline node or a link that is down.

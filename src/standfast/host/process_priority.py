@@ -32,7 +32,7 @@ def use_interactive_priority() -> None:
     - A resource agent called it. When a node starts, agents call hundreds of commands, which would starve all other work.
     - The host has only one CPU. The command would block the services and the kernel thread that receives packets.
     """
-    if not raise_priority() or "OCF_RESOURCE_INSTANCE" in os.environ or len(os.sched_getaffinity(0)) == 1:
+    if not raise_process_priority() or "OCF_RESOURCE_INSTANCE" in os.environ or len(os.sched_getaffinity(0)) == 1:
         return
     try:
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
@@ -47,7 +47,7 @@ def _drop_real_time_priority() -> None:
     os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
 
 
-def raise_priority() -> bool:
+def raise_process_priority() -> bool:
     """Raise this process's priority, and return True on success. This requires root, and is skipped under nice(1).
 
     Children start at normal priority (SCHED_RESET_ON_FORK in sched(7)).
@@ -72,10 +72,10 @@ def use_idle_priority(process_name: str, processor_s_max: int) -> None:
 
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     resource.setrlimit(resource.RLIMIT_CPU, (processor_s_max, processor_s_max))
-    _write("/proc/self/oom_score_adj", "1000")
-    _write("/proc/self/comm", process_name)
+    _try_write_kernel_setting("/proc/self/oom_score_adj", "1000")
+    _try_write_kernel_setting("/proc/self/comm", process_name)
     if os.getsid(0) == os.getpid():
-        _write(AUTOGROUP_FILE, "19")
+        _try_write_kernel_setting(AUTOGROUP_FILE, "19")
 
 
 def raise_session_priority() -> None:
@@ -86,10 +86,10 @@ def raise_session_priority() -> None:
     Agents have their own sessions at normal priority. A shell's session is left alone, because the user runs other work in it.
     """
     if os.getsid(0) == os.getpid():
-        _write(AUTOGROUP_FILE, str(HIGH_PRIORITY_NICE))
+        _try_write_kernel_setting(AUTOGROUP_FILE, str(HIGH_PRIORITY_NICE))
 
 
-def _write(path: str, value: str) -> None:
+def _try_write_kernel_setting(path: str, value: str) -> None:
     try:
         with open(path, "w", encoding="ascii") as setting:
             setting.write(value)

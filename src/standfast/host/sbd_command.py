@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from standfast.base.exit_codes import EXIT_NOT_INSTALLED
 from standfast.base.primitive_settings import agent_of, fencing_devices
 from standfast.base.report import Refused, Report, error
-from standfast.compat.sbd_times import SbdDiskTimeouts, SbdFault, check_sbd_timeouts, disks_in_use
+from standfast.compat.sbd_times import SbdDiskTimeouts, UnsafeSbdSetting, check_sbd_timeouts, disks_in_use
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -31,7 +31,7 @@ _SLOT_LINE_PATTERN = re.compile(r"^\d+\t(\S+)", re.MULTILINE)
 _UUID_LINE_PATTERN = re.compile(r"^UUID\s*: (\S+)", re.MULTILINE)
 
 
-def read_disks(paths: Sequence[str]) -> tuple[SbdDiskTimeouts, ...]:
+def read_timeouts_of_disks(paths: Sequence[str]) -> tuple[SbdDiskTimeouts, ...]:
     """Return the timeouts of each SBD disk, or why it cannot be read. Raise Refused if `sbd` is not installed.
 
     If this user may not access a disk, its entry has no timeouts, but this does not count as an error.
@@ -50,7 +50,7 @@ def read_header(path: str) -> tuple[dict[str, int], str]:
     )
 
 
-def mailbox_owners(path: str) -> set[str]:
+def nodes_with_sbd_slot(path: str) -> set[str]:
     """Return the lower-case names of the nodes that have a message slot on the SBD disk. Raise Refused if `sbd` fails.
 
     A node's SBD daemon allocates the node's slot when it first starts.
@@ -58,7 +58,7 @@ def mailbox_owners(path: str) -> set[str]:
     return {name.lower() for name in _SLOT_LINE_PATTERN.findall(_run_sbd(("-d", path, "list"), DISK_READ_TIMEOUT_S))}
 
 
-def create_disk(path: str, timeouts: Mapping[str, int]) -> None:
+def initialize_sbd_disk(path: str, timeouts: Mapping[str, int]) -> None:
     """Initialise the device as an empty SBD disk, which destroys its contents. Raises Refused."""
     options = [word for name, seconds in timeouts.items() if name in TIME_OPTIONS for word in (TIME_OPTIONS[name], str(seconds))]
     _run_sbd(("-d", path, *options, "create"), DISK_CREATE_TIMEOUT_S)
@@ -107,7 +107,7 @@ def sbd_faults(root: Element, *, has_third_vote: bool) -> tuple[Report, ...]:
     return tuple(fault.report for fault in sbd_faults_with_fixes(root, has_third_vote=has_third_vote))
 
 
-def sbd_faults_with_fixes(root: Element, *, has_third_vote: bool) -> tuple[SbdFault, ...]:
+def sbd_faults_with_fixes(root: Element, *, has_third_vote: bool) -> tuple[UnsafeSbdSetting, ...]:
     """Return the same problems as `sbd_faults`, each with its automatic fix if it has one."""
     if not any("sbd" in agent_of(device)[2] for device in fencing_devices(root)) and not any(
         (pair.get("name") or "").endswith("-watchdog-timeout") for pair in root.iterfind(".//cluster_property_set/nvpair")
@@ -117,7 +117,7 @@ def sbd_faults_with_fixes(root: Element, *, has_third_vote: bool) -> tuple[SbdFa
 
     try:
         settings = read_settings()
-        disks = read_disks(disks_in_use(root, settings))
+        disks = read_timeouts_of_disks(disks_in_use(root, settings))
     except Refused as refused:
-        return tuple(map(SbdFault, refused.reports))
+        return tuple(map(UnsafeSbdSetting, refused.reports))
     return check_sbd_timeouts(root, settings, disks, has_third_vote=has_third_vote, real_path=os.path.realpath)

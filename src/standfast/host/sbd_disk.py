@@ -28,7 +28,7 @@ from standfast.sbd.disk_format import (
     mailbox_sector_number,
     parse_header,
     parse_mailbox,
-    parse_slot,
+    parse_slot_owner,
     slot_sector_number,
 )
 
@@ -95,7 +95,7 @@ class SbdDisk:
         data = self._read_from_start(1 + 2 * count)
         for slot in range(count):
             at = slot_sector_number(slot) * self.sector_bytes
-            if name := parse_slot(data[at : at + self.sector_bytes]):
+            if name := parse_slot_owner(data[at : at + self.sector_bytes]):
                 yield slot, name
 
     def slot_of(self, node: str) -> int | None:
@@ -134,7 +134,7 @@ class SbdDisk:
             raise OSError(errno.EIO, f"{mailbox.word} was written, and {found.word} read back")
 
 
-def is_in_use(path: str) -> bool:
+def is_disk_in_use(path: str) -> bool:
     """Return True if a file system, swap, RAID, LVM or multipath uses the disk or one of its partitions (O_EXCL in open(2))."""
     try:
         os.close(os.open(path, os.O_RDONLY | os.O_EXCL | os.O_CLOEXEC))

@@ -98,7 +98,7 @@ def publish_disk_states(pid_file: Path, readable_until_us: dict[str, int]) -> No
     fresh.replace(f"{pid_file}.disks")
 
 
-def readable_disks() -> dict[str, bool]:
+def readability_by_disk() -> dict[str, bool]:
     """Return, for each configured SBD disk, whether the SBD daemon can read it. All values are False if the daemon has exited.
 
     Raises Refused, OSError or ValueError.

@@ -20,10 +20,10 @@ from pathlib import Path
 from standfast.base.input_limits import format_size
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
-from standfast.base.secret_versions import DELETED_SECRET_DIGEST, SECRET_BYTES_MAX, SECRETS_MAX, SecretKey, SecretVersion
+from standfast.base.secret_versions import DELETED_SECRET_DIGEST, SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
 from standfast.config.authkey_check import KEY_BYTES_MAX, check_authkey, unreadable_authkey_error
 
-MARK = SECRET_FILE_PLACEHOLDER
+CIB_PLACEHOLDER = SECRET_FILE_PLACEHOLDER
 FOLDER = Path("/var/lib/pacemaker/lrm/secrets")
 VERSIONS_FOLDER = ".versions"
 _VERSION_LINE_PATTERN = re.compile(rb"(\d{1,18}) ([0-9a-f]{32}|deleted)\n")
@@ -50,7 +50,7 @@ class SecretChecksumMismatch(SecretMissing):
 
 def _secret_path(folder: Path, owner: str, name: str) -> Path:
     """Return the path of the secret's file. Raise SecretMissing if a name would escape the folder."""
-    if not SecretKey(owner, name).is_valid:
+    if not SecretParameterId(owner, name).is_valid:
         raise SecretMissing(f"the secret {name} of {owner!r} cannot be looked up")
     return folder / owner / name
 
@@ -76,7 +76,7 @@ def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path,
 
     Raise Refused if the value is too large, and OSError if the files cannot be written.
     """
-    key = SecretKey(owner, name)
+    key = SecretParameterId(owner, name)
     data = value.encode(errors="surrogateescape")
     if len(data) > SECRET_BYTES_MAX:
         raise Refused(error("secret.too-large", f"the secret is larger than the limit of {format_size(SECRET_BYTES_MAX)}"))
@@ -87,11 +87,11 @@ def write_secret(folder: Path, owner: str, name: str, value: str) -> tuple[Path,
 
 def delete_secret(folder: Path, owner: str, name: str) -> tuple[Path, ...]:
     """Delete a secret if it exists, remember the deletion, and return the paths of its files. Raises OSError."""
-    key = SecretKey(owner, name)
+    key = SecretParameterId(owner, name)
     return store_secret_version(folder, key, SecretVersion(_next_version_timestamp_us(folder, key), DELETED_SECRET_DIGEST), b"")
 
 
-def store_secret_version(folder: Path, key: SecretKey, version: SecretVersion, data: bytes) -> tuple[Path, ...]:
+def store_secret_version(folder: Path, key: SecretParameterId, version: SecretVersion, data: bytes) -> tuple[Path, ...]:
     """Write the given version of a secret to disk, or delete the secret if that version is a deletion.
 
     Return the paths of the secret's value file and its .sign file. Raise OSError if they cannot be changed.
@@ -111,7 +111,7 @@ def store_secret_version(folder: Path, key: SecretKey, version: SecretVersion, d
     return files
 
 
-def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersion, bytes] | None:
+def read_secret_with_version(folder: Path, key: SecretParameterId) -> tuple[SecretVersion, bytes] | None:
     """Return the version and value of a secret, or None if the secret is missing or damaged.
 
     For a deleted secret, return the version that records the deletion, and an empty value.
@@ -131,7 +131,7 @@ def read_secret_with_version(folder: Path, key: SecretKey) -> tuple[SecretVersio
     return recorded, data
 
 
-def stored_secret_versions(folder: Path) -> dict[SecretKey, SecretVersion]:
+def stored_secret_versions(folder: Path) -> dict[SecretParameterId, SecretVersion]:
     """Return the version of each secret on this host, including deleted secrets but not damaged ones.
 
     If there are more than SECRETS_MAX, the oldest deleted secrets are left out first.
@@ -142,15 +142,15 @@ def stored_secret_versions(folder: Path) -> dict[SecretKey, SecretVersion]:
     return dict(found[:SECRETS_MAX])
 
 
-def _secret_keys_in_folder(folder: Path) -> list[SecretKey]:
+def _secret_keys_in_folder(folder: Path) -> list[SecretParameterId]:
     try:
-        keys = [SecretKey(path.parent.name, path.name) for path in folder.glob("*/*")]
+        keys = [SecretParameterId(path.parent.name, path.name) for path in folder.glob("*/*")]
     except OSError:
         return []
     return [key for key in keys if key.is_valid]
 
 
-def _recorded_version(folder: Path, key: SecretKey) -> SecretVersion | None:
+def _recorded_version(folder: Path, key: SecretParameterId) -> SecretVersion | None:
     try:
         with _version_path(folder, key).open("rb") as file:
             found = _VERSION_LINE_PATTERN.fullmatch(file.read(100))
@@ -159,7 +159,7 @@ def _recorded_version(folder: Path, key: SecretKey) -> SecretVersion | None:
     return SecretVersion(int(found[1]), found[2].decode()) if found else None
 
 
-def _next_version_timestamp_us(folder: Path, key: SecretKey) -> int:
+def _next_version_timestamp_us(folder: Path, key: SecretParameterId) -> int:
     """Return the timestamp for a new version of a secret.
 
     The result is later than the stored version's timestamp, even if this host's clock is behind.
@@ -217,7 +217,7 @@ def _lock_secrets(folder: Path, mode: int) -> Iterator[None]:
             os.close(handle)
 
 
-def _version_path(folder: Path, key: SecretKey) -> Path:
+def _version_path(folder: Path, key: SecretParameterId) -> Path:
     return _secret_path(folder / VERSIONS_FOLDER, *key)
 
 

@@ -17,9 +17,9 @@ from standfast.base.report import LogReport, Refused, Report, Severity, error, n
 from standfast.engine.embedded.links.rejected_datagrams import RateLimit
 from standfast.joining.join_messages import (
     CONVERSATION_ID_BYTES,
+    HANDSHAKE_KEY_BYTES,
     JOIN_PACKAGE_BYTES_MAX,
     JOIN_PACKAGE_CHUNK_BYTES,
-    KEY_BYTES,
     Cipher,
     DatagramKind,
     Handshake,
@@ -29,9 +29,9 @@ from standfast.joining.join_messages import (
     JoinRequest,
     decode,
     encode,
-    read_datagram,
+    parse_join_datagram,
 )
-from standfast.joining.join_token import INVITE_REMEDY, Address, Invitations, JoinToken, TokenUse, invitation_rejection_reason
+from standfast.joining.join_token import NEW_TOKEN_REMEDY, Address, Invitations, JoinToken, TokenUse, invitation_rejection_reason
 
 RETRANSMIT_INTERVAL_US = 300 * US_PER_MS
 ADMISSION_POLL_INTERVAL_US = 100 * US_PER_MS
@@ -40,7 +40,7 @@ ADMISSION_POLL_INTERVAL_US = 100 * US_PER_MS
 REPLY_TIMEOUT_US = 10 * US_PER_S
 """The join fails if the member does not answer for this long."""
 
-UNKNOWN_TOKEN_REPLY_GRACE_US = US_PER_S
+UNKNOWN_TOKEN_RETRY_WINDOW_US = US_PER_S
 """How long a joining host keeps trying after a reply that rejects its token as unknown.
 
 That reply is unauthenticated and could be forged, so a genuine reply may still arrive.
@@ -65,7 +65,7 @@ class JoinClient:
         self._token = token
         self._request = request
         self._head = JoinDatagramHeader(DatagramKind.BEGIN, token.id, entropy(CONVERSATION_ID_BYTES), 0)
-        self._handshake = Handshake(token.key, self._head.prologue, entropy(KEY_BYTES))
+        self._handshake = Handshake(token.key, self._head.prologue, entropy(HANDSHAKE_KEY_BYTES))
         self._pending = self._head.packed() + self._handshake.begin()
         self._targets = token.addresses
         self._unknown_token_replies: dict[Address, bool] = {}
@@ -86,18 +86,18 @@ class JoinClient:
         if (
             self._ciphers is None
             and len(self._unknown_token_replies) == len(self._targets)
-            and now_us - self._begun_us >= UNKNOWN_TOKEN_REPLY_GRACE_US
+            and now_us - self._begun_us >= UNKNOWN_TOKEN_RETRY_WINDOW_US
         ):
             places = " and ".join(host for host, _ in self._unknown_token_replies)
             why = "it belongs to another cluster, or the cluster has been recreated"
-            raise Refused(error("join.unknown-token", f"{places} answers, but does not know this token", why, INVITE_REMEDY))
+            raise Refused(error("join.unknown-token", f"{places} answers, but does not know this token", why, NEW_TOKEN_REMEDY))
         self.next_us = now_us + RETRANSMIT_INTERVAL_US
         return tuple((target, self._pending) for target in self._targets)
 
     def _on_datagram(self, now_us: int, source: Address, datagram: bytes) -> bool:
         """Process a datagram. Return True if it was an authentic reply in this conversation."""
         try:
-            head, body = read_datagram(datagram)
+            head, body = parse_join_datagram(datagram)
             if head.conversation != self._head.conversation or source not in self._targets:
                 return False
             if self._ciphers is None:
@@ -164,7 +164,7 @@ class JoinClient:
         return error("join.busy", "the cluster has not decided within a minute", "", "crm cluster status on a member")
 
 
-CONVERSATIONS_MAX = 16
+JOIN_CONVERSATIONS_MAX = 16
 JOIN_HANDSHAKES_PER_S_MAX = 20
 UNKNOWN_TOKEN_REPLIES_PER_S_MAX = 5
 CONVERSATION_LIFETIME_US = 300 * US_PER_S
@@ -218,7 +218,7 @@ JoinEffect = SendTo | Admit | Save | LogReport
 
 
 @dataclass(slots=True)
-class _Conversation:
+class _JoinConversation:
     """The server's state for one joining host.
 
     The server caches its replies here, so that a retransmitted message gets the same reply. `first` is the host's handshake
@@ -244,15 +244,15 @@ class JoinServer:
 
     Handshakes, and replies to unknown tokens, are rate-limited.
 
-    Invariants (`check`): only one host is admitted at a time. State is kept for at most CONVERSATIONS_MAX joining hosts, and
+    Invariants (`check`): only one host is admitted at a time. State is kept for at most JOIN_CONVERSATIONS_MAX joining hosts, and
     the oldest is evicted first.
     """
 
     def __init__(self, invitations: Invitations, entropy: Entropy) -> None:
         self._invitations = invitations
         self._entropy = entropy
-        self._open: dict[tuple[Address, bytes], _Conversation] = {}
-        self._admitting: tuple[_Conversation, JoinRequest, str] | None = None
+        self._open: dict[tuple[Address, bytes], _JoinConversation] = {}
+        self._admitting: tuple[_JoinConversation, JoinRequest, str] | None = None
         self._count = 0
         self._beginnings = RateLimit(JOIN_HANDSHAKES_PER_S_MAX)
         self._unknown = RateLimit(UNKNOWN_TOKEN_REPLIES_PER_S_MAX)
@@ -271,7 +271,7 @@ class JoinServer:
         if isinstance(event, Admitted):
             return self._on_admitted(now_s, event)
         try:
-            head, body = read_datagram(event.data)
+            head, body = parse_join_datagram(event.data)
             if head.kind is DatagramKind.BEGIN:
                 return self._on_handshake(now_us, event.source, head, body)
             if head.kind is DatagramKind.ASK:
@@ -290,17 +290,17 @@ class JoinServer:
             return (SendTo(source, unknown),) if self._unknown.try_acquire(now_us) else ()
         if not self._beginnings.try_acquire(now_us):
             return ()
-        handshake = Handshake(invitation.key, header.prologue, self._entropy(KEY_BYTES))
+        handshake = Handshake(invitation.key, header.prologue, self._entropy(HANDSHAKE_KEY_BYTES))
         _empty, message, send, receive = handshake.answer(body)
         answer = JoinDatagramHeader(DatagramKind.BEGUN, header.token, header.conversation, 0).packed() + message
         self._evict_old_conversations(now_us)
-        self._open[source, header.conversation] = _Conversation(now_us, header.token, body, answer, send, receive)
+        self._open[source, header.conversation] = _JoinConversation(now_us, header.token, body, answer, send, receive)
         return (SendTo(source, answer),)
 
     def _evict_old_conversations(self, now_us: int) -> None:
         for key in [key for key, each in self._open.items() if now_us - each.begun_us > CONVERSATION_LIFETIME_US]:
             del self._open[key]
-        while len(self._open) >= CONVERSATIONS_MAX:
+        while len(self._open) >= JOIN_CONVERSATIONS_MAX:
             del self._open[min(self._open, key=lambda key: self._open[key].begun_us)]
 
     def _on_request(self, now_s: int, source: Address, header: JoinDatagramHeader, body: bytes) -> tuple[JoinEffect, ...]:
@@ -321,13 +321,15 @@ class JoinServer:
         known.last = answer.packed() + known.send.encrypt(header.number, encode(reply), answer.packed())
         return (*effects, SendTo(source, known.last))
 
-    def _try_admit(self, now_s: int, conversation: _Conversation, request: JoinRequest, address: str) -> tuple[JoinEffect, ...]:
+    def _try_admit(
+        self, now_s: int, conversation: _JoinConversation, request: JoinRequest, address: str
+    ) -> tuple[JoinEffect, ...]:
         """Check the host's token and start its admission, unless this or another host's admission is in progress."""
         if conversation.admission or conversation.refusal is not None:
             return ()
         invitation = self._invitations.find(conversation.token)
         if invitation is None:  # The join token was dropped from the list of issued tokens while the host was still joining.
-            conversation.refusal = error("join.expired", "the token expired", "", INVITE_REMEDY)
+            conversation.refusal = error("join.expired", "the token expired", "", NEW_TOKEN_REMEDY)
             return ()
         conversation.refusal = invitation_rejection_reason(now_s, invitation, request.host_id)
         if conversation.refusal is not None:
@@ -358,5 +360,5 @@ class JoinServer:
         return (Save(self._invitations.stored()), LogReport(joined))
 
     def check(self) -> None:
-        assert len(self._open) <= CONVERSATIONS_MAX
+        assert len(self._open) <= JOIN_CONVERSATIONS_MAX
         self._invitations.check()

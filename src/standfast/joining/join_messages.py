@@ -30,7 +30,7 @@ from standfast.base.byte_reader import Malformed, Reader, Writer
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.joining.join_token import TOKEN_ID_BYTES
 
-MAGIC = b"Sj"
+JOIN_DATAGRAM_MAGIC = b"Sj"
 WIRE_FORMAT_VERSION = 1
 CONVERSATION_ID_BYTES = 8
 JOIN_PACKAGE_CHUNK_BYTES = 1000
@@ -66,7 +66,7 @@ class JoinDatagramHeader(Struct, frozen=True):
         """
         return (
             Writer()
-            .raw(MAGIC)
+            .raw(JOIN_DATAGRAM_MAGIC)
             .u8(WIRE_FORMAT_VERSION)
             .u8(self.kind)
             .raw(self.token)
@@ -78,7 +78,7 @@ class JoinDatagramHeader(Struct, frozen=True):
     @property
     def prologue(self) -> bytes:
         """Return the bytes that both sides hash into the Noise handshake, so that it is valid only for this join attempt."""
-        return MAGIC + bytes([WIRE_FORMAT_VERSION]) + self.token + self.conversation
+        return JOIN_DATAGRAM_MAGIC + bytes([WIRE_FORMAT_VERSION]) + self.token + self.conversation
 
 
 class JoinRequest(Struct, frozen=True):
@@ -122,13 +122,13 @@ _ENCODER = msgspec.msgpack.Encoder()
 
 
 def is_join_datagram(datagram: bytes) -> bool:
-    return datagram[:2] == MAGIC
+    return datagram[:2] == JOIN_DATAGRAM_MAGIC
 
 
-def read_datagram(datagram: bytes) -> tuple[JoinDatagramHeader, bytes]:
+def parse_join_datagram(datagram: bytes) -> tuple[JoinDatagramHeader, bytes]:
     """Split a join datagram into its header and body. Raise Malformed if the header is invalid."""
     reader = Reader(datagram)
-    if reader.take("join.magic", 2) != MAGIC or reader.u8("join.format") != WIRE_FORMAT_VERSION:
+    if reader.take("join.magic", 2) != JOIN_DATAGRAM_MAGIC or reader.u8("join.format") != WIRE_FORMAT_VERSION:
         raise Malformed("join.format", "not a datagram of this release")
     kind = _KINDS.get(reader.u8("join.kind"))
     if kind is None:
@@ -150,7 +150,7 @@ def decode(kind: type[Message], data: bytes) -> Message:
 
 
 NOISE_PROTOCOL_NAME = b"Noise_NNpsk0_25519_AESGCM_SHA256"
-KEY_BYTES = 32
+HANDSHAKE_KEY_BYTES = 32
 AES_GCM_TAG_BYTES = 16
 
 
@@ -202,7 +202,7 @@ class Handshake:
         """
         self._mix_psk()
         theirs = self._read_and_mix_peer_key(message)
-        said = self._decrypt(message[KEY_BYTES:])
+        said = self._decrypt(message[HANDSHAKE_KEY_BYTES:])
         reply = self._mix_own_public_key()
         self._mix_dh_shared_secret(theirs)
         reply += self._encrypt(payload)
@@ -217,7 +217,7 @@ class Handshake:
         before = self._chain, self._hash, self._key
         try:
             self._mix_dh_shared_secret(self._read_and_mix_peer_key(message))
-            said = self._decrypt(message[KEY_BYTES:])
+            said = self._decrypt(message[HANDSHAKE_KEY_BYTES:])
         except Malformed:
             self._chain, self._hash, self._key = before
             raise
@@ -235,10 +235,10 @@ class Handshake:
         return public
 
     def _read_and_mix_peer_key(self, message: bytes) -> bytes:
-        if len(message) < KEY_BYTES + AES_GCM_TAG_BYTES:
+        if len(message) < HANDSHAKE_KEY_BYTES + AES_GCM_TAG_BYTES:
             raise Malformed("join.handshake", f"{len(message)} bytes are too short")
-        self._mix_public_key(message[:KEY_BYTES])
-        return message[:KEY_BYTES]
+        self._mix_public_key(message[:HANDSHAKE_KEY_BYTES])
+        return message[:HANDSHAKE_KEY_BYTES]
 
     def _mix_public_key(self, public: bytes) -> None:
         self._mix_hash(public)

@@ -27,7 +27,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Refused, Report, error
 
 TOKEN_FORMAT_VERSION = 1
-SECRET_BYTES = 16
+TOKEN_SECRET_BYTES = 16
 TOKEN_ID_BYTES = 8
 TOKEN_ADDRESSES_MAX = 8
 TOKEN_CHARS_MAX = 512
@@ -83,7 +83,7 @@ def _decode_token(data: bytes) -> JoinToken:
     reader = Reader(body)
     if reader.u8("token.format") != TOKEN_FORMAT_VERSION:
         raise Malformed("token.format", "another release made it")
-    secret = reader.take("token.secret", SECRET_BYTES)
+    secret = reader.take("token.secret", TOKEN_SECRET_BYTES)
     addresses = []
     for _ in range(reader.u8("token.count", TOKEN_ADDRESSES_MAX)):
         packed = reader.take("token.address", 4 if reader.u8("token.family") == 4 else 16)
@@ -105,7 +105,7 @@ TOKEN_TTL_S_MAX = 7 * 86_400
 EXPIRED_TOKEN_RETENTION_S = 7 * 86_400
 """An expired token is remembered for this long, so that a host that uses it can be told why it is rejected."""
 
-INVITE_REMEDY = "`crm cluster invite` on a member prints another token"
+NEW_TOKEN_REMEDY = "`crm cluster invite` on a member prints another token"
 
 
 class TokenUse(Struct, frozen=True):
@@ -153,11 +153,11 @@ class Invitations:
             read = msgspec.json.decode(stored, type=_StoredInvitations)
         except DECODE_ERRORS as bad:
             what = "the invitations file is damaged, so all tokens are invalid"
-            raise Refused(error("join.unreadable", what, str(bad), INVITE_REMEDY)) from None
+            raise Refused(error("join.unreadable", what, str(bad), NEW_TOKEN_REMEDY)) from None
         if read.format > TOKEN_FORMAT_VERSION:
             what = "a newer release wrote the invitations file, so its tokens are invalid here"
             raise Refused(
-                error("join.newer", what, f"format {read.format}, this release reads {TOKEN_FORMAT_VERSION}", INVITE_REMEDY)
+                error("join.newer", what, f"format {read.format}, this release reads {TOKEN_FORMAT_VERSION}", NEW_TOKEN_REMEDY)
             )
         self._by_id = {each.id: each for each in read.invitations[:INVITATIONS_MAX]}
 
@@ -205,9 +205,9 @@ def invitation_rejection_reason(now_s: int, invitation: Invitation, host_id: byt
     is_known = invitation.find_use_by_host(host_id) is not None
     if len(invitation.uses) >= invitation.count and not is_known:
         users = ", ".join(f"{use.node} ({use.address}) {_format_time_ago(now_s - use.at_s)}" for use in invitation.uses)
-        return error("join.used", "the token has been used", f"by {users}", INVITE_REMEDY)
+        return error("join.used", "the token has been used", f"by {users}", NEW_TOKEN_REMEDY)
     if now_s >= invitation.until_s:
-        return error("join.expired", f"the token expired {_format_time_ago(now_s - invitation.until_s)}", "", INVITE_REMEDY)
+        return error("join.expired", f"the token expired {_format_time_ago(now_s - invitation.until_s)}", "", NEW_TOKEN_REMEDY)
     return None
 
 

@@ -99,7 +99,7 @@ STORE = "etcd"
 """The name of the extra host that runs etcd."""
 
 COROSYNC_TOKEN_MS, ETCD_TTL_S = 1000, 3
-LEASE_MS = config_model.LEASE_MS
+LEASE_MS = config_model.DEFAULT_MEMBERSHIP_LEASE_MS
 ETCD_ARGV = ("etcd", "--data-dir", "/var/lib/standfast/etcd", "--listen-peer-urls", "http://127.0.0.1:2380",
              "--initial-advertise-peer-urls", "http://127.0.0.1:2380", "--initial-cluster", "default=http://127.0.0.1:2380",
              "--auto-compaction-mode", "revision", "--auto-compaction-retention", "1000")  # fmt: skip

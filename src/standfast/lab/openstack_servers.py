@@ -76,7 +76,7 @@ class Project:
         """Create a port and a server for each host, and wait until all servers are ACTIVE."""
         self.clean()
         self._wait_for_compute()
-        network = self.call(neutron_api.list_neutron_collection("networks", ("name", NETWORK)))["networks"][0]["id"]
+        network = self.call(neutron_api.list_neutron_collection_request("networks", ("name", NETWORK)))["networks"][0]["id"]
         flavor = self.call(HttpRequest(Service.COMPUTE, "GET", "/flavors"))["flavors"][0]["id"]
         detail = self.call(HttpRequest(Service.COMPUTE, "GET", "/servers/detail"))
         image = detail["servers"][0]["image"]["id"]
@@ -106,12 +106,14 @@ class Project:
 
     def ports(self) -> dict[str, Port]:
         """Return each host's Neutron port, by host name."""
-        found = {port.id: port for port in neutron_api.parse_ports(self.call(neutron_api.list_ports("id", self._ids.values())))}
+        found = {
+            port.id: port for port in neutron_api.parse_ports(self.call(neutron_api.list_ports_request("id", self._ids.values())))
+        }
         return {name: found[own] for name, own in self._ids.items()}
 
     def vips(self) -> tuple[Port, ...]:
         """Return the ports that Standfast has created for failover IPs."""
-        return neutron_api.parse_ports(self.call(neutron_api.list_ports("device_owner", [neutron_api.VIP_DEVICE_OWNER])))
+        return neutron_api.parse_ports(self.call(neutron_api.list_ports_request("device_owner", [neutron_api.VIP_DEVICE_OWNER])))
 
     def overwrite_pairs(self, name: str, *ips: str) -> None:
         """Replace all allowed address pairs of a host's port as Terraform does, without checking for concurrent changes."""
@@ -121,22 +123,22 @@ class Project:
     def forget_vips(self) -> None:
         """Delete the ports that Standfast has created for failover IPs."""
         for port in self.vips():
-            self.call(neutron_api.delete_port(port))
+            self.call(neutron_api.delete_port_request(port))
 
     def clean(self) -> None:
         """Delete the hosts' servers and ports and the failover IPs' ports, including leftovers of a killed run."""
         names = tuple(self._lab.hosts)
-        for own, _ in neutron_api.parse_servers(self.call(neutron_api.list_servers(names))):
+        for own, _ in neutron_api.parse_servers(self.call(neutron_api.list_servers_request(names))):
             self.call(HttpRequest(Service.COMPUTE, "DELETE", f"/servers/{own}"))
         wait_until(
             "the servers are gone",
-            lambda: not neutron_api.parse_servers(self.call(neutron_api.list_servers(names))),
+            lambda: not neutron_api.parse_servers(self.call(neutron_api.list_servers_request(names))),
             ACTIVE_S,
             0.2,
         )
-        named = neutron_api.parse_ports(self.call(neutron_api.list_ports("name", [f"{name}-eth0" for name in names])))
+        named = neutron_api.parse_ports(self.call(neutron_api.list_ports_request("name", [f"{name}-eth0" for name in names])))
         for port in (*named, *self.vips()):
-            self.call(neutron_api.delete_port(port))
+            self.call(neutron_api.delete_port_request(port))
 
     @staticmethod
     def _wait_for_compute() -> None:
@@ -219,7 +221,7 @@ def main(argv: Sequence[str]) -> None:
     before = ""
     with CloudWorker(cloud) as worker:
         while True:
-            (reply,) = worker.ask((neutron_api.list_ports("id", wanted.values()),))
+            (reply,) = worker.ask((neutron_api.list_ports_request("id", wanted.values()),))
             if reply.status == 200:
                 found = {port.id: port for port in neutron_api.parse_ports(reply.body)}
                 text = rules({name: found[own] for name, own in wanted.items() if own in found})

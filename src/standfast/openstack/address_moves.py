@@ -11,7 +11,7 @@ Blocking, in the mode `fenced`. A lost node's ports must block its addresses bef
 updated with a mark in its description. The update raises the port's revision, so that Neutron rejects an older write that is
 still in flight. The update also removes the allowed address pair. It disables the port if that is forbidden (403) or not
 enough (a wider network is allowed, port security may be off, or the address is a fixed one). Then the ports are read again,
-and only that result counts (`is_port_blocked`).
+and only that result counts (`is_port_blocked_by_local_node`).
 
 The mark in the port's description names its writer: `[standfast fenced by node-b 17]`. A mark from a node outside this
 partition means that the other half of a split cluster has fenced the port. Neutron's revision check is not a true
@@ -32,7 +32,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import Batches, BlockedPorts, HttpRequest, Json, Service
+from standfast.openstack.openstack_effects import Batches, HttpRequest, Json, ReportBlockedPorts, Service
 from standfast.openstack.port_changes import (
     Action,
     AddressProblem,
@@ -51,7 +51,7 @@ FLOATING_IP_READ_BUCKET, FLOATING_IP_WRITE_BUCKET = "floating-ip-read", "floatin
 
 A failover waits for these calls, so they do not share a bucket with other calls. They happen only once per move of an address.
 """
-PORT_BLOCK_CHECK_BUCKET = "verify"
+BLOCKED_PORT_CHECK_RATE_BUCKET = "verify"
 """The rate-limit bucket of the Neutron call that checks whether a lost node's port is blocked.
 
 The call has its own bucket because it happens only once per lost node.
@@ -95,16 +95,16 @@ class DetachedFloatingIps:
 
 
 def parse_floating_ips(body: Json) -> tuple[FloatingIp, ...]:
-    return tuple(_parse_floating_ip(item) for item in neutron_api.object_list_field(body, "floatingips"))
+    return tuple(_parse_floating_ip(item) for item in neutron_api.parse_object_list_field(body, "floatingips"))
 
 
 def _parse_floating_ip(json_object: Json) -> FloatingIp:
     return FloatingIp(
-        neutron_api.string_field(json_object, "id"),
-        neutron_api.string_field(json_object, "floating_ip_address"),
-        neutron_api.string_field(json_object, "port_id"),
-        neutron_api.string_field(json_object, "fixed_ip_address"),
-        neutron_api.string_field(json_object, "description"),
+        neutron_api.parse_string_field(json_object, "id"),
+        neutron_api.parse_string_field(json_object, "floating_ip_address"),
+        neutron_api.parse_string_field(json_object, "port_id"),
+        neutron_api.parse_string_field(json_object, "fixed_ip_address"),
+        neutron_api.parse_string_field(json_object, "description"),
         neutron_api.revision_of(json_object),
     )
 
@@ -123,7 +123,7 @@ def detach_floating_ips(
     if not leaving:
         return [], []
 
-    request = neutron_api.list_neutron_collection("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
+    request = neutron_api.list_neutron_collection_request("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
     (reply,) = yield (replace(request, lane=FLOATING_IP_READ_BUCKET),)
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
         # The floating IPs could not be listed, which some clouds forbid, so go on without detaching any.
@@ -182,7 +182,7 @@ def attach_floating_ips(
     done: list[Report] = []
     if is_thorough or floating_state.is_due:
         projects = dict.fromkeys(port.project for port in observed.ports.values() if port.project)
-        request = neutron_api.list_neutron_collection("floatingips", *(("project_id", own) for own in projects))
+        request = neutron_api.list_neutron_collection_request("floatingips", *(("project_id", own) for own in projects))
         (reply,) = yield (replace(request, lane=FLOATING_IP_READ_BUCKET),)
         if classify_response(request, reply) is ResponseVerdict.DONE and reply.body is not None:
             found = [(item.address_before_detach(desired.cluster), item) for item in parse_floating_ips(reply.body)]
@@ -350,7 +350,7 @@ def ports_to_block(desired: DesiredState, observed: ObservedPorts, node: Desired
     return tuple(port for port in observed.ports_of(node.name) if port.network in networks)
 
 
-def is_port_blocked(port: Port, addresses: Iterable[str], local_node: str) -> bool:
+def is_port_blocked_by_local_node(port: Port, addresses: Iterable[str], local_node: str) -> bool:
     """Return True if the node `local_node` has fenced this Neutron port, and the port lets none of `addresses` through."""
     mark = fencing_mark_of(port)
     return mark is not None and mark.by == local_node and not any(allows_source_address(port, ip) for ip in addresses)
@@ -377,7 +377,7 @@ def build_port_blocking_request(
 
 def verify_lost_nodes_blocked(
     desired: DesiredState, observed: ObservedPorts, addresses: tuple[str, ...], local_node: str
-) -> BlockedPorts:
+) -> ReportBlockedPorts:
     """Check whether the Neutron ports of each lost node block the failover IPs `addresses`.
 
     Return the nodes that are blocked, and the reasons why the others are not. A deleted port counts as blocked.
@@ -385,16 +385,18 @@ def verify_lost_nodes_blocked(
     done: list[tuple[str, str]] = []
     why: list[str] = []
     if not any(observed.of_node.get(node.name) for node in desired.nodes if not node.is_fenced):
-        return BlockedPorts((), "not even this partition's ports are visible: are these the right credentials?")
+        return ReportBlockedPorts((), "not even this partition's ports are visible: are these the right credentials?")
     for node in lost_nodes(desired):
         known = observed.of_node.get(node.name, ())
         if not known and not any(nic.port for nic in node.nics):
             why.append(f"the ports of {node.name} are not known")
             continue
         open_ports = [
-            port for port in ports_to_block(desired, observed, node) if not is_port_blocked(port, addresses, local_node)
+            port
+            for port in ports_to_block(desired, observed, node)
+            if not is_port_blocked_by_local_node(port, addresses, local_node)
         ]
         why += [f"port {port.id} of {node.name} still lets them through" for port in open_ports]
         if not open_ports:
             done += [(node.name, ip) for ip in addresses]
-    return BlockedPorts(tuple(done), "; ".join(why))
+    return ReportBlockedPorts(tuple(done), "; ".join(why))

@@ -10,7 +10,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import address_moves, neutron_api
 from standfast.openstack.neutron_api import Port, ResponseVerdict, Subnet, canonical_address
-from standfast.openstack.openstack_effects import BlockedPorts, HttpFault, Reply, Service
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, ReportBlockedPorts, Service
 from standfast.openstack.port_changes import (
     Action,
     AddressProblem,
@@ -63,7 +63,7 @@ class CloudCache:
 
 
 @dataclass(slots=True)
-class RoundOutcome:
+class ReconcileRoundOutcome:
     """The result of one pass that reads and corrects the Neutron ports.
 
     `outage` is set if the cloud gave no usable answer. `undone` lists the ports from which another client removed addresses
@@ -82,7 +82,7 @@ class RoundOutcome:
     calls: int = 0
     writes: int = 0
     moved: list[tuple[str, str]] = field(default_factory=list)
-    closed: BlockedPorts | None = None
+    closed: ReportBlockedPorts | None = None
     """The result of blocking the failover IPs on the Neutron ports of lost nodes (openstack-mode=fenced).
 
     The field is set as soon as that step ends, before the other ports have been corrected.
@@ -143,7 +143,7 @@ def _port_change_phrases(action: SetPortAddresses, port_label: str) -> Iterator[
             port_label = "it"
 
 
-def port_change_rejected_error(action: Action, verdict: ResponseVerdict, reply: Reply) -> Report:
+def port_change_rejected_error(action: Action, verdict: ResponseVerdict, reply: HttpReply) -> Report:
     """Return the error for a change that Neutron rejected, with its cause and remedy."""
     detail = neutron_api.error_text(reply)
     what = _failure_headline(action)
@@ -161,7 +161,7 @@ def port_change_rejected_error(action: Action, verdict: ResponseVerdict, reply: 
     return error("openstack.refused", what, detail, "crm openstack doctor")
 
 
-def address_not_reserved_warning(action: CreateVipPort, verdict: ResponseVerdict, reply: Reply) -> Report:
+def address_not_reserved_warning(action: CreateVipPort, verdict: ResponseVerdict, reply: HttpReply) -> Report:
     """Return the warning that no Neutron port could be created to reserve a failover IP.
 
     The nodes can use the address nevertheless.
@@ -212,7 +212,7 @@ def port_not_blocked_error(node: str, port: Port, detail: str) -> Report:
     return error("openstack.not-severed", what, detail, remedy + f"crm node clearstate {quoted(node)}")
 
 
-def external_removal_warning(node: str, port: Port, removed_ips: tuple[str, ...], count: int) -> Report:
+def externally_removed_ips_warning(node: str, port: Port, removed_ips: tuple[str, ...], count: int) -> Report:
     """Return the warning that another OpenStack client removed failover IPs from a node's port.
 
     The warning cannot name that client, because Neutron records only the time of a change.
@@ -265,7 +265,7 @@ Such errors are temporary, or have a cause that only the cloud knows.
 """
 
 
-def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
+def api_outage_report(outcome: ReconcileRoundOutcome, duration_s: int = 0) -> Report:
     """Return the report that OpenStack gives no usable answer, with a remedy for the specific fault."""
     what = "OpenStack gives no usable answer" + (f" since {duration_s} s" if duration_s else "")
     what += ": addresses stay as they are, and are reconciled when it answers again"
@@ -283,7 +283,7 @@ def api_outage_report(outcome: RoundOutcome, duration_s: int = 0) -> Report:
     return warning("openstack.outage", what, outcome.detail, remedy)
 
 
-def failed_read_remedy(service: Service, verdict: ResponseVerdict, reply: Reply) -> str:
+def failed_read_remedy(service: Service, verdict: ResponseVerdict, reply: HttpReply) -> str:
     """Return what to do about one OpenStack API query that failed although the others succeeded."""
     if verdict in (ResponseVerdict.FORBIDDEN, ResponseVerdict.REFUSED):
         return "let the credentials read it; with access rules, the application credential has to list the request"

@@ -14,12 +14,12 @@ from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error
 from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.address_moves import FloatingIp, port_with_address
-from standfast.openstack.cloud_reports import CloudCache, RoundOutcome, api_outage_report
+from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome, api_outage_report
 from standfast.openstack.neutron_api import Port, ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import Batches, HttpRequest, Json, Reply, Service
+from standfast.openstack.openstack_effects import Batches, HttpReply, HttpRequest, Json, Service
 from standfast.openstack.port_changes import (
     ObservedPorts,
-    home_network_of,
+    network_of_failover_ip,
     nodes_holding_address_in_cloud,
     plan,
     vip_port_of_address,
@@ -56,7 +56,7 @@ class CloudSnapshot:
     - `denied`: Neutron's error message if a test showed that this user may not set allowed address pairs.
     """
 
-    outcome: RoundOutcome = field(default_factory=RoundOutcome)
+    outcome: ReconcileRoundOutcome = field(default_factory=ReconcileRoundOutcome)
     networks: dict[str, Json] = field(default_factory=dict)
     groups: dict[str, Json] = field(default_factory=dict)
     servers: dict[str, Json] = field(default_factory=dict)
@@ -83,7 +83,7 @@ def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bo
     """
     found = CloudSnapshot()
     looking = ReconcileRound(desired, cache, is_thorough=True)
-    found.outcome = yield from looking.request_batches(may_write=False)
+    found.outcome = yield from looking.run_as_request_batches(may_write=False)
     seen = found.outcome.seen
     if found.outcome.outage is not None or not seen.ports:
         return found
@@ -91,17 +91,19 @@ def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bo
     vips = [port for item in desired.addresses for port in seen.vips.get(item.address, ())]
     groups = dict.fromkeys(group for port in seen.ports.values() for group in port.security_groups)
     batch: dict[str, HttpRequest] = {
-        "networks": neutron_api.list_neutron_collection("networks", *(("id", network) for network in seen.networks)),
-        "floatingips": neutron_api.list_neutron_collection(
+        "networks": neutron_api.list_neutron_collection_request("networks", *(("id", network) for network in seen.networks)),
+        "floatingips": neutron_api.list_neutron_collection_request(
             "floatingips", *(("port_id", p.id) for p in (*seen.ports.values(), *vips))
         ),
     }
     if groups:
-        batch["security_groups"] = neutron_api.list_neutron_collection("security-groups", *(("id", group) for group in groups))
+        batch["security_groups"] = neutron_api.list_neutron_collection_request(
+            "security-groups", *(("id", group) for group in groups)
+        )
     # List all floating IPs of the project, to find the detached ones too.
     if is_deep or desired.mode is AddressAllowMode.EXCLUSIVE:
         projects = dict.fromkeys(port.project for port in seen.ports.values() if port.project)
-        batch["floatingips waiting"] = neutron_api.list_neutron_collection(
+        batch["floatingips waiting"] = neutron_api.list_neutron_collection_request(
             "floatingips", *(("project_id", own) for own in projects)
         )
     if is_deep:
@@ -117,19 +119,19 @@ def _requests_for_doctor_command(desired: DesiredState, observed: ObservedPorts)
     networks = observed.networks
     owners = [("device_owner", DVR_DEVICE_OWNER), ("device_owner", OVN_DEVICE_OWNER), ("device_owner", DHCP_OWNER)]
     batch: dict[str, HttpRequest] = {
-        "extensions": neutron_api.list_neutron_collection("extensions", ("fields", "alias")),
-        "routers": neutron_api.list_ports("network_id", networks, *owners),
+        "extensions": neutron_api.list_neutron_collection_request("extensions", ("fields", "alias")),
+        "routers": neutron_api.list_ports_request("network_id", networks, *owners),
     }
     singles = [item.address for item in desired.addresses]
     if singles:
-        batch["strangers"] = neutron_api.list_network_ports(networks)
+        batch["strangers"] = neutron_api.list_network_ports_request(networks)
     for port in list(observed.ports.values()):
         if port.device:
             batch[f"server {port.device}"] = HttpRequest(Service.COMPUTE, "GET", f"/servers/{port.device}")
 
     project = next((port.project for port in observed.ports.values() if port.project), "")
     if project:
-        batch["quota"] = neutron_api.list_neutron_collection(f"quotas/{project}/details.json")
+        batch["quota"] = neutron_api.list_neutron_collection_request(f"quotas/{project}/details.json")
     batch["server groups"] = HttpRequest(Service.COMPUTE, "GET", "/os-server-groups")
     batch["version"] = HttpRequest(Service.COMPUTE, "GET", "/")
     trial = next((port for port in observed.ports.values() if port.has_port_security is not False and port.revision), None)
@@ -144,7 +146,7 @@ def _requests_for_doctor_command(desired: DesiredState, observed: ObservedPorts)
     return batch
 
 
-def _record_reply(snapshot: CloudSnapshot, request_name: str, request: HttpRequest, reply: Reply) -> None:
+def _record_reply(snapshot: CloudSnapshot, request_name: str, request: HttpRequest, reply: HttpReply) -> None:
     answer = classify_response(request, reply)
     if request_name == "trial":
         if answer is ResponseVerdict.FORBIDDEN:
@@ -169,7 +171,9 @@ def _record_reply(snapshot: CloudSnapshot, request_name: str, request: HttpReque
 
 def _parse_reply_into_snapshot(snapshot: CloudSnapshot, request_name: str, body: Json) -> None:
     def by_id() -> dict[str, Json]:
-        return {neutron_api.string_field(item, "id"): item for item in neutron_api.object_list_field(body, request_name)}
+        return {
+            neutron_api.parse_string_field(item, "id"): item for item in neutron_api.parse_object_list_field(body, request_name)
+        }
 
     match request_name.partition(" ")[0]:
         case "networks":
@@ -181,7 +185,7 @@ def _parse_reply_into_snapshot(snapshot: CloudSnapshot, request_name: str, body:
             snapshot.floating += [item for item in address_moves.parse_floating_ips(body) if item.id not in known]
         case "extensions":
             snapshot.extensions = tuple(
-                neutron_api.string_field(item, "alias") for item in neutron_api.object_list_field(body, "extensions")
+                neutron_api.parse_string_field(item, "alias") for item in neutron_api.parse_object_list_field(body, "extensions")
             )
         case "routers":
             owners = [
@@ -194,15 +198,15 @@ def _parse_reply_into_snapshot(snapshot: CloudSnapshot, request_name: str, body:
                 port for port in neutron_api.parse_ports(body) if port.id not in snapshot.outcome.seen.ports
             )
         case "version" if isinstance(version := body.get("version"), dict):
-            snapshot.microversion = neutron_api.string_field(version, "version")
+            snapshot.microversion = neutron_api.parse_string_field(version, "version")
         case "quota":
             ports = (body.get("quota") or {}).get("port") or {}
             limit, used = ports.get("limit"), ports.get("used")
             snapshot.has_no_room_for_ports = isinstance(limit, int) and isinstance(used, int) and 0 <= limit <= used
         case "server" if request_name == "server groups":
-            snapshot.server_groups = neutron_api.object_list_field(body, "server_groups")
+            snapshot.server_groups = neutron_api.parse_object_list_field(body, "server_groups")
         case "server" if isinstance(server := body.get("server"), dict):
-            snapshot.servers[neutron_api.string_field(server, "id")] = server
+            snapshot.servers[neutron_api.parse_string_field(server, "id")] = server
 
 
 def cloud_status_json(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
@@ -233,13 +237,13 @@ def _port_status(port: Port, snapshot: CloudSnapshot) -> Json:
     return {
         "id": port.id,
         "network": port.network,
-        "network_name": neutron_api.string_field(snapshot.networks.get(port.network, {}), "name"),
+        "network_name": neutron_api.parse_string_field(snapshot.networks.get(port.network, {}), "name"),
         "mac": port.mac,
         "fixed_ips": list(port.addresses),
         "pairs": [pair.ip for pair in port.pairs],
         "port_security": port.has_port_security is not False,
         "security_groups": [
-            neutron_api.string_field(snapshot.groups.get(own, {}), "name") or own for own in port.security_groups
+            neutron_api.parse_string_field(snapshot.groups.get(own, {}), "name") or own for own in port.security_groups
         ],
         "revision": port.revision,
     }
@@ -251,7 +255,7 @@ def _address_status(desired: DesiredState, desired_address: DesiredAddress, snap
     `refused` holds the addresses whose Neutron port belongs to someone else. They are reported as having no port of their own.
     """
     seen = snapshot.outcome.seen
-    home = home_network_of(desired_address, desired, seen)
+    home = network_of_failover_ip(desired_address, desired, seen)
     network = home.network if home is not None else ""
     port = vip_port_of_address(desired_address.address, seen, network) if desired_address.address not in refused else None
     allowed: list[str] = []
@@ -325,7 +329,7 @@ def reconcile_until_stable(desired: DesiredState, *, is_thorough: bool = False) 
     """
     done, memory = ReconcileResult(), CloudCache()
     for _ in range(RECONCILE_ROUNDS_MAX):
-        outcome = yield from ReconcileRound(desired, memory, is_thorough=is_thorough).request_batches()
+        outcome = yield from ReconcileRound(desired, memory, is_thorough=is_thorough).run_as_request_batches()
         done.changes += outcome.done
         if outcome.outage is not None:
             done.troubles = [api_outage_report(outcome)]

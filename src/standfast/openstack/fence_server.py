@@ -27,16 +27,16 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply, Service
+from standfast.openstack.openstack_effects import DEFAULT_API_CALL_TIMEOUT_MS, HttpReply, HttpRequest, Json, Service
 
-POLL_INTERVAL_MS = 500
+SERVER_POLL_INTERVAL_MS = 500
 NOVA_STEP_TIMEOUT_MS = 20_000
 SERVER_STOP_TIMEOUT_MS = 75_000
 """Nova gives the guest 60 s to shut down (shutdown_timeout) before it switches the server off."""
 LISTED_SERVERS_MAX = 1_000
 ON, OFF = "ACTIVE", "SHUTOFF"
 DEAD_HOST_STATUSES = ("DOWN", "UNKNOWN")
-_DISABLED_PORT_MARK = re.compile(r" ?\[standfast off\]")
+_DISABLED_PORT_MARK_PATTERN = re.compile(r" ?\[standfast off\]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class SendRequests:
 
 
 @dataclass(frozen=True, slots=True)
-class Pause:
+class WaitBeforeNextPoll:
     """Asks the caller of `fence` to wait for `ms` milliseconds before it polls OpenStack again."""
 
     ms: int
@@ -63,11 +63,11 @@ class FenceResult:
 
 
 T = TypeVar("T")
-Steps = Generator[SendRequests | Pause, tuple[int, tuple[Reply, ...]], T]
+Steps = Generator[SendRequests | WaitBeforeNextPoll, tuple[int, tuple[HttpReply, ...]], T]
 
 
 @dataclass(frozen=True, slots=True)
-class ServerAction:
+class ServerFenceRequest:
     """A fence action and the Nova server (a UUID or a name) that it targets.
 
     `network` says whether fencing also disables the server's Neutron ports. "first" disables them before the reboot or stop.
@@ -109,7 +109,7 @@ class _FenceActionError(Exception):
 class _FenceActionState:
     """The state of one fence action in progress."""
 
-    order: ServerAction
+    order: ServerFenceRequest
     server: Server
     ports: tuple[Port, ...] = ()
     remarks: list[str] = field(default_factory=list)
@@ -121,7 +121,7 @@ class _FenceActionState:
     """True if an earlier fencing attempt, whose outcome is unknown, left the server's Neutron ports disabled."""
 
 
-def fence(order: ServerAction) -> Steps[FenceResult]:
+def fence(order: ServerFenceRequest) -> Steps[FenceResult]:
     try:
         match order.action:
             case "monitor":
@@ -144,7 +144,7 @@ def fence(order: ServerAction) -> Steps[FenceResult]:
 # ---- the steps ----------------------------------------------------------------------------------------------------------
 
 
-def _power_off_or_reboot(server_action: ServerAction) -> Steps[FenceResult]:
+def _power_off_or_reboot(server_action: ServerFenceRequest) -> Steps[FenceResult]:
     fencing = _FenceActionState(server_action, (yield from _find_server(server_action.server)))
     if server_action.action == "off" and fencing.server.is_off:
         return FenceResult(0, remarks=(f"{fencing.server.name} is already off",))
@@ -174,7 +174,7 @@ def _power_off_or_reboot(server_action: ServerAction) -> Steps[FenceResult]:
 def _disable_ports(fencing: _FenceActionState) -> Steps[None]:
     """Disable the server's ports, and verify that they are down."""
     fencing.ports = yield from _read_server_ports(fencing.server.id)
-    fencing.was_cut_off = any(not port.is_up and _DISABLED_PORT_MARK.search(port.description) for port in fencing.ports)
+    fencing.was_cut_off = any(not port.is_up and _DISABLED_PORT_MARK_PATTERN.search(port.description) for port in fencing.ports)
     todo = [port for port in fencing.ports if port.is_up]
     if todo:
         writes = [
@@ -199,7 +199,7 @@ def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
     if not (yield from _request_power_action(fencing, "hard reboot", {"reboot": {"type": "HARD"}}, fencing.order.step_ms)):
         return False
 
-    began_ms, _ = yield Pause(0)
+    began_ms, _ = yield WaitBeforeNextPoll(0)
     now_ms = began_ms
     while now_ms < began_ms + fencing.order.step_ms:
         server = yield from _read_server(own)
@@ -214,7 +214,7 @@ def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
             if is_over and (yield from _is_new_reboot_recorded(own, before)):
                 fencing.remarks.append(f"{server.name} was rebooted (HARD), says Nova")
                 return True
-        now_ms, _ = yield Pause(POLL_INTERVAL_MS)
+        now_ms, _ = yield WaitBeforeNextPoll(SERVER_POLL_INTERVAL_MS)
 
     _add_timeout_message(fencing, "hard reboot", fencing.order.step_ms)
     return False
@@ -246,25 +246,27 @@ def _start_server(fencing: _FenceActionState) -> Steps[bool]:
 
 def _poll_server_until(fencing: _FenceActionState, is_done: Callable[[Server], bool], timeout_ms: int) -> Steps[bool]:
     """Poll the server until `is_done` holds. Return False if `timeout_ms` passes first."""
-    began_ms, _ = yield Pause(0)
+    began_ms, _ = yield WaitBeforeNextPoll(0)
     now_ms = began_ms
     while now_ms < began_ms + timeout_ms:
         if server := (yield from _read_server(fencing.server.id)):
             fencing.server = server
             if is_done(server):
                 return True
-        now_ms, _ = yield Pause(POLL_INTERVAL_MS)
+        now_ms, _ = yield WaitBeforeNextPoll(SERVER_POLL_INTERVAL_MS)
     return False
 
 
 def _enable_ports(fencing: _FenceActionState) -> Steps[None]:
     """Enable the ports that the fence agent disabled."""
     ports = yield from _read_server_ports(fencing.server.id)
-    todo = [port for port in ports if _DISABLED_PORT_MARK.search(port.description)]
+    todo = [port for port in ports if _DISABLED_PORT_MARK_PATTERN.search(port.description)]
     if not todo:
         return
     writes = [
-        neutron_api.update_port_request(port, admin_state_up=True, description=_DISABLED_PORT_MARK.sub("", port.description))
+        neutron_api.update_port_request(
+            port, admin_state_up=True, description=_DISABLED_PORT_MARK_PATTERN.sub("", port.description)
+        )
         for port in todo
     ]
     _, answers = yield SendRequests(tuple(writes))
@@ -295,14 +297,14 @@ def _add_timeout_message(fencing: _FenceActionState, action_name: str, waited_ms
 # ---- on, status, list -----------------------------------------------------------------------------------------------------
 
 
-def _power_on(server_action: ServerAction) -> Steps[FenceResult]:
+def _power_on(server_action: ServerFenceRequest) -> Steps[FenceResult]:
     fencing = _FenceActionState(server_action, (yield from _find_server(server_action.server)))
     yield from _enable_ports(fencing)
     is_on = fencing.server.is_on or (yield from _start_server(fencing))
     return FenceResult(0 if is_on else 1, remarks=tuple(fencing.remarks))
 
 
-def _query_power_status(server_action: ServerAction) -> Steps[FenceResult]:
+def _query_power_status(server_action: ServerFenceRequest) -> Steps[FenceResult]:
     server = yield from _find_server(server_action.server)
     if server.is_off:
         return FenceResult(2)
@@ -311,7 +313,7 @@ def _query_power_status(server_action: ServerAction) -> Steps[FenceResult]:
         if (
             ports
             and not any(port.is_up for port in ports)
-            and any(_DISABLED_PORT_MARK.search(port.description) for port in ports)
+            and any(_DISABLED_PORT_MARK_PATTERN.search(port.description) for port in ports)
         ):
             return FenceResult(2)
     if server.status == ON:
@@ -326,10 +328,13 @@ def _list_servers(action: str) -> Steps[FenceResult]:
         HttpRequest(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_SERVERS_MAX)),))
     )
     lines = []
-    for item in neutron_api.object_list_field(body, "servers"):
-        name, status = neutron_api.string_field(item, "name").replace(",", " "), neutron_api.string_field(item, "status")
+    for item in neutron_api.parse_object_list_field(body, "servers"):
+        name, status = (
+            neutron_api.parse_string_field(item, "name").replace(",", " "),
+            neutron_api.parse_string_field(item, "status"),
+        )
         state = {ON: "on", OFF: "off"}.get(status, "unknown")
-        lines.append(f"{neutron_api.string_field(item, 'id')},{name}" + (f",{state}" if action == "list-status" else ""))
+        lines.append(f"{neutron_api.parse_string_field(item, 'id')},{name}" + (f",{state}" if action == "list-status" else ""))
     return FenceResult(0, "".join(f"{line}\n" for line in lines))
 
 
@@ -340,7 +345,7 @@ def _find_server(name_or_id: str) -> Steps[Server]:
     """Look up a server by its UUID, or else by its name, which must be unique."""
     own = name_or_id
     if not re.fullmatch(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", name_or_id):
-        found = neutron_api.parse_servers((yield from _send_request_or_raise(neutron_api.list_servers([name_or_id]))))
+        found = neutron_api.parse_servers((yield from _send_request_or_raise(neutron_api.list_servers_request([name_or_id]))))
         if len(found) != 1:
             raise _FenceActionError(f"{len(found) or 'no'} servers are called {name_or_id}; name the UUID in pcmk_host_map")
         own = found[0][0]
@@ -359,7 +364,7 @@ def _read_server(server_id: str) -> Steps[Server | None]:
 
 
 def _read_server_ports(server_id: str) -> Steps[tuple[Port, ...]]:
-    request = neutron_api.list_ports("device_id", [server_id])
+    request = neutron_api.list_ports_request("device_id", [server_id])
     _, (reply,) = yield SendRequests((request,))
     return neutron_api.parse_ports(reply.body) if classify_response(request, reply) is ResponseVerdict.DONE else ()
 
@@ -418,8 +423,8 @@ def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
         _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
         return None
-    found = neutron_api.object_list_field(reply.body, "instanceActions")
-    return tuple(neutron_api.string_field(item, "request_id") for item in found if item.get("action") == "reboot")
+    found = neutron_api.parse_object_list_field(reply.body, "instanceActions")
+    return tuple(neutron_api.parse_string_field(item, "request_id") for item in found if item.get("action") == "reboot")
 
 
 def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] | None) -> Steps[bool]:
@@ -442,7 +447,9 @@ def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] 
         return True
     action = reply.body.get("instanceAction")
     events = (
-        neutron_api.object_list_field(action, "events") if isinstance(action, dict) and action.get("events") is not None else []
+        neutron_api.parse_object_list_field(action, "events")
+        if isinstance(action, dict) and action.get("events") is not None
+        else []
     )
     return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
@@ -459,7 +466,10 @@ def _parse_server(body: Json | None) -> Server:
     if not isinstance(given, dict):
         raise Malformed("server", "there is none in the answer")
     return Server(
-        *(neutron_api.string_field(given, name) for name in ("id", "name", "status", "OS-EXT-STS:task_state", "host_status"))
+        *(
+            neutron_api.parse_string_field(given, name)
+            for name in ("id", "name", "status", "OS-EXT-STS:task_state", "host_status")
+        )
     )
 
 
@@ -471,7 +481,7 @@ def _parse_server(body: Json | None) -> Server:
 # Standfast adds the parameters `network_fence`, `step_timeout` and `region_name`.
 NAME = "fence_openstack"
 NETWORK_FENCING_MODES = ("first", "enough", "off")
-ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
+FENCE_AGENT_ACTIONS = ("on", "off", "reboot", "status", "list", "list-status", "monitor", "metadata", "validate-all")
 ACTIONS_WITH_TARGET = ("on", "off", "reboot", "status")
 TIMEOUT_PARAMETER_S_MAX = 3_600
 
@@ -507,7 +517,7 @@ FENCE_AGENT_PARAMETERS = (
     ("ssl_insecure", "boolean", "0", "Do not check certificates. Without it they are always checked"),
     ("plug", "string", "", "UUID (or name) of the server; pcmk_host_map says it for each node"),
     ("uuid", "string", "", "The same"),
-    ("apitimeout", "second", str(CALL_TIMEOUT_MS // 1000), "How long one call may take"),
+    ("apitimeout", "second", str(DEFAULT_API_CALL_TIMEOUT_MS // 1000), "How long one call may take"),
     ("power_timeout", "second", "", "The same as step_timeout"),
     ("step_timeout", "second", str(NOVA_STEP_TIMEOUT_MS // 1000), "How long Nova may take to carry out one step"),
     ("network_fence", "select", "first", NETWORK_PARAMETER_HELP),
@@ -522,7 +532,7 @@ class FenceSettings:
     `auth`.
     """
 
-    order: ServerAction
+    order: ServerFenceRequest
     cloud: str = ""
     openrc: str = ""
     auth_type: str = ""
@@ -531,7 +541,7 @@ class FenceSettings:
     password_script: str = ""
     cacert: str = ""
     is_insecure: bool = False
-    call_timeout_ms: int = CALL_TIMEOUT_MS
+    call_timeout_ms: int = DEFAULT_API_CALL_TIMEOUT_MS
 
 
 def with_current_parameter_names(parameters: dict[str, str]) -> dict[str, str]:
@@ -552,8 +562,10 @@ def parse_fence_settings(raw_parameters: dict[str, str]) -> FenceSettings:
     """Parse the fence agent's parameters. Raise Refused if they are invalid or incomplete."""
     given = with_current_parameter_names(raw_parameters)
     action = given.get("action") or given.get("option") or "reboot"
-    if action not in ACTIONS:
-        raise Refused(error("fence.action", f"{action!r} is not an action of {NAME}", "", f"one of {', '.join(ACTIONS)}"))
+    if action not in FENCE_AGENT_ACTIONS:
+        raise Refused(
+            error("fence.action", f"{action!r} is not an action of {NAME}", "", f"one of {', '.join(FENCE_AGENT_ACTIONS)}")
+        )
 
     network = given.get("network_fence") or "first"
     if network not in NETWORK_FENCING_MODES:
@@ -564,7 +576,7 @@ def parse_fence_settings(raw_parameters: dict[str, str]) -> FenceSettings:
     step_ms = _parse_seconds_as_ms(given, "step_timeout", _parse_seconds_as_ms(given, "power_timeout", NOVA_STEP_TIMEOUT_MS))
     server = given.get("uuid") or given.get("plug") or given.get("nodename", "")
     made = FenceSettings(
-        ServerAction(action, server, network, step_ms),
+        ServerFenceRequest(action, server, network, step_ms),
         given.get("cloud", ""),
         given.get("openrc", ""),
         region=given.get("region_name", ""),
@@ -573,7 +585,9 @@ def parse_fence_settings(raw_parameters: dict[str, str]) -> FenceSettings:
         is_insecure=is_true(given.get("ssl_insecure", "")),
         auth_type="v3applicationcredential" if given.get("application_credential_secret") else "password",
         auth=_keystone_auth_parameters(given),
-        call_timeout_ms=min(_parse_seconds_as_ms(given, "apitimeout", CALL_TIMEOUT_MS), CALL_TIMEOUT_MS * 6),
+        call_timeout_ms=min(
+            _parse_seconds_as_ms(given, "apitimeout", DEFAULT_API_CALL_TIMEOUT_MS), DEFAULT_API_CALL_TIMEOUT_MS * 6
+        ),
     )
     if action != "metadata" and not (made.cloud or made.openrc or made.auth):
         remedy = "cloud=NAME (of clouds.yaml), or auth_url=, username=, password=, project_name="
@@ -598,7 +612,7 @@ def metadata() -> str:
         )
 
     automatic = {"on": ' automatic="0"'}
-    actions = "".join(f'\t<action name="{name}"{automatic.get(name, "")}/>\n' for name in ACTIONS)
+    actions = "".join(f'\t<action name="{name}"{automatic.get(name, "")}/>\n' for name in FENCE_AGENT_ACTIONS)
     return (
         f'<?xml version="1.0"?>\n<resource-agent name="{NAME}" shortdesc="Fences a server through OpenStack (Standfast)">\n'
         "<longdesc>Sets the server's ports down, reboots it hard, and stops it if that is not confirmed. Every step is verified "

@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Json, Reply, Service
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest, Json, Service
 
 PORTS_PATH = "/v2.0/ports"
 FLOATING_IPS_PATH = "/v2.0/floatingips"
@@ -32,17 +32,17 @@ _NETWORK_PORT_LIST_FIELDS = ("id", "project_id", "mac_address", "device_owner", 
 """The only fields that are requested when all ports of a network are listed, because there can be thousands of ports."""
 
 
-def list_ports(filter_name: str, values: Iterable[str], *more: tuple[str, str], lane: str = "") -> HttpRequest:
+def list_ports_request(filter_name: str, values: Iterable[str], *more: tuple[str, str], lane: str = "") -> HttpRequest:
     wanted = tuple(dict.fromkeys(values))[:FILTERS_PER_REQUEST_MAX]
     return HttpRequest(Service.NETWORK, "GET", PORTS_PATH, (*((filter_name, value) for value in wanted), *more), lane=lane)
 
 
-def list_ports_with_addresses(addresses: Iterable[str]) -> HttpRequest:
+def list_ports_by_fixed_ip_request(addresses: Iterable[str]) -> HttpRequest:
     """Build a request for the ports that have one of these fixed addresses, in any visible network."""
-    return list_ports("fixed_ips", (f"ip_address={ip}" for ip in addresses))
+    return list_ports_request("fixed_ips", (f"ip_address={ip}" for ip in addresses))
 
 
-def list_network_ports(networks: Iterable[str]) -> HttpRequest:
+def list_network_ports_request(networks: Iterable[str]) -> HttpRequest:
     """Build a request that lists all ports of these networks.
 
     The list shows whether another port already has a failover IP among its allowed address pairs. Neutron cannot filter by
@@ -51,20 +51,20 @@ def list_network_ports(networks: Iterable[str]) -> HttpRequest:
     A new failover IP cannot be set up until the list arrives. The request therefore has its own rate limit (`lane`), so that
     other requests do not delay it.
     """
-    return list_ports("network_id", networks, *(("fields", name) for name in _NETWORK_PORT_LIST_FIELDS), lane="strangers")
+    return list_ports_request("network_id", networks, *(("fields", name) for name in _NETWORK_PORT_LIST_FIELDS), lane="strangers")
 
 
-def list_subnets(networks: Iterable[str], lane: str = "") -> HttpRequest:
+def list_subnets_request(networks: Iterable[str], lane: str = "") -> HttpRequest:
     query = tuple(("network_id", network) for network in dict.fromkeys(networks))
     return HttpRequest(Service.NETWORK, "GET", "/v2.0/subnets", query[:FILTERS_PER_REQUEST_MAX], lane=lane)
 
 
-def list_neutron_collection(kind: str, *filters: tuple[str, str]) -> HttpRequest:
+def list_neutron_collection_request(kind: str, *filters: tuple[str, str]) -> HttpRequest:
     """Build a request for any Neutron collection, such as networks, extensions, floatingips or security-groups."""
     return HttpRequest(Service.NETWORK, "GET", f"/v2.0/{kind}", filters)
 
 
-def list_servers(names: Iterable[str]) -> HttpRequest:
+def list_servers_request(names: Iterable[str]) -> HttpRequest:
     """Build a request for the servers with exactly these names. Nova's name filter is a regular expression."""
     escaped = "|".join(re.sub(r"[^\w-]", r"\\\g<0>", name) for name in dict.fromkeys(names))
     return HttpRequest(Service.COMPUTE, "GET", "/servers", (("name", f"^({escaped})$"),))
@@ -128,7 +128,7 @@ def set_port_addresses_request(
     return update_port_request(port, lane, **fields, **more)
 
 
-def delete_port(port: Port) -> HttpRequest:
+def delete_port_request(port: Port) -> HttpRequest:
     return HttpRequest(Service.NETWORK, "DELETE", f"{PORTS_PATH}/{port.id}")
 
 
@@ -172,7 +172,7 @@ VIP_DEVICE_OWNER = "standfast:vip"
 It must not begin with `network:`, because Neutron's policy restricts such owners (rule:network_device).
 """
 
-DESCRIPTION_ADDRESS_PATTERN = re.compile(r" ?\[standfast has ([0-9A-Fa-f.:]{2,45})\]")
+ADDRESS_IN_DESCRIPTION_PATTERN = re.compile(r" ?\[standfast has ([0-9A-Fa-f.:]{2,45})\]")
 """Matches the note `[standfast has ADDRESS]`, with which Standfast records in a port's description that it uses the address."""
 AUTOMATIC_IPV6_MODES = ("slaac", "dhcpv6-stateless")
 """The ipv6_address_mode values with which a port's address is derived from its MAC and cannot be chosen."""
@@ -227,7 +227,7 @@ class Port:
         Normally these are the fixed IPs. If a port that reserves a failover IP could not get it as a fixed IP, its description
         notes the failover IP. The noted address is then returned instead.
         """
-        noted = DESCRIPTION_ADDRESS_PATTERN.findall(self.description) if self.owner == VIP_DEVICE_OWNER else ()
+        noted = ADDRESS_IN_DESCRIPTION_PATTERN.findall(self.description) if self.owner == VIP_DEVICE_OWNER else ()
         return tuple(canonical_address(ip) for ip in noted or (fixed.ip for fixed in self.fixed_ips))
 
     def has_fixed_address(self, address: str) -> bool:
@@ -311,54 +311,60 @@ def parse_port_from_write_response(body: Json | None) -> Port:
 
 def parse_servers(body: Json | None) -> tuple[tuple[str, str], ...]:
     """Parse a server list into (id, name) pairs. Raise Malformed if it is invalid."""
-    return _parse_list_in_body(body, "servers", lambda given: (string_field(given, "id"), string_field(given, "name")))
+    return _parse_list_in_body(
+        body, "servers", lambda given: (parse_string_field(given, "id"), parse_string_field(given, "name"))
+    )
 
 
 def parse_port(json_object: Json) -> Port:
     security = json_object.get("port_security_enabled")
-    own = string_field(json_object, "id")
+    own = parse_string_field(json_object, "id")
     if not own:
         raise Malformed("port", "it has no id")
 
     return Port(
         own,
-        string_field(json_object, "name"),
-        string_field(json_object, "network_id"),
-        string_field(json_object, "project_id") or string_field(json_object, "tenant_id"),
-        string_field(json_object, "mac_address").lower(),
+        parse_string_field(json_object, "name"),
+        parse_string_field(json_object, "network_id"),
+        parse_string_field(json_object, "project_id") or parse_string_field(json_object, "tenant_id"),
+        parse_string_field(json_object, "mac_address").lower(),
         tuple(
-            FixedIp(string_field(item, "subnet_id"), _validated_address(string_field(item, "ip_address")))
-            for item in object_list_field(json_object, "fixed_ips")
+            FixedIp(parse_string_field(item, "subnet_id"), _validated_address(parse_string_field(item, "ip_address")))
+            for item in parse_object_list_field(json_object, "fixed_ips")
         ),
         tuple(
-            AllowedAddressPair(_validated_address(string_field(item, "ip_address")), string_field(item, "mac_address").lower())
-            for item in object_list_field(json_object, "allowed_address_pairs")
+            AllowedAddressPair(
+                _validated_address(parse_string_field(item, "ip_address")), parse_string_field(item, "mac_address").lower()
+            )
+            for item in parse_object_list_field(json_object, "allowed_address_pairs")
         ),
-        string_field(json_object, "device_id"),
-        string_field(json_object, "device_owner"),
-        string_field(json_object, "description"),
+        parse_string_field(json_object, "device_id"),
+        parse_string_field(json_object, "device_owner"),
+        parse_string_field(json_object, "description"),
         revision_of(json_object),
-        string_field(json_object, "updated_at"),
+        parse_string_field(json_object, "updated_at"),
         security if isinstance(security, bool) else None,
         json_object.get("admin_state_up") is not False,
-        tuple(item for item in list_field(json_object, "security_groups") if isinstance(item, str)),
+        tuple(item for item in parse_list_field(json_object, "security_groups") if isinstance(item, str)),
     )
 
 
 def parse_subnet(json_object: Json) -> Subnet:
     try:
-        cidr = ip_network(string_field(json_object, "cidr"))
+        cidr = ip_network(parse_string_field(json_object, "cidr"))
     except ValueError as bad:
         raise Malformed("subnet", str(bad)) from bad
     pools = tuple(
-        (_validated_address(string_field(p, "start")), _validated_address(string_field(p, "end")))
-        for p in object_list_field(json_object, "allocation_pools")
+        (_validated_address(parse_string_field(p, "start")), _validated_address(parse_string_field(p, "end")))
+        for p in parse_object_list_field(json_object, "allocation_pools")
     )
     is_automatic, has_dhcp = (
-        string_field(json_object, "ipv6_address_mode") in AUTOMATIC_IPV6_MODES,
+        parse_string_field(json_object, "ipv6_address_mode") in AUTOMATIC_IPV6_MODES,
         json_object.get("enable_dhcp") is True,
     )
-    return Subnet(string_field(json_object, "id"), string_field(json_object, "network_id"), cidr, pools, is_automatic, has_dhcp)
+    return Subnet(
+        parse_string_field(json_object, "id"), parse_string_field(json_object, "network_id"), cidr, pools, is_automatic, has_dhcp
+    )
 
 
 def revision_of(json_object: Json) -> int | None:
@@ -366,7 +372,7 @@ def revision_of(json_object: Json) -> int | None:
     return revision if isinstance(revision, int) and not isinstance(revision, bool) else None
 
 
-def string_field(json_object: Json, name: str) -> str:
+def parse_string_field(json_object: Json, name: str) -> str:
     """Return a string field, or "" if it is null or missing. Raise Malformed for another type."""
     value = json_object.get(name)
     if value is None:
@@ -376,7 +382,7 @@ def string_field(json_object: Json, name: str) -> str:
     return value
 
 
-def list_field(json_object: Json, name: str) -> list[Any]:
+def parse_list_field(json_object: Json, name: str) -> list[Any]:
     """Return a list field, or [] if it is null or missing. Raise Malformed for another type."""
     value = json_object.get(name)
     if value is None:
@@ -386,8 +392,8 @@ def list_field(json_object: Json, name: str) -> list[Any]:
     return value
 
 
-def object_list_field(json_object: Json, name: str) -> list[Json]:
-    items = list_field(json_object, name)
+def parse_object_list_field(json_object: Json, name: str) -> list[Json]:
+    items = parse_list_field(json_object, name)
     if not all(isinstance(item, dict) for item in items):
         raise Malformed(name, "a list of objects is expected")
     return items
@@ -396,7 +402,7 @@ def object_list_field(json_object: Json, name: str) -> list[Json]:
 def _parse_list_in_body(body: Json | None, name: str, parse: Callable[[Json], T]) -> tuple[T, ...]:
     if body is None or name not in body:
         raise Malformed(name, "there is no such list in the answer")
-    return tuple(parse(item) for item in object_list_field(body, name))
+    return tuple(parse(item) for item in parse_object_list_field(body, name))
 
 
 def _validated_address(address: str) -> str:
@@ -466,7 +472,7 @@ API_OUTAGE_VERDICTS = frozenset({ResponseVerdict.REFUSED, ResponseVerdict.BUSY, 
 """The kinds of response that mean the OpenStack API is unusable for now. After one of them, all requests back off."""
 
 
-def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:
+def classify_response(request: HttpRequest, reply: HttpReply) -> ResponseVerdict:
     if reply.fault is HttpFault.CREDENTIALS:
         return ResponseVerdict.REFUSED
     if reply.fault is not None or reply.status == 0:
@@ -488,7 +494,7 @@ def classify_response(request: HttpRequest, reply: Reply) -> ResponseVerdict:
     )
 
 
-def error_text(reply: Reply) -> str:
+def error_text(reply: HttpReply) -> str:
     """Return a one-line error text: the service's message, or else the transport error."""
     kind, message = _parse_error_body(reply)
     text = message or kind or reply.detail
@@ -499,7 +505,7 @@ def error_text(reply: Reply) -> str:
     return " ".join(text.split())[:ERROR_DETAIL_CHARS_MAX]
 
 
-def _parse_error_body(reply: Reply) -> tuple[str, str]:
+def _parse_error_body(reply: HttpReply) -> tuple[str, str]:
     """Extract (type, message) from a Neutron, Nova or Keystone error body, each of which uses a different top-level key."""
     for value in (reply.body or {}).values():
         if isinstance(value, dict) and isinstance(value.get("message"), str):

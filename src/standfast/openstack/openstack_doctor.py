@@ -20,10 +20,10 @@ from standfast.openstack.neutron_api import Network, Port, is_single_address
 from standfast.openstack.openstack_effects import HttpRequest, Json, Service
 from standfast.openstack.port_changes import (
     ObservedPorts,
-    home_network_of,
     is_own_vip_port,
     may_ovn_answer_arp_with_wrong_mac,
     needs_fixed_ip_on_node_port,
+    network_of_failover_ip,
     plan,
     vip_port_of_address,
 )
@@ -93,9 +93,9 @@ def _check_permissions(desired: DesiredState, snapshot: CloudSnapshot) -> Iterat
         return
     projects = {port.project for port in snapshot.outcome.seen.ports.values()}
     for own, network in snapshot.networks.items():
-        owner = neutron_api.string_field(network, "project_id")
+        owner = neutron_api.parse_string_field(network, "project_id")
         if owner and owner not in projects and desired.mode is not AddressAllowMode.FENCED:
-            what = f"network {neutron_api.string_field(network, 'name') or own} belongs to another project"
+            what = f"network {neutron_api.parse_string_field(network, 'name') or own} belongs to another project"
             why = f"by default only its owner ({owner}) or an administrator may write pairs and choose addresses there"
             remedy = "crm openstack allow tells whether the policy was relaxed"
             yield Finding(notice("openstack.shared-network", what, why, remedy))
@@ -150,7 +150,7 @@ def _check_addresses(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator
     yield from (Finding(trouble.report) for trouble in troubles)
     hopeless = {trouble.address for trouble in troubles if not trouble.node}
     for item in desired.addresses:
-        home = home_network_of(item, desired, seen)
+        home = network_of_failover_ip(item, desired, seen)
         # Skip an address that has no known network, or that already has a problem on all nodes.
         # Allowing such an address on the nodes' ports would not help.
         if home is None or item.address in hopeless:
@@ -298,7 +298,7 @@ def _security_groups_admit(port: Port, source: Port, udp_port: int, snapshot: Cl
     return any(
         _security_group_rule_admits_udp(rule, source, udp_port)
         for group in groups
-        for rule in neutron_api.object_list_field(group, "security_group_rules")
+        for rule in neutron_api.parse_object_list_field(group, "security_group_rules")
     )
 
 
@@ -347,7 +347,7 @@ def _check_server_placement(desired: DesiredState, snapshot: CloudSnapshot) -> I
     if len(devices) < 2:
         return
     names = " and ".join(devices)
-    hosts = {neutron_api.string_field(snapshot.servers[device], "hostId") for device in devices.values()}
+    hosts = {neutron_api.parse_string_field(snapshot.servers[device], "hostId") for device in devices.values()}
     if len(hosts) == 1 and "" not in hosts:
         what = f"{names} currently run on the same hypervisor"
         why = "when that machine dies, all of them die"
@@ -356,7 +356,7 @@ def _check_server_placement(desired: DesiredState, snapshot: CloudSnapshot) -> I
         yield Finding(warning("openstack.same-host", what, why, remedy))
 
     groups = [g for g in snapshot.server_groups if "anti-affinity" in str(g.get("policy") or g.get("policies") or "")]
-    if not any(set(devices.values()) <= set(neutron_api.list_field(group, "members")) for group in groups):
+    if not any(set(devices.values()) <= set(neutron_api.parse_list_field(group, "members")) for group in groups):
         what = f"{names} are in no common anti-affinity group"
         why = "nothing keeps Nova from placing them on one hypervisor"
         remedy = "openstack server group create --policy anti-affinity NAME; then --hint group=ID when a server is created"
@@ -426,7 +426,7 @@ def describe_cloud(desired: DesiredState, snapshot: CloudSnapshot, *, has_third_
     seen = snapshot.outcome.seen
     has_agents = snapshot.has_dhcp_agent or snapshot.is_dvr or "dvr" in snapshot.extensions
     minor = snapshot.microversion.removeprefix("2.")
-    homes = [home for item in desired.addresses if (home := home_network_of(item, desired, seen))]
+    homes = [home for item in desired.addresses if (home := network_of_failover_ip(item, desired, seen))]
     kind: Json = {
         "driver": "OVN" if snapshot.is_ovn else "OVS" if has_agents else "unknown",
         "release": next(name for first, name in RELEASE_BY_NOVA_MICROVERSION.items() if int(minor) >= first)
@@ -435,14 +435,16 @@ def describe_cloud(desired: DesiredState, snapshot: CloudSnapshot, *, has_third_
         "port_security": _on_off_or_mixed_label(port.has_port_security is not False for port in seen.ports.values()),
         "dhcp": _on_off_or_mixed_label([home.has_dhcp for home in homes] or [subnet.has_dhcp for subnet in seen.subnets]),
     }
-    return kind | {"consequences": list(_cloud_setting_consequences(kind, desired, snapshot, has_third_vote=has_third_vote))}
+    return kind | {
+        "consequences": list(_explain_effects_of_cloud_settings(kind, desired, snapshot, has_third_vote=has_third_vote))
+    }
 
 
 def _on_off_or_mixed_label(values: Iterable[bool]) -> str:
     return {(True,): "on", (False,): "off", (): "unknown"}.get(tuple(set(values)), "partly on")
 
 
-def _cloud_setting_consequences(
+def _explain_effects_of_cloud_settings(
     cloud_settings: Json, desired: DesiredState, snapshot: CloudSnapshot, *, has_third_vote: bool
 ) -> Iterator[str]:
     if cloud_settings["driver"] != "OVS" and len(desired.nodes) == 2:

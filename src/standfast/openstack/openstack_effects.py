@@ -16,7 +16,7 @@ from standfast.base.dataclass import dataclass
 Json = dict[str, Any]
 T = TypeVar("T")
 
-CALL_TIMEOUT_MS = 10_000
+DEFAULT_API_CALL_TIMEOUT_MS = 10_000
 """The timeout of one API call, including the connect. After it, the call's outcome is unknown."""
 
 
@@ -68,7 +68,7 @@ class HttpFault(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class HttpReply:
     """The response to one request. If there was none, `status` is 0 and `fault` gives the reason."""
 
     status: int = 0
@@ -79,7 +79,7 @@ class Reply:
 
 
 Batch = tuple[HttpRequest, ...]
-Batches = Generator[Batch, tuple[Reply, ...], T]
+Batches = Generator[Batch, tuple[HttpReply, ...], T]
 """A generator that yields batches of concurrent API requests and receives their replies, without doing I/O itself."""
 
 
@@ -89,7 +89,7 @@ class CloudApiReplied:
 
     owner: str
     number: int
-    reply: Reply
+    reply: HttpReply
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +103,7 @@ class CallCloudApi:
     number: int
     cloud: str
     request: HttpRequest
-    timeout_ms: int = CALL_TIMEOUT_MS
+    timeout_ms: int = DEFAULT_API_CALL_TIMEOUT_MS
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +118,7 @@ class AddressMoved:
 
 
 @dataclass(frozen=True, slots=True)
-class AddressOwners:
+class ReportAddressOwners:
     """Effect: report which node's Neutron port holds each failover IP (openstack-mode=exclusive).
 
     `owners` lists (address, node) pairs. If an address is missing from that list, `why` gives the reason.
@@ -139,7 +139,7 @@ class AddressesInUseElsewhere:
 
 
 @dataclass(frozen=True, slots=True)
-class BlockedPorts:
+class ReportBlockedPorts:
     """Effect: report which lost nodes can no longer use which failover IPs (openstack-mode=fenced).
 
     `done` lists each (node, address) for which the node's Neutron port is verified to block the address. If some port does not
@@ -174,14 +174,14 @@ class Nic:
 
 
 @dataclass(frozen=True, slots=True)
-class Identity:
+class CloudIdentity:
     """A host's identity in OpenStack: its server UUID ("" if unknown) and its network cards."""
 
     server: str = ""
     nics: tuple[Nic, ...] = ()
 
 
-def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> Identity:
+def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: bytes, network_data: bytes) -> CloudIdentity:
     """Work out this host's server UUID and Neutron ports from OpenStack's instance metadata, without an API call.
 
     `cards` lists the (name, MAC) of each network card. `meta_data.json` has the server's `uuid`. `network_data.json` lists
@@ -192,7 +192,7 @@ def host_identity_from_metadata(cards: tuple[tuple[str, str], ...], meta_data: b
     by_mac = parse_port_ids_by_mac(network_data)
     usable = [(name, mac.lower()) for name, mac in cards if _can_be_neutron_port(name, mac.lower())]
     nics = tuple(Nic(name, mac, by_mac.get(mac, "")) for name, mac in sorted(usable)[:NICS_MAX])
-    return Identity(_valid_uuid_or_empty(_parse_json_object(meta_data).get("uuid")), nics)
+    return CloudIdentity(_valid_uuid_or_empty(_parse_json_object(meta_data).get("uuid")), nics)
 
 
 def _can_be_neutron_port(name: str, mac: str) -> bool:
@@ -270,10 +270,10 @@ def worker_request_fields(request: HttpRequest, timeout_ms: int) -> Json:
     return given
 
 
-def parse_worker_reply(json_object: Json) -> Reply:
+def parse_worker_reply(json_object: Json) -> HttpReply:
     """Parse an API reply from the cloud worker's JSON output."""
     body, fault = json_object.get("body"), json_object.get("fault")
-    return Reply(
+    return HttpReply(
         int(json_object.get("status") or 0),
         body if isinstance(body, dict) else None,
         HttpFault(fault) if fault else None,
@@ -282,7 +282,7 @@ def parse_worker_reply(json_object: Json) -> Reply:
     )
 
 
-def parse_worker_identity_reply(json_object: Json) -> Identity:
+def parse_worker_identity_reply(json_object: Json) -> CloudIdentity:
     """Parse this host's identity from the cloud worker's JSON output."""
     nics = json_object.get("nics") or []
-    return Identity(str(json_object.get("server") or ""), tuple(Nic(*(str(word) for word in nic)) for nic in nics))
+    return CloudIdentity(str(json_object.get("server") or ""), tuple(Nic(*(str(word) for word in nic)) for nic in nics))

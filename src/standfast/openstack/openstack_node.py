@@ -15,23 +15,23 @@ from standfast.base.report import LogReport
 from standfast.openstack.openstack_effects import (
     AddressesInUseElsewhere,
     AddressMoved,
-    AddressOwners,
-    BlockedPorts,
     CallCloudApi,
     CloudApiReplied,
-    Identity,
+    CloudIdentity,
+    ReportAddressOwners,
+    ReportBlockedPorts,
 )
 from standfast.openstack.port_reconciler import DesiredStateChanged, Event, ReconcileNow, Reconciler
 from standfast.openstack.wanted_addresses import DesiredState
 
-IDENTITY_RETRY_US = 60 * US_PER_S
-IDENTITY_SLOW_RETRY_US = 600 * US_PER_S
+IDENTITY_FAST_RETRY_INTERVAL_US = 60 * US_PER_S
+IDENTITY_SLOW_RETRY_INTERVAL_US = 600 * US_PER_S
 IDENTITY_FAST_RETRIES_MAX = 3
 IDENTITY_PUBLISH_INTERVAL_US = 10 * US_PER_S
 
 
 @dataclass(frozen=True, slots=True)
-class CloudConfigured:
+class CloudConfigChanged:
     """Event: the OpenStack settings or failover IPs in the CIB have changed, or this node's role has.
 
     `desired` is the state that the cloud should have, or None if the cluster property `openstack-cloud` is not set.
@@ -44,17 +44,17 @@ class CloudConfigured:
 
 
 @dataclass(frozen=True, slots=True)
-class CloudIdentityRead:
+class CloudIdentityReceived:
     """Event: this host's cloud identity, in response to `ReadCloudIdentity`."""
 
-    identity: Identity
+    identity: CloudIdentity
 
 
 @dataclass(frozen=True, slots=True)
 class ReadCloudIdentity:
     """Effect: read this host's server id and network ports from the kernel and the config drive or metadata service.
 
-    The answer always arrives as a `CloudIdentityRead` event.
+    The answer always arrives as a `CloudIdentityReceived` event.
     """
 
 
@@ -62,10 +62,10 @@ class ReadCloudIdentity:
 class PublishCloudIdentity:
     """Effect: publish this node's cloud identity to all nodes."""
 
-    identity: Identity
+    identity: CloudIdentity
 
 
-CloudInput = CloudConfigured | CloudIdentityRead | ReconcileNow | CloudApiReplied | TimerFired
+CloudInput = CloudConfigChanged | CloudIdentityReceived | ReconcileNow | CloudApiReplied | TimerFired
 CloudEffect = (
     CallCloudApi
     | ReadCloudIdentity
@@ -73,8 +73,8 @@ CloudEffect = (
     | SetTimer
     | LogReport
     | AddressMoved
-    | BlockedPorts
-    | AddressOwners
+    | ReportBlockedPorts
+    | ReportAddressOwners
     | AddressesInUseElsewhere
 )
 
@@ -92,7 +92,7 @@ class OpenStackNodeMachine:
         self.reconciler = Reconciler(seed)
         self._desired: DesiredState | None = None
         self._local = ""
-        self._identity: Identity | None = None
+        self._identity: CloudIdentity | None = None
         self._is_asking = False
         self._asked = 0
         self._ask_at_us: int | None = None
@@ -102,16 +102,16 @@ class OpenStackNodeMachine:
     def step(self, now_us: int, event: CloudInput) -> tuple[CloudEffect, ...]:
         out: list[CloudEffect] = []
         match event:
-            case CloudConfigured(desired, local, coordinates):
+            case CloudConfigChanged(desired, local, coordinates):
                 if self._desired is None and desired is not None:
                     self._ask_at_us, self._asked = now_us, 0
                 self._desired, self._local = desired, local
                 self._step_reconciler(now_us, DesiredStateChanged(desired if coordinates else None, local), out)
-            case CloudIdentityRead(found):
+            case CloudIdentityReceived(found):
                 self._is_asking, self._identity = False, found
                 self._asked += 1
                 is_soon = not any(nic.port for nic in found.nics) and self._asked <= IDENTITY_FAST_RETRIES_MAX
-                self._ask_at_us = now_us + (IDENTITY_RETRY_US if is_soon else IDENTITY_SLOW_RETRY_US)
+                self._ask_at_us = now_us + (IDENTITY_FAST_RETRY_INTERVAL_US if is_soon else IDENTITY_SLOW_RETRY_INTERVAL_US)
             case _:
                 self._step_reconciler(now_us, event, out)
 
@@ -145,7 +145,7 @@ class OpenStackNodeMachine:
         known = {nic.mac: nic.port for nic in mine.nics}
         # Keep the known port ids while the metadata service is unavailable.
         nics = tuple(nic if nic.port else replace(nic, port=known.get(nic.mac, "")) for nic in self._identity.nics)
-        whole = Identity(self._identity.server or mine.server, nics)
+        whole = CloudIdentity(self._identity.server or mine.server, nics)
         if nics and (whole.server, whole.nics) != (mine.server, mine.nics):
             self._announce_at_us = now_us + IDENTITY_PUBLISH_INTERVAL_US
             out.append(PublishCloudIdentity(whole))

@@ -29,7 +29,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, warning
 from standfast.openstack.neutron_api import (
-    DESCRIPTION_ADDRESS_PATTERN,
+    ADDRESS_IN_DESCRIPTION_PATTERN,
     VIP_DEVICE_OWNER,
     AllowedAddressPair,
     FixedIp,
@@ -39,7 +39,7 @@ from standfast.openstack.neutron_api import (
 )
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress, DesiredNode, DesiredState
 
-VIP_PORT_PLACEHOLDER_NODE = "its own port"
+PSEUDO_NODE_NAME_FOR_VIP_PORT = "its own port"
 """Marks an error as concerning the Neutron port that reserves a failover IP, rather than a node's port.
 
 Errors are recorded by (address, node name), and this text takes the place of the node name. Such an error does not keep the
@@ -85,16 +85,16 @@ def description_with_fencing_mark(description: str, mark: str) -> str:
 
 def _fixed_ips_added_by_cluster(port: Port) -> tuple[str, ...]:
     """Return the fixed addresses that were added to this port under openstack-mode=exclusive, as recorded in its description."""
-    return tuple(dict.fromkeys(DESCRIPTION_ADDRESS_PATTERN.findall(port.description)))
+    return tuple(dict.fromkeys(ADDRESS_IN_DESCRIPTION_PATTERN.findall(port.description)))
 
 
-def _description_listing_addresses(description: str, addresses: list[str]) -> str:
+def _description_with_address_notes(description: str, addresses: list[str]) -> str:
     """Return the description with a note for each address in `addresses`. Other text is truncated to fit the notes."""
     words = ""
     for ip in addresses:
         word = f" [standfast has {ip}]"
         words += word if len(words) + len(word) <= DESCRIPTION_CHARS_MAX else ""
-    return (DESCRIPTION_ADDRESS_PATTERN.sub("", description)[: DESCRIPTION_CHARS_MAX - len(words)] + words).strip()
+    return (ADDRESS_IN_DESCRIPTION_PATTERN.sub("", description)[: DESCRIPTION_CHARS_MAX - len(words)] + words).strip()
 
 
 @dataclass(slots=True)
@@ -150,7 +150,7 @@ class ObservedPorts:
 
 
 @dataclass(frozen=True, slots=True)
-class HomeNetwork:
+class FailoverIpNetwork:
     """The Neutron network to which a failover IP belongs.
 
     - `has_subnet`: a subnet contains the address, so a port can reserve the address.
@@ -222,7 +222,7 @@ class SetPortAddresses:
         text = self.port.description if self.mark is None else without_fencing_mark(self.port.description)
         if self.fixed_ips is not None:
             own = [fixed.ip for fixed in self.fixed_ips]
-            text = _description_listing_addresses(
+            text = _description_with_address_notes(
                 text, [ip for ip in dict.fromkeys((*_fixed_ips_added_by_cluster(self.port), *self.gives)) if ip in own]
             )
         return None if text == self.port.description else text
@@ -253,7 +253,7 @@ class AddressProblem:
 
 
 @dataclass(slots=True)
-class Plan:
+class PortChangePlan:
     """The next batch of changes to Neutron ports, and the problems that prevent further changes."""
 
     actions: list[Action] = field(default_factory=list)
@@ -265,20 +265,20 @@ class Plan:
         return {action.port.id for action in self.actions if isinstance(action, SetPortAddresses)}
 
 
-def plan(desired: DesiredState, observed: ObservedPorts, blocked: Iterable[tuple[str, str]] = ()) -> Plan:
+def plan(desired: DesiredState, observed: ObservedPorts, blocked: Iterable[tuple[str, str]] = ()) -> PortChangePlan:
     """Return the next batch of port changes that brings the observed ports closer to the desired state.
 
     `blocked` lists the (address, node) combinations to skip because Neutron has rejected them.
     """
-    made = Plan()
+    made = PortChangePlan()
     skip = frozenset(blocked)
     wanted: dict[str, list[DesiredAddress]] = {}
     for item in desired.addresses:
         if (item.address, "") in skip:
             continue
-        home = home_network_of(item, desired, observed)
+        home = network_of_failover_ip(item, desired, observed)
         if home is None:
-            made.troubles.append(AddressProblem(item.address, "", _no_home_network_report(item, desired, observed)))
+            made.troubles.append(AddressProblem(item.address, "", _no_network_for_address_report(item, desired, observed)))
             continue
         if (
             home.has_subnet
@@ -297,7 +297,9 @@ def plan(desired: DesiredState, observed: ObservedPorts, blocked: Iterable[tuple
     return made
 
 
-def home_network_of(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> HomeNetwork | None:
+def network_of_failover_ip(
+    desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts
+) -> FailoverIpNetwork | None:
     """Return the nodes' network whose subnet contains the address, restricted to the resource's `nic` if it has one.
 
     If no subnet contains it, return the nodes' only network, or None if they do not have exactly one.
@@ -311,8 +313,8 @@ def home_network_of(desired_address: DesiredAddress, desired: DesiredState, obse
     fitting = [network for network in networks if network in inside]
     if fitting:
         home = max(fitting, key=lambda network: (networks[network], network))
-        return HomeNetwork(home, has_subnet=True, is_automatic=inside[home].is_automatic, has_dhcp=inside[home].has_dhcp)
-    return HomeNetwork(next(iter(networks)), has_subnet=False) if len(networks) == 1 else None
+        return FailoverIpNetwork(home, has_subnet=True, is_automatic=inside[home].is_automatic, has_dhcp=inside[home].has_dhcp)
+    return FailoverIpNetwork(next(iter(networks)), has_subnet=False) if len(networks) == 1 else None
 
 
 def needs_fixed_ip_on_node_port(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> bool:
@@ -322,7 +324,7 @@ def needs_fixed_ip_on_node_port(desired_address: DesiredAddress, desired: Desire
     """
     if desired.mode is not AddressAllowMode.EXCLUSIVE or not is_single_address(desired_address.address):
         return False
-    home = home_network_of(desired_address, desired, observed)
+    home = network_of_failover_ip(desired_address, desired, observed)
     return home is None or not home.has_dhcp
 
 
@@ -333,7 +335,7 @@ def nodes_holding_address_in_cloud(desired_address: DesiredAddress, desired: Des
     as assigned to the node that runs it as soon as only that node's ports allow it.
     """
     fixed = [node for port in observed.vips.get(desired_address.address, ()) if (node := observed.node_of(port.id))]
-    home = home_network_of(desired_address, desired, observed)
+    home = network_of_failover_ip(desired_address, desired, observed)
     if (
         fixed
         or desired.mode is not AddressAllowMode.EXCLUSIVE
@@ -369,7 +371,7 @@ def may_ovn_answer_arp_with_wrong_mac(port: Port, observed: ObservedPorts) -> bo
     return bool(port.has_port_security and port.fixed_ips) and set(nodes) == {False}
 
 
-def parse_preexisting_pair_ports(description: str) -> tuple[str, ...]:
+def parse_preexisting_port_ids(description: str) -> tuple[str, ...]:
     """Return the shortened ids of the node ports that allowed a failover IP before Standfast began to manage the address.
 
     The ids are read from `description`, the description of the Neutron port that reserves the failover IP.
@@ -408,11 +410,11 @@ def vip_port_of_address(address: str, observed: ObservedPorts, network: str = ""
 
 
 def _ensure_address_reserved(
-    port_plan: Plan,
+    port_plan: PortChangePlan,
     desired: DesiredState,
     observed: ObservedPorts,
     desired_address: DesiredAddress,
-    home: HomeNetwork,
+    home: FailoverIpNetwork,
     skipped_pairs: frozenset[tuple[str, str]],
 ) -> bool:
     """Return True if the failover IP is reserved in Neutron for this cluster, so that the nodes' ports may allow it.
@@ -444,14 +446,14 @@ def _ensure_address_reserved(
                 port_plan.actions.append(ClaimVipPort(desired_address, port))
             elif (
                 may_ovn_answer_arp_with_wrong_mac(port, observed)
-                and (desired_address.address, VIP_PORT_PLACEHOLDER_NODE) not in skipped_pairs
+                and (desired_address.address, PSEUDO_NODE_NAME_FOR_VIP_PORT) not in skipped_pairs
             ):
                 port_plan.actions.append(DisablePortSecurity(desired_address, port))
         return True
 
     # The remaining code plans to create this cluster's Neutron port that reserves the failover IP.
     # If a manually created port already reserves the address, the new port only records that this cluster uses it.
-    if (desired_address.address, VIP_PORT_PLACEHOLDER_NODE) in skipped_pairs:
+    if (desired_address.address, PSEUDO_NODE_NAME_FOR_VIP_PORT) in skipped_pairs:
         # Neutron has refused to create a port that reserves the failover IP, so let the nodes use the address unreserved.
         return True
     if is_fixed and (
@@ -482,7 +484,7 @@ def _is_foreign_port(port: Port, desired: DesiredState, observed: ObservedPorts)
 
 
 def _plan_vip_port_deletion(
-    port_plan: Plan, desired: DesiredState, desired_address: DesiredAddress, unbound_ports: list[Port]
+    port_plan: PortChangePlan, desired: DesiredState, desired_address: DesiredAddress, unbound_ports: list[Port]
 ) -> None:
     """Plan to delete the ports with which this cluster reserves the address.
 
@@ -499,7 +501,7 @@ def _plan_vip_port_deletion(
 
 
 def _plan_misplaced_fixed_ip_removal(
-    port_plan: Plan, desired: DesiredState, observed: ObservedPorts, desired_address: DesiredAddress, port: Port
+    port_plan: PortChangePlan, desired: DesiredState, observed: ObservedPorts, desired_address: DesiredAddress, port: Port
 ) -> bool:
     """Plan to remove a failover IP from the fixed IPs of a node's port, where it should not be.
 
@@ -517,7 +519,7 @@ def _plan_misplaced_fixed_ip_removal(
     )
     if len(port.fixed_ips) < 2 or not is_given:
         port_plan.troubles.append(
-            AddressProblem(desired_address.address, "", _address_is_nodes_own_error(desired_address, node, port))
+            AddressProblem(desired_address.address, "", _address_belongs_to_node_error(desired_address, node, port))
         )
         return False
     rest = tuple(fixed for fixed, ip in zip(port.fixed_ips, port.addresses, strict=True) if ip != desired_address.address)
@@ -535,7 +537,7 @@ def _plan_misplaced_fixed_ip_removal(
 
 
 def _plan_node_port_updates(
-    port_plan: Plan,
+    port_plan: PortChangePlan,
     desired: DesiredState,
     observed: ObservedPorts,
     addresses_by_network: dict[str, list[DesiredAddress]],
@@ -554,7 +556,7 @@ def _plan_node_port_updates(
 
 
 def _plan_node_port_update(
-    port_plan: Plan,
+    port_plan: PortChangePlan,
     desired: DesiredState,
     observed: ObservedPorts,
     node: DesiredNode,
@@ -586,7 +588,7 @@ def _plan_node_port_update(
 
 
 def _plan_exclusive_mode_changes(
-    port_plan: Plan,
+    port_plan: PortChangePlan,
     desired: DesiredState,
     observed: ObservedPorts,
     node: DesiredNode,
@@ -634,7 +636,7 @@ def _obsolete_address_pairs(desired: DesiredState, observed: ObservedPorts, port
     """
     found = list(desired.revoked)
     for vip in observed.leftovers:
-        if port.id[:PORT_ID_PREFIX_CHARS] not in parse_preexisting_pair_ports(vip.description):
+        if port.id[:PORT_ID_PREFIX_CHARS] not in parse_preexisting_port_ids(vip.description):
             found += [ip for ip in vip.addresses if ip not in found]
     return tuple(found)
 
@@ -650,7 +652,7 @@ def _obsolete_fixed_ips(desired: DesiredState, observed: ObservedPorts, port: Po
 
 
 def _plan_address_removal(
-    port_plan: Plan, node: str, port: Port, removed_pairs: tuple[str, ...], removed_fixed_ips: tuple[str, ...]
+    port_plan: PortChangePlan, node: str, port: Port, removed_pairs: tuple[str, ...], removed_fixed_ips: tuple[str, ...]
 ) -> None:
     """Plan one write that removes the given allowed address pairs and fixed IPs, if any, from a node's port."""
     if removed_pairs or removed_fixed_ips:
@@ -661,7 +663,7 @@ def _plan_address_removal(
         )
 
 
-def _plan_obsolete_address_removal(port_plan: Plan, desired: DesiredState, observed: ObservedPorts) -> None:
+def _plan_obsolete_address_removal(port_plan: PortChangePlan, desired: DesiredState, observed: ObservedPorts) -> None:
     """Plan the removal of addresses that are no longer configured.
 
     Each address is first removed from the allowed address pairs of all nodes. Only then is the port that reserves it deleted.
@@ -681,14 +683,14 @@ def _plan_obsolete_address_removal(port_plan: Plan, desired: DesiredState, obser
         less = tuple(ip for ip in (*ours, *_obsolete_address_pairs(desired, observed, port)) if port.has_address_pair_for(ip))
         _plan_address_removal(port_plan, "", port, less, _obsolete_fixed_ips(desired, observed, port))
     for vip in observed.leftovers:
-        kept = parse_preexisting_pair_ports(vip.description)
+        kept = parse_preexisting_port_ids(vip.description)
         allowing = [p for p in (*node_ports, *observed.departed) if p.id[:PORT_ID_PREFIX_CHARS] not in kept]
         if not any(port.has_address_pair_for(ip) for port in allowing for ip in vip.addresses):
             port_plan.actions.append(DeleteVipPort(vip, "no resource has this address any more"))
 
 
 def _plan_unfencing(
-    port_plan: Plan, desired: DesiredState, observed: ObservedPorts, skipped_pairs: frozenset[tuple[str, str]]
+    port_plan: PortChangePlan, desired: DesiredState, observed: ObservedPorts, skipped_pairs: frozenset[tuple[str, str]]
 ) -> None:
     """Plan to unblock the Neutron ports of fenced nodes that have rejoined the cluster.
 
@@ -707,13 +709,13 @@ def _is_fenced_by_other_partition(mark: FencingMark, desired: DesiredState) -> b
 
 def _ports_that_already_allowed_address(ip: str, observed: ObservedPorts) -> tuple[str, ...]:
     port = vip_port_of_address(ip, observed)
-    return parse_preexisting_pair_ports(port.description) if port is not None else ()
+    return parse_preexisting_port_ids(port.description) if port is not None else ()
 
 
 # ---- reports ------------------------------------------------------------------------------------------------------------
 
 
-def _no_home_network_report(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> Report:
+def _no_network_for_address_report(desired_address: DesiredAddress, desired: DesiredState, observed: ObservedPorts) -> Report:
     if not observed.ports:
         names = ", ".join(node.name for node in desired.nodes)
         what = f"{desired_address.label} cannot be managed: no port of {names} is visible"
@@ -755,7 +757,7 @@ def _address_reserved_report(desired_address: DesiredAddress, port: Port) -> Rep
     return error("openstack.reserved", what, why, f"openstack port delete {quoted(port.id)}, or openstack-mode=pairs")
 
 
-def _address_is_nodes_own_error(desired_address: DesiredAddress, node: str, port: Port) -> Report:
+def _address_belongs_to_node_error(desired_address: DesiredAddress, node: str, port: Port) -> Report:
     what = f"{desired_address.label} is a fixed address of {node}'s own port"
     why = "a failover IP must not be a node's own address; this one may be in use, so Standfast leaves it alone"
     remedy = (

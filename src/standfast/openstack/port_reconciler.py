@@ -14,19 +14,19 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, Report, notice
 from standfast.openstack import address_moves, cloud_reports
-from standfast.openstack.cloud_reports import CloudCache, RoundOutcome, api_outage_report
+from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome, api_outage_report
 from standfast.openstack.openstack_effects import (
-    CALL_TIMEOUT_MS,
+    DEFAULT_API_CALL_TIMEOUT_MS,
     AddressesInUseElsewhere,
     AddressMoved,
-    AddressOwners,
     Batches,
-    BlockedPorts,
     CallCloudApi,
     CloudApiReplied,
     HttpFault,
+    HttpReply,
     HttpRequest,
-    Reply,
+    ReportAddressOwners,
+    ReportBlockedPorts,
 )
 from standfast.openstack.port_changes import nodes_holding_address_in_cloud
 from standfast.openstack.reconcile_round import ReconcileRound
@@ -48,27 +48,27 @@ FIRST_FULL_RECONCILE_DELAY_US = 30 * US_PER_S
 Neutron may return outdated data just after a change, so one search can miss such ports. The search is therefore repeated, and
 the delay doubles each time, up to FULL_RECONCILE_INTERVAL_US.
 """
-REFUSED_CHANGE_RETRY_US = 20 * US_PER_S
+REFUSED_CHANGE_RETRY_INTERVAL_US = 20 * US_PER_S
 OUTAGE_LOG_INTERVAL_US = 600 * US_PER_S
 CALL_TIMEOUT_GRACE_MS = 2_000
 CONSECUTIVE_WRITE_ROUNDS_MAX = 5
 PENDING_API_CALLS_MAX = 512
-EXTERNAL_REMOVAL_COUNT_MAX = 1_000
+EXTERNAL_IP_REMOVALS_COUNTED_MAX = 1_000
 PERSISTENT_ERROR_CODES = tuple(
     f"openstack.{what}" for what in ("forbidden", "full", "refused", "floating-ip-left", "no-reservation")
 )
 """The codes of errors that last until someone reconfigures the cloud.
 
-A port change that failed with such an error is retried only every REFUSED_CHANGE_RETRY_US.
+A port change that failed with such an error is retried only every REFUSED_CHANGE_RETRY_INTERVAL_US.
 """
 API_CALL_SPACING_US = US_PER_S
 BACKOFF_INITIAL_US = 2 * US_PER_S
-BACKOFF_MAX_US = 12 * US_PER_S
+BACKOFF_US_MAX = 12 * US_PER_S
 """The longest delay before a failed OpenStack API call is retried.
 
 It equals the normal polling interval. The API's recovery is therefore noticed within a minute, even if one call hangs.
 """
-RETRY_AFTER_MAX_US = 60 * US_PER_S
+RETRY_AFTER_HEADER_US_MAX = 60 * US_PER_S
 BACKOFF_JITTER_DIVISOR = 4
 """Limits the random extra delay before a retry: 4 means at most a quarter of the back-off delay."""
 
@@ -90,7 +90,7 @@ class ReconcileNow:
 
 
 Event = DesiredStateChanged | ReconcileNow | CloudApiReplied | TimerFired
-Effect = CallCloudApi | SetTimer | LogReport | AddressMoved | BlockedPorts | AddressOwners | AddressesInUseElsewhere
+Effect = CallCloudApi | SetTimer | LogReport | AddressMoved | ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere
 
 
 class Reconciler:
@@ -109,7 +109,7 @@ class Reconciler:
 
         `seed` randomises the retry delays, so that clusters hit by the same outage do not retry together.
         """
-        self.outcome: RoundOutcome | None = None
+        self.outcome: ReconcileRoundOutcome | None = None
         """The result of the last check of the Neutron ports that OpenStack answered, or else of the first failed check."""
 
         self._desired: DesiredState | None = None
@@ -119,15 +119,15 @@ class Reconciler:
         self._pause = BackOff(seed)
 
         self._round: ReconcileRound | None = None
-        self._steps: Batches[RoundOutcome] | None = None
+        self._steps: Batches[ReconcileRoundOutcome] | None = None
 
-        self._closed: BlockedPorts | None = None
-        self._owned: AddressOwners | None = None
+        self._closed: ReportBlockedPorts | None = None
+        self._owned: ReportAddressOwners | None = None
         self._taken = AddressesInUseElsewhere()
 
         self._waiting: list[tuple[int, HttpRequest]] = []
         self._in_flight: dict[int, tuple[HttpRequest, int]] = {}  # call number -> (request, deadline)
-        self._answers: dict[int, Reply] = {}
+        self._answers: dict[int, HttpReply] = {}
         self._number = 0
 
         self._next_round_us = 0
@@ -179,7 +179,7 @@ class Reconciler:
             # This node no longer manages the Neutron ports, and another node may change them from now on.
             # So withdraw this node's report of which node's port has each failover IP.
             if before is not None and before.mode is AddressAllowMode.EXCLUSIVE:
-                self._out.append(AddressOwners((), "the ports have not been read yet"))
+                self._out.append(ReportAddressOwners((), "the ports have not been read yet"))
             self._abort_round()
             return
 
@@ -282,13 +282,13 @@ class Reconciler:
             self._begin_round(now_us, desired)
         for number, (_, until_us) in list(self._in_flight.items()):
             if now_us >= until_us:
-                self._on_reply(now_us, number, Reply(fault=HttpFault.TIMEOUT, detail="no answer from the worker"))
+                self._on_reply(now_us, number, HttpReply(fault=HttpFault.TIMEOUT, detail="no answer from the worker"))
         for number, request in list(self._waiting):
             lane = request.lane or self._local
             if now_us >= self._lanes.next_call_allowed_us(lane):
                 self._lanes.record_call(lane, now_us)
                 self._waiting.remove((number, request))
-                self._in_flight[number] = (request, now_us + (CALL_TIMEOUT_MS + CALL_TIMEOUT_GRACE_MS) * US_PER_MS)
+                self._in_flight[number] = (request, now_us + (DEFAULT_API_CALL_TIMEOUT_MS + CALL_TIMEOUT_GRACE_MS) * US_PER_MS)
                 self._out.append(CallCloudApi(RECONCILER_CALL_TAG, number, desired.cloud, request))
 
         times = [self._next_round_us] if self._steps is None else []
@@ -305,10 +305,10 @@ class Reconciler:
         self._refused = {key: until_us for key, until_us in self._refused.items() if now_us < until_us}
         self._round = ReconcileRound(desired, self._memory, is_thorough=is_thorough, blocked=self._refused, local=self._local)
         self._closed = self._owned = None
-        self._steps = self._round.request_batches()
+        self._steps = self._round.run_as_request_batches()
         self._advance_round(now_us, None)
 
-    def _advance_round(self, now_us: int, answers: tuple[Reply, ...] | None) -> None:
+    def _advance_round(self, now_us: int, answers: tuple[HttpReply, ...] | None) -> None:
         """Pass the API replies to the running reconciliation, then queue its next batch of requests or finish it."""
         assert self._steps is not None
         assert self._round is not None
@@ -328,19 +328,19 @@ class Reconciler:
             self._number += 1
             self._waiting.append((self._number, request))
 
-    def _report_blocked_ports(self, outcome: RoundOutcome, desired: DesiredState) -> None:
+    def _report_blocked_ports(self, outcome: ReconcileRoundOutcome, desired: DesiredState) -> None:
         """With openstack-mode=fenced, report which ports of lost nodes are blocked, or that OpenStack is unavailable.
 
         The report is sent as soon as the result is known, because resource starts wait for it.
         """
         said = outcome.closed
         if said is None and outcome.outage is not None and address_moves.lost_nodes(desired):
-            said = BlockedPorts((), outcome.detail or "OpenStack gives no usable answer")
+            said = ReportBlockedPorts((), outcome.detail or "OpenStack gives no usable answer")
         if said is not None and said != self._closed:
             self._closed = said
             self._out.append(said)
 
-    def _report_address_owners(self, outcome: RoundOutcome, desired: DesiredState) -> None:
+    def _report_address_owners(self, outcome: ReconcileRoundOutcome, desired: DesiredState) -> None:
         """With openstack-mode=exclusive, report which node's Neutron port has each failover IP.
 
         The start of a failover IP waits for this report, so the report is updated after every API read and write.
@@ -348,7 +348,7 @@ class Reconciler:
         if desired.mode is not AddressAllowMode.EXCLUSIVE or (outcome.outage is None and not outcome.seen.vips):
             return
         if outcome.outage is not None:
-            said = AddressOwners((), outcome.detail or "OpenStack gives no usable answer")
+            said = ReportAddressOwners((), outcome.detail or "OpenStack gives no usable answer")
         else:
             reports = [trouble.report for trouble in outcome.troubles]
             # Also list the changes that Neutron rejected in earlier passes and that have not been retried yet.
@@ -359,12 +359,12 @@ class Reconciler:
                 for item in desired.addresses
                 for node in nodes_holding_address_in_cloud(item, desired, outcome.seen)
             ]
-            said = AddressOwners(tuple(sorted(owners)), why)
+            said = ReportAddressOwners(tuple(sorted(owners)), why)
         if said != self._owned:
             self._owned = said
             self._out.append(said)
 
-    def _on_reply(self, now_us: int, call_number: int, reply: Reply) -> None:
+    def _on_reply(self, now_us: int, call_number: int, reply: HttpReply) -> None:
         if self._in_flight.pop(call_number, None) is None:
             return
         self._answers[call_number] = reply
@@ -379,7 +379,7 @@ class Reconciler:
 
     # ---- how a round ended -------------------------------------------------------------------------------------------
 
-    def _on_round_ended(self, now_us: int, outcome: RoundOutcome) -> None:
+    def _on_round_ended(self, now_us: int, outcome: ReconcileRoundOutcome) -> None:
         self.outcome = outcome if outcome.outage is None or self.outcome is None else self.outcome
         self._out += [LogReport(report) for report in outcome.done]
         self._out += [AddressMoved(address, node) for address, node in outcome.moved]
@@ -394,7 +394,7 @@ class Reconciler:
             self._out.append(LogReport(notice("openstack.back", f"OpenStack answers again, after {lasted_s} s")))
             self._outage = None
 
-        self._log_external_removals(outcome)
+        self._log_externally_removed_addresses(outcome)
         self._report_addresses_used_elsewhere(outcome)
         self._log_address_problems(now_us, outcome)
         self._writing_rounds = self._writing_rounds + 1 if outcome.writes else 0
@@ -415,14 +415,14 @@ class Reconciler:
             again_us = max(min(self._refused.values()), now_us + RECONCILE_DELAY_AFTER_CHANGE_US)
             self._next_round_us = min(self._next_round_us, again_us)
 
-    def _log_outage(self, now_us: int, outcome: RoundOutcome) -> None:
+    def _log_outage(self, now_us: int, outcome: ReconcileRoundOutcome) -> None:
         since_us, told_us = self._outage or (now_us, now_us - OUTAGE_LOG_INTERVAL_US)
         if now_us - told_us >= OUTAGE_LOG_INTERVAL_US:
             told_us = now_us
             self._out.append(LogReport(api_outage_report(outcome, (now_us - since_us) // US_PER_S)))
         self._outage = (since_us, told_us)
 
-    def _report_addresses_used_elsewhere(self, outcome: RoundOutcome) -> None:
+    def _report_addresses_used_elsewhere(self, outcome: ReconcileRoundOutcome) -> None:
         """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has
         changed.
 
@@ -435,12 +435,12 @@ class Reconciler:
             self._taken = taken
             self._out.append(taken)
 
-    def _log_external_removals(self, outcome: RoundOutcome) -> None:
+    def _log_externally_removed_addresses(self, outcome: ReconcileRoundOutcome) -> None:
         for node, port, lost in outcome.undone:
-            times = self._undone[port.id] = min(self._undone.get(port.id, 0) + 1, EXTERNAL_REMOVAL_COUNT_MAX)
-            self._out.append(LogReport(cloud_reports.external_removal_warning(node, port, lost, times)))
+            times = self._undone[port.id] = min(self._undone.get(port.id, 0) + 1, EXTERNAL_IP_REMOVALS_COUNTED_MAX)
+            self._out.append(LogReport(cloud_reports.externally_removed_ips_warning(node, port, lost, times)))
 
-    def _log_address_problems(self, now_us: int, outcome: RoundOutcome) -> None:
+    def _log_address_problems(self, now_us: int, outcome: ReconcileRoundOutcome) -> None:
         """Log each problem with a failover IP once, and again when it is resolved.
 
         A node's missing Neutron port is logged only when it is found missing a second time, because nodes need a moment to
@@ -450,7 +450,7 @@ class Reconciler:
         for trouble in outcome.troubles:
             now.setdefault(trouble.key, trouble.report)
             if trouble.report.code in PERSISTENT_ERROR_CODES:
-                self._refused[trouble.key] = now_us + REFUSED_CHANGE_RETRY_US
+                self._refused[trouble.key] = now_us + REFUSED_CHANGE_RETRY_INTERVAL_US
         for key, report in now.items():
             if report != self._logged.get(key) and (report.code != "openstack.no-port" or key in self._seen_once):
                 self._logged[key] = report
@@ -490,18 +490,18 @@ class CallRateLimiter:
 
 
 class BackOff:
-    """Exponential back-off with jitter. A delay is at most BACKOFF_MAX_US plus jitter, unless the cloud asks for more."""
+    """Exponential back-off with jitter. A delay is at most BACKOFF_US_MAX plus jitter, unless the cloud asks for more."""
 
     def __init__(self, seed: int) -> None:
         self._random = Random(seed)
         self.failures = 0
 
     def next_delay_after_failure(self, retry_after_s: int | None = None) -> int:
-        """Record a failure and return the next delay in microseconds. Retry-After is honoured up to RETRY_AFTER_MAX_US."""
-        pause_us = min(BACKOFF_INITIAL_US << min(self.failures, 16), BACKOFF_MAX_US)
+        """Record a failure and return the next delay in microseconds. Retry-After is honoured up to RETRY_AFTER_HEADER_US_MAX."""
+        pause_us = min(BACKOFF_INITIAL_US << min(self.failures, 16), BACKOFF_US_MAX)
         self.failures += 1
         if retry_after_s is not None:
-            pause_us = max(pause_us, min(retry_after_s * US_PER_S, RETRY_AFTER_MAX_US))
+            pause_us = max(pause_us, min(retry_after_s * US_PER_S, RETRY_AFTER_HEADER_US_MAX))
         return pause_us + self.jitter(pause_us // BACKOFF_JITTER_DIVISOR)
 
     def reset(self) -> None:

@@ -18,7 +18,7 @@ from typing import TypeVar
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
 from standfast.openstack import address_moves, cloud_reports, neutron_api
-from standfast.openstack.cloud_reports import CloudCache, RoundOutcome
+from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome
 from standfast.openstack.neutron_api import (
     API_OUTAGE_VERDICTS,
     VIP_DEVICE_OWNER,
@@ -28,9 +28,9 @@ from standfast.openstack.neutron_api import (
     classify_response,
     is_single_address,
 )
-from standfast.openstack.openstack_effects import Batch, Batches, BlockedPorts, HttpFault, HttpRequest, Json, Reply
+from standfast.openstack.openstack_effects import Batch, Batches, HttpFault, HttpReply, HttpRequest, Json, ReportBlockedPorts
 from standfast.openstack.port_changes import (
-    VIP_PORT_PLACEHOLDER_NODE,
+    PSEUDO_NODE_NAME_FOR_VIP_PORT,
     Action,
     AddressProblem,
     ClaimVipPort,
@@ -47,7 +47,7 @@ from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredState
 
 WRITE_BATCHES_PER_ROUND_MAX = 8
 DVR_DEVICE_OWNER = "network:router_interface_distributed"
-STALE_READS_MAX = 5
+REJECTED_STALE_READS_MAX = 5
 """How many reads in a row are rejected because they show an older revision of a port than an earlier read or write did.
 
 Such reads normally come from a lagging database replica. If they persist, Neutron's database was probably restored from a
@@ -80,12 +80,12 @@ class ReconcileRound:
         self.desired = desired
         self.memory = cache
         self._fresh_subnets: tuple[str, ...] = ()
-        self.outcome = RoundOutcome()
+        self.outcome = ReconcileRoundOutcome()
         self._is_thorough = is_thorough
         self._blocked = set(blocked)
         self._local = local
 
-    def request_batches(self, *, may_write: bool = True) -> Batches[RoundOutcome]:
+    def run_as_request_batches(self, *, may_write: bool = True) -> Batches[ReconcileRoundOutcome]:
         """Run one pass of reading and correcting the Neutron ports. Yield each batch of HTTP requests to send, and return the
         outcome.
 
@@ -128,17 +128,17 @@ class ReconcileRound:
             yield from self._refresh_dvr_arp_entries()
 
         unknown = [network for network in seen.networks if network not in memory.subnets]
-        more = [neutron_api.list_subnets(unknown)] if unknown else []
+        more = [neutron_api.list_subnets_request(unknown)] if unknown else []
         having = {ip for port in ports.values() for ip in port.addresses}
         missing = [
             item.address for item in self.desired.addresses if is_single_address(item.address) and item.address not in having
         ]
         if missing:
-            more.append(neutron_api.list_ports_with_addresses(missing))
+            more.append(neutron_api.list_ports_by_fixed_ip_request(missing))
         # Also list all ports that this cluster created to reserve its failover IPs.
         # A search by IP address misses some of those ports, because they have the address only in their description.
         if self._is_thorough or missing:
-            more.append(neutron_api.list_ports("device_id", [self.desired.cluster], ("device_owner", VIP_DEVICE_OWNER)))
+            more.append(neutron_api.list_ports_request("device_id", [self.desired.cluster], ("device_owner", VIP_DEVICE_OWNER)))
         answers = yield from self._send_reads(more)
         if unknown:
             self._cache_subnets(unknown, neutron_api.parse_subnets(answers.pop(0)))
@@ -156,10 +156,10 @@ class ReconcileRound:
         """
         newest = self.memory.newest
         old = next((port for port in ports if port.revision is not None and port.revision < newest.get(port.id, 0)), None)
-        if old is not None and self.memory.lags < STALE_READS_MAX:
+        if old is not None and self.memory.lags < REJECTED_STALE_READS_MAX:
             self.memory.lags += 1
             why = f"port {old.id} is shown with revision {old.revision} after {newest[old.id]}: the API returns stale data"
-            raise self._record_outage(ResponseVerdict.UNKNOWN, Reply(detail=why))
+            raise self._record_api_outage(ResponseVerdict.UNKNOWN, HttpReply(detail=why))
         self.memory.lags = 0
         # Remember the highest revision seen for each port, to recognise outdated reads later.
         # If reads stay outdated, Neutron's database was probably restored from a backup, so forget the higher revisions.
@@ -171,9 +171,9 @@ class ReconcileRound:
         names = [node.name for node in self.desired.nodes if not node.server and not node.nics]
         if not names or self.memory.server_of_name:
             return
-        ((_, reply, answer),) = yield from self._send_batch((neutron_api.list_servers(names),))
+        ((_, reply, answer),) = yield from self._send_batch((neutron_api.list_servers_request(names),))
         if answer in API_OUTAGE_VERDICTS and reply.fault not in (HttpFault.SETTINGS, HttpFault.NO_ENDPOINT):
-            raise self._record_outage(answer, reply)
+            raise self._record_api_outage(answer, reply)
         # If Nova refuses the query, continue without the server ids. The reconciler needs Nova for nothing else.
         if answer is ResponseVerdict.DONE:
             for own, name in neutron_api.parse_servers(reply.body):
@@ -198,7 +198,9 @@ class ReconcileRound:
         asked = [("id", ids), ("mac_address", macs), ("device_id", servers)]
         step = neutron_api.FILTERS_PER_REQUEST_MAX
         return [
-            neutron_api.list_ports(name, values[at : at + step]) for name, values in asked for at in range(0, len(values), step)
+            neutron_api.list_ports_request(name, values[at : at + step])
+            for name, values in asked
+            for at in range(0, len(values), step)
         ]
 
     def _assign_ports_to_nodes(self, ports: dict[str, Port]) -> None:
@@ -293,7 +295,7 @@ class ReconcileRound:
             answers = yield from self._send_batch(tuple(self._http_request_for_action(action) for action in todo))
             for action, (request, reply, answer) in zip(todo, answers, strict=True):
                 if answer in API_OUTAGE_VERDICTS:
-                    self._record_outage(answer, reply)
+                    self._record_api_outage(answer, reply)
                 elif answer is ResponseVerdict.DONE:
                     self._on_write_done(action, reply)
                 else:
@@ -309,7 +311,7 @@ class ReconcileRound:
         seen = self.outcome.seen
         seen.strangers = ()
         if all(seen.of_node.get(node.name) for node in self.desired.nodes):
-            (body,) = yield from self._send_reads([neutron_api.list_network_ports(seen.networks)])
+            (body,) = yield from self._send_reads([neutron_api.list_network_ports_request(seen.networks)])
             seen.strangers = tuple(port for port in neutron_api.parse_ports(body) if port.id not in seen.ports)
 
     def _run_batches(self, steps: Batches[T]) -> Batches[T]:
@@ -323,7 +325,7 @@ class ReconcileRound:
                 answers = yield from self._send_batch(batch)
                 for _, reply, answer in answers:
                     if answer in API_OUTAGE_VERDICTS:
-                        raise self._record_outage(answer, reply)
+                        raise self._record_api_outage(answer, reply)
                 batch = steps.send(tuple(reply for _, reply, _ in answers))
         except StopIteration as end:
             value: T = end.value
@@ -366,10 +368,10 @@ class ReconcileRound:
                     more["description"] = action.description
                 request = neutron_api.set_port_addresses_request(port, node, pairs, fixed_ips, **more)
             case DeleteVipPort(port):
-                return neutron_api.delete_port(port)
+                return neutron_api.delete_port_request(port)
         return request if self.memory.has_revisions else replace(request, revision=None)
 
-    def _on_write_done(self, action: Action, reply: Reply) -> None:
+    def _on_write_done(self, action: Action, reply: HttpReply) -> None:
         outcome, seen = self.outcome, self.outcome.seen
         if isinstance(action, DeleteVipPort):
             seen.remove(action.port.id)
@@ -390,7 +392,7 @@ class ReconcileRound:
             outcome.moved += [(ip, action.node) for ip in action.gives if holders.get(ip) == action.node]
         self._remember_addresses_on_ports()
 
-    def _on_write_rejected(self, action: Action, request: HttpRequest, reply: Reply, verdict: ResponseVerdict) -> None:
+    def _on_write_rejected(self, action: Action, request: HttpRequest, reply: HttpReply, verdict: ResponseVerdict) -> None:
         seen = self.outcome.seen
         if verdict is ResponseVerdict.GONE and isinstance(action, DeleteVipPort):
             seen.remove(action.port.id)
@@ -407,7 +409,7 @@ class ReconcileRound:
         elif isinstance(action, CreateVipPort) and (verdict is ResponseVerdict.QUOTA or not action.is_fixed):
             self._record_problem(
                 action.address.address,
-                VIP_PORT_PLACEHOLDER_NODE,
+                PSEUDO_NODE_NAME_FOR_VIP_PORT,
                 cloud_reports.address_not_reserved_warning(action, verdict, reply),
             )
         else:
@@ -440,19 +442,21 @@ class ReconcileRound:
         due = [
             (node.name, port)
             for node, port in targets
-            if port.id not in memory.closed or not address_moves.is_port_blocked(port, addresses, self._local)
+            if port.id not in memory.closed or not address_moves.is_port_blocked_by_local_node(port, addresses, self._local)
         ]
         if due:
             yield from self._block_lost_node_ports(due, addresses)
             ids = [own for keys in seen.of_node.values() for own in keys]
-            (body,) = yield from self._send_reads([neutron_api.list_ports("id", ids, lane=address_moves.PORT_BLOCK_CHECK_BUCKET)])
+            (body,) = yield from self._send_reads(
+                [neutron_api.list_ports_request("id", ids, lane=address_moves.BLOCKED_PORT_CHECK_RATE_BUCKET)]
+            )
             found = {port.id: port for port in neutron_api.parse_ports(body)}
             seen.of_node = {node: tuple(own for own in keys if own in found) for node, keys in seen.of_node.items()}
             seen.ports = {key: self._with_inferred_port_security(found[key]) for key in seen.ports if key in found}
             if self._is_fenced_by_peer():
                 return
             for node, port in ((name, seen.ports[old.id]) for name, old in due if old.id in seen.ports):
-                if address_moves.is_port_blocked(port, addresses, self._local) and port.id in memory.closed:
+                if address_moves.is_port_blocked_by_local_node(port, addresses, self._local) and port.id in memory.closed:
                     self.outcome.done.append(cloud_reports.port_blocked_notice(node, port, addresses))
         self.outcome.closed = address_moves.verify_lost_nodes_blocked(self.desired, seen, addresses, self._local)
 
@@ -468,7 +472,7 @@ class ReconcileRound:
         )
         if taken:
             why = "; ".join(f"{by} has taken the addresses from {node}'s port" for node, by in taken)
-            self.outcome.closed = BlockedPorts((), why)
+            self.outcome.closed = ReportBlockedPorts((), why)
         return bool(taken)
 
     def _block_lost_node_ports(self, node_ports: list[tuple[str, Port]], addresses: tuple[str, ...]) -> Batches[None]:
@@ -486,8 +490,8 @@ class ReconcileRound:
                 if answer is ResponseVerdict.DONE:
                     self.memory.closed.add(port.id)
                 elif answer in API_OUTAGE_VERDICTS:
-                    self._record_outage(answer, reply)
-                    self.outcome.closed = BlockedPorts((), f"{request}: {neutron_api.error_text(reply)}")
+                    self._record_api_outage(answer, reply)
+                    self.outcome.closed = ReportBlockedPorts((), f"{request}: {neutron_api.error_text(reply)}")
                 elif answer not in (ResponseVerdict.STALE, ResponseVerdict.GONE) and port.id not in self.memory.no_pairs:
                     self.memory.no_pairs.add(port.id)
                     again.append((node, port))
@@ -530,7 +534,7 @@ class ReconcileRound:
             if answer is ResponseVerdict.DONE:
                 self.outcome.seen.replace(neutron_api.parse_port_from_write_response(reply.body))
             elif answer in API_OUTAGE_VERDICTS:
-                raise self._record_outage(answer, reply)
+                raise self._record_api_outage(answer, reply)
             # Neutron rejected a port update, for example because another client changed the port at the same time.
             # Record none of the updates as done, so that they are sent again.
             else:
@@ -545,7 +549,7 @@ class ReconcileRound:
         if self.desired.dvr != "auto" or not self._is_thorough or not networks or self.desired.mode is AddressAllowMode.EXCLUSIVE:
             return
         (body,) = yield from self._send_reads(
-            [neutron_api.list_ports("network_id", networks, ("device_owner", DVR_DEVICE_OWNER))]
+            [neutron_api.list_ports_request("network_id", networks, ("device_owner", DVR_DEVICE_OWNER))]
         )
         self.memory.is_dvr = bool(neutron_api.parse_ports(body))
         if self.memory.is_dvr:
@@ -558,12 +562,12 @@ class ReconcileRound:
         """
         known = [network for network in self.memory.subnets if network not in self._fresh_subnets]
         if self._is_thorough and known:
-            (body,) = yield from self._send_reads([neutron_api.list_subnets(known, lane="subnets")])
+            (body,) = yield from self._send_reads([neutron_api.list_subnets_request(known, lane="subnets")])
             self._cache_subnets(known, neutron_api.parse_subnets(body))
 
     # ---- API calls ---------------------------------------------------------------------------------------------------
 
-    def _send_batch(self, batch: Batch) -> Batches[list[tuple[HttpRequest, Reply, ResponseVerdict]]]:
+    def _send_batch(self, batch: Batch) -> Batches[list[tuple[HttpRequest, HttpReply, ResponseVerdict]]]:
         """Send a batch concurrently, and return (request, reply, verdict) for each call."""
         replies = (yield batch) if batch else ()
         self.outcome.calls += len(batch)
@@ -575,11 +579,11 @@ class ReconcileRound:
         bodies: list[Json] = []
         for _, reply, answer in (yield from self._send_batch(tuple(batch))):
             if answer is not ResponseVerdict.DONE or reply.body is None:
-                raise self._record_outage(answer if answer is not ResponseVerdict.DONE else ResponseVerdict.UNKNOWN, reply)
+                raise self._record_api_outage(answer if answer is not ResponseVerdict.DONE else ResponseVerdict.UNKNOWN, reply)
             bodies.append(reply.body)
         return bodies
 
-    def _record_outage(self, verdict: ResponseVerdict, reply: Reply) -> _CloudApiOutageError:
+    def _record_api_outage(self, verdict: ResponseVerdict, reply: HttpReply) -> _CloudApiOutageError:
         """Record that the cloud's API is unavailable, and return the exception that aborts this reconciliation pass."""
         outcome = self.outcome
         outcome.outage, outcome.detail, outcome.retry_after_s = verdict, neutron_api.error_text(reply), reply.retry_after_s
@@ -596,7 +600,7 @@ def _affected_addresses_and_nodes(action: Action) -> list[tuple[str, str]]:
         case CreateVipPort(item) | ClaimVipPort(item):
             return [(item.address, "")]
         case DisablePortSecurity(item):
-            return [(item.address, VIP_PORT_PLACEHOLDER_NODE)]
+            return [(item.address, PSEUDO_NODE_NAME_FOR_VIP_PORT)]
         case SetPortAddresses(node):
             return [(ip, node) for ip in (*action.gives, *action.takes)] or [("", node)]
         case DeleteVipPort(port):

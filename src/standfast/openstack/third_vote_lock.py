@@ -28,12 +28,12 @@ from enum import Enum, auto
 
 from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, error, notice, warning
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import ResponseVerdict, classify_response, error_text
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpRequest, Json, Reply
+from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpReply, HttpRequest, Json
 
 ARBITER_CALL_TAG = "arbiter"
 IDLE_LOCK_POLL_INTERVAL_US = 45 * US_PER_S
@@ -43,7 +43,7 @@ The reads keep the Keystone token and the connection fresh, and reveal faults be
 """
 RETRY_DELAY_US_MIN = 100 * US_PER_MS
 LOCK_TAKEOVER_MARGIN_US = 500 * US_PER_MS
-CONSECUTIVE_CALLS_MAX = 5
+CALLS_WITHOUT_BACKOFF_MAX = 5
 """The most Neutron calls that are sent in a row without a pause.
 
 That is enough to read, delete and create the lock and to lose one race against the peer, but it prevents a busy loop.
@@ -86,7 +86,7 @@ class PeerIsMember:
 
 
 ArbiterInput = PeerLost | PeerIsMember | CloudApiReplied | TimerFired
-ArbiterEffect = CallCloudApi | SetTimer | LogReport | ThirdVoteAnswer
+ArbiterEffect = CallCloudApi | SetTimer | LogReport | QuorumDeviceAnswer
 
 
 class LockState(Enum):
@@ -241,8 +241,8 @@ class NeutronLockArbiter:
         self._out.append(CallCloudApi(ARBITER_CALL_TAG, self._number, self._lock.cloud, request, self._call_timeout_ms))
 
     def _send_call_or_back_off(self, call: _LockCall, port: str = "") -> None:
-        """Send the next call at once, or back off after CONSECUTIVE_CALLS_MAX consecutive calls."""
-        if self._hops >= CONSECUTIVE_CALLS_MAX:
+        """Send the next call at once, or back off after CALLS_WITHOUT_BACKOFF_MAX consecutive calls."""
+        if self._hops >= CALLS_WITHOUT_BACKOFF_MAX:
             self._schedule_call(self._next_backoff_us())
             return
         self._hops += 1
@@ -256,7 +256,7 @@ class NeutronLockArbiter:
     def _schedule_call(self, wait_us: int) -> None:
         self._due_us = self._now_us + wait_us
 
-    def _on_reply(self, reply: Reply) -> None:
+    def _on_reply(self, reply: HttpReply) -> None:
         assert self._open is not None
         step, sent_us, request, port = self._open
         found = classify_response(request, reply)
@@ -275,7 +275,7 @@ class NeutronLockArbiter:
             case _LockCall.DROP, (ResponseVerdict.DONE | ResponseVerdict.GONE):
                 self._on_lock_deleted()
             case _LockCall.LOOK, ResponseVerdict.DONE:
-                self._on_lock_read((reply.body or {}).get("ports"))
+                self._on_lock_ports_listed((reply.body or {}).get("ports"))
             case _:
                 self._on_call_failed(error_text(reply))
 
@@ -291,7 +291,7 @@ class NeutronLockArbiter:
             what = "Neutron cannot provide the third vote"
             self._out.append(LogReport(warning("openstack.lock-unanswered", what, why, "see crm openstack doctor")))
         if self.state is LockState.ASKING:
-            self._out.append(ThirdVoteAnswer(0, 0, f"Neutron does not answer: {why}"))
+            self._out.append(QuorumDeviceAnswer(0, 0, f"Neutron does not answer: {why}"))
 
     # ---- what was found ----------------------------------------------------------------------------------------------
 
@@ -318,7 +318,7 @@ class NeutronLockArbiter:
         self.state, self._until_us = LockState.HELD, until_us
         self._due_us = max(self._now_us, sent_us + self._hold_us // RENEWALS_PER_LOCK_LIFETIME)
         is_first = self._from_us == self._free_us
-        self._out.append(ThirdVoteAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
+        self._out.append(QuorumDeviceAnswer(until_us, self._from_us, "this node has the lock in Neutron", is_first))
         if is_news:
             wait_ms = max(0, self._from_us - self._now_us) // US_PER_MS
             why = f"takeover may begin in {wait_ms} ms, when the peer's lease has expired"
@@ -346,7 +346,7 @@ class NeutronLockArbiter:
         self._watched = None
         self._send_call_or_back_off(_LockCall.MAKE)
 
-    def _on_lock_read(self, ports: object) -> None:
+    def _on_lock_ports_listed(self, ports: object) -> None:
         if not isinstance(ports, list):
             self._on_call_failed("an answer that is not a list of ports")
             return
@@ -397,11 +397,11 @@ class NeutronLockArbiter:
             what = f"the lock's address {self._lock.address} belongs to something else"
             remedy = "give quorum.device.openstack.address a free address of the network"
             self._out.append(LogReport(error("openstack.lock-used", what, f"port {port['id']}", remedy)))
-        self._out.append(ThirdVoteAnswer(0, 0, "the lock's address belongs to something else", is_lost=True))
+        self._out.append(QuorumDeviceAnswer(0, 0, "the lock's address belongs to something else", is_lost=True))
         self._schedule_call(self._hold_us // RENEWALS_PER_LOCK_LIFETIME)
 
     def _report_vote_lost(self, reason: str) -> None:
-        self._out.append(ThirdVoteAnswer(0, 0, reason, is_lost=True))
+        self._out.append(QuorumDeviceAnswer(0, 0, reason, is_lost=True))
         if self._logged_outcome != "lost":
             self._logged_outcome = "lost"
             what = "Neutron votes against this node"

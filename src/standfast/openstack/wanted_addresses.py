@@ -134,7 +134,7 @@ def configured_openstack_mode(root: Element, warnings: list[Report]) -> AddressA
 
 def cluster_property(root: Element, name: str) -> str:
     """Return a cluster property, or "" if it is not set."""
-    return (element_lookup.attribute_value(root, "crm_config", name) or "").strip()
+    return (element_lookup.option_value_in_section(root, "crm_config", name) or "").strip()
 
 
 def configured_cluster_nodes(root: Element, fenced: frozenset[str] = frozenset()) -> tuple[DesiredNode, ...]:

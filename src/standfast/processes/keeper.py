@@ -23,10 +23,10 @@ An unmanaged address has no lease, and stays up whatever happens to these condit
 from __future__ import annotations
 
 from standfast.agents.ip import ip_effects as ip
-from standfast.agents.ip.failover_ips import RESOURCES_MAX, FailoverIps
+from standfast.agents.ip.failover_ips import REMEMBERED_IP_RESOURCES_MAX, FailoverIps
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
-from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged
 from standfast.engine.engine_protocols import ConfirmedMembership
 
 HeldAddresses = tuple[tuple[str, tuple[tuple[str, str], ...]], ...]
@@ -65,9 +65,9 @@ class AddressKeeper:
         # The manager's request to prepare a takeover includes the count that the manager last saw.
         # A request with an old count is about an earlier suspicion, and is ignored.
         self._suspicion = 0
-        self._prepared_addresses: tuple[ip.PreparedAddress, ...] = ()
+        self._prepared_addresses: tuple[ip.AddressReadyForTakeover, ...] = ()
         self._runs: dict[int, None] = {}
-        self._missed_notifications: dict[str, NativeResourceChanged] = {}
+        self._missed_notifications: dict[str, NativeResourceStateChanged] = {}
 
     def start(self, now_us: int) -> tuple[KeeperEffect, ...]:
         """Adopt the failover IPs that the previous address keeper process held, if they are still configured in the kernel."""
@@ -126,7 +126,7 @@ class AddressKeeper:
         self._ips.check(now_us)
         assert self._has_manager or not self._runs, self._runs
         assert not (self._has_manager and self._missed_notifications), self._missed_notifications
-        assert len(self._missed_notifications) <= RESOURCES_MAX, len(self._missed_notifications)
+        assert len(self._missed_notifications) <= REMEMBERED_IP_RESOURCES_MAX, len(self._missed_notifications)
 
     # ---- Events from the cluster layer ----
 
@@ -151,7 +151,7 @@ class AddressKeeper:
         if membership.has_suspects != before.has_suspects:
             self._on_peer_suspicion_changed(now_us, out)
         if 0 < before.member_count < membership.member_count:
-            self._pass_event_to_failover_ips(now_us, ip.AnnounceAgain(), out)
+            self._pass_event_to_failover_ips(now_us, ip.RestartAddressAnnouncements(), out)
         self._extend_address_lifetimes(now_us, out)
         is_left_alone = (before.member_count, membership.member_count) == (2, 1)
         if prepared and is_left_alone and self._may_hold_addresses(now_us) and not membership.is_manager_absent:
@@ -191,7 +191,7 @@ class AddressKeeper:
         if settings.unmanaged is not None:
             self._pass_event_to_failover_ips(now_us, ip.UnmanagedResourcesChanged(settings.unmanaged), out)
         if settings.groups is not None:
-            self._pass_event_to_failover_ips(now_us, ip.AddressGroupsChanged(settings.groups), out)
+            self._pass_event_to_failover_ips(now_us, ip.ColocatedAddressGroupsChanged(settings.groups), out)
         self._extend_address_lifetimes(now_us, out)
 
     def _on_manager_connected(self, now_us: int, event: ip.ManagerConnected, out: list[KeeperEffect]) -> None:
@@ -224,7 +224,7 @@ class AddressKeeper:
         for effect in self._ips.step(now_us, event):
             if isinstance(effect, NativeOperationDone):
                 self._runs.pop(effect.run, None)
-            if isinstance(effect, NativeResourceChanged) and not self._has_manager:
+            if isinstance(effect, NativeResourceStateChanged) and not self._has_manager:
                 self._missed_notifications[effect.resource] = effect
             elif self._has_manager or not isinstance(effect, NativeOperationDone):
                 out.append(effect)

@@ -43,30 +43,30 @@ from standfast.engine.engine_effects import NodeConfig as EngineNode
 from standfast.engine.quorum_settings import QuorumSettings, TieBreaker
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
 from standfast.host.node_lock import hold_node_lock, refuse_if_remote_daemon_runs
-from standfast.host.process_priority import raise_priority
+from standfast.host.process_priority import raise_process_priority
 from standfast.runtime import local_host, supervisor
 from standfast.runtime.cluster_stamp import ClusterIdentityFile
 from standfast.runtime.journal_file import make_folder
 from standfast.runtime.local_host import (
     add_missing_environment_variables,
     read_environment_files,
-    tools_folder,
+    tools_folder_for_agents,
     variables_for_agents,
 )
-from standfast.runtime.logs import Log
+from standfast.runtime.logs import SubsystemLogger
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection, ConfiguredNodes
 from standfast.runtime.node_start import (
     NodePaths,
     StartupConfig,
-    await_startup_config,
     broken_link_warnings,
+    load_config_and_wait_for_address,
     load_startup_config,
     wait_for_cluster_address,
 )
 from standfast.runtime.supervisor import (
-    BACKOFF_RESET_UPTIME_S,
+    CHILD_UPTIME_TO_RESET_BACKOFF_S,
     EXIT_NO_RESTART,
-    KEEPER_BACKOFF_RESET_UPTIME_S,
+    IP_KEEPER_UPTIME_TO_RESET_BACKOFF_S,
     Child,
     Supervisor,
     prepare_memory_for_fork,
@@ -80,10 +80,10 @@ if TYPE_CHECKING:
     from standfast.engine.embedded.links.encryption import KeyRing
     from standfast.executor.agent_environment import Settings
     from standfast.executor.executor_effects import InheritedOperation
-    from standfast.processes.manager import NodeSettings
-    from standfast.runtime.engine.corosync_conf_reload import ConfigSource
-    from standfast.runtime.engine.engine_process import EngineHost, QuorumDeviceFactory
-    from standfast.runtime.engine.join_host import KeyFiles
+    from standfast.processes.manager import ManagerStartupSettings
+    from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile
+    from standfast.runtime.engine.engine_process import EngineProcessRunner, QuorumDeviceFactory
+    from standfast.runtime.engine.join_host import AuthkeyFiles
     from standfast.runtime.manager.cib_file_copy import CibFileCopy
 
 UDP_HEADERS_BYTES = 48  # The size of the IPv6 and UDP headers. IPv4 needs 20 bytes less.
@@ -97,10 +97,10 @@ ENGINE_RESTART_WAIT_MS_MIN = 1000
 The other nodes wait equally long before they declare this node lost (`restart_ms` in engine_settings.py).
 """
 
-CONFIG_MAX_AGE_S = 5.0
+CACHED_CONFIG_AGE_S_MAX = 5.0
 """A child process rereads corosync.conf if the supervisor's copy is older than this."""
 
-EXIT_KEEPER_IDLE = 3
+KEEPER_IDLE_EXIT_CODE = 3
 ORPHANED_DAEMON_LIFETIME_S = 30
 """How long a daemon keeps running after its supervisor is gone.
 
@@ -115,7 +115,7 @@ The delay must be shorter than TimeoutStopSec in the systemd units of these daem
 
 def main(subcommand: str, argv: list[str]) -> int:
     """Run the daemon named by `subcommand` (node, engine, keeper or manager), and return its exit code."""
-    run = {"node": _run_node, "engine": run_engine, "keeper": _run_keeper, "manager": _run_manager}[subcommand]
+    run = {"node": _run_all_daemons, "engine": run_engine, "keeper": _run_keeper, "manager": _run_manager}[subcommand]
     add_missing_environment_variables(os.environ, read_environment_files())
     paths = parse_daemon_arguments(subcommand, argv)
     if subcommand != "node":
@@ -124,7 +124,7 @@ def main(subcommand: str, argv: list[str]) -> int:
         if subcommand != "node":
             refuse_if_remote_daemon_runs(paths.run_dir)
         with hold_node_lock(paths.run_dir) if subcommand == "node" else contextlib.nullcontext():
-            start = await_startup_config(paths)
+            start = load_config_and_wait_for_address(paths)
             return _run_supervised(subcommand, run, start) if paths.is_supervised else run(start)
     except Refused as refusal:
         for report in refusal.reports:
@@ -132,19 +132,24 @@ def main(subcommand: str, argv: list[str]) -> int:
         return EXIT_NO_RESTART if refusal.exit_code == EXIT_CONFIG else 1
 
 
-def _run_node(startup: StartupConfig) -> int:
+def _run_all_daemons(startup: StartupConfig) -> int:
     """Run all daemons of the node in the foreground, and restart any that dies.
 
     Their modules are all imported before the first fork, so that the daemons share that memory (docs/adr/0006).
     """
-    log = Log(startup.config.logging, "MAIN")
+    log = SubsystemLogger(startup.config.logging, "MAIN")
     children = [
         # Turn the address keeper's exit code 0 into 1, so that the supervisor always restarts that process.
-        Child("keeper", lambda: _run_child(_run_keeper, startup) or 1, _import_manager, steady_s=KEEPER_BACKOFF_RESET_UPTIME_S),
-        Child("manager", lambda: _run_child(_run_manager, startup)),
+        Child(
+            "keeper",
+            lambda: _run_daemon_in_child(_run_keeper, startup) or 1,
+            _import_manager,
+            steady_s=IP_KEEPER_UPTIME_TO_RESET_BACKOFF_S,
+        ),
+        Child("manager", lambda: _run_daemon_in_child(_run_manager, startup)),
     ]
     if startup.config.own.engine == "embedded":
-        children.insert(0, Child("engine", lambda: _run_child(run_engine, startup), _import_all_daemons))
+        children.insert(0, Child("engine", lambda: _run_daemon_in_child(run_engine, startup), _import_all_daemons))
     code = Supervisor(children, log.report, log.reopen).run()
     log.close()
     return code
@@ -157,8 +162,8 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     """
     end, load, steady_s = {
         # A new engine process stops its predecessor with SIGKILL, because on SIGTERM the node would leave the cluster.
-        "engine": (signal.SIGKILL, _import_engine, BACKOFF_RESET_UPTIME_S),
-        "keeper": (signal.SIGTERM, _import_keeper, KEEPER_BACKOFF_RESET_UPTIME_S),
+        "engine": (signal.SIGKILL, _import_engine, CHILD_UPTIME_TO_RESET_BACKOFF_S),
+        "keeper": (signal.SIGTERM, _import_keeper, IP_KEEPER_UPTIME_TO_RESET_BACKOFF_S),
     }[name]
 
     def follow(start: StartupConfig) -> int:
@@ -171,15 +176,15 @@ def _run_supervised(name: str, run: Callable[[StartupConfig], int], start: Start
     def live() -> int:
         # The supervisor does not restart a daemon that exits with code 0.
         # The address keeper must always be restarted, so its exit code 0 is turned into 1.
-        return _run_child(follow, start) or int(name == "keeper")
+        return _run_daemon_in_child(follow, start) or int(name == "keeper")
 
-    log = Log(start.config.logging, "MAIN")
+    log = SubsystemLogger(start.config.logging, "MAIN")
     child = Child(
         name,
         live,
         load,
         outlives_s=ORPHANED_DAEMON_LIFETIME_S,
-        final_exit_codes=(0, EXIT_KEEPER_IDLE, EXIT_NO_RESTART),
+        final_exit_codes=(0, KEEPER_IDLE_EXIT_CODE, EXIT_NO_RESTART),
         steady_s=steady_s,
     )
     code = Supervisor([child], log.report, log.reopen, grace_s=HUNG_DAEMON_KILL_DELAY_S).run()
@@ -209,7 +214,7 @@ def _import_manager() -> None:
 def run_engine(startup: StartupConfig) -> int:
     """Run the embedded engine until the node leaves the cluster. Return at once if Corosync or etcd is the cluster layer."""
     if startup.config.own.engine != "embedded":
-        log = Log(startup.config.logging, "TOTEM")
+        log = SubsystemLogger(startup.config.logging, "TOTEM")
         why = f"engine: {startup.config.own.engine} is the cluster layer, and the manager talks to it directly"
         log.report(notice("engine.not-needed", "no separate engine is needed", why))
         log.close()
@@ -228,7 +233,7 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
     """
     from standfast.runtime.engine.corosync_conf_reload import recover_interrupted_change, store_newer_config
     from standfast.runtime.engine.heartbeat_loop import HeartbeatLoop
-    from standfast.runtime.engine.join_host import KeyFiles, archive_files_of_removed_node
+    from standfast.runtime.engine.join_host import AuthkeyFiles, archive_files_of_removed_node
 
     if (stamp := _cluster_identity_digest_file(startup)) is not None:
         stamp.forget_engine_state_if_destroyed()
@@ -238,12 +243,12 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
     if interrupted is not None:
         startup = load_startup_config(startup.paths)
     startup = wait_for_cluster_address(startup)
-    log = Log(startup.config.logging, "TOTEM")
+    log = SubsystemLogger(startup.config.logging, "TOTEM")
     warnings = (*startup.config.notices, *broken_link_warnings(startup), *((interrupted,) if interrupted else ()))
     for report in (*warnings, *_lock_memory_and_raise_priority("engine", startup)):
         log.report(report)
 
-    keys = None if startup.config.totem.key else KeyFiles(Path(startup.config.totem.keyfile))
+    keys = None if startup.config.totem.key else AuthkeyFiles(Path(startup.config.totem.keyfile))
     make_folder(folder)
     with asyncio.Runner(loop_factory=HeartbeatLoop) as runner:
         end = runner.run(_run_engine_until_halt(_build_engine_host(startup, source, keys, folder, log), startup, log))
@@ -259,22 +264,24 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
     return 1 if end.report.severity in (Severity.ERROR, Severity.CRITICAL) else 0
 
 
-def _build_engine_host(startup: StartupConfig, source: ConfigSource, keys: KeyFiles | None, folder: Path, log: Log) -> EngineHost:
-    """Build the cluster engine, and return the EngineHost that performs the engine's network and file I/O.
+def _build_engine_host(
+    startup: StartupConfig, source: CorosyncConfFile, keys: AuthkeyFiles | None, folder: Path, log: SubsystemLogger
+) -> EngineProcessRunner:
+    """Build the cluster engine, and return the EngineProcessRunner that performs the engine's network and file I/O.
 
     `keys` is None if the authentication key is written in corosync.conf instead of a key file.
     """
     from standfast.engine.embedded.embedded_engine import Engine
     from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
     from standfast.runtime.engine.corosync_conf_reload import ConfigReloader, MemberConfigFetcher
-    from standfast.runtime.engine.engine_process import EngineHost
+    from standfast.runtime.engine.engine_process import EngineProcessRunner
     from standfast.runtime.engine.join_host import JoinServerIo
 
     ring = KeyRing(AuthKey(parse_inline_key(startup.config.totem.key))) if keys is None else keys.load_key_ring()
     engine = Engine(replace(_engine_config(startup, ring), text=source.text()), os.urandom, _read_saved_state(folder))
     binds = tuple(address for address in _node_addresses_by_link(startup.config, startup.node) if address is not None)
     reloading = ConfigReloader(startup.config, startup.node.id, source, log.reconfigure)
-    return EngineHost(
+    return EngineProcessRunner(
         engine,
         binds,
         folder,
@@ -290,12 +297,12 @@ def _build_engine_host(startup: StartupConfig, source: ConfigSource, keys: KeyFi
     )
 
 
-async def _run_engine_until_halt(engine_host: EngineHost, startup: StartupConfig, log: Log) -> Halt:
+async def _run_engine_until_halt(engine_host: EngineProcessRunner, startup: StartupConfig, log: SubsystemLogger) -> Halt:
     """Run the engine until it halts. Meanwhile, keep retrying the node names that could not be resolved at startup."""
     from standfast.runtime.engine.corosync_conf_reload import wait_for_name_resolution
 
     def known() -> tuple[EngineNode, ...]:
-        return engine_nodes(local_host.load_config(startup.paths.config, awaits_names=True))
+        return engine_nodes_from_config(local_host.load_config(startup.paths.config, awaits_names=True))
 
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
@@ -303,7 +310,7 @@ async def _run_engine_until_halt(engine_host: EngineHost, startup: StartupConfig
     loop.add_signal_handler(signal.SIGHUP, log.reopen)
     local_host.notify_systemd_ready()
     names = loop.create_task(
-        wait_for_name_resolution(engine_nodes(startup.config), known, engine_host.on_nodes_resolved, log.report)
+        wait_for_name_resolution(engine_nodes_from_config(startup.config), known, engine_host.on_nodes_resolved, log.report)
     )
     try:
         return await engine_host.run()
@@ -315,7 +322,7 @@ def _run_keeper(startup: StartupConfig) -> int:
     """Run the address keeper until it is stopped. If another keeper is running, wait for that one to exit first."""
     from standfast.processes.keeper import AddressKeeper
     from standfast.runtime.keeper.address_keeper_connection import HeldAddressesFile
-    from standfast.runtime.keeper.address_keeper_process import AddressKeeperHost
+    from standfast.runtime.keeper.address_keeper_process import AddressKeeperProcessRunner
 
     # Report readiness to systemd only after the slow imports above.
     # During an upgrade, the engine is restarted as soon as the address keeper is ready.
@@ -323,12 +330,14 @@ def _run_keeper(startup: StartupConfig) -> int:
     local_host.notify_systemd_ready()
     with (startup.paths.run_dir / "keeper.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        log = Log(startup.config.logging, "CRM")
+        log = SubsystemLogger(startup.config.logging, "CRM")
         for report in _lock_memory_and_raise_priority("address keeper", startup):
             log.report(report)
         keeper = AddressKeeper(_peer_addresses(startup), HeldAddressesFile(startup.paths.run_dir).read())
         paths, is_embedded = startup.paths, startup.config.own.engine == "embedded"
-        host = AddressKeeperHost(keeper, paths.run_dir, log.report, hears_engine=is_embedded, ends_when_idle=paths.ends_when_idle)
+        host = AddressKeeperProcessRunner(
+            keeper, paths.run_dir, log.report, hears_engine=is_embedded, ends_when_idle=paths.ends_when_idle
+        )
 
         async def serve() -> bool:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)
@@ -336,7 +345,7 @@ def _run_keeper(startup: StartupConfig) -> int:
 
         is_idle = asyncio.run(serve())
         log.close()
-    return EXIT_KEEPER_IDLE if is_idle else 0
+    return KEEPER_IDLE_EXIT_CODE if is_idle else 0
 
 
 def _start_keeper(paths: NodePaths) -> None:
@@ -349,24 +358,27 @@ def _start_keeper(paths: NodePaths) -> None:
 
 def _run_manager(startup: StartupConfig) -> int:
     """Run the manager, which handles the CIB, scheduling, resources and the local API, until it is stopped."""
-    from standfast.runtime.manager.engine_connection import EngineConnection, attach_while_manager_loads
+    from standfast.runtime.manager.engine_connection import EngineConnection, connect_to_engine_before_imports
 
-    place = attach_while_manager_loads(startup.paths.run_dir) if supervisor.has_restart_marker(startup.paths.run_dir) else None
+    place = (
+        connect_to_engine_before_imports(startup.paths.run_dir) if supervisor.has_restart_marker(startup.paths.run_dir) else None
+    )
     from standfast.processes.manager import ManagerEventRouter
     from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner, read_orphaned_operations
     from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
     from standfast.runtime.manager.manager_process import ManagerProcessRunner, read_journal
     from standfast.runtime.manager.scheduler_process import fork_scheduler_process
 
-    raise_priority()  # Raise the manager's priority early. The helper processes forked below still start with normal priority.
+    # Raise the manager's priority early. The helper processes forked below still start with normal priority.
+    raise_process_priority()
     prepare_memory_for_fork()
     left = startup.paths.run_dir / FOLDER
     runner = fork_agent_runner(left)
     planner = fork_scheduler_process(startup.paths.state_dir / "pengine")
     boot = uuid.uuid4()
-    log = Log(startup.config.logging, "CRM")
+    log = SubsystemLogger(startup.config.logging, "CRM")
     settings = _node_settings(startup, str(boot), read_orphaned_operations(left), log.report)
-    cib_copy = _cib_file_copy(startup, log.report)
+    cib_copy = _build_cib_file_copy(startup, log.report)
     if cib_copy is not None and not settings.is_node_started:
         cib_copy.apply_pcs_restore_or_destroy()
     node = ManagerEventRouter(settings, read_journal(startup.paths.state_dir, startup.node.id, boot.int >> 64))
@@ -419,7 +431,7 @@ def _cluster_identity_digest_file(startup: StartupConfig) -> ClusterIdentityFile
     )
 
 
-def _cib_file_copy(startup: StartupConfig, on_report: Callable[[Report], None]) -> CibFileCopy | None:
+def _build_cib_file_copy(startup: StartupConfig, on_report: Callable[[Report], None]) -> CibFileCopy | None:
     from standfast.runtime.manager.cib_file_copy import CibFileCopy
     from standfast.runtime.manager.manager_process import JOURNAL_FILE_NAME
 
@@ -448,11 +460,11 @@ def _node_settings(
     boot_id: str,
     inherited_operations: tuple[InheritedOperation, ...],
     on_report: Callable[[Report], None],
-) -> NodeSettings:
+) -> ManagerStartupSettings:
     from standfast.executor.load_throttling import ACTION_LIMIT_VARIABLE, parse_action_limit
-    from standfast.processes.manager import NodeSettings
+    from standfast.processes.manager import ManagerStartupSettings
 
-    return NodeSettings(
+    return ManagerStartupSettings(
         id=startup.node.id,
         name=startup.name,
         boot=boot_id,
@@ -463,7 +475,7 @@ def _node_settings(
         agents=_agent_settings(startup),
         is_node_started=local_host.has_node_started_marker(startup.paths.run_dir),
         engine_grace_ms=_engine_restart_wait_ms(startup.config),
-        configured_nodes=tuple(node_names(startup).names.items()),
+        configured_nodes=tuple(build_configured_nodes(startup).names.items()),
         standby_at_start=local_host.standby_value_at_start(startup.paths.run_dir, os.environ, on_report),
         own_action_limit=parse_action_limit(os.environ.get(ACTION_LIMIT_VARIABLE, "")),
     )
@@ -485,7 +497,7 @@ def connect_to_cluster_layer(
     folder = startup.paths.state_dir / "engine"
     make_folder(folder)
     tools = EngineSocketServer(startup.paths.run_dir, reopen_logs, admin_gid)
-    nodes = node_names(startup)
+    nodes = build_configured_nodes(startup)
     if startup.config.own.engine == "etcd":
         from standfast.runtime.other_engines.etcd_client import EtcdClient, EtcdCredentials
         from standfast.runtime.other_engines.etcd_connection import EtcdConnection
@@ -501,7 +513,7 @@ def connect_to_cluster_layer(
     return OutageTolerantConnection(corosync, "Corosync", nodes, folder, on_report)
 
 
-def node_names(startup: StartupConfig) -> ConfiguredNodes:
+def build_configured_nodes(startup: StartupConfig) -> ConfiguredNodes:
     """Return the node list of corosync.conf in the form that the Corosync and etcd connections use."""
     nodes = startup.config.nodelist
     return ConfiguredNodes(
@@ -529,7 +541,7 @@ def _agent_settings(startup: StartupConfig) -> Settings:
     from standfast.executor.agent_environment import Settings
 
     commands = Path(sys.argv[0]).resolve().parent
-    tools = str(tools_folder(commands))
+    tools = str(tools_folder_for_agents(commands))
     target = startup.config.logging.target
     return Settings(
         startup.name,
@@ -554,7 +566,7 @@ def _engine_config(startup: StartupConfig, keys: KeyRing) -> EngineConfig:
     return EngineConfig(
         cluster_name=config.totem.cluster_name,
         local=startup.node.id,
-        nodes=engine_nodes(config),
+        nodes=engine_nodes_from_config(config),
         keys=keys,
         quorum=quorum_settings(config.quorum),
         times=times,
@@ -566,14 +578,14 @@ def _engine_config(startup: StartupConfig, keys: KeyRing) -> EngineConfig:
     )
 
 
-def engine_nodes(config: ClusterConfig) -> tuple[EngineNode, ...]:
+def engine_nodes_from_config(config: ClusterConfig) -> tuple[EngineNode, ...]:
     """Convert the node list of corosync.conf to the engine's node records."""
     return tuple(EngineNode(node.id, node.name, _node_addresses_by_link(config, node), node.votes) for node in config.nodelist)
 
 
-def _config_source(startup: StartupConfig) -> ConfigSource:
+def _config_source(startup: StartupConfig) -> CorosyncConfFile:
     """Return the object through which the engine reloads corosync.conf, or parses a proposed replacement for it."""
-    from standfast.runtime.engine.corosync_conf_reload import ConfigSource
+    from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile
 
     path = startup.paths.config
 
@@ -584,7 +596,7 @@ def _config_source(startup: StartupConfig) -> ConfigSource:
             else local_host.load_config(path)
         )
 
-    return ConfigSource(path, load, lambda config: (engine_nodes(config), quorum_settings(config.quorum)))
+    return CorosyncConfFile(path, load, lambda config: (engine_nodes_from_config(config), quorum_settings(config.quorum)))
 
 
 def quorum_settings(section: QuorumSection) -> QuorumSettings:
@@ -652,7 +664,7 @@ def _qnetd_device_factory(startup: StartupConfig, device: DeviceConfig) -> Quoru
     return partial(QnetdConnection, identity, server, startup.paths.run_dir)
 
 
-def _run_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> int:
+def _run_daemon_in_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> int:
     """Run a daemon in a child of the supervisor, and return its exit code.
 
     Startup errors are logged, because there may be no terminal.
@@ -661,13 +673,13 @@ def _run_child(run: Callable[[StartupConfig], int], startup: StartupConfig) -> i
     invalid, the supervisor's copy (`startup`) is used. That copy is also used if it was read only moments ago, because parsing
     the file again would un-share a megabyte of memory from the supervisor.
     """
-    if time.monotonic() > startup.read_s + CONFIG_MAX_AGE_S:
+    if time.monotonic() > startup.read_s + CACHED_CONFIG_AGE_S_MAX:
         with contextlib.suppress(Refused):
             startup = load_startup_config(startup.paths)
     try:
         return run(startup)
     except Refused as refusal:
-        log = Log(startup.config.logging, "MAIN")
+        log = SubsystemLogger(startup.config.logging, "MAIN")
         for report in refusal.reports:
             log.report(report)
         log.close()
@@ -692,7 +704,7 @@ def _read_saved_state(folder: Path) -> dict[str, bytes]:
 
 def parse_daemon_arguments(subcommand: str, argv: list[str]) -> NodePaths:
     """Parse a daemon's command line into its file locations and options."""
-    parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=_run_node.__doc__)
+    parser = argparse.ArgumentParser(prog=f"standfast {subcommand}", description=_run_all_daemons.__doc__)
     parser.add_argument("-c", "--config", default=local_files.CONFIG_FILE, metavar="FILE")
     parser.add_argument("--run-dir", default=local_files.RUN_DIR, metavar="DIR")
     parser.add_argument("--state-dir", default=local_files.STATE_DIR, metavar="DIR")

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Any, cast
 
-from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetAttribute
+from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNodeAttribute
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
@@ -24,19 +24,19 @@ from standfast.base.operations import (
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
     RunNativeOperation,
     StartMayBeRetried,
 )
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.controller import Controller
-from standfast.controller.keeper_requests import KeeperRequests
+from standfast.controller.keeper_requests import KeeperRequestTracker
 from standfast.controller.node_effects import EngineEvent, EngineLost, KeeperConnected, NodeEffect, NodeInput, Now, ToEngine
 from standfast.controller.present_managers import LocalNodeIdentity
 from standfast.engine.engine_contract import Leave, ViewInstalled
 from standfast.engine.engine_effects import ToClient
-from standfast.engine.engine_outage import ENGINE_GRACE_TIMER, EngineOutage
+from standfast.engine.engine_outage import ENGINE_OUTAGE_GRACE_TIMER, EngineOutageHandler
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings, base_environment
 from standfast.executor.executor import Executor
@@ -45,9 +45,9 @@ from standfast.fencing import fencing_effects as fence
 from standfast.openstack import openstack_effects as cloud
 from standfast.openstack import openstack_node as openstack
 from standfast.remote import remote_effects as remote
-from standfast.remote.remote_nodes import RemoteNodes
+from standfast.remote.remote_nodes import RemoteConnectionResources
 
-INTERNAL_EVENTS_MAX = 10_000
+INTERNAL_EVENTS_PER_INPUT_MAX = 10_000
 """The maximum number of internal events that one input may cause. Exceeding it means an endless loop, which is a bug."""
 
 _INPUT_TYPES_BY_COMPONENT = (
@@ -64,13 +64,13 @@ _INTERNAL_EFFECTS = (
     | ex.ExecutorInput
     | openstack.CloudInput
     | openstack.PublishCloudIdentity
-    | cloud.BlockedPorts
-    | cloud.AddressOwners
+    | cloud.ReportBlockedPorts
+    | cloud.ReportAddressOwners
     | cloud.AddressesInUseElsewhere
     | fence.RunnerInput
     | fence.FencingJobFinished
     | fence.RequestFencingApproval
-    | SetAttribute
+    | SetNodeAttribute
     | remote.RemoteInput
     | remote.AboutNode
     | StartMayBeRetried
@@ -81,7 +81,7 @@ _ADDRESS_KEEPER_EFFECTS = RunNativeOperation | KeeperRequest | cloud.AddressMove
 
 
 @dataclass(frozen=True, slots=True)
-class NodeSettings:
+class ManagerStartupSettings:
     """The settings with which a manager starts.
 
     - `boot` is the unique id of this manager incarnation.
@@ -115,7 +115,7 @@ class NodeSettings:
 class ManagerEventRouter:
     """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and OpenStack."""
 
-    def __init__(self, settings: NodeSettings, replica: ReplicatedCib) -> None:
+    def __init__(self, settings: ManagerStartupSettings, replica: ReplicatedCib) -> None:
         """Create the manager's parts. `replica` holds the CIB that was recovered from disk."""
         self.settings = settings
         identity = LocalNodeIdentity(
@@ -141,10 +141,10 @@ class ManagerEventRouter:
         self.fencing = fencing.FencingJobRunner(
             settings.name, base_environment(agents), settings.boot, agents.fence_dir, agents.own_fence_agents, asks=True
         )
-        self._keeper = KeeperRequests(self.controller)
-        self._outage = EngineOutage(settings.id, settings.engine_grace_ms, settings.configured_nodes)
+        self._keeper = KeeperRequestTracker(self.controller)
+        self._outage = EngineOutageHandler(settings.id, settings.engine_grace_ms, settings.configured_nodes)
         self._checks = HealthChecks(base_environment(agents))
-        self.remote = RemoteNodes(self.controller.was_fenced, self.controller.is_banned_by_failed_start)
+        self.remote = RemoteConnectionResources(self.controller.was_fenced, self.controller.is_banned_by_failed_start)
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
 
     def start(self, now: Now) -> tuple[NodeEffect, ...]:
@@ -155,7 +155,7 @@ class ManagerEventRouter:
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Handle one event and all internal events that it causes. Return the effects for the runtime."""
         match event:
-            case NativeOperationDone() | NativeResourceChanged() | KeeperConnected() | TimerFired("awaited-starts"):
+            case NativeOperationDone() | NativeResourceStateChanged() | KeeperConnected() | TimerFired("awaited-starts"):
                 return self._process_internal_events(now, self._keeper.step(now.us, event))
             case EngineLost() if self._outage.has_single_node_view:
                 return self._outage.on_engine_lost(now.us)
@@ -163,7 +163,7 @@ class ManagerEventRouter:
                 return self._process_internal_events(now, self._outage.on_engine_lost(now.us), event)
             case EngineEvent():
                 return self._on_engine_event(now, event)
-            case TimerFired(name) if name == ENGINE_GRACE_TIMER:
+            case TimerFired(name) if name == ENGINE_OUTAGE_GRACE_TIMER:
                 return self._process_internal_events(now, self._outage.on_timer(now.us))
             case _:
                 return self._process_internal_events(now, (), event)
@@ -197,13 +197,13 @@ class ManagerEventRouter:
         """
         waiting: deque[object] = deque(events)
         out: list[NodeEffect] = []
-        for _ in range(INTERNAL_EVENTS_MAX):
+        for _ in range(INTERNAL_EVENTS_PER_INPUT_MAX):
             for effect in effects:
                 self._route_effect(effect, waiting, out)
             if not waiting:
                 return tuple(out)
             effects = self._dispatch_to_component(now, waiting.popleft())
-        raise AssertionError(f"more than {INTERNAL_EVENTS_MAX} events out of one")
+        raise AssertionError(f"more than {INTERNAL_EVENTS_PER_INPUT_MAX} events out of one")
 
     def _dispatch_to_component(self, now: Now, event: Any) -> tuple[object, ...]:
         match self._component_name_for_event(event):

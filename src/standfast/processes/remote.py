@@ -28,16 +28,16 @@ from standfast.client.daemon_connection import Connection
 from standfast.config.cluster_config import LoggingConfig, LogTarget
 from standfast.executor.agent_environment import Settings
 from standfast.host.node_lock import REMOTE, hold_node_lock
-from standfast.host.process_priority import raise_priority
-from standfast.remote.remote_session import PORT
+from standfast.host.process_priority import raise_process_priority
+from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT
 from standfast.runtime import local_host
 from standfast.runtime.local_host import (
     add_missing_environment_variables,
     read_environment_files,
-    tools_folder,
+    tools_folder_for_agents,
     variables_for_agents,
 )
-from standfast.runtime.logs import Log
+from standfast.runtime.logs import SubsystemLogger
 from standfast.runtime.remote_daemon_process import listen
 
 _HELP = """\
@@ -82,7 +82,7 @@ def _refuse_if_cluster_member(run_dir: str) -> None:
 def _parse_options(argv: Sequence[str]) -> argparse.Namespace:
     plain = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser("standfast remote", description=_HELP, epilog=_ENVIRONMENT_HELP_TEXT, formatter_class=plain)
-    parser.add_argument("-p", "--port", default=_pcmk_variable("remote_port"), help=f"instead of {PORT}")
+    parser.add_argument("-p", "--port", default=_pcmk_variable("remote_port"), help=f"instead of {DEFAULT_REMOTE_DAEMON_PORT}")
     address = _pcmk_variable("remote_address")
     parser.add_argument("-a", "--address", default=address, help="listen on this address only, instead of all")
     parser.add_argument("--run-dir", default=local_files.RUN_DIR, metavar="DIR", help=argparse.SUPPRESS)
@@ -93,7 +93,7 @@ def _run(options: argparse.Namespace, variables: dict[str, str]) -> int:
     from standfast.client.cib_file import status_reply_for_cib
     from standfast.remote.remote_daemon import RemoteDaemon
     from standfast.runtime.agents.agent_runner import FOLDER, fork_agent_runner, read_orphaned_operations
-    from standfast.runtime.remote_daemon_process import RemoteDaemonHost
+    from standfast.runtime.remote_daemon_process import RemoteDaemonProcessRunner
     from standfast.runtime.remote_tls import GnuTls, TlsCredentials, read_credentials
     from standfast.runtime.supervisor import set_process_name
 
@@ -103,15 +103,17 @@ def _run(options: argparse.Namespace, variables: dict[str, str]) -> int:
     TlsCredentials(GnuTls(), proof, is_server=True).free()
     port = _parse_port(options.port)
     set_process_name("remote")
-    raise_priority()
+    raise_process_priority()
     left = run_dir / FOLDER
     # Fork the agent runner before listening, so that it does not inherit the socket and keep the port busy.
     runner = fork_agent_runner(left)
     listener = listen(options.address, port)
-    log = Log(_logging_config(), "REMOTE", name="standfast")
+    log = SubsystemLogger(_logging_config(), "REMOTE", name="standfast")
     settings = _agent_settings(run_dir, variables)
     daemon = RemoteDaemon(settings, uuid.uuid4().hex, status_reply_for_cib, _pcmk_variable("node_start_state"))
-    host = RemoteDaemonHost(daemon, listener, proof, run_dir, runner, log.report, local_host.group_id(local_host.ADMIN_GROUP))
+    host = RemoteDaemonProcessRunner(
+        daemon, listener, proof, run_dir, runner, log.report, local_host.group_id(local_host.ADMIN_GROUP)
+    )
 
     def ready() -> None:
         log.report(notice("remote.ready", f"waiting for a cluster on port {port}"))
@@ -134,7 +136,7 @@ def _pcmk_variable(name: str, default: str = "") -> str:
 def _parse_port(text: str) -> int:
     """Parse a TCP port number, or return the default port if `text` is empty. Raise Refused if it is invalid."""
     if not text:
-        return PORT
+        return DEFAULT_REMOTE_DAEMON_PORT
     if text.isascii() and text.isdecimal() and 0 < int(text) < 1 << 16:
         return int(text)
     remedy = "give a number from 1 to 65535, or omit it for the default"
@@ -162,7 +164,7 @@ def _agent_settings(run_dir: Path, variables: dict[str, str]) -> Settings:
     through this daemon.
     """
     commands = Path(sys.argv[0]).resolve().parent
-    tools = str(tools_folder(commands))
+    tools = str(tools_folder_for_agents(commands))
     name, target = local_host.uname(), _logging_config().target
     return Settings(
         name,

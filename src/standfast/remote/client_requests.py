@@ -16,15 +16,15 @@ from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent, Request, RunAgent
+from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent, OperationRequest, RunAgent
 from standfast.base.report import LogReport
-from standfast.executor.executor_effects import InheritedOperation, Result, RunUnit, WatchProcess
+from standfast.executor.executor_effects import InheritedOperation, Result, RunSystemdJob, WatchInheritedProcess
 from standfast.remote.remote_session import Json, build_xml_element, parse_number_or_zero
 
 # Negated errno values that the daemon returns: ENODEV, EINVAL, EOPNOTSUPP and EINPROGRESS.
 NO_SUCH, INVALID, UNSUPPORTED, IN_PROGRESS = -19, -22, -95, -115
 
-DROP_RECURRING_OPTION = 1
+DROP_RECURRING_ON_DISCONNECT_FLAG = 1
 """The option bit with which a client registers a resource whose recurring operations end when the last client disconnects."""
 
 _META_PREFIX = "CRM_meta_"
@@ -58,7 +58,7 @@ class ClientOperation:
     text: str
     options: int
     attributes: Element | None
-    request: Request
+    request: OperationRequest
 
 
 def parse_request(message: Element) -> DaemonRequest | None:
@@ -93,7 +93,7 @@ def parse_operation(exec_request: DaemonRequest, client: int, call_id: int, agen
     # A parameter whose name is not a valid XML attribute name is sent as a <param> element.
     for pair in attributes.iterfind("param") if attributes is not None else ():
         values[pair.get("name", "")] = pair.get("value", "")
-    request = Request(
+    request = OperationRequest(
         resource=exec_request.about.get("lrmd_rsc_id", ""),
         agent=agent,
         action=exec_request.about.get("lrmd_rsc_action", ""),
@@ -170,7 +170,7 @@ class ClientDataReceived:
 
 
 @dataclass(frozen=True, slots=True)
-class ClientLeft:
+class ClientConnectionClosed:
     """Event: a client's connection was closed."""
 
     client: int
@@ -201,7 +201,7 @@ class Terminate:
 DaemonInput = (
     ClientConnected
     | ClientDataReceived
-    | ClientLeft
+    | ClientConnectionClosed
     | LocalRequestReceived
     | LocalCallerDisconnected
     | AgentExited
@@ -223,7 +223,7 @@ class ToClient:
 
 @dataclass(frozen=True, slots=True)
 class DisconnectClient:
-    """Effect: close a client's connection. No ClientLeft event follows."""
+    """Effect: close a client's connection. No ClientConnectionClosed event follows."""
 
     client: int
 
@@ -246,7 +246,7 @@ class ExitDaemon:
     """Effect: exit the daemon. Services started by agents keep running."""
 
 
-ForProcesses = RunAgent | RunUnit | WatchProcess | KillAgent
+ForProcesses = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 DaemonEffect = (
     ToClient | DisconnectClient | ReplyToLocalCaller | StopAcceptingConnections | SetTimer | LogReport | ExitDaemon | ForProcesses
 )

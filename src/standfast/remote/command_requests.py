@@ -22,8 +22,8 @@ from standfast.base.exit_codes import (
     EXIT_DISCONNECTED,
     EXIT_ERROR,
     EXIT_EXISTS,
+    EXIT_INSUFFICIENT_PRIVILEGES,
     EXIT_NO_SUCH_OBJECT,
-    EXIT_PRIVILEGES,
 )
 from standfast.base.ids import US_PER_MS
 from standfast.base.releases import FEATURE_SET
@@ -45,7 +45,7 @@ Value = tuple[str, str, str | None]
 
 
 @dataclass(frozen=True, slots=True)
-class SendToDaemon:
+class CallClusterDaemon:
     """Send a message to a cluster daemon and wait for the reply. With `is_event`, the reply arrives as a separate event."""
 
     server: str
@@ -54,14 +54,14 @@ class SendToDaemon:
 
 
 @dataclass(frozen=True, slots=True)
-class Pause:
+class WaitBeforeNextMessage:
     """Wait for `ms` milliseconds before sending the next message to the cluster."""
 
     ms: int
 
 
-Talk = Generator[SendToDaemon | Pause, Element, Json]
-Part = Generator[SendToDaemon | Pause, Element, None]
+Talk = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, Json]
+Part = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, None]
 
 
 def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> Talk:
@@ -122,7 +122,7 @@ def _send_cib_change(operation: Json, cib: Cib) -> Part:
     if content is not None:
         _fill_in_node_type_and_name(content, cib)
     _raise_on_cib_error(
-        (yield SendToDaemon(CIB, _cib_daemon_request(kind, options, section, content))), "the cluster rejected the change"
+        (yield CallClusterDaemon(CIB, _cib_daemon_request(kind, options, section, content))), "the cluster rejected the change"
     )
 
 
@@ -145,26 +145,32 @@ def _attribute_changes_for_attrd(operations: Sequence[Json], cib: Cib) -> list[V
     """
     values: list[Value] = []
     for operation in operations:
-        changes = _deleted_attributes(operation, cib) if operation.get("kind") == "delete" else _assigned_attributes(operation)
+        changes = (
+            _attributes_deleted_by_operation(operation, cib)
+            if operation.get("kind") == "delete"
+            else _attributes_set_by_operation(operation)
+        )
         if changes is None:
             return []
         values += changes
     return values
 
 
-def _deleted_attributes(operation: Json, cib: Cib) -> list[Value] | None:
+def _attributes_deleted_by_operation(operation: Json, cib: Cib) -> list[Value] | None:
     """Return the transient attributes that a delete operation removes, or None if it may remove anything else."""
     if not operation.get("xpath"):
         return None
     found = element_lookup.find_by_xpath(cib.root, str(operation["xpath"]))
     if len(found) > 1 and not operation.get("multiple"):
         return None  # The CIB daemon decides what an ambiguous XPath deletes.
-    if not all(map(_node_of_transient_element, found)):
+    if not all(map(_node_name_of_transient_attributes, found)):
         return None
-    return [(_node_of_transient_element(pair), pair.get("name", ""), None) for top in found for pair in top.iter("nvpair")]
+    return [
+        (_node_name_of_transient_attributes(pair), pair.get("name", ""), None) for top in found for pair in top.iter("nvpair")
+    ]
 
 
-def _assigned_attributes(operation: Json) -> list[Value] | None:
+def _attributes_set_by_operation(operation: Json) -> list[Value] | None:
     """Return the transient attributes that an operation sets, or None if it may change anything else."""
     if operation.get("kind") not in ("create", "modify") or operation.get("xpath") or not operation.get("xml"):
         return None
@@ -172,12 +178,12 @@ def _assigned_attributes(operation: Json) -> list[Value] | None:
     if any(set(state.keys()) - {"id", "uname"} for state in content.iter("node_state")):
         return None
     leaves = [element for element in content.iter(etree.Element) if not len(element)]
-    if not all(leaf.tag == "nvpair" and _node_of_transient_element(leaf) for leaf in leaves):
+    if not all(leaf.tag == "nvpair" and _node_name_of_transient_attributes(leaf) for leaf in leaves):
         return None
-    return [(_node_of_transient_element(pair), pair.get("name", ""), pair.get("value", "")) for pair in leaves]
+    return [(_node_name_of_transient_attributes(pair), pair.get("name", ""), pair.get("value", "")) for pair in leaves]
 
 
-def _node_of_transient_element(element: Element) -> str:
+def _node_name_of_transient_attributes(element: Element) -> str:
     """Return the name of the node whose `<transient_attributes>` is or contains `element`, or "" if there is no such node."""
     if element.tag != "transient_attributes" and next(element.iterancestors("transient_attributes"), None) is None:
         return ""
@@ -196,7 +202,7 @@ def _set_attributes_via_attrd(values: list[Value]) -> Part:
         cib = yield from _fetch_cib()
         if all(_attribute_value(cib, node, name) == value for node, name, value in values):
             return
-        yield Pause(ATTRIBUTE_POLL_INTERVAL_MS)
+        yield WaitBeforeNextMessage(ATTRIBUTE_POLL_INTERVAL_MS)
 
 
 def _attribute_value(cib: Cib, node: str, name: str) -> str | None:
@@ -230,7 +236,7 @@ def _clean_up_resources(request: Json) -> Talk:
             about |= {"attr_clear_operation": str(request["operation"])}
             about |= {"attr_clear_interval": f"{request.get('interval_ms') or 0}ms"}
         yield from _send_to_attrd(about, f"the cluster refused to clear the failures of {resource}")
-        yield SendToDaemon(NODES, _delete_history_request(node, history, None if node == own else node), is_event=True)
+        yield CallClusterDaemon(NODES, _delete_history_request(node, history, None if node == own else node), is_event=True)
         cleaned.append([resource, node])
 
     return {"cleaned": cleaned}
@@ -270,7 +276,7 @@ def _delete_history_request(node: str, history: Element, cluster_node: str | Non
 
 _CIB_ERRORS_BY_CODE = {
     6: ("there is no such thing", EXIT_NO_SUCH_OBJECT),  # ENXIO
-    13: ("permission denied", EXIT_PRIVILEGES),  # EACCES
+    13: ("permission denied", EXIT_INSUFFICIENT_PRIVILEGES),  # EACCES
     17: ("it already exists", EXIT_EXISTS),  # EEXIST
     203: ("the CIB would violate its schema", EXIT_CONFIG),  # pcmk_err_schema_validation
 }
@@ -278,18 +284,18 @@ _ATTRD_ACCEPTED_STATUS = "112"
 """The status with which `attrd` acknowledges an accepted change (CRM_EX_INDETERMINATE)."""
 
 
-def _query_own_node_identity() -> Generator[SendToDaemon | Pause, Element, tuple[str, str]]:
+def _query_own_node_identity() -> Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, tuple[str, str]]:
     """Ask the cluster for this remote node's name and id, which the host itself does not know."""
-    node = (yield SendToDaemon(NODES, _controller_request("node-info"), is_event=True)).find("crm_xml/*")
+    node = (yield CallClusterDaemon(NODES, _controller_request("node-info"), is_event=True)).find("crm_xml/*")
     name = node.get("uname") if node is not None else None
     if node is None or not name:
         raise Refused(error("remote.no-name", "the cluster does not know this node", "", "crm status on a member"))
     return name, node.get("id", name)
 
 
-def _fetch_cib() -> Generator[SendToDaemon | Pause, Element, Cib]:
+def _fetch_cib() -> Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, Cib]:
     """Fetch the current CIB from the cluster."""
-    answer = yield SendToDaemon(CIB, _cib_daemon_request("cib_query", SYNC))
+    answer = yield CallClusterDaemon(CIB, _cib_daemon_request("cib_query", SYNC))
     _raise_on_cib_error(answer, "the CIB cannot be read")
     found = answer.find("cib_calldata/cib")
     if found is None:
@@ -299,7 +305,7 @@ def _fetch_cib() -> Generator[SendToDaemon | Pause, Element, Cib]:
 
 def _send_to_attrd(attributes: dict[str, str], error_text: str) -> Part:
     """Send a request to `attrd`. If it is rejected, raise Refused with the message `error_text`."""
-    answer = yield SendToDaemon(ATTRIBUTES, build_xml_element("attrd", t="attrd", src="standfast", **attributes))
+    answer = yield CallClusterDaemon(ATTRIBUTES, build_xml_element("attrd", t="attrd", src="standfast", **attributes))
     if answer.tag == "nack" or answer.get("status", "0") not in ("0", _ATTRD_ACCEPTED_STATUS):
         raise Refused(error("remote.refused", error_text, f"its answer was {answer.get('status') or answer.get('rc')}"))
 
@@ -337,14 +343,14 @@ _PROXIED, _WANTS_RESPONSE = 0x100, 0x200
 
 
 @dataclass(frozen=True, slots=True)
-class ToCluster:
+class SendToClusterNode:
     """Effect: send an IPC proxy message to a connected cluster node."""
 
     client: int
     message: Element
 
 
-_Effects = list[ToCluster | ReplyToLocalCaller]
+_Effects = list[SendToClusterNode | ReplyToLocalCaller]
 
 
 @dataclass(slots=True, eq=False)
@@ -448,12 +454,12 @@ class CommandForwarder:
             ]
         except Refused as refused:
             return [*self._end_forwarded_request(forwarded), _refusal_reply(forwarded.caller, forwarded.request, refused)]
-        if isinstance(wanted, Pause):
+        if isinstance(wanted, WaitBeforeNextMessage):
             forwarded.until_us = now_us + wanted.ms * US_PER_MS
             return []
         return self._send_to_cluster_daemon(forwarded, wanted)
 
-    def _send_to_cluster_daemon(self, forwarded: _ForwardedRequest, send: SendToDaemon) -> _Effects:
+    def _send_to_cluster_daemon(self, forwarded: _ForwardedRequest, send: CallClusterDaemon) -> _Effects:
         out: _Effects = []
         session = forwarded.sessions.get(send.server)
         self._number += 1
@@ -461,13 +467,13 @@ class CommandForwarder:
             session = forwarded.sessions[send.server] = f"{self._token}-{self._number}"
             self._owners[session] = forwarded
             opened = build_xml_element("lrmd_ipc_proxy", lrmd_ipc_op="new", lrmd_ipc_server=send.server, lrmd_ipc_session=session)
-            out.append(ToCluster(forwarded.client, opened))
+            out.append(SendToClusterNode(forwarded.client, opened))
         about = {"lrmd_ipc_client": CLIENT_NAME, "lrmd_ipc_user": forwarded.user, "lrmd_ipc_msg_id": str(self._number)}
         said = build_xml_element("lrmd_ipc_proxy", lrmd_ipc_op="request", lrmd_ipc_session=session, **about)
         said.set("lrmd_ipc_msg_flags", str(_PROXIED | _WANTS_RESPONSE))
         etree.SubElement(said, "lrmd_ipc_msg").append(send.message)
         forwarded.waits_for = (session, self._number, send.is_event)
-        return [*out, ToCluster(forwarded.client, said)]
+        return [*out, SendToClusterNode(forwarded.client, said)]
 
     def _fail_forwarded_request(self, forwarded: _ForwardedRequest, why: str) -> _Effects:
         what = "the cluster has not answered; whether the request took effect is unknown"
@@ -477,7 +483,7 @@ class CommandForwarder:
             _refusal_reply(forwarded.caller, forwarded.request, Refused(report, exit_code=EXIT_DISCONNECTED)),
         ]
 
-    def _end_forwarded_request(self, forwarded: _ForwardedRequest) -> list[ToCluster]:
+    def _end_forwarded_request(self, forwarded: _ForwardedRequest) -> list[SendToClusterNode]:
         del self._talks[forwarded.caller]
         forwarded.talk.close()
         for session in forwarded.sessions.values():
@@ -486,7 +492,7 @@ class CommandForwarder:
             build_xml_element("lrmd_ipc_proxy", lrmd_ipc_op="destroy", lrmd_ipc_session=each)
             for each in forwarded.sessions.values()
         )
-        return [ToCluster(forwarded.client, end) for end in ends]
+        return [SendToClusterNode(forwarded.client, end) for end in ends]
 
     def check(self) -> None:
         assert len(self._talks) <= FORWARDED_REQUESTS_MAX, "too many talks"

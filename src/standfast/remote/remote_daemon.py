@@ -32,8 +32,8 @@ from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (
     ClientConnected,
+    ClientConnectionClosed,
     ClientDataReceived,
-    ClientLeft,
     ClientOperation,
     DaemonEffect,
     DaemonInput,
@@ -48,7 +48,7 @@ from standfast.remote.client_requests import (
     Terminate,
     ToClient,
 )
-from standfast.remote.command_requests import CommandForwarder, ToCluster
+from standfast.remote.command_requests import CommandForwarder, SendToClusterNode
 from standfast.remote.remote_session import (
     LRMD_PROTOCOL_VERSION,
     NOTIFY_ONLY_REQUESTER_OPTION,
@@ -93,7 +93,7 @@ class RemoteDaemon:
         `token` is a globally unique string from which session ids are made. `status_of` computes the cluster's status from a
         CIB. `start_state` is the value of PCMK_node_start_state.
         """
-        self._operations = ClientOperations(settings)
+        self._operations = ClientOperationRunner(settings)
         self._sessions = CommandForwarder(token)
         self._status_of = status_of
         self._start_state = start_state
@@ -117,7 +117,7 @@ class RemoteDaemon:
                 self._on_connect(client, where)
             case ClientDataReceived(client, data):
                 self._on_data(client, data)
-            case ClientLeft(client, reason):
+            case ClientConnectionClosed(client, reason):
                 self._on_disconnect(client, reason)
             case LocalRequestReceived(caller, request, user):
                 talk = command_requests.serve_api_request(request, self._status_of)
@@ -219,7 +219,7 @@ class RemoteDaemon:
         if known is None and len(self._known) >= RESOURCES_MAX:
             return requests.build_reply(requests.INVALID, self._call_id)
         if known is None or known.agent != agent:
-            self._known[resource] = _RegisteredResource(agent, bool(request.options & requests.DROP_RECURRING_OPTION))
+            self._known[resource] = _RegisteredResource(agent, bool(request.options & requests.DROP_RECURRING_ON_DISCONNECT_FLAG))
         self._notify_clients_of_request(request, 0)
         return requests.build_reply(0, self._call_id)
 
@@ -338,7 +338,7 @@ class RemoteDaemon:
             elif order.client in self._clients:
                 self._send(order.client, message, 0, "notify")
 
-    def _apply_forwarder_effects(self, effects: list[ToCluster | ReplyToLocalCaller]) -> None:
+    def _apply_forwarder_effects(self, effects: list[SendToClusterNode | ReplyToLocalCaller]) -> None:
         for effect in effects:
             if isinstance(effect, ReplyToLocalCaller):
                 self._out.append(effect)
@@ -395,7 +395,7 @@ class ClientOperationEnded:
 _Effects = list[ForProcesses | LogReport | ClientOperationEnded]
 
 
-class ClientOperations:
+class ClientOperationRunner:
     """Runs the operations that clients request through the executor, and matches each result to its request.
 
     Invariants: each recurring operation belongs to exactly one request. There are at most CLIENT_OPERATIONS_MAX requests.
@@ -467,7 +467,7 @@ class ClientOperations:
                 case RunAgent():
                     self._resources[effect.run] = effect.resource
                     out.append(effect)
-                case LogReport() | ex.RunUnit() | ex.WatchProcess() | KillAgent():
+                case LogReport() | ex.RunSystemdJob() | ex.WatchInheritedProcess() | KillAgent():
                     out.append(effect)
                 case RunNativeOperation() | CancelNativeOperation():
                     raise AssertionError("this daemon has no built-in agents")

@@ -10,15 +10,15 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
     CancelNativeOperation,
     NativeOperationDone,
-    NativeResourceChanged,
-    Request,
+    NativeResourceStateChanged,
+    OperationRequest,
     RunNativeOperation,
     StartMayBeRetried,
 )
 from standfast.base.report import LogReport
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.remote.remote_session import Json
-from standfast.remote.tool_sessions import AskManager
+from standfast.remote.tool_sessions import ForwardToolRequestToManager
 
 # ---- events ---------------------------------------------------------------------------------------------------------
 
@@ -35,7 +35,7 @@ class RemoteNodeReady:
 
 
 @dataclass(frozen=True, slots=True)
-class ReportConnectionsAgain:
+class ResendRemoteNodeConnectedEvents:
     """Event: send `RemoteNodeConnected` again for every open connection, because the CIB may have missed the earlier reports."""
 
 
@@ -46,7 +46,7 @@ class ResourceHistoryDeleted:
     resource: str
 
 
-Order = Request | CancelRecurring | ResourceHistoryDeleted
+Order = OperationRequest | CancelRecurring | ResourceHistoryDeleted
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class RemoteShutdownDecided:
 
 @dataclass(frozen=True, slots=True)
 class ManagerRepliedToTool:
-    """Event: the manager has answered a request (`AskManager`) from a command-line tool on a remote host."""
+    """Event: the manager has answered a request (`ForwardToolRequestToManager`) from a command-line tool on a remote host."""
 
     number: int
     reply: Json
@@ -105,7 +105,7 @@ RemoteInput = (
     RunNativeOperation
     | CancelNativeOperation
     | RemoteNodeReady
-    | ReportConnectionsAgain
+    | ResendRemoteNodeConnectedEvents
     | RequestRemoteOperation
     | RemoteShutdownDecided
     | ManagerRepliedToTool
@@ -150,7 +150,7 @@ class RemoteNodeConnected:
     """Effect: report that this cluster node is connected to the remote node `node`.
 
     `is_new` is True if the remote node's resources must be probed again, because their recorded state may be outdated. `again`
-    is True if this repeats an earlier report, in response to `ReportConnectionsAgain`.
+    is True if this repeats an earlier report, in response to `ResendRemoteNodeConnectedEvents`.
     """
 
     node: str
@@ -184,12 +184,12 @@ ForLine = OpenConnection | WriteToConnection | CloseConnection
 AboutNode = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
 RemoteEffect = (
     ForLine
-    | AskManager
+    | ForwardToolRequestToManager
     | AboutNode
     | StartMayBeRetried
     | SetTimer
     | LogReport
     | NativeOperationDone
-    | NativeResourceChanged
-    | Request
+    | NativeResourceStateChanged
+    | OperationRequest
 )

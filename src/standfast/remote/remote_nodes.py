@@ -20,10 +20,10 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import (
     CancelNativeOperation,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    OperationRequest,
     OpStatus,
     Rc,
-    Request,
     RunNativeOperation,
     StartMayBeRetried,
 )
@@ -35,28 +35,28 @@ from standfast.executor.executor_effects import Result
 from standfast.remote import remote_effects as fx
 from standfast.remote import remote_session
 from standfast.remote.remote_effects import RemoteOperationFinished
-from standfast.remote.remote_session import PORT, OtherClientConnected, RemoteSession, ToolMessage
-from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions, UnsupportedRequestReport
+from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT, OtherClientConnected, RemoteSession, ToolMessage
+from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions, UnsupportedRequestReport
 
-CONNECT_RETRY_US = US_PER_S
-FENCED_HOST_START_TIMEOUT_US = 2 * US_PER_S
+CONNECT_RETRY_INTERVAL_US = US_PER_S
+FENCED_HOST_CONNECT_TIMEOUT_US = 2 * US_PER_S
 """The timeout for connecting to a remote host that was just fenced.
 
 It is short because that host is probably rebooting or off, and its services can start elsewhere only once the attempt has
 failed.
 """
-START_TIMEOUT_MARGIN_US = 3 * US_PER_S
+GIVE_UP_BEFORE_START_TIMEOUT_US = 3 * US_PER_S
 """The start of a remote connection gives up this long before its timeout, so that it can still report why it failed."""
-RECONNECT_AFTER_TAKEOVER_DELAY_US = 3 * US_PER_S
+RECONNECT_AFTER_OTHER_CLIENT_DELAY_US = 3 * US_PER_S
 """How long this node waits before it reconnects to a remote host to which another node or cluster has just connected.
 
 The delay keeps two clusters from fighting over the host.
 """
-TIMER_LATENESS_US_MAX = US_PER_S
+FREEZE_DETECTION_TIMER_LATENESS_US = US_PER_S
 """A timer that fires more than this late means that this node was frozen.
 
 During the freeze, the cluster may have moved a remote connection to another node. This node therefore waits for
-RECONNECT_AFTER_TAKEOVER_DELAY_US before it tries to connect again. That gives the cluster time to cancel the outdated start.
+RECONNECT_AFTER_OTHER_CLIENT_DELAY_US before it tries to connect again. That gives the cluster time to cancel the outdated start.
 """
 UNREACHABLE_HOST_POLL_INTERVAL_US = 5 * US_PER_S
 CONNECT_TIMEOUT_US = 10 * US_PER_S
@@ -75,7 +75,7 @@ class _Connection:
     operation, or None.
     """
 
-    request: Request
+    request: OperationRequest
     server: str
     port: int
     start: int | None
@@ -126,7 +126,7 @@ class _PolledUnreachableHost:
     line: int = 0
 
 
-class RemoteNodes:
+class RemoteConnectionResources:
     """Runs this node's `ocf:pacemaker:remote` resources.
 
     Invariants: each socket (identified by a number called `line`) belongs to one connection. A connection without a socket
@@ -165,11 +165,11 @@ class RemoteNodes:
                 self._on_socket_event(event)
             case TimerFired():
                 for name in [name for name in self._awaited if not self._is_banned(name)]:
-                    self._stop_polling(name)
+                    self._stop_polling_unreachable_host(name)
                 self._on_timer()
             case fx.RemoteNodeReady(node, first_call_id):
                 self._create_operation_queue(self._connections.get(node), first_call_id)
-            case fx.ReportConnectionsAgain():
+            case fx.ResendRemoteNodeConnectedEvents():
                 held = [each for each in self._connections.values() if each.is_up and not each.is_handed_over]
                 self._out += [fx.RemoteNodeConnected(each.name, each.is_new, again=True) for each in held]
             case fx.RequestRemoteOperation(node, order):
@@ -205,7 +205,7 @@ class RemoteNodes:
 
     # ---- the connection as a resource ------------------------------------------------------------------------------
 
-    def _run_connection_action(self, run_id: int, request: Request) -> None:
+    def _run_connection_action(self, run_id: int, request: OperationRequest) -> None:
         connection = self._connections.get(request.resource)
         match request.action:
             case "start" | "migrate_from":
@@ -214,45 +214,45 @@ class RemoteNodes:
                 self._monitor_connection(run_id, request, connection)
             case "stop":
                 self._stop_connection(connection)
-                self._report_result(run_id, Rc.OK)
+                self._report_operation_result(run_id, Rc.OK)
             case "migrate_to" if connection is not None and connection.is_up:
                 connection.is_handed_over = True
-                self._report_result(run_id, Rc.OK)
+                self._report_operation_result(run_id, Rc.OK)
             case "migrate_to":
-                self._report_result(run_id, Rc.NOT_RUNNING, "there is no connection to hand over")
+                self._report_operation_result(run_id, Rc.NOT_RUNNING, "there is no connection to hand over")
             case "reload" | "reload-agent":
                 # A reload has nothing to do, because no reloadable parameter affects the connection.
-                self._report_result(run_id, Rc.OK)
+                self._report_operation_result(run_id, Rc.OK)
             case _:
-                self._report_result(run_id, Rc.UNIMPLEMENT_FEATURE)
+                self._report_operation_result(run_id, Rc.UNIMPLEMENT_FEATURE)
 
-    def _start_connection(self, run: int, request: Request) -> None:
+    def _start_connection(self, run: int, request: OperationRequest) -> None:
         former = self._connections.get(request.resource)
         if former is not None and former.is_up:
-            self._report_result(run, Rc.OK)
+            self._report_operation_result(run, Rc.OK)
             return
         if former is not None:
             self._disconnect(former)
-        self._stop_polling(request.resource)
+        self._stop_polling_unreachable_host(request.resource)
         given = dict(request.parameters)
         server = given.get("server") or given.get("addr") or request.resource
         port = given.get("port", "")
-        last_try_us = min(START_TIMEOUT_MARGIN_US, request.timeout_ms * US_PER_MS // 4)
+        last_try_us = min(GIVE_UP_BEFORE_START_TIMEOUT_US, request.timeout_ms * US_PER_MS // 4)
         patience_us = request.timeout_ms * US_PER_MS - last_try_us
         give_up_us = self._now_us + (
-            min(patience_us, FENCED_HOST_START_TIMEOUT_US) if self._was_fenced(request.resource) else patience_us
+            min(patience_us, FENCED_HOST_CONNECT_TIMEOUT_US) if self._was_fenced(request.resource) else patience_us
         )
-        connection = _Connection(request, server, int(port) if port.isdecimal() else PORT, run, give_up_us)
+        connection = _Connection(request, server, int(port) if port.isdecimal() else DEFAULT_REMOTE_DAEMON_PORT, run, give_up_us)
         self._connections[request.resource] = connection
         connection.next_us = self._taken_until_us.pop(request.resource, 0)
         if connection.next_us <= self._now_us:
             self._attempt_connect(connection)
 
-    def _monitor_connection(self, run_id: int, request: Request, connection: _Connection | None) -> None:
+    def _monitor_connection(self, run_id: int, request: OperationRequest, connection: _Connection | None) -> None:
         if connection is None or (connection.start is not None and not connection.trouble):
-            self._report_result(run_id, Rc.NOT_RUNNING)
+            self._report_operation_result(run_id, Rc.NOT_RUNNING)
         elif connection.session is None or not connection.is_up:
-            self._report_result(run_id, Rc.UNKNOWN_ERROR, connection.trouble)
+            self._report_operation_result(run_id, Rc.UNKNOWN_ERROR, connection.trouble)
         else:
             connection.has_monitor |= request.interval_ms > 0
             connection.polls.append(run_id)
@@ -279,7 +279,7 @@ class RemoteNodes:
             elif connection.start == run_id:
                 self._disconnect(connection)
 
-    def _report_result(self, run_id: int, rc: Rc, reason: str = "") -> None:
+    def _report_operation_result(self, run_id: int, rc: Rc, reason: str = "") -> None:
         self._out.append(NativeOperationDone(run_id, rc, reason))
 
     # ---- lines -----------------------------------------------------------------------------------------------------
@@ -338,15 +338,15 @@ class RemoteNodes:
                 assert run is not None, connection
                 connection.trouble, connection.is_new = "", is_new
                 self._out.append(fx.RemoteNodeConnected(connection.name, is_new))
-                self._report_result(run, Rc.OK)
+                self._report_operation_result(run, Rc.OK)
             case remote_session.DaemonPingAnswered():
                 polls, connection.polls = connection.polls, []
                 for run in polls:
-                    self._report_result(run, Rc.OK)
+                    self._report_operation_result(run, Rc.OK)
             case NativeOperationDone():
                 self._step_operation_queue(connection, event)
             case OtherClientConnected() if not connection.is_handed_over:
-                self._taken_until_us[connection.name] = self._now_us + RECONNECT_AFTER_TAKEOVER_DELAY_US
+                self._taken_until_us[connection.name] = self._now_us + RECONNECT_AFTER_OTHER_CLIENT_DELAY_US
                 self._on_socket_lost(connection, "another cluster, or another part of this one, has connected to its host")
             case remote_session.RemoteSessionFailed(reason):
                 self._on_socket_lost(connection, reason)
@@ -357,14 +357,14 @@ class RemoteNodes:
                 self._route_tool_session_output(connection, connection.tools.on_message(self._last_question, event))
 
     def _route_tool_session_output(
-        self, connection: _Connection, outputs: Iterable[AskManager | MessageToTool | UnsupportedRequestReport]
+        self, connection: _Connection, outputs: Iterable[ForwardToolRequestToManager | MessageToTool | UnsupportedRequestReport]
     ) -> None:
         """Forward the requests, log reports and replies that result from running a command-line tool on a remote host.
 
         Requests go to this node's manager, reports go to the log, and replies go back to the tool.
         """
         for one in outputs:
-            if isinstance(one, AskManager):
+            if isinstance(one, ForwardToolRequestToManager):
                 self._questions[one.number] = connection.name
                 self._out.append(one)
             elif isinstance(one, UnsupportedRequestReport):
@@ -387,16 +387,16 @@ class RemoteNodes:
         is_final = is_final and connection.trouble == former
         if was_up:
             self._report_connection_lost(connection)
-        elif is_final or self._now_us + CONNECT_RETRY_US >= connection.give_up_us:
+        elif is_final or self._now_us + CONNECT_RETRY_INTERVAL_US >= connection.give_up_us:
             run, connection.start = connection.start, None
             assert run is not None, connection
-            self._report_result(run, Rc.INVALID_PARAM if is_final else Rc.UNKNOWN_ERROR, connection.trouble)
+            self._report_operation_result(run, Rc.INVALID_PARAM if is_final else Rc.UNKNOWN_ERROR, connection.trouble)
             if not is_final:
                 self._awaited[connection.name] = _PolledUnreachableHost(
                     connection.server, connection.port, self._now_us + UNREACHABLE_HOST_POLL_INTERVAL_US
                 )
         else:
-            connection.next_us = self._now_us + CONNECT_RETRY_US
+            connection.next_us = self._now_us + CONNECT_RETRY_INTERVAL_US
 
     def _report_connection_lost(self, connection: _Connection) -> None:
         """Report a lost connection as a failed monitor. Run a one-off monitor if none is configured."""
@@ -404,13 +404,13 @@ class RemoteNodes:
         self._out.append(LogReport(warning("remote.lost", what, connection.trouble)))
         polls, connection.polls = connection.polls, []
         for run in polls:
-            self._report_result(run, Rc.UNKNOWN_ERROR, connection.trouble)
+            self._report_operation_result(run, Rc.UNKNOWN_ERROR, connection.trouble)
         if connection.has_monitor:
-            self._out.append(NativeResourceChanged(connection.name, Rc.UNKNOWN_ERROR, connection.trouble))
+            self._out.append(NativeResourceStateChanged(connection.name, Rc.UNKNOWN_ERROR, connection.trouble))
         elif not polls:
             own = connection.request
             self._out.append(
-                Request(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_TRANSITION_KEY, native=True)
+                OperationRequest(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_TRANSITION_KEY, native=True)
             )
 
     def _on_unreachable_host_poll_event(self, event: fx.FromLine) -> None:
@@ -422,7 +422,7 @@ class RemoteNodes:
                 if isinstance(event, fx.ConnectionOpened):
                     self._out.append(StartMayBeRetried(name, f"{host.server} answers again"))
 
-    def _stop_polling(self, name: str) -> None:
+    def _stop_polling_unreachable_host(self, name: str) -> None:
         if (host := self._awaited.pop(name, None)) is not None:
             self._close_socket(host.line)
 
@@ -442,7 +442,7 @@ class RemoteNodes:
         elif queue is not None:
             self._out += queue.step(self._now_us, self._wall_s, operation)
         else:
-            request = operation if isinstance(operation, Request) else operation.as_request()
+            request = operation if isinstance(operation, OperationRequest) else operation.as_request()
             self._out.append(
                 fx.RemoteOperationFinished(
                     node, _cancelled_result(request, self._wall_s, f"this node has no connection to {node}")
@@ -456,7 +456,7 @@ class RemoteNodes:
     # ---- time ------------------------------------------------------------------------------------------------------
 
     def _on_timer(self) -> None:
-        stood_still = self._armed_us is not None and self._now_us > self._armed_us + TIMER_LATENESS_US_MAX
+        stood_still = self._armed_us is not None and self._now_us > self._armed_us + FREEZE_DETECTION_TIMER_LATENESS_US
         self._armed_us = None
         for connection in tuple(self._connections.values()):
             if connection.start is not None and connection.next_us <= self._now_us:
@@ -465,7 +465,7 @@ class RemoteNodes:
                     continue
                 self._on_socket_lost(connection, "no answer")
                 if stood_still:
-                    connection.next_us = min(self._now_us + RECONNECT_AFTER_TAKEOVER_DELAY_US, connection.give_up_us)
+                    connection.next_us = min(self._now_us + RECONNECT_AFTER_OTHER_CLIENT_DELAY_US, connection.give_up_us)
             timer_us = connection.queue.timer_us if connection.queue is not None else None
             if timer_us is not None and timer_us <= self._now_us:
                 self._step_operation_queue(connection, TimerFired())
@@ -514,11 +514,11 @@ class RemoteOperationQueue:
         self._node = node
         self._session = session
         self._executor = Executor(Settings(node, patience_ms=OPERATION_TIMEOUT_MARGIN_MS), PARALLEL_OPERATIONS_MAX, first_call_id)
-        self._open: dict[str, Request] = {}
+        self._open: dict[str, OperationRequest] = {}
         self._repeated: dict[tuple[str, str, int], None] = {}
 
     def step(self, now_us: int, wall_s: int, event: ex.ExecutorInput) -> tuple[RemoteOperationFinished | LogReport, ...]:
-        if isinstance(event, Request):
+        if isinstance(event, OperationRequest):
             # Mark the request as `native`, so that the executor does not run an agent on this host.
             # The executor returns RunNativeOperation instead, and the loop below sends that to the remote daemon.
             event = replace(event, native=True)
@@ -561,6 +561,6 @@ class RemoteOperationQueue:
         )
 
 
-def _cancelled_result(request: Request, wall_s: int, reason: str) -> Result:
+def _cancelled_result(request: OperationRequest, wall_s: int, reason: str) -> Result:
     """Return a "cancelled" result for an operation with an unknown outcome. It does not count as a failure."""
     return Result(request, 0, OpStatus.CANCELLED, Rc.UNKNOWN_ERROR, reason, wall_s, wall_s, 0, 0)

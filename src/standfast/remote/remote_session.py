@@ -19,7 +19,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import NativeOperationDone, OpStatus, Rc, Request
+from standfast.base.operations import NativeOperationDone, OperationRequest, OpStatus, Rc
 from standfast.base.releases import FEATURE_SET
 
 LRMD_PROTOCOL_VERSION = "1.1"
@@ -36,7 +36,7 @@ _OP_STATUS_BY_NUMBER = {int(status): status for status in OpStatus}
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class RemoteDaemonReply:
     """The daemon's reply to request `number`. A negative `rc` is an errno, and any other value means success."""
 
     number: int
@@ -65,12 +65,12 @@ class ToolMessage:
     message: Element | None
 
 
-Message = Reply | NativeOperationDone | OtherClientConnected | ToolMessage
+Message = RemoteDaemonReply | NativeOperationDone | OtherClientConnected | ToolMessage
 
 _IPC_FLAG_WANTS_REPLY = 512  # Pacemaker's IPC flag for a request that expects a response (crm_ipc_client_response).
 
 
-def build_register_request(request_id: int) -> Element:
+def build_register_client_request(request_id: int) -> Element:
     """Build the `register` request, which opens every connection to a remote daemon.
 
     The request also asks the daemon to forward messages from the command-line tools on its host to this node.
@@ -86,7 +86,7 @@ def build_register_resource_request(request_id: int, resource: str, agent: tuple
     return _build_lrmd_request("lrmd_rsc_register", request_id, {**about, "lrmd_provider": provider} if provider else about)
 
 
-def build_exec_request(request_id: int, run_id: int, request: Request) -> Element:
+def build_exec_request(request_id: int, run_id: int, request: OperationRequest) -> Element:
     """Build the request that runs an operation once on the remote host. `run_id` is the id with which its result comes back."""
     about = {
         "lrmd_rsc_id": request.resource,
@@ -106,7 +106,7 @@ def build_exec_request(request_id: int, run_id: int, request: Request) -> Elemen
 def parse_message(message: Element) -> Message | None:
     """Parse a message from the daemon. Return None for kinds that we ignore."""
     if message.tag == "lrmd_reply":
-        return Reply(_int_attribute(message, "lrmd_remote_msg_id"), _int_attribute(message, "lrmd_rc"))
+        return RemoteDaemonReply(_int_attribute(message, "lrmd_remote_msg_id"), _int_attribute(message, "lrmd_rc"))
     if message.tag == "lrmd_ipc_proxy":
         return _parse_tool_message(message)
     if message.tag != "lrmd_notify":
@@ -165,12 +165,12 @@ def _int_attribute(message: Element, name: str, default: int = 0) -> int:
     return int(text) if digits.isascii() and digits.isdecimal() and len(digits) <= 18 else default
 
 
-MARKER_RESOURCE_ID = "standfast-known-host"
+RESTART_DETECTION_RESOURCE_ID = "standfast-known-host"
 """The id of a dummy resource that is registered with the remote daemon, only to detect restarts of that daemon.
 
 If it is still registered at the next connection, the daemon has not restarted.
 """
-_MARKER_RESOURCE_AGENT = ("ocf", "pacemaker", "Dummy")
+_RESTART_DETECTION_RESOURCE_AGENT = ("ocf", "pacemaker", "Dummy")
 PENDING_REQUESTS_MAX = 10_000
 
 
@@ -215,7 +215,7 @@ Event = RemoteHostReady | DaemonPingAnswered | NativeOperationDone | OtherClient
 class RemoteSession:
     """The protocol state of one connection to a remote daemon. `take_outgoing_records` returns the TLS records to send.
 
-    To detect restarts of the daemon, each connection registers a dummy resource (MARKER_RESOURCE_ID), which the daemon
+    To detect restarts of the daemon, each connection registers a dummy resource (RESTART_DETECTION_RESOURCE_ID), which the daemon
     remembers until it exits. If the next connection finds that resource, the host's state as recorded in the cluster is still
     valid. A clean disconnect unregisters the resource, because the host may be changed while it is outside the cluster.
 
@@ -231,7 +231,7 @@ class RemoteSession:
         self._runs: dict[int, int] = {}
         """Maps the id of each operation that is running on the remote host to the number of the request that started it."""
         self._known: dict[str, tuple[str, str, str]] = {}
-        self._send(build_register_request(self._next_request_number()))
+        self._send(build_register_client_request(self._next_request_number()))
 
     @property
     def is_ready(self) -> bool:
@@ -249,7 +249,7 @@ class RemoteSession:
         self._pokes.add(number)
         self._send(_build_lrmd_request("lrmd_rsc_poke", number))
 
-    def execute(self, run_id: int, request: Request) -> None:
+    def execute(self, run_id: int, request: OperationRequest) -> None:
         """Send an operation to the host. Its result produces a `NativeOperationDone` event."""
         assert self.is_ready, "an order before the registration"
         agent = request.agent.parts
@@ -268,10 +268,10 @@ class RemoteSession:
     def prepare_disconnect(self) -> None:
         """Prepare a clean disconnect, after which the next connection must probe the remote host's resources again.
 
-        To signal that, unregister the dummy resource MARKER_RESOURCE_ID from the remote daemon.
+        To signal that, unregister the dummy resource RESTART_DETECTION_RESOURCE_ID from the remote daemon.
         """
         if self.is_ready:
-            self._send_unregister_request(MARKER_RESOURCE_ID)
+            self._send_unregister_request(RESTART_DETECTION_RESOURCE_ID)
 
     def send_to_tool(self, session: str, message: Element | None, reply_to: int | None) -> None:
         """Send `message` to a command-line tool on the remote host, whose connection is identified by `session`.
@@ -302,7 +302,7 @@ class RemoteSession:
         try:
             for message in self._reader.feed(data):
                 said = parse_message(message)
-                if isinstance(said, Reply):
+                if isinstance(said, RemoteDaemonReply):
                     out += self._on_reply(said)
                 elif isinstance(said, NativeOperationDone):
                     if self._runs.pop(said.run, None) is not None:
@@ -313,25 +313,31 @@ class RemoteSession:
             out.append(RemoteSessionFailed(str(bad)))
         return out
 
-    def _on_reply(self, reply: Reply) -> list[Event]:
+    def _on_reply(self, reply: RemoteDaemonReply) -> list[Event]:
         match self._state:
             case _HandshakeStage.REGISTERING:
                 if reply.rc < 0:
                     return [RemoteSessionFailed(f"it refuses the registration (error {-reply.rc})")]
                 self._state = _HandshakeStage.LOOKING
-                self._send(_build_lrmd_request("lrmd_rsc_info", self._next_request_number(), {"lrmd_rsc_id": MARKER_RESOURCE_ID}))
+                self._send(
+                    _build_lrmd_request(
+                        "lrmd_rsc_info", self._next_request_number(), {"lrmd_rsc_id": RESTART_DETECTION_RESOURCE_ID}
+                    )
+                )
                 return []
             case _HandshakeStage.LOOKING:
                 self._state = _HandshakeStage.READY
                 if reply.rc < 0:
                     self._send(
-                        build_register_resource_request(self._next_request_number(), MARKER_RESOURCE_ID, _MARKER_RESOURCE_AGENT)
+                        build_register_resource_request(
+                            self._next_request_number(), RESTART_DETECTION_RESOURCE_ID, _RESTART_DETECTION_RESOURCE_AGENT
+                        )
                     )
                 return [RemoteHostReady(is_new=reply.rc < 0)]
             case _HandshakeStage.READY:
                 return self._on_reply_after_handshake(reply)
 
-    def _on_reply_after_handshake(self, reply: Reply) -> list[Event]:
+    def _on_reply_after_handshake(self, reply: RemoteDaemonReply) -> list[Event]:
         if reply.number in self._pokes:
             self._pokes.discard(reply.number)
             return [DaemonPingAnswered()]
@@ -360,7 +366,7 @@ class RemoteSession:
         assert len(self._runs) <= PENDING_REQUESTS_MAX, "too many orders"
 
 
-PORT = 3121
+DEFAULT_REMOTE_DAEMON_PORT = 3121
 FRAME_MAGIC = 0xBADADBBD
 VERSION = 1
 MESSAGE_BYTES_MAX = 20 << 20
@@ -368,7 +374,7 @@ MESSAGE_BYTES_MAX = 20 << 20
 
 # The fields are: byte order mark, version, number, flags, total length, header length, compressed length, XML length.
 _HEADER_FORMAT = "IIQQIIII"
-_NATIVE_HEADER = struct.Struct(f"={_HEADER_FORMAT}")
+_NATIVE_BYTE_ORDER_HEADER = struct.Struct(f"={_HEADER_FORMAT}")
 _HEADERS_BY_BYTE_ORDER = tuple(struct.Struct(f"{order}{_HEADER_FORMAT}") for order in "<>")
 
 
@@ -379,8 +385,8 @@ def encode_as_tls_records(number: int, message: Element) -> tuple[bytes, bytes]:
     unseen by poll(), for up to 60 s.
     """
     xml = etree.tostring(message, encoding="utf-8") + b"\0"
-    return _NATIVE_HEADER.pack(
-        FRAME_MAGIC, VERSION, number, 0, _NATIVE_HEADER.size + len(xml), _NATIVE_HEADER.size, 0, len(xml)
+    return _NATIVE_BYTE_ORDER_HEADER.pack(
+        FRAME_MAGIC, VERSION, number, 0, _NATIVE_BYTE_ORDER_HEADER.size + len(xml), _NATIVE_BYTE_ORDER_HEADER.size, 0, len(xml)
     ), xml
 
 
@@ -395,7 +401,7 @@ class MessageReader:
         """Append `data` and return the complete messages. Raise Malformed if the stream is invalid and must be closed."""
         self._held += data
         found = []
-        while len(self._held) >= _NATIVE_HEADER.size:
+        while len(self._held) >= _NATIVE_BYTE_ORDER_HEADER.size:
             length, begin = self._parse_header_lengths()
             if len(self._held) < length:
                 break
@@ -413,7 +419,7 @@ class MessageReader:
             mark, _, _, _, length, begin, compressed, _ = order.unpack_from(self._held)
             if mark != FRAME_MAGIC:
                 continue
-            if compressed or not _NATIVE_HEADER.size <= begin < length <= MESSAGE_BYTES_MAX:
+            if compressed or not _NATIVE_BYTE_ORDER_HEADER.size <= begin < length <= MESSAGE_BYTES_MAX:
                 raise Malformed("remote-header", f"a message of {length} bytes, {compressed} of them compressed")
             return length, begin
         raise Malformed("remote-header", "this is not the protocol of pacemaker-remoted")

@@ -13,7 +13,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES, EXIT_NO_SUCH_OBJECT
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Report, notice
 from standfast.remote.remote_session import Json, ToolMessage, build_xml_element
@@ -22,7 +22,7 @@ SESSIONS_MAX = 1000
 
 
 @dataclass(frozen=True, slots=True)
-class AskManager:
+class ForwardToolRequestToManager:
     """Effect: send an API request to the manager for `user` on a remote host. Pass the reply to `on_manager_reply`."""
 
     number: int
@@ -53,7 +53,7 @@ class UnsupportedRequestReport:
 @dataclass(frozen=True, slots=True)
 class _PendingRequest:
     said: ToolMessage
-    question: ManagerQuery
+    question: TranslatedToolRequest
 
 
 class ToolSessions:
@@ -69,7 +69,9 @@ class ToolSessions:
         """The client name that each tool gave in its CIB requests (`cib_clientname`), by session id."""
         self._waiting: dict[int, _PendingRequest] = {}
 
-    def on_message(self, number: int, message: ToolMessage) -> tuple[AskManager | MessageToTool | UnsupportedRequestReport, ...]:
+    def on_message(
+        self, number: int, message: ToolMessage
+    ) -> tuple[ForwardToolRequestToManager | MessageToTool | UnsupportedRequestReport, ...]:
         """Handle an IPC message from a command-line tool on the remote node.
 
         If answering needs a request to the manager's API, `number` becomes the id of that request.
@@ -94,7 +96,7 @@ class ToolSessions:
 
     def _on_request(
         self, request_id: int, tool_message: ToolMessage, message: Element
-    ) -> tuple[AskManager | MessageToTool | UnsupportedRequestReport, ...]:
+    ) -> tuple[ForwardToolRequestToManager | MessageToTool | UnsupportedRequestReport, ...]:
         server = self._servers[tool_message.session]
         if server == NODES and message.get("crm_task") == "hello":
             return ()
@@ -108,10 +110,10 @@ class ToolSessions:
                 if server == NODES
                 else _translate_cib_request(tool_message.session, message)
             )
-        if isinstance(meaning, ManagerQuery):
+        if isinstance(meaning, TranslatedToolRequest):
             meaning.request.setdefault("client", self._clients.get(tool_message.session, "a command"))
             self._waiting[request_id] = _PendingRequest(tool_message, meaning)
-            return (AskManager(request_id, meaning.request, tool_message.user),)
+            return (ForwardToolRequestToManager(request_id, meaning.request, tool_message.user),)
         if isinstance(meaning, ToolAnswer):
             return self._ipc_messages_for_answer(tool_message, meaning)
         what = message.get("task") or message.get("cib_op") or message.get("crm_task") or str(message.tag)
@@ -128,7 +130,9 @@ class ToolSessions:
             return (MessageToTool(message.session, answer.message),)
         if not answer.is_event:
             return (MessageToTool(message.session, answer.message, message.number),)
-        return MessageToTool(message.session, _acknowledgement(), message.number), MessageToTool(message.session, answer.message)
+        return MessageToTool(message.session, _build_ipc_acknowledgement(), message.number), MessageToTool(
+            message.session, answer.message
+        )
 
     def check(self) -> None:
         assert len(self._servers) <= SESSIONS_MAX, "too many commands at once"
@@ -157,14 +161,14 @@ class ToolAnswer:
 
 
 @dataclass(frozen=True, slots=True)
-class ManagerQuery:
+class TranslatedToolRequest:
     """A request to the manager's API on behalf of a remote tool, and the function that turns the reply into the tool's answer."""
 
     request: Json
     answer: Callable[[Json], ToolAnswer]
 
 
-def _acknowledgement(status: int = 0) -> Element:
+def _build_ipc_acknowledgement(status: int = 0) -> Element:
     """Build the IPC acknowledgement of a request. A nonzero status means that it was refused."""
     return build_xml_element("ack", function="standfast", line="0", status=str(status))
 
@@ -172,31 +176,33 @@ def _acknowledgement(status: int = 0) -> Element:
 # ---- attributes -----------------------------------------------------------------------------------------------------
 
 
-def _translate_attrd_request(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_attrd_request(node: str, message: Element) -> TranslatedToolRequest | ToolAnswer | None:
     task, name, host = message.get("task"), message.get("attr_name", ""), message.get("attr_host", "")
     host = node if host == "localhost" else host
     if task == "query" and name:
-        return ManagerQuery({"verb": "cib.query", "scope": "status"}, lambda reply: _attrd_values_reply(reply, name, host))
+        return TranslatedToolRequest(
+            {"verb": "cib.query", "scope": "status"}, lambda reply: _build_attrd_values_reply(reply, name, host)
+        )
     if task in ("update", "update-both") and name:
         value = message.get("attr_value")
         change = ["-D"] if value is None else ["-U", value]
         words = ["attrd_updater", "-n", name, "-N", host or node, *change]
-        return ManagerQuery({"verb": "tool.call", "words": words}, _acknowledgement_for_reply)
+        return TranslatedToolRequest({"verb": "tool.call", "words": words}, _acknowledgement_for_reply)
     if task == "clear-failure":
         about = {"resource": message.get("attr_resource", ""), "node": host or node}
         operation = message.get("attr_clear_operation", "")
         interval = message.get("attr_clear_interval", "") or "0"
-        return ManagerQuery(
+        return TranslatedToolRequest(
             {"verb": "resource.cleanup", **about, "operation": operation, "interval_ms": interval}, _acknowledgement_for_reply
         )
-    return ToolAnswer(_acknowledgement()) if task in ("refresh", "update-delay") else None
+    return ToolAnswer(_build_ipc_acknowledgement()) if task in ("refresh", "update-delay") else None
 
 
 def _acknowledgement_for_reply(reply: Json) -> ToolAnswer:
-    return ToolAnswer(_acknowledgement(0 if reply.get("ok") else int(reply.get("exit_code", 1))))
+    return ToolAnswer(_build_ipc_acknowledgement(0 if reply.get("ok") else int(reply.get("exit_code", 1))))
 
 
-def _attrd_values_reply(reply: Json, name: str, host: str) -> ToolAnswer:
+def _build_attrd_values_reply(reply: Json, name: str, host: str) -> ToolAnswer:
     """Build attrd's reply with the values of an attribute on `host`, or on all nodes if `host` is ""."""
     answer = build_xml_element("build_query_reply", t="attrd", subt="query", attr_version="4")
     found = []
@@ -214,23 +220,23 @@ def _attrd_values_reply(reply: Json, name: str, host: str) -> ToolAnswer:
 # ---- the CIB --------------------------------------------------------------------------------------------------------
 
 
-def _translate_cib_request(session: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_cib_request(session: str, message: Element) -> TranslatedToolRequest | ToolAnswer | None:
     operation = message.get("cib_op", "")
     if operation == "register":
         return ToolAnswer(build_xml_element("cib_common_callback_worker", cib_op=operation, cib_clientid=session))
     if operation == "cib_notify":
         # Acknowledge the tool's subscription to CIB changes, but never send it a notification.
         # That is enough, because the tools that subscribe also poll the CIB.
-        return ToolAnswer(_acknowledgement())
+        return ToolAnswer(_build_ipc_acknowledgement())
     options = _int_attribute(message, "cib_callopt")
     section = message.get("cib_section", "")
     place = {"xpath": section} if options & XPATH else {"scope": "" if section in ("", "cib") else section}
 
     def answer(reply: Json) -> ToolAnswer:
-        return _cib_reply(session, message, reply)
+        return _build_cib_reply(session, message, reply)
 
     if operation == "cib_query":
-        return ManagerQuery({"verb": "cib.query", **place}, answer)
+        return TranslatedToolRequest({"verb": "cib.query", **place}, answer)
     if operation == "noop":
         return answer({"ok": True})
     kind = _KIND_BY_CIB_OPERATION.get(operation)
@@ -240,10 +246,10 @@ def _translate_cib_request(session: str, message: Element) -> ManagerQuery | Too
     step: Json = {"kind": kind, **place, "allow_create": bool(options & CREATES), "multiple": bool(options & MULTIPLE)}
     if data is not None and len(data):
         step["xml"] = etree.tostring(data[0], encoding="unicode")
-    return ManagerQuery({"verb": "cib.apply", "operations": [step]}, answer)
+    return TranslatedToolRequest({"verb": "cib.apply", "operations": [step]}, answer)
 
 
-def _cib_reply(session: str, message: Element, reply: Json) -> ToolAnswer:
+def _build_cib_reply(session: str, message: Element, reply: Json) -> ToolAnswer:
     """Translate the manager's `reply` into the answer that Pacemaker's CIB daemon would give to the request `message`.
 
     A synchronous request gets the answer as its response. Any other request gets it as an asynchronous IPC event.
@@ -262,23 +268,25 @@ def _cib_reply(session: str, message: Element, reply: Json) -> ToolAnswer:
 def _errno_for_manager_reply(reply: Json) -> int:
     if reply.get("ok"):
         return 0
-    return {EXIT_NO_SUCH_OBJECT: _NO_SUCH, EXIT_PRIVILEGES: _DENIED}.get(int(reply.get("exit_code", 1)), _INVALID)
+    return {EXIT_NO_SUCH_OBJECT: _NO_SUCH, EXIT_INSUFFICIENT_PRIVILEGES: _DENIED}.get(int(reply.get("exit_code", 1)), _INVALID)
 
 
 # ---- nodes ----------------------------------------------------------------------------------------------------------
 
 
-def _translate_crmd_request(node: str, message: Element) -> ManagerQuery | ToolAnswer | None:
+def _translate_crmd_request(node: str, message: Element) -> TranslatedToolRequest | ToolAnswer | None:
     task = message.get("crm_task")
 
     def said(content: Element, name: str = "") -> ToolAnswer:
-        return ToolAnswer(_controller_reply(message, content, name or str(task)), is_event=True)
+        return ToolAnswer(_build_controller_reply(message, content, name or str(task)), is_event=True)
 
     if task == "node-info":
         wanted = message.get("id") or message.get("uname") or node
-        return ManagerQuery({"verb": "cib.query", "scope": "nodes"}, lambda reply: said(_node_info(reply, wanted)))
+        return TranslatedToolRequest(
+            {"verb": "cib.query", "scope": "nodes"}, lambda reply: said(_build_node_info_xml(reply, wanted))
+        )
     if task == "list-nodes":
-        return ManagerQuery({"verb": "cib.query", "scope": "status"}, lambda reply: said(_node_list(reply)))
+        return TranslatedToolRequest({"verb": "cib.query", "scope": "status"}, lambda reply: said(_build_node_list_xml(reply)))
     if task == "ping":
         return said(build_xml_element("ping", crm_subsystem="crmd", crmd_state="S_IDLE", result="ok"))
     about = message.find("crm_xml/*")
@@ -286,14 +294,14 @@ def _translate_crmd_request(node: str, message: Element) -> ManagerQuery | ToolA
         resource = about.find("primitive")
         wanted = resource.get("id", "") if resource is not None else ""
         request = {"verb": "resource.cleanup", "resource": wanted, "node": about.get("on_node") or node, "refresh": True}
-        return ManagerQuery(request, lambda _: said(build_xml_element("node_state", uname=node), "lrm_invoke"))
+        return TranslatedToolRequest(request, lambda _: said(build_xml_element("node_state", uname=node), "lrm_invoke"))
     if task == "probe_again":
         request = {"verb": "resource.cleanup", "refresh": True}
-        return ManagerQuery(request, lambda _: said(build_xml_element("data_for_probe_again")))
+        return TranslatedToolRequest(request, lambda _: said(build_xml_element("data_for_probe_again")))
     return None
 
 
-def _node_info(reply: Json, node_name: str) -> Element:
+def _build_node_info_xml(reply: Json, node_name: str) -> Element:
     found = build_xml_element("node", **{"crm_subsystem": "crmd", "have-quorum": "true"})
     for node in _parse_reply_xml(reply).iter("node"):
         if node_name in (node.get("id"), node.get("uname")):
@@ -303,7 +311,7 @@ def _node_info(reply: Json, node_name: str) -> Element:
     return found
 
 
-def _node_list(reply: Json) -> Element:
+def _build_node_list_xml(reply: Json) -> Element:
     nodes = etree.Element("nodes")
     for state in _parse_reply_xml(reply).iter("node_state"):
         if state.get("id", "").isdecimal():
@@ -312,7 +320,7 @@ def _node_list(reply: Json) -> Element:
     return nodes
 
 
-def _controller_reply(message: Element, content: Element, task: str) -> Element:
+def _build_controller_reply(message: Element, content: Element, task: str) -> Element:
     about = {"crm_task": task, "crm_sys_to": message.get("crm_sys_from", ""), "crm_sys_from": "crmd", "src": "standfast"}
     kind = {"t": "crmd", "version": FEATURE_SET, "subt": "response", "reference": message.get("reference", "")}
     answer = build_xml_element("create_reply_adv", **kind, **about)

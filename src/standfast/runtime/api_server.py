@@ -26,12 +26,12 @@ from standfast.api.permissions import MONITORING_UNIX_GROUP
 from standfast.api.request_fields import first_invalid_field_error, is_nested_too_deeply
 from standfast.base.dataclass import dataclass
 from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.exit_codes import EXIT_PRIVILEGES, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES, EXIT_USAGE
 from standfast.base.input_limits import REQUEST_BYTES_MAX, format_size
 from standfast.base.report import Report, error
 from standfast.runtime.local_host import group_id
 
-UNSENT_BYTES_MAX = 64 * 1024 * 1024
+UNREAD_REPLY_BYTES_MAX = 64 * 1024 * 1024
 CONNECTIONS_MAX = 256
 NAME_LOOKUP_TIMEOUT_S = 2.0
 """The timeout for looking up a client's user and group names."""
@@ -131,7 +131,7 @@ class JsonLineServer:
         if connection in self._watchers:
             message = filter_reply_for_monitoring(message)
         writer.write(_ENCODE_JSON(message) + b"\n")
-        if writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+        if writer.transport.get_write_buffer_size() > UNREAD_REPLY_BYTES_MAX:
             writer.transport.abort()
 
     async def stop(self) -> None:
@@ -166,7 +166,7 @@ class JsonLineServer:
                 if fault is not None:
                     self.send(caller.connection, failure(request, fault, exit_code=EXIT_USAGE))
                 elif only_watches and self._may_watch is not None and not self._may_watch(request):
-                    self.send(caller.connection, failure(request, _READ_ONLY_ERROR, exit_code=EXIT_PRIVILEGES))
+                    self.send(caller.connection, failure(request, _READ_ONLY_ERROR, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
                 else:
                     self._handle(caller, request)
         except (ConnectionError, asyncio.CancelledError):

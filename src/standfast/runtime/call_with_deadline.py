@@ -19,7 +19,7 @@ class CallTimedOut(Exception):
     """The call did not return before its deadline, or an earlier call is still blocked."""
 
 
-class Unreachable(Exception):
+class DaemonCallFailed(Exception):
     """A call to another daemon failed. The message says which call and why."""
 
 

@@ -41,15 +41,15 @@ from urllib.parse import parse_qsl, urlsplit
 
 from standfast.openstack.openstack_effects import (
     METADATA_DOCUMENT_BYTES_MAX,
+    CloudIdentity,
     HttpFault,
-    Identity,
     Json,
     host_identity_from_metadata,
 )
 from standfast.runtime.supervisor import set_process_name
 
 ERROR_DETAIL_CHARS_MAX = 300
-ENVIRONMENT_CLOUD_NAME = "envvars"
+CLOUD_NAME_FOR_OS_VARIABLES = "envvars"
 """openstacksdk's name for the cloud that the OS_* environment variables describe."""
 
 COMPUTE_MICROVERSION = "2.51"
@@ -181,7 +181,7 @@ def fetch_all_pages(send: Callable[[Json], Json], request: Json) -> Json:
     return _fault_reply(HttpFault.TIMEOUT, f"a list of over {API_RESULT_PAGES_MAX} pages")
 
 
-def request_url(endpoint: str, service: str, path: str) -> str:
+def build_request_url(endpoint: str, service: str, path: str) -> str:
     """Return the URL for `path`. A catalogue endpoint may or may not include the API version and, for Nova, the project id."""
     if service == "network":
         return endpoint.removesuffix("/v2.0") + path
@@ -206,7 +206,7 @@ def _send_http_request(adapter: Any, request: Json) -> Any:
     elif request.get("revision") is not None:
         headers["If-Match"] = f"revision_number={request['revision']}"
     return adapter.session.request(
-        request_url(endpoint, request["service"], request["path"]),
+        build_request_url(endpoint, request["service"], request["path"]),
         request["method"],
         params=[tuple(pair) for pair in request.get("query", ())],
         json=request.get("body"),
@@ -326,7 +326,7 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
     names = [override] if override else list(dict.fromkeys(loader.CONFIG_FILES))
     # openstacksdk reads only the first of these files that exists.
     path = next((Path(name) for name in names if os.path.lexists(name)), None)
-    if cloud == ENVIRONMENT_CLOUD_NAME:
+    if cloud == CLOUD_NAME_FOR_OS_VARIABLES:
         return _SettingsError(_unusable_settings_message("the variables OS_AUTH_URL, OS_USERNAME, ... of this process", fault))
     if path is None:
         listed = ", ".join(name for name in names if override or name.endswith(".yaml"))
@@ -386,7 +386,7 @@ MetadataDocuments = tuple[bytes, bytes]
 """The contents of meta_data.json and network_data.json. A missing document is empty."""
 
 
-def read_server_identity(metadata_url: str = "") -> Identity:
+def read_server_identity(metadata_url: str = "") -> CloudIdentity:
     """Return this host's OpenStack server id and ports. `metadata_url` or STANDFAST_METADATA_URL overrides the
     metadata service's URL.
     """
@@ -478,7 +478,7 @@ API_CALL_THREADS = 8
 REQUEST_LINE_BYTES_MAX = 1 << 20
 
 
-class Worker:
+class CloudRequestServer:
     """Serves JSON requests, one per line. Invariant: every request gets exactly one reply."""
 
     def __init__(self, out: IO[bytes]) -> None:
@@ -515,7 +515,7 @@ def main() -> int:
     set_process_name("cloud")
     out = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # Redirect stdout to stderr, so that nothing that a library prints gets mixed into the replies.
-    Worker(out).serve(sys.stdin.buffer)
+    CloudRequestServer(out).serve(sys.stdin.buffer)
     sys.stderr.flush()
     os._exit(0)  # Do not wait for threads with hanging calls.
 

@@ -13,29 +13,29 @@ import sys
 import time
 from collections.abc import Callable
 
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.report import LogReport, Report, error
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.openstack.openstack_effects import (
     CallCloudApi,
     CloudApiReplied,
+    CloudIdentity,
     HttpFault,
-    Identity,
-    Reply,
+    HttpReply,
     encode_worker_request,
     parse_worker_identity_reply,
     parse_worker_reply,
 )
-from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
+from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.openstack.third_vote_lock import ArbiterInput, NeutronLockArbiter, PeerIsMember, PeerLost
 
 WORKER_IDLE_TIMEOUT_S = 120.0
-WORKER_HANG_GRACE_S = 15.0
+WORKER_HUNG_AFTER_CALL_TIMEOUT_S = 15.0
 """The worker is considered hung if a call is still unanswered this long after the call's own timeout."""
 PENDING_CALLS_MAX = 256
 WORKER_REPLY_BYTES_MAX = 64 * 1024 * 1024
 
-Answered = Callable[[CloudApiReplied | CloudIdentityRead], None]
+Answered = Callable[[CloudApiReplied | CloudIdentityReceived], None]
 
 
 class CloudWorkerConnection:
@@ -59,7 +59,7 @@ class CloudWorkerConnection:
 
     def perform(self, effect: CallCloudApi | ReadCloudIdentity) -> None:
         self._number += 1
-        number, limit_s = self._number, WORKER_HANG_GRACE_S
+        number, limit_s = self._number, WORKER_HUNG_AFTER_CALL_TIMEOUT_S
         if isinstance(effect, CallCloudApi):
             limit_s += effect.timeout_ms / 1000
             line = encode_worker_request(number, effect.cloud, effect.request, effect.timeout_ms)
@@ -117,7 +117,7 @@ class CloudWorkerConnection:
         if isinstance(effect, CallCloudApi):
             self._answered(CloudApiReplied(effect.owner, effect.number, parse_worker_reply(given)))
         else:
-            self._answered(CloudIdentityRead(parse_worker_identity_reply(given)))
+            self._answered(CloudIdentityReceived(parse_worker_identity_reply(given)))
 
     def _stop_idle_worker(self) -> None:
         """Stop the idle worker to free its memory."""
@@ -144,10 +144,10 @@ class CloudWorkerConnection:
             self._loop.call_soon(self._answered, _failure_reply(effect, reason))
 
 
-def _failure_reply(effect: CallCloudApi | ReadCloudIdentity, reason: str) -> CloudApiReplied | CloudIdentityRead:
+def _failure_reply(effect: CallCloudApi | ReadCloudIdentity, reason: str) -> CloudApiReplied | CloudIdentityReceived:
     if isinstance(effect, CallCloudApi):
-        return CloudApiReplied(effect.owner, effect.number, Reply(fault=HttpFault.LIBRARY, detail=reason))
-    return CloudIdentityRead(Identity())
+        return CloudApiReplied(effect.owner, effect.number, HttpReply(fault=HttpFault.LIBRARY, detail=reason))
+    return CloudIdentityReceived(CloudIdentity())
 
 
 class NeutronQuorumDevice:
@@ -161,7 +161,7 @@ class NeutronQuorumDevice:
         self,
         arbiter: NeutronLockArbiter,
         loop: asyncio.AbstractEventLoop,
-        on_vote: Callable[[ThirdVoteAnswer], None],
+        on_vote: Callable[[QuorumDeviceAnswer], None],
         on_report: Callable[[Report], None],
     ) -> None:
         self._arbiter = arbiter
@@ -185,7 +185,7 @@ class NeutronQuorumDevice:
             self._timer.cancel()
         await self._cloud.close()
 
-    def _on_cloud_reply(self, event: CloudApiReplied | CloudIdentityRead) -> None:
+    def _on_cloud_reply(self, event: CloudApiReplied | CloudIdentityReceived) -> None:
         if isinstance(event, CloudApiReplied):
             self._step_lock_state_machine(event)
 
@@ -200,5 +200,5 @@ class NeutronQuorumDevice:
                     self._timer = self._loop.call_at(at_us / 1e6, self._step_lock_state_machine, TimerFired())
                 case LogReport(report):
                     self._log(report)
-                case ThirdVoteAnswer():
+                case QuorumDeviceAnswer():
                     self._loop.call_soon(self._on_vote, effect)

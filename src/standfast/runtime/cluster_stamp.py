@@ -16,7 +16,7 @@ from standfast.engine.view_numbers import VIEW_NUMBER_FILE
 from standfast.runtime.journal_file import read_file, write_file
 
 IDENTITY_DIGEST_FILE = "cluster-stamp"
-FILE_BYTES_MAX = 1 << 16
+IDENTITY_FILE_BYTES_MAX = 1 << 16
 DIGEST_HEX_LENGTH = 64
 
 
@@ -68,7 +68,7 @@ class ClusterIdentityFile:
     def _stored_digest(self) -> bytes | None:
         """Return the stored digest, or None if it is missing or damaged."""
         try:
-            data = read_file(self._path, FILE_BYTES_MAX)
+            data = read_file(self._path, IDENTITY_FILE_BYTES_MAX)
         except Refused:
             return None
         return data if data is not None and len(data) == DIGEST_HEX_LENGTH and data.isalnum() else None
@@ -76,7 +76,7 @@ class ClusterIdentityFile:
     def _current_digest(self) -> bytes | None:
         """Return the digest of the cluster's current name and key, or None if the key file exists but cannot be read."""
         try:
-            key = read_file(self._key_file, FILE_BYTES_MAX)
+            key = read_file(self._key_file, IDENTITY_FILE_BYTES_MAX)
         except Refused:
             return None
         return hashlib.sha256(self._cluster_name.encode() + b"\0" + (key or b"")).hexdigest().encode()

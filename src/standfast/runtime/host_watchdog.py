@@ -151,7 +151,9 @@ def find_watchdogs(root: Path = Path("/")) -> tuple[WatchdogInfo, ...]:
             identity = _read_stripped(place / "identity")
             driver = place.joinpath("device/driver")
             name = driver.resolve().name if driver.exists() else "softdog" if identity == "Software Watchdog" else ""
-            found.append(WatchdogInfo(f"/dev/{node.name}", identity, name, _process_using(f"/dev/{node.name}", root)))
+            found.append(
+                WatchdogInfo(f"/dev/{node.name}", identity, name, _find_process_with_file_open(f"/dev/{node.name}", root))
+            )
     return tuple(found)
 
 
@@ -162,7 +164,7 @@ def _read_stripped(path: Path) -> str:
         return ""
 
 
-def _process_using(path: str, root: Path) -> tuple[int, str] | None:
+def _find_process_with_file_open(path: str, root: Path) -> tuple[int, str] | None:
     for process in (root / "proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # The process has exited, or belongs to another user.
             if any(os.readlink(link) == path for link in (process / "fd").iterdir()):
@@ -199,16 +201,16 @@ class HostReset:
 
     def reset_or_power_off(self, action: str, reason: str, *, flushes: bool) -> None:
         """Take the host down. `action` is "reboot", "off" or "crashdump". Return only if the kernel ignores every attempt."""
-        _write(self.kernel_log, f"<0>sbd: {reason}: {action}\n")
+        _write_ignoring_errors(self.kernel_log, f"<0>sbd: {reason}: {action}\n")
         if flushes:
             flushing = threading.Thread(target=self.sync, daemon=True)
             flushing.start()
             flushing.join(SYNC_BEFORE_RESET_TIMEOUT_S)
-        _write(self.trigger, _SYSRQ_KEYS[action])
+        _write_ignoring_errors(self.trigger, _SYSRQ_KEYS[action])
         self.reboot(_RB_POWER_OFF if action == "off" else _RB_AUTOBOOT)
 
 
-def _write(path: Path, text: str) -> None:
+def _write_ignoring_errors(path: Path, text: str) -> None:
     with contextlib.suppress(OSError):  # Ignore a failed write, so that the caller goes on to its next way of resetting the host.
         handle = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
         try:

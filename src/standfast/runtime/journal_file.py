@@ -25,7 +25,7 @@ PRIVATE_FILE_MODE = 0o600
 PRIVATE_FOLDER_MODE = 0o700
 JOURNAL_PREALLOCATED_BYTES = 4 << 20
 """The disk space reserved for future journal entries. It is enough for hundreds of changes to a typical configuration."""
-DISK_FREE_BYTES_MIN = 256 << 10
+FREE_AFTER_PREALLOCATION_BYTES_MIN = 256 << 10
 """The disk space that must stay free after space has been preallocated for the journal.
 
 The membership engine needs that space, because it cannot start without creating a few files.
@@ -198,7 +198,11 @@ class JournalFile:
         """
         file, disk = os.fstat(self._handle), os.fstatvfs(self._handle)
         missing_bytes = file.st_size + JOURNAL_PREALLOCATED_BYTES - file.st_blocks * SECTOR_BYTES
-        if missing_bytes > 0 and disk.f_blocks and missing_bytes + DISK_FREE_BYTES_MIN > disk.f_bfree * disk.f_frsize:
+        if (
+            missing_bytes > 0
+            and disk.f_blocks
+            and missing_bytes + FREE_AFTER_PREALLOCATION_BYTES_MIN > disk.f_bfree * disk.f_frsize
+        ):
             self.is_disk_full = True
             return
         end, room = ctypes.c_long(file.st_size), ctypes.c_long(JOURNAL_PREALLOCATED_BYTES)

@@ -15,7 +15,7 @@ from pathlib import Path
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, Severity, error, warning
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
+from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, ClusterConfig
 from standfast.config.nodelist import all_node_addresses, local_node
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.config.service_defaults import parse_environment_file
@@ -42,7 +42,7 @@ def load_config(path: Path, *, awaits_names: bool = False) -> ClusterConfig:
     """
     try:
         with path.open("rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
+            data = file.read(COROSYNC_CONF_BYTES_MAX + 1)
     except OSError as fault:
         remedy = "crm cluster init and crm cluster join write it, docs/tutorial.md has one; or name another with -c"
         report = error("config.unreadable", f"cannot read {path}", fault.strerror or str(fault), remedy)
@@ -205,10 +205,10 @@ def variables_for_agents(environment: Mapping[str, str], variables: Mapping[str,
 
 
 SBIN = Path("/usr/sbin")
-_TOOL_TO_LOOK_FOR = "crm_attribute"
+_TOOL_THAT_MARKS_TOOLS_FOLDER = "crm_attribute"
 
 
-def tools_folder(commands: Path, sbin: Path = SBIN) -> Path:
+def tools_folder_for_agents(commands: Path, sbin: Path = SBIN) -> Path:
     """Return the directory in which agents find tools such as crm_attribute. It becomes HA_SBIN_DIR and comes first in PATH.
 
     That is /usr/sbin if the package has linked the tools there. Otherwise it is the directory of the tools' C front end
@@ -218,9 +218,9 @@ def tools_folder(commands: Path, sbin: Path = SBIN) -> Path:
     during a promotion.
     """
     clients = commands.parent / "client"
-    if (sbin / _TOOL_TO_LOOK_FOR).resolve().parent in (commands, clients):
+    if (sbin / _TOOL_THAT_MARKS_TOOLS_FOLDER).resolve().parent in (commands, clients):
         return sbin
-    return clients if (clients / _TOOL_TO_LOOK_FOR).exists() else commands
+    return clients if (clients / _TOOL_THAT_MARKS_TOOLS_FOLDER).exists() else commands
 
 
 START_STATE_VARIABLE = "PCMK_node_start_state"

@@ -28,7 +28,7 @@ from standfast.runtime.local_host import inherit_main_thread_priority
 
 QUEUED_LINES_MAX = 4096
 TEXT_CHARS_MAX = 4096
-SYSLOG_RETRY_S = 1.0
+SYSLOG_RETRY_INTERVAL_S = 1.0
 
 _TRACE_LEVEL = 8
 _DEBUG_LEVEL = 7
@@ -214,7 +214,7 @@ class LogOutput:
         return text + (f".{int(line.at_s * 1000) % 1000:03d} " if self.config.timestamp == "hires" else " ")
 
 
-class Log:
+class SubsystemLogger:
     """The logger of one subsystem, such as MAIN or TOTEM. Loggers made with `for_subsystem` share this one's output."""
 
     def __init__(self, config: LoggingConfig, subsystem: str, output: LogOutput | None = None, *, name: str = "corosync") -> None:
@@ -222,9 +222,9 @@ class Log:
         self.subsystem = subsystem.upper()
         self.output = output or LogOutput(config, name)
 
-    def for_subsystem(self, subsystem: str) -> Log:
+    def for_subsystem(self, subsystem: str) -> SubsystemLogger:
         """Return a logger for another subsystem that shares this logger's output."""
-        return Log(self.output.config, subsystem, self.output)
+        return SubsystemLogger(self.output.config, subsystem, self.output)
 
     def report(self, report: Report) -> None:
         """Log a report at the level of its severity."""
@@ -315,7 +315,7 @@ class _Syslog:
                 return self._send(self._socket, line)
             # The syslog daemon has probably restarted with a new socket at the same path. Reconnect and send the line there.
             self.close()
-        elif abs(now_s - self._retry_s) < SYSLOG_RETRY_S:
+        elif abs(now_s - self._retry_s) < SYSLOG_RETRY_INTERVAL_S:
             return "it does not answer"
         self._retry_s = now_s
         try:

@@ -21,8 +21,8 @@ from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import WAITING_FOR_ADDRESS_FILE
 from standfast.config.cluster_config import ClusterConfig, LoggingConfig, NodeConfig
 from standfast.config.nodelist import (
-    NO_ADDRESS_CODE,
-    UNRESOLVED_NAME_CODE,
+    HOST_LACKS_ADDRESS_REPORT_CODE,
+    UNRESOLVED_HOST_NAME_REPORT_CODE,
     address_in_use_error,
     all_node_addresses,
     is_host_name,
@@ -33,10 +33,10 @@ from standfast.runtime import local_host
 from standfast.runtime.engine.own_address_conflicts import find_conflicting_engine
 from standfast.runtime.journal_file import make_folder
 from standfast.runtime.local_host import notify_systemd_ready
-from standfast.runtime.logs import Log
+from standfast.runtime.logs import SubsystemLogger
 
 ADDRESS_RETRY_INTERVAL_S = 0.5
-_TRANSIENT_ERROR_CODES = (NO_ADDRESS_CODE, f"config.{UNRESOLVED_NAME_CODE}")
+_TRANSIENT_ERROR_CODES = (HOST_LACKS_ADDRESS_REPORT_CODE, f"config.{UNRESOLVED_HOST_NAME_REPORT_CODE}")
 T = TypeVar("T")
 
 
@@ -65,7 +65,7 @@ class StartupConfig:
 def load_startup_config(paths: NodePaths) -> StartupConfig:
     """Read the configuration and find this host's node in it. Raise Refused if that fails.
 
-    The error has the code NO_ADDRESS_CODE if the node's IP address is missing but may still appear.
+    The error has the code HOST_LACKS_ADDRESS_REPORT_CODE if the node's IP address is missing but may still appear.
     """
     read_s = time.monotonic()
     config = local_host.load_config(paths.config, awaits_names=True)
@@ -80,7 +80,7 @@ def load_startup_config(paths: NodePaths) -> StartupConfig:
     return StartupConfig(paths, config, node, node.name or local_host.uname(), read_s)
 
 
-def await_startup_config(paths: NodePaths) -> StartupConfig:
+def load_config_and_wait_for_address(paths: NodePaths) -> StartupConfig:
     """Read the configuration at a daemon's start, and wait until this host has its IP address from the nodelist.
 
     Every daemon waits instead of exiting, because the cause may be a mistake in corosync.conf that the user is about to
@@ -96,11 +96,11 @@ def await_startup_config(paths: NodePaths) -> StartupConfig:
             try:
                 Connection("engine", str(paths.run_dir)).close()
             except Refused:
-                _require_address(start.config, start.node)
+                _require_cluster_address(start.config, start.node)
                 _require_no_address_conflict(start.node)
         return start
 
-    start = wait_for_address(attempt, lambda report: _report_startup_wait(paths, report))
+    start = retry_until_host_has_address(attempt, lambda report: _report_startup_wait(paths, report))
     (paths.run_dir / WAITING_FOR_ADDRESS_FILE).unlink(missing_ok=True)
     return start
 
@@ -113,13 +113,13 @@ def wait_for_cluster_address(startup: StartupConfig) -> StartupConfig:
 
     def attempt() -> StartupConfig:
         newer = load_startup_config(startup.paths)
-        _require_address(newer.config, newer.node)
+        _require_cluster_address(newer.config, newer.node)
         return newer
 
     return (
         startup
         if _has_usable_address(startup.node)
-        else wait_for_address(attempt, lambda report: _report_startup_wait(startup.paths, report))
+        else retry_until_host_has_address(attempt, lambda report: _report_startup_wait(startup.paths, report))
     )
 
 
@@ -142,18 +142,18 @@ def _has_usable_address(node: NodeConfig) -> bool:
     return is_known and any(is_local_address(address) for _, address in node.addresses)
 
 
-def _require_address(config: ClusterConfig, node: NodeConfig) -> None:
-    """Raise Refused (NO_ADDRESS_CODE) if this host has none of its cluster addresses.
+def _require_cluster_address(config: ClusterConfig, node: NodeConfig) -> None:
+    """Raise Refused (HOST_LACKS_ADDRESS_REPORT_CODE) if this host has none of its cluster addresses.
 
     Without an address, the node could not see the other nodes, and would start every service by itself.
     """
     faults = () if _has_usable_address(node) else local_link_problems(config)
-    if any(report.code == NO_ADDRESS_CODE for report in faults):
+    if any(report.code == HOST_LACKS_ADDRESS_REPORT_CODE for report in faults):
         raise Refused(*faults, exit_code=EXIT_CONFIG)
 
 
 def _require_no_address_conflict(node: NodeConfig) -> None:
-    """Raise Refused (NO_ADDRESS_CODE) if a cluster engine on another host uses this node's address.
+    """Raise Refused (HOST_LACKS_ADDRESS_REPORT_CODE) if a cluster engine on another host uses this node's address.
 
     Both hosts would otherwise act as the same node.
     """
@@ -174,12 +174,12 @@ def _report_startup_wait(paths: NodePaths, report: Report) -> None:
         logging = local_host.load_config(paths.config, awaits_names=True).logging
     except Refused:
         logging = LoggingConfig()
-    log = Log(logging, "MAIN")
+    log = SubsystemLogger(logging, "MAIN")
     log.report(report)
     log.close()
 
 
-def wait_for_address(
+def retry_until_host_has_address(
     attempt: Callable[[], T], on_report: Callable[[Report], None], retry_s: float = ADDRESS_RETRY_INTERVAL_S
 ) -> T:
     """Call `attempt` repeatedly until this host has its cluster address, and return the result of the last call.

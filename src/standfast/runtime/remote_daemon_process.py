@@ -18,14 +18,14 @@ from pathlib import Path
 
 from standfast.api import permissions
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.exit_codes import EXIT_CONFIG, EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_CONFIG, EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error, warning
-from standfast.executor.executor_effects import InheritedOperation, RunUnit, WatchProcess
+from standfast.executor.executor_effects import InheritedOperation, RunSystemdJob, WatchInheritedProcess
 from standfast.remote.client_requests import (
     ClientConnected,
+    ClientConnectionClosed,
     ClientDataReceived,
-    ClientLeft,
     DaemonEffect,
     DaemonInput,
     DisconnectClient,
@@ -43,7 +43,7 @@ from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure
 from standfast.runtime.remote_tls import (
-    Certificates,
+    CertificatePaths,
     GnuTls,
     TlsConnection,
     TlsCredentials,
@@ -53,14 +53,14 @@ from standfast.runtime.remote_tls import (
 )
 
 
-class RemoteDaemonHost:
+class RemoteDaemonProcessRunner:
     """Runs the daemon of a Pacemaker Remote node on an asyncio loop: feeds events to its state machine and performs its I/O."""
 
     def __init__(
         self,
         daemon: RemoteDaemon,
         listener: socket.socket,
-        proof: bytes | Certificates,
+        proof: bytes | CertificatePaths,
         run_dir: Path,
         runner: AgentRunner,
         on_report: Callable[[Report], None],
@@ -84,7 +84,7 @@ class RemoteDaemonHost:
         self._loop = asyncio.get_running_loop()
         self._stopped: asyncio.Future[int] = self._loop.create_future()
         self._processes = OperationProcesses(self._pass_event_to_daemon, runner=self._runner)
-        self._lines = RemoteListener(self._loop, self._listener, self._proof, self._on_connection_event, self._tell)
+        self._lines = ClusterNodeTlsListener(self._loop, self._listener, self._proof, self._on_connection_event, self._tell)
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._pass_event_to_daemon, Terminate())
         agents = asyncio.create_task(self._receive_agent_exits(), name="agents")
@@ -102,7 +102,7 @@ class RemoteDaemonHost:
 
     async def _receive_agent_exits(self) -> None:
         with contextlib.suppress(asyncio.CancelledError):
-            await self._runner.serve(self._pass_event_to_daemon)
+            await self._runner.receive_agent_exits(self._pass_event_to_daemon)
             what = "the process that starts agents died"
             self._tell(error("remote.no-runner", what, "", "the daemon restarts with a new one"))
             self._stop_with_exit_code(1)
@@ -118,12 +118,12 @@ class RemoteDaemonHost:
             case ConnectionDataReceived(line, data):
                 self._pass_event_to_daemon(ClientDataReceived(line, data))
             case ConnectionClosed(line, reason):
-                self._pass_event_to_daemon(ClientLeft(line, reason))
+                self._pass_event_to_daemon(ClientConnectionClosed(line, reason))
 
     def _on_api_request(self, caller: Caller, request: Json) -> None:
         refused = permissions.permission_error_for_verb(request["verb"], caller.uid, caller.gid, self._admin_gid)
         if refused is not None:
-            self._api.send(caller.connection, failure(request, refused, exit_code=EXIT_PRIVILEGES))
+            self._api.send(caller.connection, failure(request, refused, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
         else:
             self._pass_event_to_daemon(LocalRequestReceived(caller.connection, request, caller.user))
 
@@ -142,7 +142,7 @@ class RemoteDaemonHost:
                 self._lines.close_connection(client)
             case ReplyToLocalCaller(caller, reply):
                 self._api.send(caller, reply)
-            case RunAgent() | RunUnit() | WatchProcess() | KillAgent():
+            case RunAgent() | RunSystemdJob() | WatchInheritedProcess() | KillAgent():
                 self._processes.perform(effect)
             case SetTimer(at_us):
                 if self._timer is not None:
@@ -204,7 +204,7 @@ def listen(address: str, port: int) -> socket.socket:
     raise Refused(error("remote.no-port", f"{where} cannot be used", os.strerror(last.errno or 0), remedy))
 
 
-class RemoteListener:
+class ClusterNodeTlsListener:
     """Accepts and numbers TLS connections from cluster nodes that have the key or a valid certificate.
 
     Invariant: no event is reported for a connection before its handshake is complete, or after `close_connection`.
@@ -214,7 +214,7 @@ class RemoteListener:
         self,
         loop: asyncio.AbstractEventLoop,
         listener: socket.socket,
-        proof: bytes | Certificates,
+        proof: bytes | CertificatePaths,
         on_event: Callable[[FromLine, str], None],
         on_report: Callable[[Report], None],
     ) -> None:

@@ -78,7 +78,7 @@ _HANDSHAKE_ERRORS = {
 RECORD_BYTES_MAX = 16384
 
 
-class SocketWait(Enum):
+class AwaitedSocketCondition(Enum):
     """The socket condition to wait for before a GnuTLS call is retried."""
 
     TO_READ = auto()
@@ -117,7 +117,7 @@ class GnuTls:
         text = self.ffi.string(self.lib.gnutls_strerror(code)).decode(errors="replace")
         return str(text).rstrip(".")
 
-    def socket_wait_for_code(self, session: Any, code: int) -> SocketWait | None:
+    def socket_wait_for_code(self, session: Any, code: int) -> AwaitedSocketCondition | None:
         """Return whether a GnuTLS call that returned `code` must wait to read or to write, or None if the call is complete.
 
         Raise TlsFailed if `code` is a fatal error.
@@ -125,7 +125,11 @@ class GnuTls:
         if code >= 0:
             return None
         if code in (_AGAIN, _INTERRUPTED) or not self.lib.gnutls_error_is_fatal(code):
-            return SocketWait.TO_WRITE if self.lib.gnutls_record_get_direction(session) else SocketWait.TO_READ
+            return (
+                AwaitedSocketCondition.TO_WRITE
+                if self.lib.gnutls_record_get_direction(session)
+                else AwaitedSocketCondition.TO_READ
+            )
         if code in _DISCONNECT_TEXT_BY_CODE:
             raise PeerClosedConnection(_DISCONNECT_TEXT_BY_CODE[code])
         raise TlsFailed(_HANDSHAKE_ERRORS.get(code) or self.error_text(code))
@@ -139,7 +143,7 @@ _GNUTLS_SEC_PARAM_MEDIUM = (
 
 
 @dataclass(frozen=True, slots=True)
-class Certificates:
+class CertificatePaths:
     """The paths of the PEM files: the CA that both sides trust, this host's certificate and key, and an optional revocation
     list.
     """
@@ -156,11 +160,11 @@ class TlsCredentials:
     Raises TlsFailed, or Refused if a file cannot be read.
     """
 
-    def __init__(self, library: GnuTls, proof: bytes | Certificates, *, is_server: bool = False) -> None:
+    def __init__(self, library: GnuTls, proof: bytes | CertificatePaths, *, is_server: bool = False) -> None:
         self.library, self.is_server = library, is_server
-        self.has_certificate = isinstance(proof, Certificates)
+        self.has_certificate = isinstance(proof, CertificatePaths)
         made, lib = library.ffi.new("void **"), library.lib
-        if isinstance(proof, Certificates):
+        if isinstance(proof, CertificatePaths):
             library.check(lib.gnutls_certificate_allocate_credentials(made))
             self._free = lib.gnutls_certificate_free_credentials
         elif is_server:
@@ -171,7 +175,7 @@ class TlsCredentials:
             self._free = lib.gnutls_psk_free_client_credentials
         self.pointer = made[0]
         try:
-            self._load_certificate_files(proof) if isinstance(proof, Certificates) else self._set_pre_shared_key(proof)
+            self._load_certificate_files(proof) if isinstance(proof, CertificatePaths) else self._set_pre_shared_key(proof)
         except (TlsFailed, Refused):
             self.free()
             raise
@@ -191,7 +195,7 @@ class TlsCredentials:
         datum = ffi.new("gnutls_datum_t *", {"data": kept, "size": len(key)})
         self.library.check(lib.gnutls_psk_set_client_credentials(self.pointer, _PSK_IDENTITY, datum, _RAW))
 
-    def _load_certificate_files(self, certificates: Certificates) -> None:
+    def _load_certificate_files(self, certificates: CertificatePaths) -> None:
         lib, certificate, key = self.library.lib, certificates.certificate.encode(), certificates.key.encode()
         # The call returns the number of CAs loaded. The library accepts zero, but we treat that as an error.
         count = lib.gnutls_certificate_set_x509_trust_file(self.pointer, certificates.authority.encode(), _PEM)
@@ -230,26 +234,26 @@ def _psk_callback(library: GnuTls, key: bytes) -> Any:
     return ffi.callback("int(void *, const char *, gnutls_datum_t *)", answer, error=-1)
 
 
-KEY_FILES = ("/etc/pacemaker/authkey", "/etc/corosync/authkey")
+DEFAULT_AUTHKEY_PATHS = ("/etc/pacemaker/authkey", "/etc/corosync/authkey")
 """The files in which Pacemaker 2 looks for the key, in this order. PCMK_authkey_location overrides them."""
 AUTHKEY_PATH_ENV_VAR = "PCMK_authkey_location"
 KEY_BYTES_MAX = 1 << 16
 
 
-def read_credentials() -> bytes | Certificates:
+def read_credentials() -> bytes | CertificatePaths:
     """Return the paths of the certificate files if a CA, a certificate and a key are all configured.
 
     Otherwise return the pre-shared key, or raise Refused if there is none.
     """
     files = [os.environ.get(f"PCMK_{name}_file", "") for name in ("ca", "cert", "key", "crl")]
     if all(files[:3]):
-        return Certificates(*files)
+        return CertificatePaths(*files)
     named = os.environ.get(AUTHKEY_PATH_ENV_VAR)
-    for name in (named,) if named else KEY_FILES:
+    for name in (named,) if named else DEFAULT_AUTHKEY_PATHS:
         with contextlib.suppress(OSError):
             if key := Path(name).read_bytes()[:KEY_BYTES_MAX]:
                 return key
-    what = f"there is no key in {named or KEY_FILES[0]}"
+    what = f"there is no key in {named or DEFAULT_AUTHKEY_PATHS[0]}"
     remedy = "copy it from another host of the cluster, or create one: see docs/remote-nodes.md"
     raise Refused(error("remote.no-key", what, "", remedy), exit_code=EXIT_CONFIG)
 
@@ -284,19 +288,20 @@ class TlsSession:
         self._lib.gnutls_transport_set_int2(self._session, connection.fileno(), connection.fileno())
         self._receive_buffer = self._ffi.new("char[]", RECORD_BYTES_MAX)
 
-    def handshake(self) -> SocketWait | None:
+    def handshake(self) -> AwaitedSocketCondition | None:
         """Continue the handshake. Return what to wait for, or None when it is complete. Raises TlsFailed."""
         return self._socket_wait_for_code(self._lib.gnutls_handshake(self._session))
 
-    def send(self, record: bytes) -> int | SocketWait:
-        """Send one TLS record, and return how many bytes were accepted. If a SocketWait is returned instead, retry later with
-        the same data. Raises TlsFailed.
+    def send(self, record: bytes) -> int | AwaitedSocketCondition:
+        """Send one TLS record, and return how many bytes were accepted. If a AwaitedSocketCondition is returned instead,
+        retry later with the same data. Raises TlsFailed.
         """
         sent: int = self._lib.gnutls_record_send(self._session, record, len(record))
         return self._socket_wait_for_code(sent) or sent
 
-    def receive(self) -> bytes | SocketWait:
-        """Return the next TLS record, b"" at the end of the stream, or a SocketWait if no record is ready. Raises TlsFailed."""
+    def receive(self) -> bytes | AwaitedSocketCondition:
+        """Return the next TLS record, b"" at the end of the stream, or a AwaitedSocketCondition if no record is
+        ready. Raises TlsFailed."""
         count: int = self._lib.gnutls_record_recv(self._session, self._receive_buffer, RECORD_BYTES_MAX)
         return self._socket_wait_for_code(count) or bytes(self._ffi.buffer(self._receive_buffer, max(count, 0)))
 
@@ -307,7 +312,7 @@ class TlsSession:
         self._lib.gnutls_deinit(self._session)
         self._login.free()
 
-    def _socket_wait_for_code(self, code: int) -> SocketWait | None:
+    def _socket_wait_for_code(self, code: int) -> AwaitedSocketCondition | None:
         return self._login.library.socket_wait_for_code(self._session, code)
 
 
@@ -399,7 +404,7 @@ class TlsConnection:
 
     def _continue_handshake(self) -> None:
         wait = self._tls.handshake()
-        self._watch_writable(is_wanted=wait is SocketWait.TO_WRITE)
+        self._watch_writable(is_wanted=wait is AwaitedSocketCondition.TO_WRITE)
         if wait is None:
             self._is_open = True
             self._heard(ConnectionOpened(self._number))
@@ -407,7 +412,7 @@ class TlsConnection:
     def _send(self) -> None:
         while self._unsent and not self._is_closed:
             sent = self._tls.send(self._unsent[0])
-            if isinstance(sent, SocketWait):
+            if isinstance(sent, AwaitedSocketCondition):
                 self._watch_writable(is_wanted=True)
                 return
             rest = self._unsent.popleft()[sent:]
@@ -426,7 +431,7 @@ class TlsConnection:
             if self._is_closed:
                 return
             data = self._tls.receive()
-            if isinstance(data, SocketWait):
+            if isinstance(data, AwaitedSocketCondition):
                 return
             if not data:
                 raise TlsFailed("it has closed the connection")
@@ -453,7 +458,7 @@ CERTIFICATE_REFUSED_TEXT = "it refuses this host's certificate (PCMK_cert_file),
 _NOT_LISTENING_TEXT = "nothing listens there: start pacemaker_remote (or standfast-remote) on that host"
 
 PEER_SILENCE_TIMEOUT_MS = 2_500
-SILENCE_CHECK_INTERVAL_S = 0.5
+PEER_SILENCE_CHECK_INTERVAL_S = 0.5
 """How often to ask the kernel when it last heard from each remote host."""
 KEEPALIVE_PROBE_INTERVAL_S = 1
 
@@ -513,7 +518,7 @@ class RemoteConnections:
                 return
             tls = TlsSession(connection, login)
             if effect.only_looks:
-                await self._probe_daemon(number, connection, tls)
+                await self._probe_remote_daemon(number, connection, tls)
                 return
             refused = CERTIFICATE_REFUSED_TEXT if login.has_certificate else KEY_MISMATCH_TEXT
             line = TlsConnection(number, self._loop, connection, tls, self._on_connection_event, refused)
@@ -522,7 +527,7 @@ class RemoteConnections:
             self._schedule_silence_check()
             line.on_socket_ready()
 
-    async def _probe_daemon(self, connection_id: int, connection: socket.socket, tls: TlsSession) -> None:
+    async def _probe_remote_daemon(self, connection_id: int, connection: socket.socket, tls: TlsSession) -> None:
         """Check that the daemon on a remote node responds, by starting a TLS handshake and waiting for any reply.
 
         A TCP connect is not enough, because the kernel also accepts connections for a hung daemon.
@@ -565,7 +570,7 @@ class RemoteConnections:
 
     def _schedule_silence_check(self) -> None:
         if self._looks_at_s is None:
-            self._looks_at_s = self._loop.time() + SILENCE_CHECK_INTERVAL_S
+            self._looks_at_s = self._loop.time() + PEER_SILENCE_CHECK_INTERVAL_S
             self._loop.call_at(self._looks_at_s, self._close_silent_connections)
 
     def _close_silent_connections(self) -> None:
@@ -575,7 +580,7 @@ class RemoteConnections:
         """
         now_s = self._loop.time()
         assert self._looks_at_s is not None
-        if now_s - self._looks_at_s > SILENCE_CHECK_INTERVAL_S:
+        if now_s - self._looks_at_s > PEER_SILENCE_CHECK_INTERVAL_S:
             self._awake_since_s = now_s
         self._looks_at_s = None
         if now_s - self._awake_since_s >= PEER_SILENCE_TIMEOUT_MS / 1000:

@@ -17,12 +17,12 @@ from standfast.sbd.disk_format import FENCING_MESSAGES, Mailbox, Message
 
 Work = Callable[[SbdDisk], str]
 TASK_OUTPUT_BYTES_MAX = 1 << 16
-DISK_TIMEOUT_S = 10.0
+DISK_TASK_TIMEOUT_S = 10.0
 """The timeout for a whole read or write task on one SBD disk."""
 
 
 @dataclass(frozen=True, slots=True)
-class DiskOutcome:
+class DiskTaskResult:
     """The result of a task on one SBD disk.
 
     `text` is the task's output or the error. `is_open` is False if the disk could not be opened.
@@ -34,7 +34,7 @@ class DiskOutcome:
     is_open: bool = True
 
 
-def run_on_disks(paths: Sequence[str], task: Work, timeout_s: float) -> Iterator[DiskOutcome]:
+def run_on_disks(paths: Sequence[str], task: Work, timeout_s: float) -> Iterator[DiskTaskResult]:
     """Run `task` on all disks in parallel, and yield each outcome as it arrives. The caller may stop iterating early."""
     pipes = {_fork_disk_task(path, task): path for path in paths}
     deadline_s = time.monotonic() + timeout_s
@@ -43,13 +43,13 @@ def run_on_disks(paths: Sequence[str], task: Work, timeout_s: float) -> Iterator
             path = pipes.pop(pipe)
             with open(pipe, "rb") as file:
                 kind, text = file.read(1), file.read(TASK_OUTPUT_BYTES_MAX).decode("utf-8", "surrogateescape")
-            yield DiskOutcome(path, text, is_done=kind == b"+", is_open=kind != b"!")
+            yield DiskTaskResult(path, text, is_done=kind == b"+", is_open=kind != b"!")
     for path in pipes.values():
-        yield DiskOutcome(path, f"it does not answer within {timeout_s:g} s")
+        yield DiskTaskResult(path, f"it does not answer within {timeout_s:g} s")
 
 
 def write_message_to_disks(
-    paths: Sequence[str], node: str, message: Message, sender: str, on_disk_failure: Callable[[DiskOutcome], None]
+    paths: Sequence[str], node: str, message: Message, sender: str, on_disk_failure: Callable[[DiskTaskResult], None]
 ) -> bool:
     """Write a message to the node's mailbox on each SBD disk.
 
@@ -68,7 +68,7 @@ def write_message_to_disks(
         return str(disk.header().msgwait_s)
 
     delivered = 0
-    for outcome in run_on_disks(paths, post, DISK_TIMEOUT_S):
+    for outcome in run_on_disks(paths, post, DISK_TASK_TIMEOUT_S):
         if not outcome.is_done:
             on_disk_failure(outcome)
             continue

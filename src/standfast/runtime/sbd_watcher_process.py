@@ -27,21 +27,21 @@ from standfast.host.sbd_disk import SbdDisk
 from standfast.host.sbd_host import DISK_STATE_WRITE_INTERVAL_S, publish_disk_states
 from standfast.runtime.host_watchdog import WatchdogDevice
 from standfast.runtime.local_host import has_node_started_marker, inherit_main_thread_priority
-from standfast.runtime.manager.engine_connection import follow_membership_confirmations
+from standfast.runtime.manager.engine_connection import receive_membership_confirmations
 from standfast.sbd.disk_format import Header, Mailbox, Message, should_clear_mailbox, slot_sector_number
 from standfast.sbd.watcher import (
     ArmWatchdog,
     ClusterServicesMayRun,
     DisarmAndExit,
     DiskFailed,
-    DiskRead,
+    DiskReadSucceeded,
     Effect,
     Event,
     FeedWatchdog,
     ManagerAnswered,
-    OwnFencingDetector,
     ResetHost,
     ShutdownRequested,
+    ThisHostFencingDetector,
     Watcher,
     WatcherSettings,
     WatcherState,
@@ -102,7 +102,7 @@ class SbdWatcherRunner:
             reader = partial(_poll_manager, self._run_dir, from_thread, self._rules.loop_s, patience_s)
             threading.Thread(target=reader, name="manager", daemon=True).start()
             engine = loop.create_task(
-                follow_membership_confirmations(self._run_dir, self._on_engine_connected, self._pass_event_to_watcher)
+                receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._pass_event_to_watcher)
             )
         self._start_disk_readers(from_thread)
         self._pass_event_to_watcher(TimerFired())
@@ -264,13 +264,13 @@ class DiskReader:
             self._tell(self._read_mailbox(disk, slot, asked_us))
             time.sleep(max(0.0, header.loop_s - (_now_us() - asked_us) / 1e6))
 
-    def _read_mailbox(self, disk: SbdDisk, slot: int, started_us: int) -> DiskRead:
+    def _read_mailbox(self, disk: SbdDisk, slot: int, started_us: int) -> DiskReadSucceeded:
         found = disk.read_mailbox(slot)
         if should_clear_mailbox(found.message, is_first=self._is_first, is_old_fencing_kept=self._keeps_old_fencing()):
             disk.clear(slot)
             found = Mailbox(Message.CLEAR)
         self._is_first = False
-        return DiskRead(self._number, started_us, found.message, found.sender)
+        return DiskReadSucceeded(self._number, started_us, found.message, found.sender)
 
 
 def _header_timeouts(header: Header) -> tuple[int, int, int, int]:
@@ -284,7 +284,7 @@ def _poll_manager(run_dir: Path, on_event: OnEvent, loop_s: int, timeout_s: floa
     Each request times out after `timeout_s` seconds.
     """
     inherit_main_thread_priority()
-    fencing = OwnFencingDetector()
+    fencing = ThisHostFencingDetector()
     while True:
         try:
             with Connection("manager", str(run_dir), timeout_s) as manager:
@@ -294,7 +294,7 @@ def _poll_manager(run_dir: Path, on_event: OnEvent, loop_s: int, timeout_s: floa
         time.sleep(loop_s)
 
 
-def poll_for_fencing_of_this_host(manager: Connection, detector: OwnFencingDetector, on_event: OnEvent, loop_s: int) -> None:
+def poll_for_fencing_of_this_host(manager: Connection, detector: ThisHostFencingDetector, on_event: OnEvent, loop_s: int) -> None:
     node = manager.call("node.local")["name"]
     while True:
         on_event(ClusterServicesMayRun(is_running=True))

@@ -35,8 +35,8 @@ EXIT_NO_RESTART = 78
 
 The supervisor then exits with the same code.
 """
-BACKOFF_RESET_UPTIME_S = 30.0
-KEEPER_BACKOFF_RESET_UPTIME_S = 1.0
+CHILD_UPTIME_TO_RESET_BACKOFF_S = 30.0
+IP_KEEPER_UPTIME_TO_RESET_BACKOFF_S = 1.0
 """An address keeper process that dies after running at least this long is restarted without any delay.
 
 The failover IPs have short lifetimes in the kernel, which the keeper renews. A delayed restart would let them expire.
@@ -74,7 +74,7 @@ class Child:
     prepare: Callable[[], None] = lambda: None
     outlives_s: int = 0
     final_exit_codes: tuple[int, ...] = (0, EXIT_NO_RESTART)
-    steady_s: float = BACKOFF_RESET_UPTIME_S
+    steady_s: float = CHILD_UPTIME_TO_RESET_BACKOFF_S
     pid: int = 0
     started_s: float = 0.0
     quick_deaths: int = 0
@@ -183,10 +183,10 @@ class Supervisor:
             now_s = time.monotonic()
             for child in self._children:
                 if not child.pid and not child.ended and not self._stopping_until_s and now_s >= child.start_at_s:
-                    self._start(child)
+                    self._start_child(child)
             got = signal.sigtimedwait(_WATCHED_SIGNALS, self._wait_timeout_s())
             if got is not None and got.si_signo in (signal.SIGTERM, signal.SIGINT):
-                self._stop()
+                self._begin_shutdown()
             elif got is not None and got.si_signo == signal.SIGHUP:
                 self._reopen_logs()
                 self._signal_all(signal.SIGHUP)
@@ -197,7 +197,7 @@ class Supervisor:
             if is_over and not any(child.pid for child in self._children):
                 return code
 
-    def _start(self, child: Child) -> None:
+    def _start_child(self, child: Child) -> None:
         if not child.started_s:
             child.prepare()
             prepare_memory_for_fork()
@@ -237,7 +237,7 @@ class Supervisor:
             return 0
         if exit_code in child.final_exit_codes:
             child.ended = True
-            self._stop()  # This child will not be restarted, so stop the others cleanly too.
+            self._begin_shutdown()  # This child will not be restarted, so stop the others cleanly too.
             return exit_code
 
         steady = now_s - child.started_s > child.steady_s
@@ -249,7 +249,7 @@ class Supervisor:
         self._tell(error("supervisor.restart", f"the {child.name} died {how}", "", f"it is started again {when}"))
         return 0
 
-    def _stop(self) -> None:
+    def _begin_shutdown(self) -> None:
         if not self._stopping_until_s:
             if len(self._children) > 1:
                 what = "stopping: resources leave this node first, then the node leaves the cluster"

@@ -20,7 +20,7 @@ from standfast.base.dataclass import dataclass
 SLOT_COUNT = 255
 DISK_SECTOR_COUNT = 1 + 2 * SLOT_COUNT
 VALID_SECTOR_SIZES = (512, 1024, 2048, 4096)
-NAME_BYTES_MAX = 63
+NODE_NAME_BYTES_MAX = 63
 
 _MAGIC = b"SBD_SBD_"
 _VERSION = 2
@@ -47,7 +47,7 @@ class Message(IntEnum):
         return self.name.lower()
 
 
-WORDS = {message.word: message for message in Message}
+MESSAGE_BY_NAME = {message.word: message for message in Message}
 FENCING_MESSAGES = (Message.RESET, Message.OFF, Message.CRASHDUMP)
 
 
@@ -144,7 +144,7 @@ def encode_slot_sector(node_name: str, sector_bytes: int) -> bytes:
     return (b"\1" + _encode_name(node_name) if node_name else b"").ljust(sector_bytes, b"\0")
 
 
-def parse_slot(sector: bytes) -> str:
+def parse_slot_owner(sector: bytes) -> str:
     """Return the name of the node that owns the slot, or "" if the slot is free."""
     if sector[0]:
         return _decode_name(sector)
@@ -166,10 +166,10 @@ def is_same_node_name(name: str, other: str) -> bool:
 
 def _encode_name(name: str) -> bytes:
     data = name.encode("utf-8", "surrogateescape")
-    if len(data) > NAME_BYTES_MAX:
-        raise Malformed("name", f"{name} is longer than the {NAME_BYTES_MAX} bytes that sbd has for it")
+    if len(data) > NODE_NAME_BYTES_MAX:
+        raise Malformed("name", f"{name} is longer than the {NODE_NAME_BYTES_MAX} bytes that sbd has for it")
     return data
 
 
 def _decode_name(sector: bytes) -> str:
-    return sector[1 : 2 + NAME_BYTES_MAX].split(b"\0", 1)[0].decode("utf-8", "surrogateescape")
+    return sector[1 : 2 + NODE_NAME_BYTES_MAX].split(b"\0", 1)[0].decode("utf-8", "surrogateescape")

@@ -142,11 +142,11 @@ class Watcher:
 
     def step(self, now_us: int, event: Event) -> tuple[Effect, ...]:
         out: list[Effect] = []
-        if self.is_ended:
+        if self.has_finished:
             return ()
 
         match event:
-            case DiskRead():
+            case DiskReadSucceeded():
                 self._on_disk_read(event, out)
             case DiskFailed(disk, why):
                 if not self._broken[disk]:
@@ -162,12 +162,12 @@ class Watcher:
             case ShutdownRequested():
                 self._disarm_or_reset_host(out, DisarmAndExit(0))
 
-        if not self.is_ended:
-            self._service_watchdog(now_us, out)
+        if not self.has_finished:
+            self._arm_feed_or_reset_if_due(now_us, out)
         return tuple(out)
 
     @property
-    def is_ended(self) -> bool:
+    def has_finished(self) -> bool:
         """Return True if the watcher has finished, because it is resetting the host or exiting."""
         return self.state is WatcherState.ENDED
 
@@ -242,7 +242,7 @@ class Watcher:
 
     # ---- disks -----------------------------------------------------------------------------------------------------
 
-    def _on_disk_read(self, event: DiskRead, out: list[Effect]) -> None:
+    def _on_disk_read(self, event: DiskReadSucceeded, out: list[Effect]) -> None:
         name = self._rules.disks[event.disk]
         if event.message == Message.EXIT:
             out.append(
@@ -271,7 +271,7 @@ class Watcher:
 
     # ---- the watchdog ----------------------------------------------------------------------------------------------
 
-    def _service_watchdog(self, now_us: int, out: list[Effect]) -> None:
+    def _arm_feed_or_reset_if_due(self, now_us: int, out: list[Effect]) -> None:
         """Arm the watchdog, feed it or reset the host, whichever is due, and set the timer for the next check."""
         rules = self._rules
         until_us = self.may_feed_watchdog_until_us()
@@ -357,7 +357,7 @@ class Watcher:
 
 
 @dataclass(frozen=True, slots=True)
-class DiskRead:
+class DiskReadSucceeded:
     """A disk was read successfully: its header and this node's slot are unchanged, and the mailbox held `message`.
 
     The read began at `asked_us`, so it reflects everything written before that time.
@@ -403,7 +403,15 @@ class ShutdownRequested:
     """The watcher has been asked to shut down cleanly."""
 
 
-Event = DiskRead | DiskFailed | ConfirmedMembership | ManagerAnswered | ClusterServicesMayRun | TimerFired | ShutdownRequested
+Event = (
+    DiskReadSucceeded
+    | DiskFailed
+    | ConfirmedMembership
+    | ManagerAnswered
+    | ClusterServicesMayRun
+    | TimerFired
+    | ShutdownRequested
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -438,7 +446,7 @@ class DisarmAndExit:
 Effect = ArmWatchdog | FeedWatchdog | ResetHost | DisarmAndExit | SetTimer | LogReport
 
 
-class OwnFencingDetector:
+class ThisHostFencingDetector:
     """Detects from the manager's `fence.history` replies whether the cluster is fencing this host."""
 
     def __init__(self) -> None:

@@ -17,7 +17,7 @@ from standfast.scheduler.actions.action_table import (
     find_actions,
     find_actions_by_key,
     find_newest_action,
-    get_action,
+    get_or_create_action,
     newest_action_per_group_member,
     order_actions,
 )
@@ -35,7 +35,7 @@ from standfast.scheduler.flags_and_policies import (
     Order,
 )
 from standfast.scheduler.placement.colocation_scores import colocations_as_primary
-from standfast.scheduler.placement.instance_placement import compatible_instance
+from standfast.scheduler.placement.instance_placement import find_instance_on_same_node
 from standfast.scheduler.transition_graph import must_wait_for_input
 
 
@@ -43,12 +43,12 @@ def apply_orderings(cluster: Cluster) -> None:
     """Turn ordering constraints into relations between actions, then apply them."""
     for order in cluster.orderings:
         if order.first_rsc is not None:
-            _apply_ordering_from_resource(cluster, order.first_rsc, order)
+            _order_after_resource_actions(cluster, order.first_rsc, order)
         elif order.first is not None:
-            _apply_ordering_from_action(order.first, order)
+            _order_after_first_action(order.first, order)
     for op in list(reversed(cluster.actions)):
         _block_colocated_dependents(cluster, op)
-    _order_probes(cluster)
+    _add_probe_orderings(cluster)
     for op in list(reversed(cluster.actions)):
         update_action_for_orderings(cluster, op)
     _disable_invalid_orderings(cluster)
@@ -66,18 +66,18 @@ def _find_actions_for_key(rsc: Resource, key: str) -> list[Op]:
     return find_actions_by_key(rsc, key, None) or find_actions_by_key(rsc, op_key(rsc.id, *_split_op_key(key, rsc.id)), None)
 
 
-def _apply_ordering_from_resource(cluster: Cluster, rsc: Resource, order: Ordering) -> None:
+def _order_after_resource_actions(cluster: Cluster, rsc: Resource, order: Ordering) -> None:
     firsts = [order.first] if order.first is not None else _find_actions_for_key(rsc, order.first_key)
     if not firsts and rsc is not order.then_rsc:
         task, interval = _split_op_key(order.first_key, rsc.id)
         role = _highest_role(rsc)
         if not ((role == Role.STOPPED and task == "stop") or (role == Role.UNPROMOTED and task == "demote")):
-            firsts = [get_action(cluster, rsc, task, None, optional=True, interval_ms=interval)]
+            firsts = [get_or_create_action(cluster, rsc, task, None, optional=True, interval_ms=interval)]
     for first in firsts:
-        _apply_ordering_from_action(first, order)
+        _order_after_first_action(first, order)
 
 
-def _apply_ordering_from_action(first: Op, order: Ordering) -> None:
+def _order_after_first_action(first: Op, order: Ordering) -> None:
     rsc, flags = order.then_rsc, order.flags
     if first.rsc is rsc and first.flags & MIGRATION_ABORT:
         flags &= ~Order.FIRST_IMPLIES_THEN
@@ -126,7 +126,7 @@ def _disable_invalid_orderings(cluster: Cluster) -> None:
                 relation.flags = Order.NONE
 
 
-def _order_probes(cluster: Cluster) -> None:
+def _add_probe_orderings(cluster: Cluster) -> None:
     """Add the orderings that involve probes.
 
     A restart waits for the probes of the resources that it depends on. An action that waits for a resource's stop also waits
@@ -178,10 +178,10 @@ def _order_restarts_after_probe(cluster: Cluster, probe: Op, after: Op) -> None:
             for then in reversed(find_actions(rsc, opposite)) if opposite else ():
                 if not then.flags & PSEUDO:
                     order_actions(probe, then, Order.ORDERED)
-        waiting += _implied_actions(cluster, probe.rsc, op)
+        waiting += _actions_required_by(cluster, probe.rsc, op)
 
 
-def _implied_actions(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
+def _actions_required_by(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
     """Return the actions that must run if the action `op` runs.
 
     If `op` belongs to a group or clone, the result includes the actions of its members. Of an interleaved clone, only the
@@ -191,7 +191,7 @@ def _implied_actions(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
     partner: Resource | None = None
     interleaves = rsc is not None and rsc.variant > Variant.GROUP and is_true(rsc.meta.get("interleave"))
     if rsc is not None and interleaves:
-        partner = compatible_instance(cluster, probed, rsc, Role.UNKNOWN, current=False)
+        partner = find_instance_on_same_node(cluster, probed, rsc, Role.UNKNOWN, current=False)
     found = []
     for relation in op.after:
         if not relation.flags & Order.FIRST_IMPLIES_THEN:
@@ -205,16 +205,16 @@ def _implied_actions(cluster: Cluster, probed: Resource, op: Op) -> list[Op]:
     return found
 
 
-def _is_stop(op: Op | None, key: str) -> bool:
+def _is_stop_action(op: Op | None, key: str) -> bool:
     return key.endswith("_stop_0") if op is None else op.task == "stop"
 
 
 def _copy_stop_ordering_to_probes(order: Ordering) -> None:
     if order.flags == Order.NONE or order.first_rsc is None or order.first_rsc is order.then_rsc:
         return
-    if not _is_stop(order.first, order.first_key):
+    if not _is_stop_action(order.first, order.first_key):
         return
-    if order.then_rsc is not None and order.first_rsc.launcher is order.then_rsc and _is_stop(order.then, order.then_key):
+    if order.then_rsc is not None and order.first_rsc.launcher is order.then_rsc and _is_stop_action(order.then, order.then_key):
         # The probes inside a guest node may have to follow the start of the guest's VM or container.
         # Ordering the same probes before the stop of that VM or container would form a cycle, so do not add that ordering.
         return
@@ -254,7 +254,7 @@ _COMPLETION_ACTION_BY_TASK = {
 _TASK_BY_COMPLETION_ACTION = {done: task for task, done in _COMPLETION_ACTION_BY_TASK.items()}
 # The types of ordering, in the sequence in which they are applied.
 # Each type is paired with the action flags that it propagates between the two actions, such as OPTIONAL.
-_ORDERING_TYPES = (
+_ORDERING_TYPES_AND_ACTION_FLAGS = (
     (Order.FIRST_IMPLIES_THEN, OPTIONAL),
     (Order.INTERMEDIATE_STOP, OPTIONAL | RUNNABLE),
     (Order.THEN_IMPLIES_FIRST, OPTIONAL),
@@ -267,12 +267,12 @@ _ORDERING_TYPES = (
     (Order.ORDERED, RUNNABLE),
     (Order.ASYMMETRIC, RUNNABLE),
 )
-_TYPES_READING_ONLY_OPTIONAL_FLAG = (Order.FIRST_IMPLIES_THEN, Order.PROMOTED_THEN_IMPLIES_FIRST)
+_ORDER_TYPES_USING_ONLY_OPTIONAL_FLAG = (Order.FIRST_IMPLIES_THEN, Order.PROMOTED_THEN_IMPLIES_FIRST)
 _FLAGS_AFFECTING_FIRST_ACTION = Order.THEN_IMPLIES_FIRST | Order.PROMOTED_THEN_IMPLIES_FIRST | Order.UNMIGRATABLE_THEN_BLOCKS
 _FLAGS_AFFECTING_THEN_ACTION = Order.FIRST_ELSE_THEN | Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
 
 
-def _clear_flag(op: Op, flag: int, cause: Op) -> None:
+def _clear_action_flag(op: Op, flag: int, cause: Op) -> None:
     """Clear `flag` on the action `op`. If the action `cause` belongs to another resource, record it as the reason."""
     if not op.flags & flag:
         return
@@ -291,8 +291,8 @@ def _apply_asymmetric_ordering(first: Op, then: Op) -> None:
             return
         if role >= Role.STARTED and then.task == "start" and then.node is not None and then.rsc.active_nodes == [then.node]:
             return
-    _clear_flag(then, OPTIONAL, first)
-    _clear_flag(then, RUNNABLE, first)
+    _clear_action_flag(then, OPTIONAL, first)
+    _clear_action_flag(then, RUNNABLE, first)
 
 
 def _highest_role(rsc: Resource) -> Role:
@@ -307,11 +307,11 @@ def _apply_restart_ordering(first: Op, then: Op, flag_mask: int) -> None:
     if not restarts and not stops:
         return
     if first.flags & RUNNABLE or not then.flags & OPTIONAL:
-        _clear_flag(first, OPTIONAL, then)
+        _clear_action_flag(first, OPTIONAL, then)
     if not then.flags & MIGRATABLE:
-        _clear_flag(first, MIGRATABLE, then)
+        _clear_action_flag(first, MIGRATABLE, then)
     if not first.flags & OPTIONAL and not first.flags & RUNNABLE:
-        _clear_flag(then, RUNNABLE, first)
+        _clear_action_flag(then, RUNNABLE, first)
 
 
 def update_ordered_actions(
@@ -349,36 +349,36 @@ def _update_first_action_flags(first: Op, then: Op, flags: int, flag_mask: int, 
     """Update the flags of the earlier action `first` from the later action `then`, as the ordering's flags `kind` require."""
     if kind & Order.THEN_IMPLIES_FIRST and not then.flags & OPTIONAL:
         if flag_mask & OPTIONAL and not flags & OPTIONAL:
-            _clear_flag(first, OPTIONAL, then)
+            _clear_action_flag(first, OPTIONAL, then)
         if flags & MIGRATABLE and not then.flags & MIGRATABLE:
-            _clear_flag(first, MIGRATABLE, then)
+            _clear_action_flag(first, MIGRATABLE, then)
     promoted = then.rsc is not None and then.rsc.role == Role.PROMOTED
     if kind & Order.PROMOTED_THEN_IMPLIES_FIRST and promoted and flag_mask & OPTIONAL and not then.flags & OPTIONAL:
-        _clear_flag(first, OPTIONAL, then)
+        _clear_action_flag(first, OPTIONAL, then)
         if not then.flags & MIGRATABLE:
-            _clear_flag(first, MIGRATABLE, then)
+            _clear_action_flag(first, MIGRATABLE, then)
     if kind & Order.UNMIGRATABLE_THEN_BLOCKS and flag_mask & OPTIONAL:
         if not (then.flags & MIGRATABLE and then.flags & RUNNABLE):
-            _clear_flag(first, RUNNABLE, then)
+            _clear_action_flag(first, RUNNABLE, then)
         if not then.flags & OPTIONAL:
-            _clear_flag(first, OPTIONAL, then)
+            _clear_action_flag(first, OPTIONAL, then)
 
 
 def _update_then_action_flags(first: Op, then: Op, flags: int, flag_mask: int, kind: int) -> None:
     """Update the flags of the later action `then` from the earlier action `first`, as the ordering's flags `kind` require."""
     if kind & Order.FIRST_ELSE_THEN and flag_mask & OPTIONAL and not first.flags & RUNNABLE:
-        _clear_flag(then, MIGRATABLE, first)
+        _clear_action_flag(then, MIGRATABLE, first)
         then.flags &= ~PSEUDO
     blocks = kind & Order.UNRUNNABLE_FIRST_BLOCKS and flag_mask & RUNNABLE
     if blocks and then.flags & RUNNABLE and not flags & RUNNABLE:
-        _clear_flag(then, RUNNABLE, first)
-        _clear_flag(then, MIGRATABLE, first)
+        _clear_action_flag(then, RUNNABLE, first)
+        _clear_action_flag(then, MIGRATABLE, first)
     requires = kind & Order.FIRST_IMPLIES_THEN and flag_mask & OPTIONAL
     if requires and then.flags & OPTIONAL and not flags & OPTIONAL and not first.flags & MIGRATABLE:
-        _clear_flag(then, OPTIONAL, first)
+        _clear_action_flag(then, OPTIONAL, first)
 
 
-def update_group_ordered_actions(
+def apply_ordering_to_group_action(
     cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, flag_mask: int, kind: int
 ) -> int:
     """Update the flags of the actions `first` and `then` of an ordering, where `then` belongs to a group.
@@ -505,7 +505,7 @@ def _apply_ordering_edge(cluster: Cluster, first: Op, then: Op, first_flags: int
         relation.flags = relation.flags & ~Order.FIRST_IMPLIES_SAME_NODE_THEN | Order.FIRST_IMPLIES_THEN
         node = first.node
 
-    for kind, wanted in _ORDERING_TYPES:
+    for kind, wanted in _ORDERING_TYPES_AND_ACTION_FLAGS:
         if not relation.flags & kind:
             continue
         if kind == Order.NESTED_REMOTE_PROBE:
@@ -513,10 +513,10 @@ def _apply_ordering_edge(cluster: Cluster, first: Op, then: Op, first_flags: int
             continue
         owner = first.rsc if kind == Order.THEN_IMPLIES_FIRST else then.rsc
         if owner is not None:
-            flags = first_flags & OPTIONAL if kind in _TYPES_READING_ONLY_OPTIONAL_FLAG else first_flags
+            flags = first_flags & OPTIONAL if kind in _ORDER_TYPES_USING_ONLY_OPTIONAL_FLAG else first_flags
             changed |= owner.variant_methods().update_ordered(cluster, first, then, node, flags, wanted, kind)
         else:
-            changed |= _apply_ordering_without_resource(first, then, first_flags, kind)
+            changed |= _apply_ordering_to_non_resource_action(first, then, first_flags, kind)
 
     if first.flags & RUNNABLE and relation.flags & Order.FIRST_IMPLIES_THEN_GRAPHED and not first_flags & OPTIONAL:
         then.flags |= ALWAYS_IN_GRAPH
@@ -548,7 +548,7 @@ def _order_bundle_connection_probe(
     )
 
 
-def _apply_ordering_without_resource(first: Op, then: Op, first_flags: int, kind: int) -> int:
+def _apply_ordering_to_non_resource_action(first: Op, then: Op, first_flags: int, kind: int) -> int:
     """Apply one ordering to an action that has no resource, such as fencing, a shutdown or a pseudo-action.
 
     This updates the flags of the earlier action `first` or the later action `then`. Return a bit mask that says which of the

@@ -21,17 +21,17 @@ from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import (
     ActionRequirement,
     CloneData,
-    Digest,
-    MultipleActive,
+    DigestComparison,
+    MultipleActivePolicy,
     ProbeMode,
     QuorumPolicy,
-    RscTicket,
-    SchedulerRunDependencies,
+    RecordForIncrementalPlanning,
     ScoreAdditionsSummary,
     SkippedResourceEffects,
     Ticket,
+    TicketDependency,
 )
-from standfast.scheduler.plan_result import Score, ScoreReason, UtilizationRecord
+from standfast.scheduler.plan_result import AllocationScore, ScoreReason, UtilizationRecord
 from standfast.scheduler.unpack.history_entries import HistoryEntry, ParseCache, ResourceHistory
 
 
@@ -74,7 +74,7 @@ class Node:
     running: list[Resource] = field(default_factory=list)
     assigned_count: int = 0
     priority: int = 0
-    digests: dict[str, Digest] = field(default_factory=dict)
+    digests: dict[str, DigestComparison] = field(default_factory=dict)
     probe_mode: ProbeMode = ProbeMode.ALWAYS
     remote: Resource | None = None
     # True if this remote or guest node is being fenced.
@@ -197,7 +197,7 @@ class Resource:
     stickiness: int = 0
     ban_after_failures: int = INFINITY
     failure_timeout_ms: int = 0
-    multiple_active: MultipleActive = MultipleActive.STOP_START
+    multiple_active: MultipleActivePolicy = MultipleActivePolicy.STOP_START
     # The following fields are the resource's current and planned state.
     role: Role = Role.STOPPED
     next_role: Role = Role.UNKNOWN
@@ -216,8 +216,8 @@ class Resource:
     params: dict[str, dict[str, str]] = field(default_factory=dict)
     utilization: dict[str, str] = field(default_factory=dict)
     # The following fields are the resource's constraints and actions.
-    tickets: list[RscTicket] = field(default_factory=list)
-    locations: list[Location] = field(default_factory=list)
+    tickets: list[TicketDependency] = field(default_factory=list)
+    locations: list[LocationScores] = field(default_factory=list)
     with_this: list[Colocation] = field(default_factory=list)
     this_with: list[Colocation] = field(default_factory=list)
     actions: list[Op] = field(default_factory=list)
@@ -364,7 +364,7 @@ The score includes the contributions of all resources that are in turn colocated
 
 
 @dataclass(eq=False, slots=True)
-class Location:
+class LocationScores:
     """The node scores that one location constraint or rule assigns to one resource."""
 
     id: str
@@ -469,7 +469,7 @@ class VariantMethods(Protocol):
     ) -> None:
         """Add the node scores of the resource `source`, and of all resources colocated with it, to `walk.table`."""
 
-    def apply_location(self, cluster: Cluster, rsc: Resource, location: Location) -> None:
+    def apply_location(self, cluster: Cluster, rsc: Resource, location: LocationScores) -> None:
         """Add a location constraint's scores to the resource's allowed nodes."""
 
     def action_flags(self, op: Op, node: Node | None) -> int:
@@ -567,19 +567,19 @@ class Cluster:
     actions: list[Op] = field(default_factory=list)
     singletons: dict[str, Op] = field(default_factory=dict)
     orderings: list[Ordering] = field(default_factory=list)
-    locations: list[Location] = field(default_factory=list)
+    locations: list[LocationScores] = field(default_factory=list)
     values: dict[str, dict[Node, str]] = field(default_factory=dict)  # Cached node attribute values, by attribute name and node.
     colocation_deltas: dict[Resource, dict[tuple[Colocation, float], ColocationDeltas | None]] = field(default_factory=dict)
     # For each resource, the other resources whose cached colocation scores were computed from its scores.
     # Those cache entries must be dropped when its scores change.
     colocation_delta_users: dict[Resource, dict[Resource, None]] = field(default_factory=dict)
     known: ParseCache = field(default_factory=ParseCache)
-    notes: SchedulerRunDependencies = field(default_factory=SchedulerRunDependencies)
+    notes: RecordForIncrementalPlanning = field(default_factory=RecordForIncrementalPlanning)
     skipped: SkippedCibParts = field(default_factory=SkippedCibParts)
     recheck_by_s: int = 0
     valid_until_s: int | None = None  # The time at which a cached copy of this run's plan expires, or None if it never does.
     next_action_id: int = 1
-    scores: list[Score] = field(default_factory=list)
+    scores: list[AllocationScore] = field(default_factory=list)
     loads: list[UtilizationRecord] = field(default_factory=list)
     reasons: list[ScoreReason] = field(default_factory=list)
     notices: dict[str, Report] = field(default_factory=dict)
@@ -594,7 +594,7 @@ class Cluster:
         """Return the node with this name, ignoring case."""
         return self.nodes_by_name.get((name or "").lower())
 
-    def unskipped_resources(self) -> list[Resource]:
+    def resources_to_plan(self) -> list[Resource]:
         """Return the top-level resources that this scheduler run plans, without those that it skips as unchanged."""
         return [rsc for rsc in self.resources if rsc.settled is None]
 

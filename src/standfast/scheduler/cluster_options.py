@@ -10,7 +10,7 @@ import re
 from enum import IntEnum
 from functools import lru_cache
 
-from standfast.base.cib_values import FALSE, TRUE, parse_score
+from standfast.base.cib_values import FALSE_SPELLINGS, TRUE_SPELLINGS, parse_score
 from standfast.base.durations import parse_ms
 
 TYPE_CHECKING = False  # Replaces typing.TYPE_CHECKING, because importing typing slows down the tools' start.
@@ -68,9 +68,9 @@ def parse_role(text: str | None) -> Role:
 def parse_bool(text: str | None) -> bool | None:
     """Parse true/on/yes/y/1 or false/off/no/n/0, ignoring case. Return None for any other text."""
     lowered = (text or "").lower()
-    if lowered in TRUE:
+    if lowered in TRUE_SPELLINGS:
         return True
-    return False if lowered in FALSE else None
+    return False if lowered in FALSE_SPELLINGS else None
 
 
 def is_true(text: str | None) -> bool:
@@ -90,7 +90,7 @@ def parse_int(text: str | None) -> int | None:
     return max(-(2**63), min(2**63 - 1, int(match.group(1)[:24])))
 
 
-def parse_int_or(text: str | None, default: int) -> int:
+def parse_int_or_default(text: str | None, default: int) -> int:
     """Parse the leading integer of `text`, or return `default` if there is none."""
     value = parse_int(text)
     return default if value is None else value

@@ -44,7 +44,7 @@ FENCING_OPTION_NAMES = ("stonith-enabled", "fencing-enabled")
 
 SINGLE_NODE_RESOURCE_TYPES = (Variant.PRIMITIVE, Variant.GROUP)
 
-OPERATIONS_ALLOWED_WHILE_STOPPING = frozenset({"stop", "demote", "notify"})
+OPERATIONS_ALLOWED_IN_STOP_ONLY_PLAN = frozenset({"stop", "demote", "notify"})
 """The only operations, besides probes, that a plan for stopping duplicates may contain."""
 
 FUTURE_TIMESTAMP_TOLERANCE_S = 10
@@ -87,7 +87,7 @@ class DuplicatesToStop:
     """
 
 
-def plan_stopping_duplicates(
+def plan_to_stop_duplicates(
     cib: etree._Element,
     now_s: int,
     utc_offset_s: int,
@@ -177,12 +177,12 @@ def _was_demoted_after_promotion(cluster: Cluster, clone: Resource, replica: Nod
             return demotion.transition > promotion.transition
         return clocks.operation_time_s(replica, demotion) > clocks.operation_time_s(primary, promotion)
 
-    demotions = [last for last in _last_operations(cluster, clone, replica) if last.task == "demote"]
-    promotions = _last_operations(cluster, clone, primary)
+    demotions = [last for last in _last_nonrecurring_operations(cluster, clone, replica) if last.task == "demote"]
+    promotions = _last_nonrecurring_operations(cluster, clone, primary)
     return any(all(is_later(demotion, promotion) for promotion in promotions) for demotion in demotions)
 
 
-def _last_operations(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:
+def _last_nonrecurring_operations(cluster: Cluster, rsc: Resource, node: Node) -> list[HistoryEntry]:
     """Return the last non-recurring operation on `node` of a primitive, or of each primitive in a clone."""
     names = {one.history_id or one.id for child in rsc.children or (rsc,) for one in child.children or (child,)}
     return [entry for name in names for entry in cluster.history.get((node.name, name), ()) if entry.id == f"{name}_last_0"]
@@ -194,7 +194,7 @@ def _surviving_copy_sort_key(
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
     active = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
     # The age of a promoted instance is ignored, because it does not show which instance has the newer data.
-    last_operations = {one: [] if one.promotable else _last_operations(cluster, one, node) for one in active}
+    last_operations = {one: [] if one.promotable else _last_nonrecurring_operations(cluster, one, node) for one in active}
     running = [one for one in active if not any(map(_is_pending_start_or_stop, last_operations[one]))]
     since_s = [clocks.operation_time_s(node, last) for one in running for last in last_operations[one]]
     has_primary = any(rsc.promotable for rsc in resources)
@@ -286,9 +286,9 @@ def _get_or_create_config_section(root: etree._Element, name: str) -> etree._Ele
     return etree.SubElement(root[0], name) if found is None else found
 
 
-def _is_allowed_while_stopping(action: Action) -> bool:
+def _is_allowed_in_stop_only_plan(action: Action) -> bool:
     is_probe = action.operation == "monitor" and not action.interval_ms
-    return is_probe or action.operation in OPERATIONS_ALLOWED_WHILE_STOPPING or action.kind is ActionKind.PSEUDO
+    return is_probe or action.operation in OPERATIONS_ALLOWED_IN_STOP_ONLY_PLAN or action.kind is ActionKind.PSEUDO
 
 
 def _keep_only_stops_of_duplicates(graph: Graph, copies: frozenset[str]) -> Graph:
@@ -305,6 +305,6 @@ def _keep_only_stops_of_duplicates(graph: Graph, copies: frozenset[str]) -> Grap
     ends = [action for action in graph.actions if action.operation in ("stop", "demote") and action.resource in copies]
     needed = {action.id for action in ends}
     needed |= reachable_from(needed, {action.id: action.inputs for action in graph.actions})
-    dropped = {action.id for action in graph.actions if not _is_allowed_while_stopping(action)}
+    dropped = {action.id for action in graph.actions if not _is_allowed_in_stop_only_plan(action)}
     dropped |= reachable_from(dropped, dependent_action_ids(graph.actions))
     return replace(graph, actions=tuple(action for action in graph.actions if action.id in needed - dropped))

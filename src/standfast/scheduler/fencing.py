@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from standfast.base.report import notice, warning
 from standfast.scheduler.actions.action_table import (
+    add_ordering,
     can_fence,
-    fence_op,
     find_actions,
     find_newest_action,
+    get_or_create_fencing_action,
     new_action,
-    new_ordering,
     order_actions,
 )
-from standfast.scheduler.actions.clone_notifications import notify_after_fencing
+from standfast.scheduler.actions.clone_notifications import create_notifications_after_fencing
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource, Variant, primitives, walk_resources
 from standfast.scheduler.flags_and_policies import OPTIONAL, PSEUDO, RUNNABLE, ActionRequirement, Order
 
@@ -39,7 +39,7 @@ def schedule_fencing_and_shutdowns(cluster: Cluster) -> None:
             continue
         fencing: Op | None = None
         if managed and node.unclean and can_fence(cluster, node):
-            fencing = fence_op(cluster, node, optional=False, reason="node is unclean")
+            fencing = get_or_create_fencing_action(cluster, node, optional=False, reason="node is unclean")
             cluster.add_report(warning("scheduler.unclean", f"Scheduling node {node.name} for fencing"))
             _order_actions_after_fencing(cluster, fencing, node)
             if node is cluster.dc:
@@ -85,7 +85,7 @@ def _create_shutdown_action(cluster: Cluster, node: Node) -> Op:
             continue
         if op.rsc.managed or op.rsc.blocked:
             op.flags &= ~OPTIONAL
-            new_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+            add_ordering(cluster, op, down, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
     down.meta["op_no_wait"] = "true"
     return down
 
@@ -138,7 +138,7 @@ def _mark_stops_implied_by_fencing(cluster: Cluster, rsc: Resource, fencing: Op,
                 order_actions(fencing, stop, Order.GUEST_ALLOWED)
             if parent_stop is not None:
                 order_actions(fencing, parent_stop, Order.GUEST_ALLOWED)
-        notify_after_fencing(cluster, stop, rsc, fencing)
+        create_notifications_after_fencing(cluster, stop, rsc, fencing)
         if rsc.failed:
             order = "after" if ordered else "because"
             cluster.add_report(notice("scheduler.fencing", f"the stop of {rsc.id} is implied {order} {target.name} is fenced"))
@@ -160,11 +160,11 @@ def _fence_guest(cluster: Cluster, node: Node) -> Op:
     assert connection is not None
     stop = find_newest_action(launcher, "stop", None)
     operation = "off" if find_newest_action(launcher, "start", None) is None else "reboot"
-    fencing = fence_op(cluster, node, operation, optional=False, reason="guest is unclean")
+    fencing = get_or_create_fencing_action(cluster, node, operation, optional=False, reason="guest is unclean")
     fencing.flags |= PSEUDO | RUNNABLE
     implied = Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN
     if stop is not None and stop.flags & PSEUDO and stop.node is not None:
-        order_actions(fence_op(cluster, stop.node, optional=False), fencing, implied)
+        order_actions(get_or_create_fencing_action(cluster, stop.node, optional=False), fencing, implied)
     elif stop is not None:
         order_actions(stop, fencing, implied)
     elif (stop := find_newest_action(connection, "stop", None)) is not None:

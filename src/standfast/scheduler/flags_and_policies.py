@@ -16,7 +16,7 @@ from standfast.scheduler.cluster_options import Role
 
 
 @dataclass(eq=False, slots=True)
-class Digest:
+class DigestComparison:
     """The digests of an operation's configured parameters, and whether they match the digests in the operation history."""
 
     result: str  # The result of comparing the digests: "match", "unknown", "mismatch" or "restart".
@@ -64,7 +64,7 @@ class Ticket:
 
 
 @dataclass(frozen=True, slots=True)
-class RscTicket:
+class TicketDependency:
     """A resource's dependency on a ticket. `policy` is the loss-policy: stop, demote, fence or freeze."""
 
     ticket: Ticket
@@ -158,7 +158,7 @@ class QuorumPolicy(IntEnum):
     DEMOTE = 4
 
 
-class MultipleActive(IntEnum):
+class MultipleActivePolicy(IntEnum):
     """The recovery policy for a resource that is active on several nodes (the multiple-active meta-attribute)."""
 
     STOP_START = 0
@@ -185,7 +185,7 @@ class SkippedResourceEffects:
 
 
 @dataclass(slots=True)
-class SchedulerRunDependencies:
+class RecordForIncrementalPlanning:
     """What a scheduler run records about each resource, so that the next run need not plan unchanged resources again.
 
     - `current_subject`: the resource or constraint that is being processed.

@@ -12,7 +12,7 @@ import re
 from lxml import etree
 
 from standfast.scheduler.cluster_model import Cluster, Op, op_key
-from standfast.scheduler.cluster_options import FEATURE_SET, parse_int_or
+from standfast.scheduler.cluster_options import FEATURE_SET, parse_int_or_default
 from standfast.scheduler.flags_and_policies import GRAPHED, OPTIONAL, PSEUDO, Order
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 
@@ -141,7 +141,7 @@ def _operation_and_node_label(op: Op) -> str:
         if op.task in ("notify", "notified"):
             about = (op.meta.get("notify_key_type", ""), op.meta.get("notify_key_operation", ""))
             return f"{prefix}{history_id}_{about[0]}_notify_{about[1]}_0{on}"
-        return f"{prefix}{op_key(history_id, task, parse_int_or(op.meta.get('interval'), 0))}{on}"
+        return f"{prefix}{op_key(history_id, task, parse_int_or_default(op.meta.get('interval'), 0))}{on}"
     if op.task == "stonith":
         return f"{prefix}{op.task} '{op.meta.get('stonith_action', '')}'{on}"
     if op.rsc is not None and host:

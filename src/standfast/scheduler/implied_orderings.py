@@ -10,10 +10,10 @@ from enum import Enum, auto
 
 from standfast.base.cib_values import INFINITY
 from standfast.scheduler.actions.action_table import (
+    add_ordering,
     fence_node,
     find_newest_action,
     must_wait_for_reconnect,
-    new_ordering,
     order_actions,
     order_tasks,
 )
@@ -26,7 +26,7 @@ from standfast.scheduler.constraints.colocation_constraints import new_colocatio
 from standfast.scheduler.flags_and_policies import OPTIONAL, PSEUDO, RUNNABLE, Order
 from standfast.scheduler.placement.choose_node import assign_resource
 from standfast.scheduler.placement.colocation_scores import resource_that_determines_role
-from standfast.scheduler.placement.instance_placement import compatible_instance, instance_number, instances_of
+from standfast.scheduler.placement.instance_placement import find_instance_on_same_node, instance_number, instances_of
 from standfast.scheduler.placement.score_changes import ban
 from standfast.scheduler.placement.utilization import order_starts_after_capacity_freed, uses_utilization
 
@@ -45,7 +45,7 @@ def create_primitive_constraints(cluster: Cluster, rsc: Resource) -> None:
     order_restart_around_unfencing(cluster, rsc)
     if rsc.utilization and uses_utilization(cluster):
         order_starts_after_capacity_freed(cluster, rsc)
-    _order_with_vm_or_container(cluster, rsc)
+    _add_vm_or_container_constraints(cluster, rsc)
     if rsc.connection or rsc.fence_device:
         _ban_from_remote_nodes(cluster, rsc)
 
@@ -115,7 +115,7 @@ def _order_after_previous_member(cluster: Cluster, member: Resource, previous: R
 BUNDLE_CONNECTION_COLOCATION_SCORE = 10_000
 
 
-def _order_with_vm_or_container(cluster: Cluster, rsc: Resource) -> None:
+def _add_vm_or_container_constraints(cluster: Cluster, rsc: Resource) -> None:
     """Make a resource start after, stop before and run with the VM or container resource that it runs in.
 
     If that VM or container is a guest node, only restrict the resource to that node.
@@ -269,7 +269,7 @@ def _is_ordering_interleaved(first: Op, then: Op) -> bool:
     return is_true(owner.meta.get("interleave"))
 
 
-def update_clone_ordered_actions(
+def apply_ordering_to_clone_action(
     cluster: Cluster, first: Op, then: Op, node: Node | None, flags: int, flag_mask: int, kind: int
 ) -> int:
     """Apply the ordering "`first` before `then`" to the flags of both actions, where `then` belongs to a clone or bundle.
@@ -314,7 +314,7 @@ def _update_interleaved_orderings(cluster: Cluster, first: Op, then: Op, node: N
     task = _instance_task_of_pseudo_action(first)
     current = first.key.endswith(("_stopped_0", "_demoted_0"))
     for instance in list(instances_of(then.rsc)):
-        partner = compatible_instance(cluster, instance, first.rsc, Role.UNKNOWN, current)
+        partner = find_instance_on_same_node(cluster, instance, first.rsc, Role.UNKNOWN, current)
         if partner is None:
             mandatory = not current and kind & (Order.UNRUNNABLE_FIRST_BLOCKS | Order.FIRST_IMPLIES_THEN)
             if mandatory and assign_resource(cluster, instance, None, force=True, stop_if_fail=True):
@@ -336,7 +336,7 @@ def _update_interleaved_orderings(cluster: Cluster, first: Op, then: Op, node: N
 
 # The tasks of a bundle that its containers perform.
 # Any task that is not listed here, such as promote, is performed by the resource inside the container.
-_CONTAINER_TASKS = ("monitor", "stop", "stopped", "start", "running", "do_shutdown", "stonith")
+_BUNDLE_TASKS_RUN_BY_CONTAINERS = ("monitor", "stop", "stopped", "start", "running", "do_shutdown", "stonith")
 
 
 def create_bundle_constraints(cluster: Cluster, bundle: Resource) -> None:
@@ -387,14 +387,14 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     """Return the flags of a bundle's pseudo-action, derived from the actions of its containers or inner resources."""
     assert op.rsc is not None
     data = op.rsc.bundle_data()
-    if data.clone is not None and op.task not in _CONTAINER_TASKS:
+    if data.clone is not None and op.task not in _BUNDLE_TASKS_RUN_BY_CONTAINERS:
         return _pseudo_action_flags_from_instances(op, data.clone.children, node)
     return _pseudo_action_flags_from_instances(op, data.containers, node)
 
 
 # The operations that Pacemaker's scheduler knows by name, in its enum of tasks.
 # Any other recurring operation on a guest node is not ordered after the start of the connection to that node.
-_PACEMAKER_TASKS = (
+_TASKS_KNOWN_TO_PACEMAKER = (
     "monitor",
     "start",
     "running",
@@ -454,7 +454,7 @@ def order_remote_actions(cluster: Cluster) -> None:
         if rsc is None:
             continue
         if rsc.connection and op.task == "clear_failcount":
-            new_ordering(cluster, op, (rsc, "start"), Order.ORDERED)
+            add_ordering(cluster, op, (rsc, "start"), Order.ORDERED)
             continue
         if op.node is None or op.node.kind != "remote" or op.flags & PSEUDO or op.node.remote is None:
             continue
@@ -464,7 +464,7 @@ def order_remote_actions(cluster: Cluster) -> None:
             # Do not stop the resource on its old node until the connection to its new node is up.
             for other in reversed(rsc.actions):
                 if other.task == "stop" and other.node is not op.node:
-                    new_ordering(cluster, (connection, "start"), other, Order.ORDERED)
+                    add_ordering(cluster, (connection, "start"), other, Order.ORDERED)
 
         task = "stop" if op.task in ("migrate_to", "migrate_from") else op.task
         if connection.launcher is not None:
@@ -474,11 +474,11 @@ def order_remote_actions(cluster: Cluster) -> None:
 
 
 def _order_action_after_start(cluster: Cluster, first: Resource, op: Op, flags: int = Order.NONE) -> None:
-    new_ordering(cluster, (first, "start"), op, Order.GUEST_ALLOWED | Order.UNRUNNABLE_FIRST_BLOCKS | flags)
+    add_ordering(cluster, (first, "start"), op, Order.GUEST_ALLOWED | Order.UNRUNNABLE_FIRST_BLOCKS | flags)
 
 
 def _order_action_before_stop(cluster: Cluster, op: Op, then: Resource, flags: int = Order.NONE) -> None:
-    new_ordering(cluster, op, (then, "stop"), Order.GUEST_ALLOWED | flags)
+    add_ordering(cluster, op, (then, "stop"), Order.GUEST_ALLOWED | flags)
 
 
 def _order_action_on_remote_node(cluster: Cluster, op: Op, task: str, connection: Resource, node: Node) -> None:
@@ -527,5 +527,5 @@ def _order_action_on_guest_node(cluster: Cluster, op: Op, task: str, connection:
             _order_action_before_stop(cluster, op, connection)
     elif not op.is_recurring:
         _order_action_after_start(cluster, connection, op)
-    elif task in _PACEMAKER_TASKS:
+    elif task in _TASKS_KNOWN_TO_PACEMAKER:
         _order_action_after_start(cluster, connection, op, Order.FIRST_IMPLIES_THEN)

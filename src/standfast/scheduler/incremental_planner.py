@@ -23,17 +23,17 @@ from standfast.base.report import Refused
 from standfast.cib.apply_change import apply, write_version
 from standfast.cib.change_format import decode_change
 from standfast.cib.cib_document import LAST_CHANGE_ATTRIBUTES, VERSION_COUNTERS, Cib, CibTransaction, Version
-from standfast.scheduler.duplicates_after_split_brain import plan_stopping_duplicates
+from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.immediate_address_starts import immediate_address_starts
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan, unpack
 from standfast.scheduler.plan_result import Action, Plan
-from standfast.scheduler.skip_unchanged_resources import UnchangedResources, WronglySkippedError
+from standfast.scheduler.skip_unchanged_resources import UnchangedResourceTracker, WronglySkippedError
 from standfast.scheduler.unpack.history_entries import ParseCache
 
 PREPARED_MAX, PREPARED_BYTES_MAX = 64, 64 * 1024 * 1024
 """The maximum number of cached precomputed plans, and their maximum total size in bytes."""
 
-MAX_PLAN_ATTEMPTS = 4
+SCHEDULER_RUNS_PER_PLAN_MAX = 4
 """The maximum number of scheduler runs for one plan.
 
 A run saves time by skipping resources that seem unchanged. If one of them turns out to need planning, the run is repeated. The
@@ -117,7 +117,7 @@ class IncrementalPlanner:
     def __init__(self) -> None:
         self._cib: Cib | None = None
         self._parse_cache = ParseCache()
-        self._unchanged = UnchangedResources()
+        self._unchanged = UnchangedResourceTracker()
         self._last: CachedPlan | None = None
         self._connects = True  # True if the last plan was computed with support for Pacemaker Remote nodes.
         self._prepared: dict[bytes, bytes] = {}
@@ -140,7 +140,7 @@ class IncrementalPlanner:
 
     def discard_cib(self) -> None:
         """Discard the planner's copy of the CIB and its caches, because the copy is out of sync with the cluster."""
-        self._cib, self._last, self._parse_cache, self._unchanged = None, None, ParseCache(), UnchangedResources()
+        self._cib, self._last, self._parse_cache, self._unchanged = None, None, ParseCache(), UnchangedResourceTracker()
 
     def apply_committed_change(self, before: Version, after: Version, change: bytes) -> bool:
         """Apply a CIB change to the planner's copy of the CIB, and return True if the copy is still in sync with the cluster.
@@ -185,7 +185,7 @@ class IncrementalPlanner:
         """Discard the cached plan if it was computed while a node was in its failback delay.
 
         During that delay, resources do not move back to a node that has just rejoined. Call this after a configuration change,
-        which ends the delay and so makes the plan outdated. `UnchangedResources` notices the end of the delay by itself,
+        which ends the delay and so makes the plan outdated. `UnchangedResourceTracker` notices the end of the delay by itself,
         because it compares the nodes' states.
         """
         if self._last is not None and self._last.has_hold_down:
@@ -233,7 +233,7 @@ class IncrementalPlanner:
         """
         if self._cib is None:
             return None
-        return plan_stopping_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, clock_offsets_s, connects=connects)
+        return plan_to_stop_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, clock_offsets_s, connects=connects)
 
     def observed_status(self, now_s: int, utc_offset_s: int = 0, *, connects: bool = True) -> ObservedClusterState | None:
         """Return the cluster status according to the planner's copy of the CIB, or None if no CIB is loaded."""
@@ -275,23 +275,23 @@ class IncrementalPlanner:
         """Record whether Pacemaker Remote nodes are supported (`connects`), and discard the last plan if it assumed otherwise."""
         if connects != self._connects:
             self._connects, self._last = connects, None
-            self._unchanged.stop_skipping(None)
+            self._unchanged.mark_for_replanning(None)
 
     def _compute_plan(self, now_s: int, utc_offset_s: int, *, connects: bool, tells: bool = False) -> CachedPlan:
         assert self._cib is not None
         root, known, unchanged = self._cib.root, self._parse_cache, self._unchanged
         if tells:
-            unchanged.stop_skipping(None)
-        for attempt in range(1, MAX_PLAN_ATTEMPTS + 1):
-            if attempt == MAX_PLAN_ATTEMPTS:
-                unchanged.stop_skipping(None)
+            unchanged.mark_for_replanning(None)
+        for attempt in range(1, SCHEDULER_RUNS_PER_PLAN_MAX + 1):
+            if attempt == SCHEDULER_RUNS_PER_PLAN_MAX:
+                unchanged.mark_for_replanning(None)
             try:
                 cluster = unpack(
                     root, now_s, connects=connects, utc_offset_s=utc_offset_s, known=known, tells=tells, unchanged=unchanged
                 )
                 plan = compute_plan(cluster)
             except WronglySkippedError as found:
-                unchanged.stop_skipping(found.names)
+                unchanged.mark_for_replanning(found.names)
                 continue
             if unchanged.record_scheduler_run(cluster, plan):
                 break
@@ -310,11 +310,11 @@ class IncrementalPlanner:
         assert self._cib is not None
         root = self._cib.root
         heads, parts = (
-            [_element_signature(root), str(self._connects).encode()],
+            [_serialize_element_for_cache_key(root), str(self._connects).encode()],
             [child for child in root if child.tag != "status"],
         )
         for state in root.iterfind("status/*"):
-            heads.append(_element_signature(state))
+            heads.append(_serialize_element_for_cache_key(state))
             parts += sorted(state, key=lambda part: str(part.tag))
         return hashlib.sha256(b"".join(heads) + b"".join(self._parse_cache.digests(parts))).digest()
 
@@ -335,7 +335,7 @@ class IncrementalPlanner:
             self._cib.check()
 
 
-def _element_signature(element: etree._Element) -> bytes:
+def _serialize_element_for_cache_key(element: etree._Element) -> bytes:
     """Serialize an element's tag, attributes and child count, omitting the attributes that do not affect plans."""
     attributes = [item for item in element.items() if item[0] not in _IGNORED_ROOT_ATTRIBUTES]
     return repr((element.tag, attributes, len(element))).encode()

@@ -22,14 +22,14 @@ from standfast.base.unknown_names import no_such_node
 from standfast.scheduler.cluster_model import Cluster, op_key, walk_resources
 from standfast.scheduler.cluster_options import FEATURE_SET, parse_int
 
-FAKE_UUID = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
-DEBUG_ORIGIN = "crm_simulate"
+PLACEHOLDER_UUID = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
+CRM_DEBUG_ORIGIN_VALUE = "crm_simulate"
 INFINITE_FAIL_COUNT = "INFINITY"
 _OK, _NOT_RUNNING = 0, 7
 _OPERATION_SPEC_PATTERN = re.compile(r"([^@]+)@([^=]+)=\s*([+-]?\d+)")
 _OPERATION_KEY_PATTERN = re.compile(r"(.+)_([^_]+)_(\d+)$")
-_ONLINE_STATE = {"in_ccm": "true", "crmd": "online", "join": "member", "expected": "member"}
-_OFFLINE_STATE = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
+_ONLINE_NODE_STATE_ATTRIBUTES = {"in_ccm": "true", "crmd": "online", "join": "member", "expected": "member"}
+_OFFLINE_NODE_STATE_ATTRIBUTES = {"in_ccm": "false", "crmd": "offline", "join": "down", "expected": "down"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,9 +91,9 @@ def inject_events(
     copy = deepcopy(cib)
     notes: list[SimulatedEventNote] = []
     if wanted.quorum:
-        notes += _set_quorum(copy, wanted.quorum)
+        notes += _set_have_quorum(copy, wanted.quorum)
     if wanted.watchdog:
-        notes += _set_watchdog(copy, wanted.watchdog)
+        notes += _set_have_watchdog(copy, wanted.watchdog)
     for change, names in (
         (inject_node_online, wanted.nodes_up),
         (inject_node_shutdown, wanted.nodes_down),
@@ -109,7 +109,7 @@ def inject_events(
         (wanted.tickets_activated, "standby", "false", "Activating", "Activating ticket {}"),
     ):
         for ticket in tickets:
-            ticket_state(copy, ticket).set(attribute, value)
+            get_or_create_ticket_state(copy, ticket).set(attribute, value)
             _increment_num_updates(copy)
             notes.append(SimulatedEventNote(text.format(ticket), "modify_ticket", (("action", action), ("ticket", ticket))))
 
@@ -126,14 +126,14 @@ def _increment_num_updates(cib: etree._Element) -> None:
     cib.set("num_updates", str((parse_int(cib.get("num_updates")) or 0) + 1))
 
 
-def _set_quorum(cib: etree._Element, value: str) -> list[SimulatedEventNote]:
+def _set_have_quorum(cib: etree._Element, value: str) -> list[SimulatedEventNote]:
     """Set the CIB's `have-quorum` attribute to `value`."""
     cib.set("have-quorum", value)
     _increment_num_updates(cib)
     return [SimulatedEventNote(f"Setting quorum: {value}", "quorum", (("value", value),))]
 
 
-def _set_watchdog(cib: etree._Element, value: str) -> list[SimulatedEventNote]:
+def _set_have_watchdog(cib: etree._Element, value: str) -> list[SimulatedEventNote]:
     """Set the have-watchdog cluster option to `value`."""
     config = get_or_create_child(get_or_create_child(cib, "configuration"), "crm_config")
     found = next((pair for pair in config.iter("nvpair") if pair.get("name") == "have-watchdog"), None)
@@ -152,7 +152,7 @@ def inject_node_online(cib: etree._Element, name: str) -> list[SimulatedEventNot
     nodes = get_or_create_child(get_or_create_child(cib, "configuration"), "nodes")
     if not any(node.get("uname") == name for node in cib.iter("node")):
         etree.SubElement(nodes, "node", id=name, uname=name)
-    _set_node_state(node_state(cib, name), _ONLINE_STATE)
+    _set_node_state(node_state(cib, name), _ONLINE_NODE_STATE_ATTRIBUTES)
     _increment_num_updates(cib)
     return [_node_change_note(f"Bringing node {name} online", "Online", name)]
 
@@ -165,7 +165,7 @@ def inject_node_shutdown(cib: etree._Element, name: str) -> list[SimulatedEventN
 
 def inject_node_failure(cib: etree._Element, name: str) -> list[SimulatedEventNote]:
     """Mark a node as failed: it is expected to be a member but has left the membership."""
-    _set_node_state(node_state(cib, name), {**_ONLINE_STATE, "in_ccm": "false"})
+    _set_node_state(node_state(cib, name), {**_ONLINE_NODE_STATE_ATTRIBUTES, "in_ccm": "false"})
     _increment_num_updates(cib)
     return [_node_change_note(f"Failing node {name}", "Failing", name)]
 
@@ -177,7 +177,7 @@ def _node_change_note(text: str, action: str, name: str) -> SimulatedEventNote:
 def mark_node_offline(cib: etree._Element, name: str, node_id: str = "") -> None:
     """Mark a node as offline, and remove its resource history and transient attributes."""
     state = node_state(cib, name, node_id)
-    _set_node_state(state, _OFFLINE_STATE)
+    _set_node_state(state, _OFFLINE_NODE_STATE_ATTRIBUTES)
     for part in list(state):
         if part.tag in ("lrm", "transient_attributes"):
             state.remove(part)
@@ -185,7 +185,7 @@ def mark_node_offline(cib: etree._Element, name: str, node_id: str = "") -> None
 
 
 def _set_node_state(state: etree._Element, values: dict[str, str]) -> None:
-    for name, value in (*values.items(), ("crm-debug-origin", DEBUG_ORIGIN)):
+    for name, value in (*values.items(), ("crm-debug-origin", CRM_DEBUG_ORIGIN_VALUE)):
         state.set(name, value)
 
 
@@ -218,7 +218,7 @@ def _remote_node_names(rsc: etree._Element) -> tuple[str, ...]:
     return own + tuple(str(pair.get("value")) for pair in rsc.iterfind("meta_attributes/nvpair[@name='remote-node']"))
 
 
-def ticket_state(cib: etree._Element, ticket: str) -> etree._Element:
+def get_or_create_ticket_state(cib: etree._Element, ticket: str) -> etree._Element:
     """Return the ticket's <ticket_state>, creating it if necessary."""
     tickets = get_or_create_child(get_or_create_child(cib, "status"), "tickets")
     found = next((state for state in tickets.iterchildren("ticket_state") if state.get("id") == ticket), None)
@@ -228,7 +228,7 @@ def ticket_state(cib: etree._Element, ticket: str) -> etree._Element:
 # ---- results of operations ----------------------------------------------------------------------------------------------
 
 
-def parse_operation(spec: str) -> OperationSpec | int:
+def parse_operation_spec(spec: str) -> OperationSpec | int:
     """Parse RSC_TASK_INTERVALMS@NODE=RC. If it is malformed, return the number of fields that could be parsed."""
     match = _OPERATION_SPEC_PATTERN.match(spec)
     if match is None:
@@ -244,7 +244,7 @@ def parse_operation(spec: str) -> OperationSpec | int:
 def inject_operation(cib: etree._Element, cluster: Cluster, spec: str, now_s: int) -> list[SimulatedEventNote]:
     """Inject the operation result in `spec` into the history, and update the fail count if the result is a failure."""
     notes = [SimulatedEventNote(f"Injecting {spec} into the configuration", "inject_spec", (("spec", spec),))]
-    found = parse_operation(spec)
+    found = parse_operation_spec(spec)
     if isinstance(found, int):
         return [*notes, SimulatedEventNote(f"Invalid operation spec: {spec}.  Only found {found} fields", is_error=True)]
     names = (rsc for rsc in walk_resources(cluster.resources) if found.resource in (rsc.id, rsc.history_id, rsc.xml_id))
@@ -254,9 +254,9 @@ def inject_operation(cib: etree._Element, cluster: Cluster, spec: str, now_s: in
     state = node_state(cib, found.node)
     infinite = found.task == "stop" or (found.task == "start" and cluster.start_failure_fatal)
     notes += increment_fail_count(state, found.resource, found.task, found.interval_ms, found.rc, now_s, infinite=infinite)
-    history = resource_history(state, found.resource, found.resource, rsc.agent)
+    history = get_or_create_resource_history(state, found.resource, found.resource, rsc.agent)
     result = OperationResult(str(history.get("id")), found.task, found.interval_ms, found.rc, 0, found.node, now_s)
-    record_result(history, result, "Simulated action result")
+    record_operation_result(history, result, "Simulated action result")
     _increment_num_updates(cib)
     return notes
 
@@ -303,7 +303,9 @@ def _set_transient_attribute(state: etree._Element, name: str, value: str) -> Si
     return SimulatedEventNote(text, "inject_attr", (("name", name), ("value", value), *where))
 
 
-def resource_history(state: etree._Element, resource: str, preferred_id: str, agent: tuple[str, str, str]) -> etree._Element:
+def get_or_create_resource_history(
+    state: etree._Element, resource: str, preferred_id: str, agent: tuple[str, str, str]
+) -> etree._Element:
     """Return a resource's operation history (<lrm_resource>) in the <node_state> element `state`, creating it if necessary.
 
     Look for the id `resource` first, and then for `preferred_id`. A new element gets `preferred_id`. The two differ for an
@@ -340,7 +342,7 @@ class OperationResult:
     migration: tuple[str, str] | None = None
 
 
-def record_result(history: etree._Element, result: OperationResult, exit_reason: str) -> None:
+def record_operation_result(history: etree._Element, result: OperationResult, exit_reason: str) -> None:
     """Write an operation result to the history, under the entry ids that the controller would use."""
     task = "start" if result.task in ("reload", "reload-agent") else result.task
     key = op_key(result.resource, task, result.interval_ms)
@@ -357,11 +359,11 @@ def record_result(history: etree._Element, result: OperationResult, exit_reason:
         ids = [key if result.interval_ms else f"{result.resource}_last_0"]
 
     call = 1 + max((parse_int(op.get("call-id")) or 0 for op in history), default=0)
-    transition = f"{call}:-1:{result.expected_rc}:{FAKE_UUID}"
+    transition = f"{call}:-1:{result.expected_rc}:{PLACEHOLDER_UUID}"
     values = {
         "operation_key": key,
         "operation": task,
-        "crm-debug-origin": DEBUG_ORIGIN,
+        "crm-debug-origin": CRM_DEBUG_ORIGIN_VALUE,
         "crm_feature_set": FEATURE_SET,
         "transition-key": transition,
         "transition-magic": f"0:{rc};{transition}",

@@ -23,7 +23,7 @@ _TIME_OF_DAY_PATTERN = re.compile(r"\s*(\d+):\s*(\d+)(?::\s*(\d+))?|\s*(\d{1,2})
 _EPOCH_KEYWORD_PATTERN = re.compile(r"epoch(?:$|[/\s])", re.IGNORECASE)
 
 
-def _parse_day(text: str) -> date | None:
+def _parse_date_without_time(text: str) -> date | None:
     for pattern, make in (
         (_CALENDAR_DATE_PATTERN, date),
         (_ORDINAL_DATE_PATTERN, _date_from_day_of_year),
@@ -77,7 +77,7 @@ def parse_date(text: str | None, utc_offset_s: int = 0) -> int | None:
         return None
     if _EPOCH_KEYWORD_PATTERN.match(text):
         return 0
-    day = _parse_day(text)
+    day = _parse_date_without_time(text)
     if day is None:
         return None
     seconds: int | None = 0
@@ -95,7 +95,7 @@ def utc_offset_of(text: str, utc_offset_s: int) -> int:
 
     A time without a zone gets the local offset, `utc_offset_s`. A date without a time counts as UTC.
     """
-    if _parse_day(text) is None:
+    if _parse_date_without_time(text) is None:
         return 0
     rest = text[len(_DATE_CHARACTERS.match(text).group()) :]  # type: ignore[union-attr]
     return (_parse_utc_offset_s(rest[1:], utc_offset_s) or 0) if rest[:1] in (" ", "T") else 0

@@ -51,7 +51,7 @@ def _effective_quorum_policy(cluster: Cluster, rsc: Resource) -> QuorumPolicy:
     return QuorumPolicy.STOP
 
 
-def _derive_quorum_policy(cluster: Cluster) -> None:
+def _set_quorum_policy_from_option(cluster: Cluster) -> None:
     value = cluster.option("no-quorum-policy")
     cluster.policy = QuorumPolicy.FENCE if value == "suicide" else QuorumPolicy[value.upper()]
     if cluster.policy == QuorumPolicy.IGNORE and not cluster.quorate and _has_node_lost_corosync_or_etcd(cluster.root):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY, parse_score
-from standfast.scheduler.cluster_model import Cluster, Location, Node
+from standfast.scheduler.cluster_model import Cluster, LocationScores, Node
 from standfast.scheduler.cluster_options import (
     Role,
     is_true,
@@ -23,10 +23,12 @@ def apply_node_health(cluster: Cluster) -> None:
         for name, value in node.attrs.items():
             if name.startswith("#health"):
                 health = add_scores(parse_score(value, 0, cluster.health_scores) or 0, health)
-        for rsc in cluster.unskipped_resources() if health else ():
+        for rsc in cluster.resources_to_plan() if health else ():
             if health > 0 or not is_true(rsc.meta.get("allow-unhealthy-nodes")):
                 sentence = f"the health of {node.name} ({strategy}) is {score_text(health)}"
-                cluster.locations.append(Location(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, health)], sentence))
+                cluster.locations.append(
+                    LocationScores(strategy, rsc, ProbeMode.ALWAYS, Role.UNKNOWN, [(node, health)], sentence)
+                )
 
 
 def _set_health_colour_scores(cluster: Cluster) -> None:

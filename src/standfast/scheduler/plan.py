@@ -17,7 +17,12 @@ from lxml import etree
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report
-from standfast.scheduler.actions.clone_actions import create_bundle_actions, create_clone_actions, probe_bundle, probe_clone
+from standfast.scheduler.actions.clone_actions import (
+    create_bundle_actions,
+    create_bundle_probes,
+    create_clone_actions,
+    create_clone_probes,
+)
 from standfast.scheduler.actions.probes import create_resource_probes, schedule_probes
 from standfast.scheduler.actions.reload_on_config_change import (
     clear_failcounts_of_removed_resources,
@@ -26,16 +31,16 @@ from standfast.scheduler.actions.reload_on_config_change import (
 )
 from standfast.scheduler.actions.start_stop_promote_demote import create_group_actions, create_primitive_actions
 from standfast.scheduler.apply_orderings import (
+    apply_ordering_to_group_action,
     apply_orderings,
     group_action_flags,
-    update_group_ordered_actions,
     update_ordered_actions,
 )
 from standfast.scheduler.cluster_model import (
     Cluster,
     Colocation,
     ColocationScoreTraversal,
-    Location,
+    LocationScores,
     Node,
     Op,
     Resource,
@@ -46,6 +51,7 @@ from standfast.scheduler.cluster_model import (
 from standfast.scheduler.constraints.unpack_constraints import unpack_constraints
 from standfast.scheduler.fencing import schedule_fencing_and_shutdowns
 from standfast.scheduler.implied_orderings import (
+    apply_ordering_to_clone_action,
     bundle_action_flags,
     clone_action_flags,
     create_bundle_constraints,
@@ -53,11 +59,10 @@ from standfast.scheduler.implied_orderings import (
     create_group_constraints,
     create_primitive_constraints,
     order_remote_actions,
-    update_clone_ordered_actions,
 )
 from standfast.scheduler.node_health import apply_node_health
 from standfast.scheduler.placement.assign_resources import (
-    add_group_scores,
+    add_group_colocated_scores,
     assign_group,
     assign_primitive,
     assign_resources,
@@ -74,12 +79,12 @@ from standfast.scheduler.placement.stickiness_and_location_scores import (
 )
 from standfast.scheduler.plan_result import Graph, Plan
 from standfast.scheduler.skip_unchanged_resources import (
-    UnchangedResources,
+    UnchangedResourceTracker,
     do_nothing,
     index_elements_by_id,
     no_op_for_skipped_resource,
-    replay_assignment,
-    skip_action_ids_of_resource,
+    replay_skipped_resource_assignment,
+    reserve_action_ids_of_skipped_resource,
 )
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state, summarize_transition, with_bans_and_tickets
 from standfast.scheduler.suspended_addresses import block_dependents_of_suspended_addresses
@@ -100,7 +105,7 @@ def unpack(
     utc_offset_s: int = 0,
     known: ParseCache | None = None,
     tells: bool = True,
-    unchanged: UnchangedResources | None = None,
+    unchanged: UnchangedResourceTracker | None = None,
 ) -> Cluster:
     """Build the scheduler's model from a <cib> element, without modifying the element or deciding anything.
 
@@ -210,7 +215,7 @@ class _VariantMethodTable:
     internal_constraints: Callable[[Cluster, Resource], None]
     colocate_with: Callable[[Cluster, Resource, Resource, Colocation], int]
     add_colocated_scores: Callable[[Cluster, ColocationScoreTraversal, Resource, Colocation | None, float], None]
-    apply_location: Callable[[Cluster, Resource, Location], None]
+    apply_location: Callable[[Cluster, Resource, LocationScores], None]
     action_flags: Callable[[Op, Node | None], int]
     update_ordered: Callable[[Cluster, Op, Op, Node | None, int, int, int], int]
 
@@ -233,39 +238,39 @@ METHODS: dict[Variant, VariantMethods] = {
         create_probe=create_resource_probes,
         internal_constraints=create_group_constraints,
         colocate_with=colocate_with_group,
-        add_colocated_scores=add_group_scores,
+        add_colocated_scores=add_group_colocated_scores,
         apply_location=apply_group_location,
         action_flags=group_action_flags,
-        update_ordered=update_group_ordered_actions,
+        update_ordered=apply_ordering_to_group_action,
     ),
     Variant.CLONE: _VariantMethodTable(
         assign=assign_clone,
         create_actions=create_clone_actions,
-        create_probe=probe_clone,
+        create_probe=create_clone_probes,
         internal_constraints=create_clone_constraints,
         colocate_with=colocate_with_clone,
         add_colocated_scores=add_colocated_scores,
         apply_location=apply_clone_location,
         action_flags=clone_action_flags,
-        update_ordered=update_clone_ordered_actions,
+        update_ordered=apply_ordering_to_clone_action,
     ),
     Variant.BUNDLE: _VariantMethodTable(
         assign=assign_bundle,
         create_actions=create_bundle_actions,
-        create_probe=probe_bundle,
+        create_probe=create_bundle_probes,
         internal_constraints=create_bundle_constraints,
         colocate_with=colocate_with_bundle,
         add_colocated_scores=add_colocated_scores,
         apply_location=apply_bundle_location,
         action_flags=bundle_action_flags,
-        update_ordered=update_clone_ordered_actions,
+        update_ordered=apply_ordering_to_clone_action,
     ),
 }
 
 
 PLACEHOLDER_METHODS: VariantMethods = _VariantMethodTable(
-    assign=replay_assignment,
-    create_actions=skip_action_ids_of_resource,
+    assign=replay_skipped_resource_assignment,
+    create_actions=reserve_action_ids_of_skipped_resource,
     # Create no probes: a resource is only left out of planning once it has been probed on every node.
     create_probe=lambda *_: False,
     internal_constraints=do_nothing,

@@ -28,7 +28,7 @@ class ScoreReason:
 
 
 @dataclass(frozen=True, slots=True)
-class Score:
+class AllocationScore:
     """A resource's allocation score on one node, as listed by `crm_simulate --show-scores`."""
 
     function: str
@@ -98,7 +98,7 @@ class Plan:
     """
 
     graph: Graph
-    scores: tuple[Score, ...]
+    scores: tuple[AllocationScore, ...]
     reasons: tuple[ScoreReason, ...]
     changes: tuple[Change, ...]
     notices: tuple[Report, ...]

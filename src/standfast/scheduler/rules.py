@@ -11,7 +11,7 @@ from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
 from standfast.base.report import error, warning
-from standfast.scheduler.cluster_options import INT_MAX, INVALID_SCORE_MESSAGE, interval_ms, parse_int, parse_int_or
+from standfast.scheduler.cluster_options import INT_MAX, INVALID_SCORE_MESSAGE, interval_ms, parse_int, parse_int_or_default
 from standfast.scheduler.iso8601_dates import add_calendar_duration, date_spec_fields, parse_date
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 RULE_NESTING_DEPTH_MAX = 32
 CONDITION_TAGS = ("expression", "date_expression", "rsc_expression", "op_expression")
 COMPARISON_TYPES = ("string", "integer", "number", "version")
-DATE_OPERATION_BOUNDS = {"gt": ("start",), "lt": ("end",), "in_range": ("start", "end")}
+BOUND_ATTRIBUTES_BY_DATE_OPERATION = {"gt": ("start",), "lt": ("end",), "in_range": ("start", "end")}
 """The attributes that each date_expression operation reads."""
 SECONDS_PER_UNIT = {"weeks": 604_800, "days": 86_400, "hours": 3600, "minutes": 60, "seconds": 1}
 COMPARISON_OPERATORS = ("lt", "lte", "gt", "gte", "eq", "ne", "defined", "not_defined")
@@ -240,7 +240,7 @@ def compare(a: str | None, b: str | None, kind: str) -> int:
 
 
 def _parse_version_parts(text: str) -> list[int]:
-    parts = [parse_int_or(part, 0) for part in re.split(r"[.\-]", text)]
+    parts = [parse_int_or_default(part, 0) for part in re.split(r"[.\-]", text)]
     while parts and parts[-1] == 0:
         parts.pop()
     return parts
@@ -259,7 +259,7 @@ def _date_expression_passes(cluster: Cluster, expression: etree._Element) -> boo
         if spec is None:
             _report_invalid_rule(cluster, expression, "because date_spec operations require a date_spec subelement")
         return spec is not None and _date_spec_passes(cluster, expression, spec)
-    if operation not in DATE_OPERATION_BOUNDS:
+    if operation not in BOUND_ATTRIBUTES_BY_DATE_OPERATION:
         _report_invalid_rule(cluster, expression, f"because '{expression.get('operation')}' is not a valid operation")
         return False
 
@@ -271,11 +271,15 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
     """Return a date expression's (start, end), with None for an open end. Report an error and return None if it is invalid."""
     start, end = (parse_date(expression.get(k), cluster.utc_offset_s) for k in ("start", "end"))
     for name, value in (("start", start), ("end", end)):
-        if name in DATE_OPERATION_BOUNDS[operation] and value is None and expression.get(name) is not None:
+        if name in BOUND_ATTRIBUTES_BY_DATE_OPERATION[operation] and value is None and expression.get(name) is not None:
             _report_invalid_rule(cluster, expression, f"because {name} is invalid")
             return None
 
-    if not any(value is not None for name, value in (("start", start), ("end", end)) if name in DATE_OPERATION_BOUNDS[operation]):
+    if not any(
+        value is not None
+        for name, value in (("start", start), ("end", end))
+        if name in BOUND_ATTRIBUTES_BY_DATE_OPERATION[operation]
+    ):
         # Pacemaker's error message for "lt" wrongly says "gt", and that mistake is copied here on purpose.
         needed = {"gt": "gt requires start", "lt": "gt requires end"}
         _report_invalid_rule(
@@ -285,7 +289,7 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
 
     duration = expression.find("duration") if operation == "in_range" and end is None else None
     if duration is not None:
-        end = None if start is None else _duration_end(cluster, expression, duration, start)
+        end = None if start is None else _validated_end_after_duration(cluster, expression, duration, start)
         if end is None:
             _report_invalid_rule(cluster, expression, "because duration is invalid")
             return None
@@ -324,7 +328,9 @@ def _is_in_date_range(cluster: Cluster, operation: str, start: int | None, end: 
     return True
 
 
-def _duration_end(cluster: Cluster, expression: etree._Element, duration: etree._Element, start: int) -> int | None:
+def _validated_end_after_duration(
+    cluster: Cluster, expression: etree._Element, duration: etree._Element, start: int
+) -> int | None:
     """Return `start` plus a <duration> element. Report an error and return None if the duration is invalid."""
     if duration.get("id") is None:
         _report_invalid_rule(cluster, expression, "because duration subelement has no id")
@@ -441,7 +447,7 @@ class RuleCheckResult(NamedTuple):
     is_spec: bool = False
 
 
-def check_rule(root: Element, rule_id: str, now_s: int) -> RuleCheckResult:
+def check_if_rule_is_in_effect(root: Element, rule_id: str, now_s: int) -> RuleCheckResult:
     """Check whether a rule is in effect at `now_s`, with the limits and messages of Pacemaker's `crm_rule --check`.
 
     The rule must have exactly one date_expression. A date_spec must specify years and must not use moon, because otherwise
@@ -462,12 +468,12 @@ def check_rule(root: Element, rule_id: str, now_s: int) -> RuleCheckResult:
         return RuleCheckResult(
             RuleCheckCode.UNIMPLEMENTED, "Rule must either not use date_spec, or use date_spec with years= but not moon="
         )
-    effect = _check_date_expression(expression, now_s)
+    effect = _date_expression_status(expression, now_s)
     why = "Error parsing rule" if effect is RuleCheckCode.INDETERMINATE else ""
     return RuleCheckResult(effect, why, expression.get("operation") == "date_spec")
 
 
-def _check_date_expression(expression: Element, now_s: int) -> RuleCheckCode:
+def _date_expression_status(expression: Element, now_s: int) -> RuleCheckCode:
     operation = expression.get("operation", "in_range")
     start, end = parse_date(expression.get("start")), parse_date(expression.get("end"))
     duration = expression.find("duration")
@@ -475,7 +481,7 @@ def _check_date_expression(expression: Element, now_s: int) -> RuleCheckCode:
         end = _end_after_duration(start, duration)
     if operation == "date_spec":
         spec = expression.find("date_spec")
-        return RuleCheckCode.INDETERMINATE if spec is None else _check_date_spec(spec, now_s)
+        return RuleCheckCode.INDETERMINATE if spec is None else _date_spec_status(spec, now_s)
     if operation == "gt" and start is not None:
         return RuleCheckCode.IN_EFFECT if now_s > start else RuleCheckCode.NOT_YET
     if operation == "lt" and end is not None:
@@ -489,12 +495,14 @@ def _check_date_expression(expression: Element, now_s: int) -> RuleCheckCode:
 
 def _end_after_duration(start: int, duration: Element) -> int:
     seconds = sum(
-        max(-(10**9), min(10**9, parse_int_or(duration.get(name), 0))) * unit for name, unit in SECONDS_PER_UNIT.items()
+        max(-(10**9), min(10**9, parse_int_or_default(duration.get(name), 0))) * unit for name, unit in SECONDS_PER_UNIT.items()
     )
-    return add_calendar_duration(start, parse_int_or(duration.get("years"), 0), parse_int_or(duration.get("months"), 0), seconds)
+    return add_calendar_duration(
+        start, parse_int_or_default(duration.get("years"), 0), parse_int_or_default(duration.get("months"), 0), seconds
+    )
 
 
-def _check_date_spec(spec: Element, now_s: int) -> RuleCheckCode:
+def _date_spec_status(spec: Element, now_s: int) -> RuleCheckCode:
     """Return whether a date_spec is in effect at `now_s`, not yet in effect, or expired.
 
     The first date field, such as years or months, whose current value is outside its range decides. A value below the range

@@ -19,17 +19,17 @@ from standfast.base.dataclass import dataclass
 from standfast.base.primitive_settings import parameters_digest
 from standfast.scheduler.actions.parameter_digests import attributes_covered_by_digest
 from standfast.scheduler.cluster_model import Cluster, op_key, walk_resources
-from standfast.scheduler.cluster_options import parse_int, parse_int_or
+from standfast.scheduler.cluster_options import parse_int, parse_int_or_default
 from standfast.scheduler.injected_events import (
     EventsToInject,
     OperationResult,
     SimulatedEventNote,
+    get_or_create_resource_history,
     increment_fail_count,
     inject_events,
     mark_node_offline,
     node_state,
-    record_result,
-    resource_history,
+    record_operation_result,
 )
 from standfast.scheduler.iso8601_dates import datetime_from_epoch
 from standfast.scheduler.plan import compute_plan, unpack
@@ -68,7 +68,7 @@ class Scenario:
 
 
 @dataclass(frozen=True, slots=True)
-class Simulation:
+class SimulationResult:
     """The results of a simulation. `cib` is the input after injections.
 
     `notes` is None if nothing was injected. `cluster`, `plan`, `outcome` and `after` are None if that step was not requested.
@@ -89,7 +89,7 @@ class Simulation:
         return self.cib if self.outcome is None else self.outcome.cib
 
 
-def simulate(cib: etree._Element, scenario: Scenario, now_s: int) -> Simulation:
+def simulate(cib: etree._Element, scenario: Scenario, now_s: int) -> SimulationResult:
     """Run a simulation on a copy of `cib`: inject events, compute a plan, and execute the plan.
 
     `scenario` says which of these steps to run. `now_s` is the timestamp for injected entries. Raise Refused if an injected
@@ -105,15 +105,15 @@ def simulate(cib: etree._Element, scenario: Scenario, now_s: int) -> Simulation:
         cluster = unpack(cib, when_s, sanitized=scenario.sanitized, utc_offset_s=scenario.utc_offset_s)
 
     if not scenario.plan:
-        return Simulation(clock, before, cib, notes)
+        return SimulationResult(clock, before, cib, notes)
     plan = compute_plan(cluster)
     if not scenario.run:
-        return Simulation(clock, before, cib, notes, cluster, plan)
+        return SimulationResult(clock, before, cib, notes, cluster, plan)
 
     known = frozenset(name for rsc in walk_resources(cluster.resources) for name in (rsc.id, rsc.history_id) if name)
-    outcome = execute(cib, plan.graph, now_s, known, scenario.failing)
+    outcome = simulate_graph_execution(cib, plan.graph, now_s, known, scenario.failing)
     after = observed_cluster_state(unpack(outcome.cib, when_s, utc_offset_s=scenario.utc_offset_s), shows_pending=False)
-    return Simulation(clock, before, cib, notes, cluster, plan, outcome, after)
+    return SimulationResult(clock, before, cib, notes, cluster, plan, outcome, after)
 
 
 def execution_date(cib: etree._Element) -> int | None:
@@ -131,7 +131,7 @@ def _effective_time(cib: etree._Element, scenario: Scenario, now_s: int) -> tupl
     return date_s, f"Using the original execution date of: {datetime_from_epoch(date_s):%Y-%m-%d %H:%M:%SZ}"
 
 
-def execute(
+def simulate_graph_execution(
     cib: etree._Element, graph: Graph, now_s: int, history_ids: frozenset[str] = frozenset(), failing: Sequence[str] = ()
 ) -> SimulatedTransition:
     """Simulate the execution of a transition graph on a copy of `cib`.
@@ -211,9 +211,9 @@ class _SimulatedExecutor:
             return True
 
         state = node_state(self.cib, action.node, action.node if action.router_node else action.node_id)
-        history = resource_history(state, name, action.resource, action.agent)
+        history = get_or_create_resource_history(state, name, action.resource, action.agent)
         params = dict(action.attributes)
-        expected_rc = parse_int_or(params.get("CRM_meta_op_target_rc"), 0)
+        expected_rc = parse_int_or_default(params.get("CRM_meta_op_target_rc"), 0)
         rc = self._injected_failure(action, name)
         ends = ("CRM_meta_migrate_source", "CRM_meta_migrate_target")
         result = OperationResult(
@@ -232,7 +232,7 @@ class _SimulatedExecutor:
             infinite = self.offsets.get(task, "") == "INFINITY"
             self.notes += increment_fail_count(state, rc[0], task, interval_ms, rc[1], self.now_s, infinite=infinite)
 
-        record_result(history, result, "User-injected result")
+        record_operation_result(history, result, "User-injected result")
         return rc is None
 
     def _injected_failure(self, action: Action, name: str) -> tuple[str, int] | None:

@@ -73,7 +73,7 @@ class LinkedResources:
         return not elements.isdisjoint(self.tops) or not elements.isdisjoint(self.constraints)
 
 
-class ConstraintLinks:
+class LinkedResourceIndex:
     """Groups the top-level resources into sets that are linked, directly or indirectly, by constraints.
 
     The scheduler may skip unchanged resources only if these sets are reliable, which the attribute `simple` says. It is True
@@ -172,7 +172,7 @@ def _can_plan_resources_independently(cluster: Cluster) -> bool:
 
 
 def _find_skippable_resources(
-    cluster: Cluster, plan: Plan, links: ConstraintLinks
+    cluster: Cluster, plan: Plan, links: LinkedResourceIndex
 ) -> dict[etree._Element, tuple[Resource, SkippedResourceEffects]]:
     """Return the resources that the next scheduler run need not plan again if they stay unchanged, keyed by XML element.
 
@@ -254,7 +254,7 @@ def _placeholder_for_skipped_resource(rsc: Resource, effects: SkippedResourceEff
     return Resource(rsc.id, Variant.PRIMITIVE, rsc.xml, None, settled=effects, priority=rsc.priority, managed=managed)
 
 
-def replay_assignment(cluster: Cluster, rsc: Resource, *_: object, **__: object) -> None:
+def replay_skipped_resource_assignment(cluster: Cluster, rsc: Resource, *_: object, **__: object) -> None:
     """Add a skipped, unchanged resource to the resource count of each node on which an earlier scheduler run placed it.
 
     The scheduler uses these counts to choose between nodes with equal scores. Raise WronglySkippedError if the counts decided
@@ -270,7 +270,7 @@ def replay_assignment(cluster: Cluster, rsc: Resource, *_: object, **__: object)
         cluster.nodes[index].assigned_count += more
 
 
-def skip_action_ids_of_resource(cluster: Cluster, rsc: Resource) -> None:
+def reserve_action_ids_of_skipped_resource(cluster: Cluster, rsc: Resource) -> None:
     """Advance the action id counter as if `rsc` had been planned, although the scheduler skips it as unchanged.
 
     The actions of later resources then get the same ids as in a run that skips nothing.
@@ -312,14 +312,14 @@ class _ClusterWideInputs:
     attributes: tuple[dict[str, str], ...]
 
 
-class UnchangedResources:
+class UnchangedResourceTracker:
     """Tracks which resources are unchanged, so that the next scheduler run can skip them.
 
     It holds at most one entry per resource, per operation history and per node.
     """
 
     def __init__(self) -> None:
-        self._links: ConstraintLinks | None = None
+        self._links: LinkedResourceIndex | None = None
         self._skippable: dict[etree._Element, _SkippableResource] = {}
         self._dirty: set[etree._Element] = set()
         self._rows: dict[etree._Element, dict[etree._Element, ResourceHistory]] = {}
@@ -400,7 +400,7 @@ class UnchangedResources:
         assert self._links is not None
         return self._links.ids
 
-    def stop_skipping(self, names: Sequence[str] | None) -> None:
+    def mark_for_replanning(self, names: Sequence[str] | None) -> None:
         """Make the planner include the named resources, and those linked to them, even if they are unchanged.
 
         If `names` is None, include all resources.
@@ -415,7 +415,7 @@ class UnchangedResources:
                 self._skippable.pop(one, None)
 
     def _read_constraint_links(self, root: etree._Element) -> None:
-        links = self._links = ConstraintLinks(root)
+        links = self._links = LinkedResourceIndex(root)
         for top, skippable in list(self._skippable.items()):
             linked = links.by_top.get(top)
             if not links.simple or linked != skippable.linked or linked.contains_any(self._dirty):
@@ -435,10 +435,10 @@ class UnchangedResources:
                 continue
             rows = dict(zip(parse_cache.history_elements(state), parse_cache.histories(state), strict=True))
             self._rows[state] = rows
-            self._stop_skipping_changed_histories(state, before or {}, rows)
+            self._mark_changed_histories_for_replanning(state, before or {}, rows)
         self._stale.clear()
 
-    def _stop_skipping_changed_histories(
+    def _mark_changed_histories_for_replanning(
         self,
         node_state: etree._Element,
         old_histories: dict[etree._Element, ResourceHistory],
@@ -467,9 +467,9 @@ class UnchangedResources:
             elif name not in self._owners:
                 self._owners[name] = None if name is None else links.owner(name)
 
-        self.stop_skipping([name for name in changed if name is not None])
+        self.mark_for_replanning([name for name in changed if name is not None])
         if [row for row in old_histories if row in new_histories] != [row for row in new_histories if row in old_histories]:
-            self.stop_skipping(None)  # The node's operation histories changed order in the CIB, so plan everything.
+            self.mark_for_replanning(None)  # The node's operation histories changed order in the CIB, so plan everything.
 
     # ---- during and after a run ----
 
@@ -483,7 +483,7 @@ class UnchangedResources:
         if not self._skippable:
             return
 
-        planned = [leaf for rsc in cluster.unskipped_resources() for leaf in primitives(rsc)]
+        planned = [leaf for rsc in cluster.resources_to_plan() for leaf in primitives(rsc)]
         if before is None or before.general != view.general or any("container" in leaf.meta for leaf in planned):
             raise WronglySkippedError(None)
 
@@ -493,7 +493,9 @@ class UnchangedResources:
                 changed = [name for name in dict.fromkeys((*old, *new)) if old.get(name) != new.get(name)]
                 if any(name.startswith("#") or name in self._attributes_read for name in changed):
                     raise WronglySkippedError(None)
-                named += [_resource_of_attribute(name) for name in changed if name.startswith(PER_RESOURCE_ATTRIBUTE_PREFIXES)]
+                named += [
+                    _resource_id_from_attribute_name(name) for name in changed if name.startswith(PER_RESOURCE_ATTRIBUTE_PREFIXES)
+                ]
 
         links = self._links
         assert links is not None
@@ -538,7 +540,7 @@ class UnchangedResources:
             assert all(other in self._skippable for other in skippable.linked.tops), "linked resources are skipped together"
 
 
-def _resource_of_attribute(attribute: str) -> str:
+def _resource_id_from_attribute_name(attribute: str) -> str:
     """Extract the resource id from the name of a fail-count, last-failure or promotion score node attribute."""
     name = next(attribute.removeprefix(prefix) for prefix in PER_RESOURCE_ATTRIBUTE_PREFIXES if attribute.startswith(prefix))
     return name.partition("#")[0]

@@ -14,14 +14,14 @@ from standfast.base.secret_values import masked_node_attribute
 from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.actions.current_locations import current_node, is_active
 from standfast.scheduler.actions.operation_settings import rsc_params
-from standfast.scheduler.cluster_model import BundleData, Cluster, Location, Node, Op, Resource, Variant, primitives
+from standfast.scheduler.cluster_model import BundleData, Cluster, LocationScores, Node, Op, Resource, Variant, primitives
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE
 from standfast.scheduler.node_health import node_health_colour
 from standfast.scheduler.plan_result import Change
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import fail_count
 from standfast.scheduler.unpack.history_entries import HistoryEntry
-from standfast.scheduler.unpack.unpack_resources import is_disabled
+from standfast.scheduler.unpack.unpack_resources import is_disabled_by_target_role
 
 PENDING_STATE_BY_TASK = {
     "start": "Starting",
@@ -42,7 +42,7 @@ def observed_cluster_state(cluster: Cluster, *, shows_pending: bool = True) -> O
     The status is empty if the caller of the scheduler asked only for actions. If `shows_pending` is false, resource roles
     reflect completed operations only.
     """
-    leaves = [leaf for rsc in cluster.unskipped_resources() for leaf in primitives(rsc)]
+    leaves = [leaf for rsc in cluster.resources_to_plan() for leaf in primitives(rsc)]
     # Compute the fail counts even if the caller wants no status, because the computation also reports configuration errors.
     fail_counts = tuple(_fail_counts(cluster, leaves))
     if not cluster.tells:
@@ -66,13 +66,15 @@ def observed_cluster_state(cluster: Cluster, *, shows_pending: bool = True) -> O
         fail_counts=fail_counts,
         options=tuple(sorted((name, value) for name, value in cluster.options.items() if value)),
         instances=len(counted),
-        disabled=sum(1 for leaf in counted if is_disabled(leaf)),
+        disabled=sum(1 for leaf in counted if is_disabled_by_target_role(leaf)),
         blocked=sum(1 for leaf in counted if leaf.blocked),
         tags=tuple((name, tuple(ids)) for name, ids in sorted(cluster.tags.items())),
     )
 
 
-def with_bans_and_tickets(cluster: Cluster, status: ObservedClusterState, locations: Sequence[Location]) -> ObservedClusterState:
+def with_bans_and_tickets(
+    cluster: Cluster, status: ObservedClusterState, locations: Sequence[LocationScores]
+) -> ObservedClusterState:
     """Return a copy of the cluster status with the bans and tickets added.
 
     They are added separately, because they are known only after the constraints have been unpacked.
@@ -256,16 +258,18 @@ def summarize_transition(cluster: Cluster) -> tuple[Change, ...]:
         if op.rsc is not None or op.flags & OPTIONAL or op.node is None:
             continue
         if op.task == "do_shutdown":
-            changes.append(Change("Shutdown", _node_name_with_guest_resource(op.node), "", op.reason))
+            changes.append(Change("Shutdown", _node_name_with_vm_or_container(op.node), "", op.reason))
         elif op.task == "stonith":
-            changes.append(Change.for_node_fencing(op.meta["stonith_action"], _node_name_with_guest_resource(op.node), op.reason))
+            changes.append(
+                Change.for_node_fencing(op.meta["stonith_action"], _node_name_with_vm_or_container(op.node), op.reason)
+            )
     for rsc in cluster.resources:
         for leaf in _iter_primitives(rsc):
             _append_resource_changes(leaf, changes)
     return tuple(changes)
 
 
-def _node_name_with_guest_resource(node: Node) -> str:
+def _node_name_with_vm_or_container(node: Node) -> str:
     return node.name if node.launcher is None else f"{node.name} (resource: {node.launcher.id})"
 
 

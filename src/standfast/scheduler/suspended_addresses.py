@@ -16,7 +16,7 @@ from dataclasses import replace
 from standfast.base.cib_values import INFINITY
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.report import notice
-from standfast.scheduler.actions.action_table import pseudo_op
+from standfast.scheduler.actions.action_table import get_or_create_pseudo_action
 from standfast.scheduler.cluster_model import Cluster, Node, Ordering, Resource, op_key
 from standfast.scheduler.flags_and_policies import RUNNABLE, Order
 
@@ -31,9 +31,9 @@ def block_dependents_of_suspended_addresses(cluster: Cluster) -> None:
         if not _is_suspended_failover_ip(cluster, address):
             continue
         orderings = list(_orderings_after_start_of(cluster, address))
-        if not orderings or _would_blocking_stop_address(cluster, address, orderings):
+        if not orderings or _would_blocking_dependents_stop_ip(cluster, address, orderings):
             continue
-        never = pseudo_op(cluster, f"suspended:{address.id}")
+        never = get_or_create_pseudo_action(cluster, f"suspended:{address.id}")
         never.flags &= ~RUNNABLE
         for ordering in orderings:
             twin = replace(ordering, flags=Order.UNRUNNABLE_FIRST_BLOCKS, first_rsc=None, first_key=never.key, first=never)
@@ -61,15 +61,15 @@ def is_address_suspended_on(cluster: Cluster, rsc: Resource, node: Node) -> bool
     return latest is not None and has_reason_code(latest.exit_reason, ReasonCode.SUSPENDED)
 
 
-def _with_ancestors(rsc: Resource) -> Iterator[Resource]:
+def _resource_and_ancestors(rsc: Resource) -> Iterator[Resource]:
     yield rsc
     if rsc.parent is not None:
-        yield from _with_ancestors(rsc.parent)
+        yield from _resource_and_ancestors(rsc.parent)
 
 
 def _orderings_after_start_of(cluster: Cluster, rsc: Resource) -> Iterator[Ordering]:
     """Yield the mandatory orderings that make another resource wait for the start of `rsc`, or of a group that contains it."""
-    owners = list(_with_ancestors(rsc))
+    owners = list(_resource_and_ancestors(rsc))
     for ordering in cluster.orderings:
         first, then = ordering.first_rsc, ordering.then_rsc
         if first is None or then is None or first not in owners or then in owners or then.is_descendant_of(first):
@@ -79,7 +79,7 @@ def _orderings_after_start_of(cluster: Cluster, rsc: Resource) -> Iterator[Order
             yield ordering
 
 
-def _would_blocking_stop_address(cluster: Cluster, address: Resource, orderings: list[Ordering]) -> bool:
+def _would_blocking_dependents_stop_ip(cluster: Cluster, address: Resource, orderings: list[Ordering]) -> bool:
     """Return True if blocking the resources that depend on the suspended failover IP `address` would stop the IP too.
 
     A suspended IP is recorded as started, but is temporarily off its interface. The IP would be stopped, for example, if it is
@@ -94,6 +94,6 @@ def _would_blocking_stop_address(cluster: Cluster, address: Resource, orderings:
         blocked.add(rsc)
         pending += rsc.children
         pending += (ordering.then_rsc for ordering in _orderings_after_start_of(cluster, rsc))
-        for owner in _with_ancestors(rsc):
+        for owner in _resource_and_ancestors(rsc):
             pending += (colocation.dependent for colocation in owner.with_this if colocation.score >= INFINITY)
     return address in blocked

@@ -11,13 +11,13 @@ from typing import Final
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.report import warning
-from standfast.scheduler.actions.action_table import pseudo_op
+from standfast.scheduler.actions.action_table import get_or_create_pseudo_action
 from standfast.scheduler.actions.clone_notifications import create_notifications
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.actions.parameter_digests import bundle_connection_host, crm_meta_variable_name
 from standfast.scheduler.cluster_model import Cluster, Node, Op, OrderingEdge, Resource, Variant, op_key, self_and_ancestors
-from standfast.scheduler.cluster_options import FEATURE_SET, Role, interval_ms, parse_int_or
+from standfast.scheduler.cluster_options import FEATURE_SET, Role, interval_ms, parse_int_or_default
 from standfast.scheduler.flags_and_policies import (
     ALWAYS_IN_GRAPH,
     DEDUPLICATED,
@@ -46,17 +46,17 @@ def build_graph(cluster: Cluster) -> Graph:
     for rsc in cluster.resources:
         _add_resource_actions(cluster, rsc, actions)
     if any(_remote_maintenance_updates(cluster)):
-        pseudo_op(cluster, MAINTENANCE_NODES_ACTION).flags |= ALWAYS_IN_GRAPH
+        get_or_create_pseudo_action(cluster, MAINTENANCE_NODES_ACTION).flags |= ALWAYS_IN_GRAPH
     for op in reversed(cluster.actions):
         _add_action(cluster, op, actions)
     actions = _drop_unreachable_actions(cluster, actions)
-    limit = parse_int_or(cluster.option("migration-limit"), -1)
+    limit = parse_int_or_default(cluster.option("migration-limit"), -1)
     return Graph(
         actions=tuple(actions),
         cluster_delay_ms=interval_ms(cluster.option("cluster-delay")),
         stonith_timeout_ms=interval_ms(cluster.option("fencing-timeout")),
         failed_start_offset="INFINITY" if cluster.start_failure_fatal else "1",
-        batch_limit=parse_int_or(cluster.option("batch-limit"), 0),
+        batch_limit=parse_int_or_default(cluster.option("batch-limit"), 0),
         migration_limit=limit if limit > 0 else -1,
         recheck_by_s=cluster.recheck_by_s or None,
     )
@@ -170,11 +170,11 @@ def _build_graph_action(cluster: Cluster, op: Op, inputs: tuple[int, ...]) -> Ac
         long_id="" if rsc is None else _instance_long_id(rsc),
         internal_key="" if rsc is None or not rsc.history_id else op.key,
         agent=("", "", "") if rsc is None or op.flags & PSEUDO else rsc.agent,
-        interval_ms=parse_int_or(op.meta.get("interval"), 0),
+        interval_ms=parse_int_or_default(op.meta.get("interval"), 0),
         attributes=_action_attributes(cluster, op),
         inputs=inputs,
         priority=max(0 if rsc is None else rsc.priority, op.priority, 0),
-        timeout_ms=parse_int_or(op.meta.get("timeout"), 0) + parse_int_or(op.meta.get("start-delay"), 0),
+        timeout_ms=parse_int_or_default(op.meta.get("timeout"), 0) + parse_int_or_default(op.meta.get("start-delay"), 0),
         router_node="" if gateway is None else gateway.name,
         downed=() if node is None else _node_ids_taken_offline(op, node),
         maintenance=_remote_maintenance_updates(cluster) if op.task == MAINTENANCE_NODES_ACTION else (),
@@ -268,7 +268,7 @@ def _operation_key(op: Op) -> str:
         return op.key
     if op.task == "notify":
         return f"{op.rsc.history_id}_{op.meta.get('notify_type')}_notify_{op.meta.get('notify_operation')}_0"
-    return op_key(op.rsc.history_id, op.cancel_task or op.task, parse_int_or(op.meta.get("interval"), 0))
+    return op_key(op.rsc.history_id, op.cancel_task or op.task, parse_int_or_default(op.meta.get("interval"), 0))
 
 
 def _add_resource_meta(rsc: Resource, params: dict[str, str]) -> None:

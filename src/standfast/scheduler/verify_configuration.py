@@ -1,8 +1,8 @@
 """Verifies a configuration and returns the errors and warnings that `crm_verify` reports.
 
 There are three steps. First, the document is validated against the schema (cib/schema_validation.py). Then
-`non_scheduling_problems` makes the checks that affect no decision, which the scheduler skips for speed. Last, the scheduler is
-run.
+`problems_not_affecting_scheduling` makes the checks that affect no decision, which the scheduler skips for speed. Last, the
+scheduler is run.
 
 As in Pacemaker (lib/pacemaker/pcmk_verify.c), a document that fails schema validation is checked no further. Reports on the
 state of nodes and resources are omitted too (Pacemaker's pcmk__sched_err).
@@ -66,7 +66,7 @@ class VerificationResult(NamedTuple):
         return not self.complaints
 
 
-def verify(root: etree._Element, now_s: int, where: str = "cib") -> VerificationResult:
+def verify_cib(root: etree._Element, now_s: int, where: str = "cib") -> VerificationResult:
     """Verify a `cib` element at the wall-clock time `now_s`, without modifying it.
 
     `where` is the document's file name, which reports show together with a line number.
@@ -104,7 +104,7 @@ def _configuration_problems(upgraded_root: etree._Element, now_s: int) -> list[R
     # The scheduler needs a status section. Without one, only parse the configuration and collect its errors.
     is_whole = upgraded_root.find("status") is not None
     told = (
-        *non_scheduling_problems(upgraded_root),
+        *problems_not_affecting_scheduling(upgraded_root),
         *(schedule(upgraded_root, now_s).notices if is_whole else configuration_errors_and_warnings(upgraded_root, now_s)),
     )
     return [report for report in told if is_configuration_problem(report)]
@@ -125,7 +125,7 @@ def _with_line_number(root: etree._Element, report: Report, file_name: str) -> R
     return report._replace(where=f"{file_name}:{found.sourceline}" if found is not None and found.sourceline else file_name)
 
 
-def non_scheduling_problems(root: etree._Element) -> Iterator[Report]:
+def problems_not_affecting_scheduling(root: etree._Element) -> Iterator[Report]:
     """Yield reports on problems that do not affect scheduling: rules in operations, fencing levels and duplicate history.
 
     Pacemaker: lib/pengine/status.c; unpack.c, pcmk__validate_fencing_topology; pe__is_newer_op.

@@ -84,7 +84,7 @@ def installed_metadata(standard: str, provider: str, agent_type: str) -> AgentMe
     from standfast.host import installed_agents
 
     agent = installed_agents.resolve_agent_name(":".join(part for part in (standard, provider, agent_type) if part))
-    return installed_agents.parsed_metadata(agent)
+    return installed_agents.read_parsed_metadata(agent)
 
 
 def installed_providers(agent_type: str) -> tuple[str, ...]:

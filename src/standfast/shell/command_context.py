@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class Options:
+class GlobalOptions:
     """The global options from the `crm` command line, which apply to every command."""
 
     is_forced: bool = False
@@ -57,14 +57,14 @@ class CommandContext:
         self,
         output: Output,
         cluster: RunningCluster | None = None,
-        options: Options | None = None,
+        options: GlobalOptions | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:
         """Create the context. `now_s` is the wall clock, used for the lifetimes of constraints and for dates in the status."""
         self.output = output
         self.cluster = cluster if cluster is not None else RunningCluster()
         self.cluster.on_reports = output.print_reports
-        self.options = options if options is not None else Options()
+        self.options = options if options is not None else GlobalOptions()
         self.now_s = now_s
         self.edit: EditState | None = None
         self.is_one_line = False

@@ -18,7 +18,7 @@ from standfast.base.input_limits import CIB_BYTES_MAX, read_all_within_limit
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report
 from standfast.base.text_input import decode_text_file
-from standfast.crm_language.lexer import Statement, iter_statements_or_errors, statements
+from standfast.crm_language.lexer import Statement, iter_statements_or_errors, split_into_statements
 from standfast.shell.shell_output import Output, unreadable_file_error
 from standfast.shell.shell_session import LEVELS, Session
 
@@ -62,7 +62,7 @@ def run_commands_in_text(session: Session, text: str, source: str) -> bool:
                 return is_good
             continue
         is_good = False
-        if session.exit_code == EXIT_DISCONNECTED or _changes_level_or_cib(session.current_level.name, item):
+        if session.exit_code == EXIT_DISCONNECTED or _does_switch_level_or_cib(session.current_level.name, item):
             # Stop the script if the cluster is down, or if a command that switches the level or the CIB has failed.
             # After a failed switch, later lines could change the wrong target, such as the live cluster.
             session.output.info(f"stopped at {item.where}")
@@ -70,7 +70,7 @@ def run_commands_in_text(session: Session, text: str, source: str) -> bool:
     return session.end() and is_good
 
 
-def _changes_level_or_cib(level: str, statement: Statement) -> bool:
+def _does_switch_level_or_cib(level: str, statement: Statement) -> bool:
     """Return True if the statement changes the current level, or selects the CIB that later statements work on."""
     words = [token.text.lower() for token in statement.tokens]
     while words and words[0] in LEVELS:
@@ -83,7 +83,7 @@ def run_commands_until_failure(session: Session, text: str, source: str) -> bool
 
     Raise Refused before running anything if a configuration statement has a syntax error.
     """
-    found = statements(text, source)
+    found = split_into_statements(text, source)
     _check_syntax(session.current_level.name, found)
     for statement in found:
         if not session.run_statement(statement):

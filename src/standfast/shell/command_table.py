@@ -324,7 +324,9 @@ def split_flags(words: Sequence[str], *flags: str) -> tuple[list[str], bool]:
     return left, len(left) < len(words)
 
 
-def read_options(usage: str, words: Sequence[str], value_options: Sequence[str], flags: Sequence[str] = ()) -> dict[str, str]:
+def parse_command_options(
+    usage: str, words: Sequence[str], value_options: Sequence[str], flags: Sequence[str] = ()
+) -> dict[str, str]:
     """Parse command-line options into a dict of values by option name.
 
     The options in `value_options` have a value, and those in `flags` do not. Raise Refused for any other word.

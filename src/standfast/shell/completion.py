@@ -22,7 +22,7 @@ from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import LEVELS, Session
 from standfast.shell.simulated_status import INJECTION_FIELD_BY_NODE_STATE, INJECTION_FIELD_BY_TICKET_COMMAND, OPERATIONS, RESULTS
 
-CACHE_TTL_S = 2.0
+CONFIGURATION_CACHE_TTL_S = 2.0
 """How long completion reuses a fetched configuration before it asks the cluster again."""
 
 _SECTION_KEYWORDS = {
@@ -74,13 +74,13 @@ _FIXED_COMPLETIONS: dict[str, Iterable[str]] = {
 class Completer:
     """Computes tab completions for one `crm` session.
 
-    The configuration is fetched at most every CACHE_TTL_S seconds. No error is printed if the cluster is down.
+    The configuration is fetched at most every CONFIGURATION_CACHE_TTL_S seconds. No error is printed if the cluster is down.
     """
 
     def __init__(self, session: Session, clock: Callable[[], float] = time.monotonic) -> None:
         self._session = session
         self._clock = clock
-        self._fetched_at = -CACHE_TTL_S
+        self._fetched_at = -CONFIGURATION_CACHE_TTL_S
         self._configuration: Configuration | None = None
 
     def complete(self, text: str) -> list[str]:
@@ -164,9 +164,9 @@ class Completer:
         if kind == "object":
             return (*self._object_ids(()), "changed", "type:", "tag:", "related:", "xml")
         if kind == "status":
-            from standfast.shell.status_command import WORDS
+            from standfast.shell.status_command import STATUS_KEYWORDS
 
-            return (*WORDS, "--watch")
+            return (*STATUS_KEYWORDS, "--watch")
         return self._complete_agents(kind, words)
 
     def _complete_agents(self, kind: str, words: Sequence[str]) -> Iterable[str]:
@@ -174,7 +174,7 @@ class Completer:
         from standfast.shell.agent_lookup import list_agents
 
         if kind == "agent_class":
-            return installed_agents.classes()
+            return installed_agents.list_agent_classes()
         if kind == "provider":
             return installed_agents.providers()
         if kind != "agent":
@@ -220,7 +220,7 @@ class Completer:
     def _fetch_configuration(self) -> Configuration | None:
         if self._session.edit is not None:
             return self._session.edit.now
-        if self._clock() - self._fetched_at >= CACHE_TTL_S:
+        if self._clock() - self._fetched_at >= CONFIGURATION_CACHE_TTL_S:
             self._fetched_at = self._clock()
             try:
                 self._configuration = self._session.cluster.configuration()

@@ -16,8 +16,8 @@ from standfast.base.exit_codes import EXIT_BROKEN_PIPE, EXIT_DISCONNECTED, EXIT_
 from standfast.base.quoting import is_valid_xml_text
 from standfast.base.report import Refused, error
 from standfast.cli.terminal_guard import ControlEscapingTerminal
-from standfast.shell.command_context import Options
-from standfast.shell.preferences import GLOBAL_FLAG_OPTIONS, GLOBAL_VALUE_OPTIONS, USAGE, Preferences
+from standfast.shell.command_context import GlobalOptions
+from standfast.shell.preferences import GLOBAL_FLAG_OPTIONS, GLOBAL_OPTIONS_WITH_VALUE, USAGE, Preferences
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
 
@@ -35,7 +35,7 @@ def _run_command_line(arguments: list[str]) -> int:
     if arguments[:1] == ["--compgen"]:
         return _print_completions(arguments[1:])
     try:
-        given, words = read_options(arguments)
+        given, words = parse_global_options(arguments)
     except Refused as refused:
         for report in refused.reports:
             sys.stderr.write(f"crm: {report.as_one_line()}\n")
@@ -79,27 +79,27 @@ def _print_completions(arguments: Sequence[str]) -> int:
     return 0
 
 
-def read_options(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:
+def parse_global_options(arguments: Sequence[str]) -> tuple[dict[str, str], list[str]]:
     """Return the leading options by name, and the remaining words. Raise Refused (exit code 64) for an invalid option."""
     given: dict[str, str] = {}
     index = 0
     while index < len(arguments) and arguments[index].startswith("-") and arguments[index] != "-":
         word = arguments[index]
         name, has_value, value = word.partition("=") if word.startswith("--") else (word[:2], word[2:], word[2:])
-        if name not in GLOBAL_VALUE_OPTIONS and not word.startswith("--"):
+        if name not in GLOBAL_OPTIONS_WITH_VALUE and not word.startswith("--"):
             name = word
         if name in GLOBAL_FLAG_OPTIONS:
             given[GLOBAL_FLAG_OPTIONS[name]] = "yes"
-        elif name in GLOBAL_VALUE_OPTIONS:
+        elif name in GLOBAL_OPTIONS_WITH_VALUE:
             if not has_value:
                 index += 1
                 if index == len(arguments):
                     raise Refused(error("shell.option", f"{name} needs a value", "", "crm --help"), exit_code=64)
                 value = arguments[index]
-            if GLOBAL_VALUE_OPTIONS[name] == "output" and "=" in value:
+            if GLOBAL_OPTIONS_WITH_VALUE[name] == "output" and "=" in value:
                 given["preferences"] = f"{given.get('preferences', '')}\n{value}".strip()
             else:
-                given[GLOBAL_VALUE_OPTIONS[name]] = value
+                given[GLOBAL_OPTIONS_WITH_VALUE[name]] = value
         elif (
             word.startswith("-")
             and not word.startswith("--")
@@ -174,7 +174,7 @@ def _run_shell(option_values: dict[str, str], words: list[str]) -> int:
 
 
 def _create_session(option_values: dict[str, str], preferences: Preferences, *, reads_commands: bool) -> Session:
-    options = Options(
+    options = GlobalOptions(
         "force" in option_values or preferences.is_enabled("force"),
         "wait" in option_values or preferences.is_enabled("wait"),
         "debug" in option_values,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from standfast.base.dataclass import dataclass
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
-from standfast.cli.option_parser import Options, option, parse_options
+from standfast.cli.option_parser import ParsedOptions, option, parse_options
 
 INIT_HELP = """\
 usage: crm cluster init [OPTIONS]
@@ -38,10 +38,14 @@ To make the failover IP follow a health check:
 
 CRMSH_INIT_STAGES = ("ssh", "csync2", "corosync", "cluster")
 CRMSH_JOIN_STAGES = ("ssh", "csync2", "ssh_merge", "cluster")
-_STORAGE_HINT = "crm script list has file systems; others are ordinary resources (crm configure help primitive)"
+_UNSUPPORTED_STORAGE_OPTION_HINT = (
+    "crm script list has file systems; others are ordinary resources (crm configure help primitive)"
+)
 _QUORUM_DEVICE_HINT = "quorum { device { } } in corosync.conf (crm corosync edit): docs/third-vote.md"
 _REPLACEMENT_HINTS: Mapping[str, str] = {
-    **dict.fromkeys(("--ocfs2-device", "--cluster-lvm2", "--mount-point", "ocfs2", "vgfs", "gfs2"), _STORAGE_HINT),
+    **dict.fromkeys(
+        ("--ocfs2-device", "--cluster-lvm2", "--mount-point", "ocfs2", "vgfs", "gfs2"), _UNSUPPORTED_STORAGE_OPTION_HINT
+    ),
     **dict.fromkeys(("--qdevice", "qdevice"), _QUORUM_DEVICE_HINT),
     "--multi-heartbeats": "-i IF -i IF makes two links",
     "--multicast": "nodes use only unicast",
@@ -216,7 +220,7 @@ def parse_remove_arguments(words: Sequence[str]) -> tuple[tuple[str, ...], bool]
     return tuple(dict.fromkeys([*given.rest, *filter(None, [_host_from_cluster_node_option(given)])])), "yes" in given
 
 
-def _host_from_cluster_node_option(parsed_options: Options) -> str:
+def _host_from_cluster_node_option(parsed_options: ParsedOptions) -> str:
     return parsed_options.value("member").rpartition("@")[2]
 
 

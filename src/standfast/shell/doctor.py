@@ -16,20 +16,25 @@ from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, Severity
 from standfast.client.local_files import CONFIG_FILE
-from standfast.diagnosis.cluster_findings import Finding, resources_limited_by_target_role
-from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, Advice, QuotedFailure
+from standfast.diagnosis.cluster_findings import Finding, resources_with_restricting_target_role
+from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, Advice, ShortFailureReason
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
 from standfast.host.host_interfaces import local_link_problems
-from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, add_missing_address_cause
+from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
 from standfast.shell.command_context import CommandContext
-from standfast.shell.hosts.all_nodes import AUTHKEY_PERMISSION_REPORT_CODES, authkey_faults, run_health_checks, state_disk_faults
+from standfast.shell.hosts.all_nodes import (
+    AUTHKEY_PERMISSION_REPORT_CODES,
+    authkey_faults,
+    run_health_checks,
+    state_directory_disk_faults,
+)
 from standfast.shell.hosts.node_services import hung_manager_pid
 from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
 from standfast.shell.levels.corosync import read_cluster_config
 
 OK, WARNING, CRITICAL, UNKNOWN = range(4)
 """The exit codes of a monitoring plugin (Nagios, Icinga, Checkmk)."""
-_MONITORING_STATES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
+_NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
 NO_FENCING_REPORT_CODE = "crm.no-fencing"
 
@@ -48,7 +53,7 @@ class Diagnosis(NamedTuple):
     notes: Sequence[Report] = ()
 
 
-def doctor(session: CommandContext, *, is_json: bool) -> int:
+def run_doctor_command(session: CommandContext, *, is_json: bool) -> int:
     """Print the diagnosis and return the exit code."""
     diagnosis = _diagnose(session)
     if is_json:
@@ -82,7 +87,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     notes = [report for report in reports if report.severity is Severity.WARNING and report not in errors]
     online = sum(node.online for node in situation.nodes)
     code = CRITICAL if any(finding.is_outage for finding in found) else WARNING if found else OK
-    stopped = [each.id for each in resources_limited_by_target_role(situation)]
+    stopped = [each.id for each in resources_with_restricting_target_role(situation)]
     runs = "all services are running" + " except those that an administrator has stopped" * bool(stopped)
     summary = _summarize_findings(found) if found else f"{runs}, and {online} nodes are online"
     return Diagnosis(code, summary, found, stopped, notes)
@@ -111,9 +116,9 @@ def _finding_from_report(report: Report) -> Finding:
 
 def _cluster_down_findings(report: Report) -> list[Finding]:
     """Return findings that explain why the cluster is down on this host, with the commands to repair and start it."""
-    if not os.path.exists(CONFIG_FILE) or add_missing_address_cause(report) != report:
-        return [_finding_from_report(add_missing_address_cause(report))._replace(is_outage=True)]
-    faults = [*state_disk_faults(), *local_link_problems(), *authkey_faults()]
+    if not os.path.exists(CONFIG_FILE) or with_missing_address_as_cause(report) != report:
+        return [_finding_from_report(with_missing_address_as_cause(report))._replace(is_outage=True)]
+    faults = [*state_directory_disk_faults(), *local_link_problems(), *authkey_faults()]
     try:
         read_cluster_config()
     except Refused as refused:
@@ -144,12 +149,12 @@ def _group_by_remedy(findings: Sequence[Finding]) -> list[list[Finding]]:
 
 
 def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
-    yield f"{_MONITORING_STATES[diagnosis.code]}: {diagnosis.summary}"
+    yield f"{_NAGIOS_STATE_NAMES[diagnosis.code]}: {diagnosis.summary}"
     for number, case in enumerate(_group_by_remedy(diagnosis.findings), 1):
         advice = case[0].remedy_steps
         yield ""
         for finding in case:
-            if finding.at_s and QuotedFailure(finding.resource, finding.why) in case[0].quoted_failures:
+            if finding.at_s and ShortFailureReason(finding.resource, finding.why) in case[0].quoted_failures:
                 continue  # Skip this failed operation: the group's first finding already quotes it.
             yield from _wrap_text_after_label(f"{number}." if finding is case[0] else "", finding.state, 3)
             for place, cause in enumerate(finding.causes):
@@ -160,7 +165,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from _wrap_text_after_label("", advice.no_command and f"No command can do this: {advice.no_command}.")
         yield from _wrap_text_after_label("   Expect:", advice.outcome)
         yield from _wrap_text_after_label("   Outage:", advice.warning)
-        yield from _wrap_text_after_label("   Details:", _resource_why_command(case))
+        yield from _wrap_text_after_label("   Details:", _suggested_resource_why_command(case))
     if diagnosis.stopped:
         yield from ("", "Stopped by an administrator:")
         yield from (f"   {name}: crm resource start {quoted(name)}" for name in diagnosis.stopped)
@@ -170,7 +175,7 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
         yield from ("", "Watch the result with crm status --watch, then type crm doctor again.")
 
 
-def _resource_why_command(findings: Sequence[Finding]) -> str:
+def _suggested_resource_why_command(findings: Sequence[Finding]) -> str:
     """Return a `crm resource why` command that explains these findings further, or "" if they involve no resource."""
     resource = next((each.resource.partition(":")[0] for each in findings if each.resource), "")
     return resource and f"crm resource why {quoted(resource)}"
@@ -195,7 +200,7 @@ def _as_json(diagnosis: Diagnosis) -> dict[str, Any]:
         for case in _group_by_remedy(diagnosis.findings)
     ]
     return {
-        "state": _MONITORING_STATES[diagnosis.code].lower(),
+        "state": _NAGIOS_STATE_NAMES[diagnosis.code].lower(),
         "exit_code": diagnosis.code,
         "summary": diagnosis.summary,
         "problems": problems,

@@ -33,29 +33,29 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import read_history
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.status_text_resources import all_primitives
-from standfast.compat.xml_text import permanent_attribute_location, set_attribute_xml
+from standfast.compat.xml_text import build_attribute_update_xml, permanent_attribute_location
 from standfast.crm_language.configuration import Configuration, outermost_container
 from standfast.diagnosis import failover_drill as drills
-from standfast.diagnosis.cluster_findings import findings
+from standfast.diagnosis.cluster_findings import find_cluster_problems
 from standfast.diagnosis.evidence import DRILL_FAILED_REPORT_CODE, TakeoverEvidence
 from standfast.diagnosis.failover_drill import (
     PASSED,
-    PING,
+    PING_PROBE_NAME_PREFIX,
     REFUSED,
-    CleanUpFailures,
     ClusterSnapshot,
     Drill,
     DrillFinished,
     MoveFinished,
-    ProbeTimes,
+    NetworkProbeTimes,
     ReplaceDrillConstraints,
+    ResourceCleanupRequest,
     ServiceRoundTrip,
 )
 from standfast.diagnosis.failure_proof import HOST
 from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRING_CODE
 from standfast.history.history_entries import truncate_for_entry
-from standfast.history.history_text import describe_drill_result, drill_probe_downtimes_text, format_table
-from standfast.shell.command_table import read_options, split_output_option, usage_error
+from standfast.history.history_text import describe_drill_client_outages, describe_drill_result, format_table
+from standfast.shell.command_table import parse_command_options, split_output_option, usage_error
 from standfast.shell.editing.configuration_attributes import require_resource
 from standfast.shell.readiness_command import online_members, request_readiness_tests
 from standfast.shell.why_and_what_if import analyse_current_single_faults, current_scheduler_input, time_formatter
@@ -66,11 +66,11 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 POLL_INTERVAL_S = 0.2
-IDLE_TIMEOUT_S = 30.0
+WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S = 30.0
 """How long a drill waits for the cluster to become idle before it refuses to start."""
 PING_S, CONNECT_S = 0.01, 0.05
 """The seconds between two pings, and between two TCP connection attempts, that measure a service's downtime."""
-CONNECT_TIMEOUT_S = 0.2
+PROBE_CONNECT_TIMEOUT_S = 0.2
 PROBE_RESULTS_MAX = 100_000
 PROBE_TARGETS_MAX = 8
 TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -80,7 +80,7 @@ def drill(session: CommandContext, arguments: Sequence[str], usage: str) -> bool
     words, form = split_output_option(arguments)
     is_json = form == "json" or session.options.wants_json
     first = next((place for place, word in enumerate(words) if word.startswith("-")), len(words))
-    given = read_options(usage, words[first:], ("--at", "--probe"), ("--plan", "--last", "--due"))
+    given = parse_command_options(usage, words[first:], ("--at", "--probe"), ("--plan", "--last", "--due"))
     if len(given.keys() - {"--probe"}) > 1 or ({"--last", "--due"} & given.keys() and len(words) > 1):
         raise usage_error(usage)
     if "--last" in given:
@@ -125,7 +125,7 @@ def _parse_probe_targets(text: str) -> list[str]:
 # ---- Checks before the drill ----
 
 
-def _reasons_not_to_start(session: CommandContext, snapshot: ClusterSnapshot) -> list[str]:
+def _reasons_to_refuse_drill(session: CommandContext, snapshot: ClusterSnapshot) -> list[str]:
     """Return the reasons why a drill must not start at the moment. An empty list means that it may start."""
     from standfast.shell.hosts.all_nodes import run_health_checks
 
@@ -156,19 +156,19 @@ def _test_readiness_and_plan_drill(
     Return four values: the cluster's state, the reasons not to start, the planned moves away and back, and the reason for each
     skipped service.
     """
-    seen, status = _poll_cluster(session, IDLE_TIMEOUT_S)
+    seen, status = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)
     silent = request_readiness_tests(session, online_members(status)) if seen.is_at_rest else []
-    seen, _ = _poll_cluster(session, IDLE_TIMEOUT_S if seen.is_at_rest else 1.0)
-    obstacles = _reasons_not_to_start(session, seen) + [
+    seen, _ = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S if seen.is_at_rest else 1.0)
+    obstacles = _reasons_to_refuse_drill(session, seen) + [
         f"{name} has not answered the request for readiness tests" for name in silent
     ]
     if obstacles:
         return seen, obstacles, [], {}
-    trips, left_out = drills.plan_round_trips(seen.question, seen.situation, services)
-    return seen, _unvalidated_config_edit_reasons(seen, trips), trips, left_out
+    trips, left_out = drills.plan_service_round_trips(seen.question, seen.situation, services)
+    return seen, _refusals_for_unvalidated_config_files(seen, trips), trips, left_out
 
 
-def _unvalidated_config_edit_reasons(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
+def _refusals_for_unvalidated_config_files(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
     """Return a reason to refuse the drill for each service configuration file that has an unvalidated edit.
 
     A file that was edited after its service started may be broken, unless the resource agent has validated it since. The drill
@@ -193,14 +193,14 @@ def _poll_cluster(session: CommandContext, idle_timeout_s: float) -> tuple[Clust
     is_at_rest = bool(selected_cib_file()) or session.cluster.wait(idle_timeout_s)
     status = session.cluster.status()
     situation = cluster_state_from_json(status["situation"])
-    found = tuple(findings(status, situation, engine_status(), readiness=()))
+    found = tuple(find_cluster_problems(status, situation, engine_status(), readiness=()))
     return ClusterSnapshot(current_scheduler_input(session), situation, found, is_at_rest), status
 
 
 def _show_plan(session: CommandContext, services: Sequence[str], *, is_json: bool) -> bool:
     seen, _ = _poll_cluster(session, 1.0)
-    obstacles = _reasons_not_to_start(session, seen)
-    trips, left_out = ([], {}) if obstacles else drills.plan_round_trips(seen.question, seen.situation, services)
+    obstacles = _reasons_to_refuse_drill(session, seen)
+    trips, left_out = ([], {}) if obstacles else drills.plan_service_round_trips(seen.question, seen.situation, services)
     weekly = drills.weekly_drill_schedule(seen.question.root)
     if is_json:
         plain = [trip._asdict() for trip in trips]
@@ -260,7 +260,7 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
                     return _complete_and_record_report(session, report, effect)
                 report["moves"].append(effect.facts)
                 _record_in_history(session, "drill-move", {"drill": report["drill"], **effect.facts})
-                noticed = drill_probe_downtimes_text(effect.facts) if effect.facts["arrived"] else "did not arrive"
+                noticed = describe_drill_client_outages(effect.facts) if effect.facts["arrived"] else "did not arrive"
                 _print_progress(session, "  {service}: {from} -> {to}: ".format_map(effect.facts) + noticed)
             time.sleep(POLL_INTERVAL_S)
 
@@ -283,7 +283,7 @@ def _advance_drill(
         for effect in drill_state.step(time.monotonic(), seen._replace(asked=prober.take_results())):
             if isinstance(effect, ReplaceDrillConstraints):
                 _apply_constraint_change(session, seen.question.root, effect)
-            elif isinstance(effect, CleanUpFailures):
+            elif isinstance(effect, ResourceCleanupRequest):
                 for name in effect.resources:
                     session.cluster.call("resource.cleanup", resource=name, node=effect.node)
             else:
@@ -317,7 +317,7 @@ def _store_drill_results_on_nodes(session: CommandContext, verdicts: Mapping[tup
                 continue
             place = permanent_attribute_location(nodes[target].get("id", ""))
             if reason:
-                xml = set_attribute_xml(
+                xml = build_attribute_update_xml(
                     place, FAILED_DRILL_ATTRIBUTE_PREFIX + name, f"{int(session.now_s())} {truncate_for_entry(reason)}"
                 )
                 operations.append({"kind": "modify", "scope": "nodes", "xml": xml})
@@ -359,7 +359,7 @@ class ServiceProber:
     """Probes services from this host like a client, with one thread per target. Keeps only the last PROBE_RESULTS_MAX results."""
 
     def __init__(self) -> None:
-        self._results: deque[ProbeTimes] = deque(maxlen=PROBE_RESULTS_MAX)
+        self._results: deque[NetworkProbeTimes] = deque(maxlen=PROBE_RESULTS_MAX)
         self._stop_events: dict[str, threading.Event] = {}
 
     def set_targets(self, probes: Sequence[str]) -> None:
@@ -370,23 +370,27 @@ class ServiceProber:
             self._stop_events[probe] = threading.Event()
             threading.Thread(target=self._probe_loop, args=(probe, self._stop_events[probe]), daemon=True).start()
 
-    def take_results(self) -> list[ProbeTimes]:
+    def take_results(self) -> list[NetworkProbeTimes]:
         return [self._results.popleft() for _ in range(len(self._results))]
 
     def close(self) -> None:
         self.set_targets(())
 
     def _probe_loop(self, probe: str, stop_event: threading.Event) -> None:
-        is_ping = probe.startswith(PING)
+        is_ping = probe.startswith(PING_PROBE_NAME_PREFIX)
         # Give this thread the main thread's raised priority, so that a busy host does not delay the probes.
         with contextlib.suppress(OSError):
             os.setpriority(os.PRIO_PROCESS, 0, os.getpriority(os.PRIO_PROCESS, os.getpid()))
         # If the probe's socket cannot be opened, this thread ends and records no replies.
         with contextlib.suppress(OSError, ValueError), contextlib.ExitStack() as stack:
-            ask = _make_ping_probe(probe.removeprefix(PING), stack) if is_ping else lambda: _accepts_connection(probe)
+            ask = (
+                _make_ping_probe(probe.removeprefix(PING_PROBE_NAME_PREFIX), stack)
+                if is_ping
+                else lambda: _accepts_connection(probe)
+            )
             while not stop_event.is_set():
                 asked_s = time.monotonic()
-                self._results.append(ProbeTimes(probe, asked_s, time.monotonic() if ask() else None))
+                self._results.append(NetworkProbeTimes(probe, asked_s, time.monotonic() if ask() else None))
                 stop_event.wait(asked_s + (PING_S if is_ping else CONNECT_S) - time.monotonic())
 
 
@@ -419,7 +423,7 @@ def _make_ping_probe(address: str, stack: contextlib.ExitStack) -> Callable[[], 
 
 def _accepts_connection(probe: str) -> bool:
     try:
-        socket.create_connection(_parse_endpoint(probe), CONNECT_TIMEOUT_S).close()
+        socket.create_connection(_parse_endpoint(probe), PROBE_CONNECT_TIMEOUT_S).close()
     except OSError:
         return False
     return True
@@ -478,13 +482,15 @@ def _show_report(session: CommandContext, report: Json, *, is_json: bool) -> boo
         for move in report["moves"]:
             took = format_duration(move["took_ms"]) if move["arrived"] else "did not arrive"
             rows.append(
-                (", ".join([move["service"], *move["with"]]), move["from"], move["to"], took, drill_probe_downtimes_text(move))
+                (", ".join([move["service"], *move["with"]]), move["from"], move["to"], took, describe_drill_client_outages(move))
             )
         lines += [format_table(rows), ""]
     if asked := [probe["probe"] for move in report["moves"] for probe in move["probes"]]:
         ways = {
-            f"a ping every {PING_S * 1000:g} ms": any(probe.startswith(PING) for probe in asked),
-            f"a TCP connection every {CONNECT_S * 1000:g} ms": not all(probe.startswith(PING) for probe in asked),
+            f"a ping every {PING_S * 1000:g} ms": any(probe.startswith(PING_PROBE_NAME_PREFIX) for probe in asked),
+            f"a TCP connection every {CONNECT_S * 1000:g} ms": not all(
+                probe.startswith(PING_PROBE_NAME_PREFIX) for probe in asked
+            ),
         }
         lines.append(f"Measured from {report['seen_from']}, with {' and '.join(way for way, used in ways.items() if used)}.")
         pause_ms = max(probe["pause_ms"] for move in report["moves"] for probe in move["probes"])
@@ -568,7 +574,7 @@ def _run_weekly_drill_if_due(session: CommandContext) -> bool:
     session.cluster.apply([{"kind": "modify", "scope": "crm_config", "xml": etree.tostring(pairs).decode()}], _cib_version(root))
     if due_s is None:
         return True
-    if now_s - due_s > drills.WEEKLY_DRILL_OVERDUE_MAX_S:
+    if now_s - due_s > drills.WEEKLY_DRILL_START_DELAY_S_MAX:
         _complete_and_record_report(
             session, report, DrillFinished(REFUSED, f"it was due {format_duration(1000 * (now_s - due_s))} ago", {})
         )

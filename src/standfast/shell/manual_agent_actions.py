@@ -11,11 +11,11 @@ from standfast.agents.ip import ipaddr2_parameters
 from standfast.base.agent_names import FAILOVER_IP, HEALTH_CHECK_AGENT, NATIVE_AGENTS
 from standfast.base.cib_values import is_true
 from standfast.base.durations import parse_ms
-from standfast.base.quoting import quoted, quoted_words
+from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_resource
 from standfast.crm_language.configuration import Configuration, outermost_container
-from standfast.crm_language.configuration_check import merge_template, parameters_of, set_advised_timeouts
+from standfast.crm_language.configuration_check import merge_primitive_with_template, parameters_of, set_advised_timeouts
 from standfast.shell.agent_lookup import require_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_table import usage_error
@@ -52,7 +52,9 @@ def agent_name(element: etree._Element) -> str:
 def require_primitive(configuration: Configuration, name: str) -> etree._Element:
     """Return the named primitive with its template expanded. Raise Refused if no primitive has that name."""
     item = configuration.find(name)
-    element = merge_template(configuration, item.element) if item is not None and item.keyword == "primitive" else None
+    element = (
+        merge_primitive_with_template(configuration, item.element) if item is not None and item.keyword == "primitive" else None
+    )
     if element is None:
         raise Refused(error("shell.no-primitive", f"there is no primitive {name}", "", "crm configure show type:primitive"))
     return element
@@ -133,7 +135,7 @@ def test_start_and_stop_resources(
         if node == host:
             good = _test_on_this_host(session, configuration, names)
         else:
-            (done,) = run_command_on_nodes((node,), host, f"crm configure rsctest {quoted_words(names)} {quoted(node)}")
+            (done,) = run_command_on_nodes((node,), host, f"crm configure rsctest {shell_quote_and_join(names)} {quoted(node)}")
             session.output.write(f"{node}:\n{done.out.decode(errors='replace')}{done.err}")
             good = done.code == 0
         if not good:

@@ -17,7 +17,7 @@ from datetime import time as clock_time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES, EXIT_NO_SUCH_OBJECT
 from standfast.base.input_limits import CIB_BYTES_MAX, read_all_within_limit
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
@@ -69,7 +69,9 @@ class SavedSchedulerInputs:
         except PermissionError as fault:
             what = f"{self.folder} cannot be read"
             why = "the saved decisions contain the whole configuration, so only root may read them"
-            raise Refused(error("why.unreadable", what, why, "run this as root"), exit_code=EXIT_PRIVILEGES) from fault
+            raise Refused(
+                error("why.unreadable", what, why, "run this as root"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
+            ) from fault
         except OSError:
             return  # The directory does not exist until this node has saved its first scheduler input.
 
@@ -87,7 +89,7 @@ class SavedSchedulerInputs:
             raise Refused(error("why.no-decision", what, why, remedy), exit_code=EXIT_NO_SUCH_OBJECT)
         return older[-1], self.read(older[-1])
 
-    def time_element_appeared(self, element_id: str, until: int) -> int | None:
+    def time_when_element_was_added(self, element_id: str, until: int) -> int | None:
         """Return the Unix time of the saved scheduler input in which the element `element_id` was added to the CIB.
 
         The search goes backwards from the Unix time `until`, and ends at the first input that lacks the element. Return None
@@ -303,7 +305,7 @@ def diff_scheduler_inputs(session: CommandContext, first: str, second: str, *, o
 
 def log_lines_of_saved_input(input_name: str, now_s: int) -> list[str]:
     """Return this node's log lines from the time of a saved scheduler input until the next one."""
-    from standfast.shell.hosts.node_services import log_lines, log_lines_since
+    from standfast.shell.hosts.node_services import filter_log_lines_since, read_cluster_log_since
 
     path = saved_input_path(input_name)
     at_s = int(path.stat().st_mtime)
@@ -312,5 +314,5 @@ def log_lines_of_saved_input(input_name: str, now_s: int) -> list[str]:
         for other in SavedSchedulerInputs().files
         if other.exists() and other.stat().st_mtime > at_s + 1
     ]
-    lines = log_lines(at_s, now_s)
-    return lines[: len(lines) - len(log_lines_since(lines, min(later), now_s))] if later else lines
+    lines = read_cluster_log_since(at_s, now_s)
+    return lines[: len(lines) - len(filter_log_lines_since(lines, min(later), now_s))] if later else lines

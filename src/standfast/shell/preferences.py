@@ -11,7 +11,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from standfast.base.cib_values import FALSE, TRUE, is_true
+from standfast.base.cib_values import FALSE_SPELLINGS, TRUE_SPELLINGS, is_true
 from standfast.base.report import Refused, error
 from standfast.shell.shell_output import unwritable_file_error
 
@@ -54,7 +54,7 @@ GLOBAL_FLAG_OPTIONS = {
     "-n": "no",
     "--no": "no",
 }
-GLOBAL_VALUE_OPTIONS = {
+GLOBAL_OPTIONS_WITH_VALUE = {
     "-f": "file",
     "--file": "file",
     "-D": "display",
@@ -195,7 +195,7 @@ def _is_allowed_value(preference: Preference, value: str) -> bool:
     return (
         not preference.choices
         or value in preference.choices
-        or (preference.choices == _YES_NO and value.lower() in (*TRUE, *FALSE))
+        or (preference.choices == _YES_NO and value.lower() in (*TRUE_SPELLINGS, *FALSE_SPELLINGS))
     )
 
 
@@ -210,5 +210,5 @@ def skip_global_options(words: Sequence[str]) -> list[str]:
     """Return the words of a `crm` command line without the global options at its beginning, such as `-F` or `-f FILE`."""
     left = list(words)
     while left and left[0].startswith("-"):
-        del left[: 2 if left[0] in GLOBAL_VALUE_OPTIONS else 1]
+        del left[: 2 if left[0] in GLOBAL_OPTIONS_WITH_VALUE else 1]
     return left

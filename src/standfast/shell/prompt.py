@@ -14,7 +14,7 @@ from prompt_toolkit.history import FileHistory, History, InMemoryHistory
 from prompt_toolkit.shortcuts import CompleteStyle
 
 from standfast.base.report import Refused
-from standfast.crm_language.lexer import statements
+from standfast.crm_language.lexer import split_into_statements
 from standfast.shell.completion import Completer as Words
 from standfast.shell.editing import configure_session
 from standfast.shell.shell_output import CYAN, PLAIN
@@ -88,7 +88,7 @@ def _save_uncommitted_edits(session: Session) -> None:
 def run_line(session: Session, text: str) -> bool:
     """Run one line that the user typed, and print any errors. Return True if it succeeded."""
     try:
-        found = statements(text, "line")
+        found = split_into_statements(text, "line")
         return all(session.run_statement(statement) for statement in found)
     except Refused as refused:
         session.output.print_reports(refused.reports)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import Refused, error
 from standfast.client.local_files import selected_cib_file
-from standfast.compat.xml_text import set_attribute_xml, transient_attribute_location
+from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.readiness_report import decode_report
 
@@ -26,13 +26,13 @@ READINESS_TEST_TIMEOUT_S = 60.0
 The test of an unresponsive fence device alone takes 40 s.
 """
 READINESS_RERUN_TIMEOUT_S = 10.0
-READINESS_RERUN_RESOURCES_MAX = 50
+RESOURCES_FOR_READINESS_RERUN_MAX = 50
 """The largest number of resources for which `crm what-if all` first reruns the nodes' readiness tests.
 
 A readiness test checks whether a node could take over the resources. With more resources the tests would take several seconds,
 so the command uses their most recent results.
 """
-POLL_S = 0.25
+READINESS_POLL_INTERVAL_S = 0.25
 
 
 def request_readiness_tests(
@@ -44,11 +44,13 @@ def request_readiness_tests(
     """
     local = session.cluster.call("node.local")
     token = os.urandom(4).hex()
-    xml = set_attribute_xml(transient_attribute_location(local["name"], local["node"]), READINESS_REQUEST_ATTRIBUTE, token)
+    xml = build_attribute_update_xml(
+        transient_attribute_location(local["name"], local["node"]), READINESS_REQUEST_ATTRIBUTE, token
+    )
     session.cluster.apply([{"kind": "modify", "scope": "status", "xml": xml, "allow_create": True}])
     until_s = time.monotonic() + timeout_s
     while True:
-        time.sleep(POLL_S)
+        time.sleep(READINESS_POLL_INTERVAL_S)
         reports = {name: decode_report(text) for name, text in _encoded_readiness_reports(session.cluster.cib()).items()}
         silent = [name for name in nodes if (report := reports.get(name)) is None or token not in report.answered]
         if not silent or time.monotonic() > until_s:
@@ -64,9 +66,9 @@ def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
         return
     root = session.cluster.cib()
     nodes = _encoded_readiness_reports(root)
-    if nodes and len(root.findall("configuration/resources//primitive")) <= READINESS_RERUN_RESOURCES_MAX:
+    if nodes and len(root.findall("configuration/resources//primitive")) <= RESOURCES_FOR_READINESS_RERUN_MAX:
         with contextlib.suppress(Refused):
-            if session.cluster.wait(POLL_S):
+            if session.cluster.wait(READINESS_POLL_INTERVAL_S):
                 request_readiness_tests(session, nodes, READINESS_RERUN_TIMEOUT_S)
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from standfast.base.cib_values import is_true
 from standfast.base.report import Report
 from standfast.base.unknown_names import no_such_resource
-from standfast.client.local_files import CIB_FILE_VARIABLE, run_as_user_fields, selected_cib_file
+from standfast.client.local_files import CIB_FILE_VARIABLE, request_fields_for_cib_user, selected_cib_file
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -76,7 +76,7 @@ class RunningCluster:
         """Send one request and return the reply, waiting at most `within_s`. Raise Refused if the daemon reports an error."""
         connection = self._connect(within_s)
         try:
-            reply = connection.call(verb, **arguments | run_as_user_fields(verb))
+            reply = connection.call(verb, **arguments | request_fields_for_cib_user(verb))
         finally:
             connection.close()
         if "reports" in reply:

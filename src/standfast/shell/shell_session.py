@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report
 from standfast.client.local_files import CIB_SHADOW_VARIABLE
-from standfast.host.own_links import add_missing_address_cause
-from standfast.shell.command_context import CommandContext, Options
+from standfast.host.own_links import with_missing_address_as_cause
+from standfast.shell.command_context import CommandContext, GlobalOptions
 from standfast.shell.command_table import Command, CommandCall, Level
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 LEVELS = {
     "": ("standfast.shell.levels.root", "RootLevel"),
     "configure": ("standfast.shell.levels.configure", "ConfigureLevel"),
-    "configure conflicts": ("standfast.shell.levels.configure_parts", "ConflictsLevel"),
+    "configure conflicts": ("standfast.shell.levels.configure_parts", "OverruledChangesLevel"),
     "resource": ("standfast.shell.levels.resource", "ResourceLevel"),
     "node": ("standfast.shell.levels.node", "NodeLevel"),
     "ra": ("standfast.shell.levels.ra", "RaLevel"),
@@ -70,7 +70,7 @@ class Session(CommandContext):
         self,
         output: Output,
         cluster: RunningCluster | None = None,
-        options: Options | None = None,
+        options: GlobalOptions | None = None,
         now_s: Callable[[], float] = time.time,
     ) -> None:
         super().__init__(output, cluster, options, now_s)
@@ -237,7 +237,7 @@ class Session(CommandContext):
         names = {name for entry in self.current_level.table.values() for name in entry.names}
         command = next((word for word in words if word in names), "")
         place = ".".join(part for part in (self.current_level.name, command) if part)
-        for report in map(add_missing_address_cause, refused.reports):
+        for report in map(with_missing_address_as_cause, refused.reports):
             if where and not report.where:
                 report = report._replace(where=where)  # noqa: PLW2901  # Add the position in the file to the report.
             is_placed = bool(report.where) and (not command or report.where.startswith(place))

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 USAGE = "simulate [nograph] [v...] [scores] [utilization] [actions]"
-WORDS = ("nograph", "scores", "utilization", "actions")
+SIMULATE_KEYWORDS = ("nograph", "scores", "utilization", "actions")
 _RUNTIME_STATE_REPORT_CODES = ("scheduler.cannot-fence", "scheduler.integrity")
 _SEVERITIES_SHOWN_BY_DEFAULT = frozenset((Severity.ERROR, Severity.WARNING, Severity.CRITICAL))
 
@@ -29,7 +29,7 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
     """Simulate the transition for a CIB, and print it like crm_simulate. Return False if the transition does not complete."""
     from standfast.compat.simulation_text import (
         EventsToInject,
-        OutputParts,
+        OptionalOutputFlags,
         SimulateOptions,
         run,
         simulation_errors,
@@ -38,12 +38,12 @@ def simulate(session: CommandContext, cib: etree._Element, words: Sequence[str],
         transition_graph_dot_text,
     )
 
-    unknown = [word for word in words if word not in WORDS and not re.fullmatch("v+", word)]
+    unknown = [word for word in words if word not in SIMULATE_KEYWORDS and not re.fullmatch("v+", word)]
     if unknown:
         raise usage_error(USAGE, f"{unknown[0]!r} is not understood")
     loudness = max((len(word) for word in words if word.startswith("v")), default=2)
     asked = SimulateOptions(
-        EventsToInject(), run=carries_out, is_saved=False, wanted=OutputParts("scores" in words, "utilization" in words)
+        EventsToInject(), run=carries_out, is_saved=False, wanted=OptionalOutputFlags("scores" in words, "utilization" in words)
     )
     found = run(cib, asked, *_time_and_utc_offset(session))
     assert found.plan is not None
@@ -95,11 +95,11 @@ def new_errors_that_disable_resources(
     An example is a promotable clone of an LSB script, which crmsh also refuses. Errors that `before` already has are left out.
     Only the resources whose ids are in `only_ids` are checked.
     """
-    from standfast.compat.simulation_text import unpacking_errors
+    from standfast.compat.simulation_text import errors_from_unpacking_cib
 
     def errors(configuration: Configuration) -> dict[str, Report]:
         resources = {element.get("id") for element in configuration.configuration.iterfind("resources//*")} & {*only_ids}
-        told = unpacking_errors(_as_cib(configuration), int(session.now_s())) if resources else ()
+        told = errors_from_unpacking_cib(_as_cib(configuration), int(session.now_s())) if resources else ()
         return {report.what: report for report in told if report.where.partition(":")[0] in resources}
 
     found = errors(after)
@@ -109,12 +109,15 @@ def new_errors_that_disable_resources(
 
 def allocation_scores_text(session: CommandContext) -> str:
     """Return the cluster's allocation scores, and its utilization if configured, formatted like `crm_simulate -sUQ`."""
-    from standfast.compat.simulation_text import EventsToInject, OutputParts, SimulateOptions, run, simulation_output_text
+    from standfast.compat.simulation_text import EventsToInject, OptionalOutputFlags, SimulateOptions, run, simulation_output_text
 
     cib = session.cluster.cib()
     has_utilization = cib.find("configuration//utilization") is not None
     asked = SimulateOptions(
-        EventsToInject(), run=False, is_saved=False, wanted=OutputParts(scores=True, utilization=has_utilization, quiet=True)
+        EventsToInject(),
+        run=False,
+        is_saved=False,
+        wanted=OptionalOutputFlags(scores=True, utilization=has_utilization, quiet=True),
     )
     return simulation_output_text(run(cib, asked, *_time_and_utc_offset(session)), asked)
 

@@ -117,7 +117,7 @@ def read(origin: str) -> etree._Element:
     return root
 
 
-def save(status: SimulatedStatus, target: str, configuration: etree._Element | None = None) -> None:
+def save_simulated_status(status: SimulatedStatus, target: str, configuration: etree._Element | None = None) -> None:
     """Write the simulated status to `target`, a file or shadow CIB. Raise Refused on failure.
 
     An existing target keeps its configuration. A new target gets `configuration`, which defaults to the one that was loaded
@@ -171,7 +171,7 @@ def inject_operation(session: CommandContext, words: Sequence[str]) -> None:
     )
     op_status, usual_rc = STATUSES[status]
     rc = usual_rc if status != "done" and rc == 0 else rc
-    interval_ms = _interval_ms(found.root, resource, task, given_interval)
+    interval_ms = _operation_interval_ms(found.root, resource, task, given_interval)
     node = node or _single_active_node(found.root, resource)
     key = f"{resource}_{'monitor' if task == 'probe' else task}_{interval_ms}"
     change = f"{operation} of {resource} on {node} ended with {rc}{f' ({status})' if status != 'done' else ''}"
@@ -204,7 +204,7 @@ def _parse_operation_result(words: Sequence[str], nodes: Sequence[str]) -> tuple
     return rc or 0, status or "done", node
 
 
-def _interval_ms(root: etree._Element, resource: str, task: str, interval_text: str) -> int:
+def _operation_interval_ms(root: etree._Element, resource: str, task: str, interval_text: str) -> int:
     """Return the interval of a simulated operation.
 
     For a monitor without `interval_text`, return the interval of the resource's first recurring monitor.

@@ -15,17 +15,17 @@ from standfast.cli.terminal_guard import CLEAR_SCREEN, write_control_sequences
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import selected_cib_file
 from standfast.compat import status_text
-from standfast.compat.status_text_parts import ALL, StatusDisplayOptions
+from standfast.compat.status_text_parts import ALL_SECTIONS_DISPLAY_OPTIONS, StatusDisplayOptions
 from standfast.diagnosis.fault_reports import (
     SET_CLOCKS_REMEDY,
     clock_skew_warnings,
     disk_fault_reports,
     network_fault_reports,
     no_quorum_policy_from_status,
-    node_names,
+    node_name_by_id,
     slow_operation_warnings,
 )
-from standfast.host.own_links import link_faults_if_degraded
+from standfast.host.own_links import link_faults_if_cluster_degraded
 from standfast.shell.command_table import split_flags, split_output_option
 from standfast.shell.shell_output import coloured_status
 
@@ -52,7 +52,7 @@ _VIEWS: dict[str, Callable[[StatusDisplayOptions], StatusDisplayOptions]] = {
         view, by_node=True, operations=True, timing=True, fail_counts=True, attributes=True, tickets=True, inactive=True
     ),
 }
-_SHORT_OPTIONS = {
+_KEYWORD_BY_SHORT_OPTION = {
     "-n": "bynode",
     "-r": "inactive",
     "-o": "ops",
@@ -74,14 +74,14 @@ _SHORT_OPTIONS = {
     "--as-xml": "xml",
 }
 _WORDS_THAT_HIDE_HEADERS = {"quiet", "noheaders"}
-WORDS = (*_VIEWS, "simple", "xml", "watch")
+STATUS_KEYWORDS = (*_VIEWS, "simple", "xml", "watch")
 
 
 def show_status(session: CommandContext, words: Sequence[str]) -> bool:
     """Run `status [WORD...]`. As in crmsh, giving any word hides inactive resources unless `inactive` is one of the words."""
     left, form = split_output_option(words)
     wanted = [
-        _SHORT_OPTIONS.get(word, _SHORT_OPTIONS.get(f"-{word.lstrip('-')}", word.lstrip("-")))
+        _KEYWORD_BY_SHORT_OPTION.get(word, _KEYWORD_BY_SHORT_OPTION.get(f"-{word.lstrip('-')}", word.lstrip("-")))
         for word in _split_short_options(left)
     ]
     wanted, watches = split_flags(wanted, "watch")
@@ -99,8 +99,8 @@ def show_status(session: CommandContext, words: Sequence[str]) -> bool:
     text, is_good = render(status)
     session.output.write(_colour_if_enabled(session, text, form))
     engine = engine_status()
-    faults = network_fault_reports(engine, node_names(status), no_quorum_policy_from_status(status))
-    session.output.print_reports((*disk_fault_reports(status), *link_faults_if_degraded(status, engine), *faults))
+    faults = network_fault_reports(engine, node_name_by_id(status), no_quorum_policy_from_status(status))
+    session.output.print_reports((*disk_fault_reports(status), *link_faults_if_cluster_degraded(status, engine), *faults))
     return is_good
 
 
@@ -109,7 +109,7 @@ def _split_short_options(words: Sequence[str]) -> list[str]:
     found: list[str] = []
     for word in words:
         letters = [f"-{letter}" for letter in word[1:]] if word[:1] == "-" and word[:2] != "--" else []
-        found += letters if all(letter in _SHORT_OPTIONS for letter in letters) and letters else [word]
+        found += letters if all(letter in _KEYWORD_BY_SHORT_OPTION for letter in letters) and letters else [word]
     return found
 
 
@@ -129,7 +129,7 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Rend
     if output_format == "xml":
         from standfast.compat.status_xml import render_xml
 
-        whole = replace(ALL, daemon=not selected_cib_file())
+        whole = replace(ALL_SECTIONS_DISPLAY_OPTIONS, daemon=not selected_cib_file())
         return lambda reply: (render_xml(reply, "crm status xml", whole, legacy=True), True)
     if list(view_words) == ["simple"]:
         return status_text.render_one_line_status
@@ -137,7 +137,7 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Rend
     view = StatusDisplayOptions(inactive=not view_words, daemon=not selected_cib_file())
     for word in view_words:
         if word not in _VIEWS:
-            remedy = did_you_mean(word, WORDS, f"one of: {', '.join(WORDS)}")
+            remedy = did_you_mean(word, STATUS_KEYWORDS, f"one of: {', '.join(STATUS_KEYWORDS)}")
             raise Refused(error("shell.usage", f"unknown word {word!r}", "", remedy))
         view = _VIEWS[word](view)
     return lambda reply: (status_text.render_status_text(reply, view), True)
@@ -154,11 +154,16 @@ def _renderer_with_engine_status(session: CommandContext, render: Render, *, has
 
     def summary(reply: Json) -> tuple[str, bool]:
         from standfast.compat.corosync_text import qdevice_summary_line
-        from standfast.diagnosis.cluster_findings import findings, headline, node_status_notes, outage_findings
+        from standfast.diagnosis.cluster_findings import (
+            cluster_status_headline,
+            find_cluster_problems,
+            node_status_notes,
+            outage_findings,
+        )
 
         engine, situation = engine_status(), cluster_state_from_json(reply["situation"])
         device = engine.get("device")
-        outages = [each.format_state_cause_fix() for each in outage_findings(reply, situation, session.cluster.cib)]
+        outages = [each.format_symptom_cause_and_fix() for each in outage_findings(reply, situation, session.cluster.cib)]
         said = [f"{each} ({SET_CLOCKS_REMEDY})" for each in clock_skew_warnings(reply)]
         said += [
             *node_status_notes(situation, engine),
@@ -169,9 +174,9 @@ def _renderer_with_engine_status(session: CommandContext, render: Render, *, has
             {**reply, "remarks": said, "outages": outages, **({"device": qdevice_summary_line(device)} if device else {})}
         )
         if has_headline:
-            wrong = [*findings(reply, situation, engine, session.cluster.cib)]
+            wrong = [*find_cluster_problems(reply, situation, engine, session.cluster.cib)]
             details = " (for details: crm doctor)" if wrong else ""
-            text = f"{headline(reply, situation, wrong)}{details}\n\n{text}"
+            text = f"{cluster_status_headline(reply, situation, wrong)}{details}\n\n{text}"
         return text, is_good
 
     return summary

@@ -20,7 +20,7 @@ Json = dict[str, Any]
 _PROBE_RESULTS = {0: "running", 7: "not running", 8: "promoted"}
 
 
-REMINDER_INTERVAL_S = 10.0
+SLOW_ACTION_REMINDER_INTERVAL_S = 10.0
 """The interval between reminders about actions that are still running."""
 
 LATE_ACTION_RESULTS_WAIT_S = 0.5
@@ -29,7 +29,7 @@ LATE_ACTION_RESULTS_WAIT_S = 0.5
 class ActionProgressPrinter:
     """Prints a line on stderr when a cluster action starts or ends, and reminders while an action is slow."""
 
-    def __init__(self, cluster: RunningCluster, output: Output, reminder_s: float = REMINDER_INTERVAL_S) -> None:
+    def __init__(self, cluster: RunningCluster, output: Output, reminder_s: float = SLOW_ACTION_REMINDER_INTERVAL_S) -> None:
         self._cluster = cluster
         self._output = output
         self._reminder_s = reminder_s

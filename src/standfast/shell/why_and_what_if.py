@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from standfast.diagnosis.explain.explain_resource import SchedulerInput
     from standfast.diagnosis.explain.explanation import Explanation
-    from standfast.diagnosis.explain.what_if import Forecast, HypotheticalEvent
+    from standfast.diagnosis.explain.what_if import ClusterForecast, HypotheticalEvent
     from standfast.diagnosis.failure_proof import PartitionsAfterFault, SingleFaultAnalysis
     from standfast.shell.command_context import CommandContext
 
@@ -33,7 +33,7 @@ Json = dict[str, Any]
 WHAT_IF_ANALYSIS_CPU_S_MAX = 60.0
 COMMIT_ANALYSIS_CPU_S_MAX = 3.0
 """The CPU time limit for the failure analysis before a commit. It is short, because the user is waiting."""
-FAILURE_WARNINGS_SHOWN_MAX = 5
+FAULT_TOLERANCE_WARNINGS_SHOWN_MAX = 5
 _FIELDS_OMITTED_FROM_JSON = (
     "edit", "brief", "deletes_constraint", "guarded_command", "failure", "without_details",
     "predicate", "plural", "is_promoted", "is_interrupted",
@@ -79,7 +79,7 @@ def explain_resource_placement(
     question = replace(
         _scheduler_input_at(root, when_s),
         clock=clock,
-        since=lambda element_id: decisions.time_element_appeared(element_id, when_s),
+        since=lambda element_id: decisions.time_when_element_was_added(element_id, when_s),
     )
     found = explain(question, name)
     if is_json:
@@ -226,11 +226,11 @@ def warn_if_change_reduces_fault_tolerance(session: CommandContext, configuratio
     worse, left_out = faults_worsened_by_change(
         question, changed, _network_splits_in_status(session.cluster.status()), lambda: time.process_time() < until_s
     )
-    for loss in worse[:FAILURE_WARNINGS_SHOWN_MAX]:
+    for loss in worse[:FAULT_TOLERANCE_WARNINGS_SHOWN_MAX]:
         what = f"after this change, {loss.fault_and_effect_text()}"
         session.output.say(warning("proof.worse", what, loss.why), "configure")
-    if len(worse) > FAILURE_WARNINGS_SHOWN_MAX:
-        session.output.info(f"{len(worse) - FAILURE_WARNINGS_SHOWN_MAX} more failures would do harm after this change")
+    if len(worse) > FAULT_TOLERANCE_WARNINGS_SHOWN_MAX:
+        session.output.info(f"{len(worse) - FAULT_TOLERANCE_WARNINGS_SHOWN_MAX} more failures would do harm after this change")
     if left_out:
         session.output.info(f"{left_out} failures were not rehearsed for lack of time; after the commit: crm what-if all")
     return any(loss.kind == HOST for loss in worse)
@@ -252,7 +252,7 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     releases do not pass it.
     """
     from standfast.diagnosis.explain.english_grammar import english_list
-    from standfast.diagnosis.explain.what_if import forecast, simulate_node_confirmed_off
+    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_node_confirmed_off
     from standfast.diagnosis.fault_reports import faults_of_absent_nodes
 
     if session.options.is_forced:
@@ -261,7 +261,7 @@ def confirm_node_is_off(session: CommandContext, name: str) -> bool:
     node = question.unpack().find_node(name)
     if node is None or node.online:
         return True
-    steps = forecast(question, simulate_node_confirmed_off(question, name)).steps
+    steps = forecast_cluster_reaction(question, simulate_node_confirmed_off(question, name)).steps
     starts = {step.resource: [place for place in step.after if place not in step.before] for step in steps}
     lines = [f"{resource} starts on {english_list(places)}" for resource, places in starts.items() if places]
     is_up = (
@@ -298,9 +298,9 @@ def _scheduler_input_at(root: etree._Element, when_s: int) -> SchedulerInput:
 
 
 def _print_forecast(session: CommandContext, scheduler_input: SchedulerInput, event: HypotheticalEvent, *, is_json: bool) -> bool:
-    from standfast.diagnosis.explain.what_if import forecast
+    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction
 
-    found: Forecast = forecast(scheduler_input, event)
+    found: ClusterForecast = forecast_cluster_reaction(scheduler_input, event)
     if is_json:
         session.write_json(asdict(found, dict_factory=_without_internal_fields))
     else:

@@ -43,7 +43,7 @@ from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_device import SimulatedQuorumDevice
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions, SimulatedNetwork
 
-PORT = 5405
+ENGINE_UDP_PORT = 5405
 EVENTS_PER_MS_MAX = 20_000
 """More events than this in one simulated millisecond indicate a livelock, such as a timer in the past or a message loop."""
 
@@ -53,7 +53,7 @@ EVENTS_PER_MS_PER_NODE_PAIR_MAX = 16
 A normal startup takes nine datagrams per pair, as measured with 64 nodes.
 """
 
-PAUSED_ENGINE_QUEUE_MAX = 4096
+PAUSED_ENGINE_QUEUED_EVENTS_MAX = 4096
 """The maximum number of events that are queued for a paused engine, like a socket's receive buffer."""
 
 CLOCK_OFFSET_US_MAX = 100_000 * US_PER_S
@@ -121,7 +121,7 @@ class EngineWorld:
 
     def address(self, node: NodeId, link: int) -> tuple[str, int]:
         """Return the (IP address, port) on which a node's engine listens on a link."""
-        return f"10.{link}.{node >> 8}.{node & 255}", PORT
+        return f"10.{link}.{node >> 8}.{node & 255}", ENGINE_UDP_PORT
 
     def config(self, local: NodeId) -> EngineConfig:
         nodes = tuple(
@@ -218,7 +218,7 @@ class EngineWorld:
         if host.engine is None or host.life != incarnation:
             return
         if host.is_paused:
-            if len(host.queue) < PAUSED_ENGINE_QUEUE_MAX:
+            if len(host.queue) < PAUSED_ENGINE_QUEUED_EVENTS_MAX:
                 host.queue.append(event)
             return
         self.steps += 1
@@ -263,7 +263,7 @@ class EngineWorld:
             case ToKeeper(membership):
                 self.deliver_to_keeper(host, membership)
             case Persist(name, data):
-                self.persist(host, name, data)
+                self.write_to_disk(host, name, data)
             case AskThirdVote() | ReleaseThirdVote() if self.device is not None:
                 self.device.on_vote_request(host, effect)
             case Halt(report, None):
@@ -284,7 +284,7 @@ class EngineWorld:
     def on_engine_report(self, host: EngineHost, report: Report) -> None:
         """Receive a log message from an engine. Subclasses override this hook."""
 
-    def persist(self, host: EngineHost, name: str, data: bytes) -> None:
+    def write_to_disk(self, host: EngineHost, name: str, data: bytes) -> None:
         host.disk[name] = data
 
     def _send_datagram(self, host: EngineHost, target: EngineHost, sent: SendDatagram) -> None:

@@ -20,8 +20,8 @@ from standfast.base.report import Refused, error
 from standfast.crm_language.move_constraints import BAN, PREFER, MoveOrBanRequest
 from standfast.diagnosis.explain.english_grammar import english_list, join_causes_and_effect
 from standfast.diagnosis.failover_drill import DRILL_CONSTRAINT_ID_PREFIX
-from standfast.history.failover_list import Failover, PlacementReplay, entries_around_failover
-from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MOVED, NO_MANAGER_REASON, PARTED, Entry
+from standfast.history.failover_list import Failover, PlacementReconstructor, entries_around_failover
+from standfast.history.history_entries import CHECKED, FAILED, HEALED, LOST, MANAGER_UNRESPONSIVE_REASON, MOVED, PARTED, Entry
 from standfast.history.history_text import format_table
 from standfast.sim.rehearsal_faults import (
     FREEZE_DURATION_US,
@@ -39,7 +39,7 @@ Progress = Callable[[str, int, int], bool]
 """A progress callback that takes (fault description, index, total) and returns False if time has run out."""
 
 DOUBLE_FAULT_OUTCOMES_SHOWN_MAX = 30
-FAULT_PAIRS_PER_OUTCOME_MAX = 5
+FAULT_PAIRS_SHOWN_PER_OUTCOME_MAX = 5
 """The text report lists at most this many pairs of faults as examples of the same harmful outcome."""
 
 
@@ -228,9 +228,11 @@ def _double_fault_lines(report: RehearsalReport) -> list[str]:
     )
     for sentences, pairs in list(bad.items())[:DOUBLE_FAULT_OUTCOMES_SHOWN_MAX]:
         lines += [f"  {sentence}" for sentence in sentences]
-        lines += [f"    {pair}" for pair in pairs[:FAULT_PAIRS_PER_OUTCOME_MAX]]
-        if len(pairs) > FAULT_PAIRS_PER_OUTCOME_MAX:
-            lines.append(f"    and {_format_count(len(pairs) - FAULT_PAIRS_PER_OUTCOME_MAX, 'pair')} more (-o json, --picture)")
+        lines += [f"    {pair}" for pair in pairs[:FAULT_PAIRS_SHOWN_PER_OUTCOME_MAX]]
+        if len(pairs) > FAULT_PAIRS_SHOWN_PER_OUTCOME_MAX:
+            lines.append(
+                f"    and {_format_count(len(pairs) - FAULT_PAIRS_SHOWN_PER_OUTCOME_MAX, 'pair')} more (-o json, --picture)"
+            )
     if len(bad) > DOUBLE_FAULT_OUTCOMES_SHOWN_MAX:
         lines.append(f"  and {len(bad) - DOUBLE_FAULT_OUTCOMES_SHOWN_MAX} more such outcomes (-o json, --picture)")
     return lines
@@ -301,7 +303,7 @@ SEVERITY_LEGEND = (
     ("lost", "stops for good, or is out of reach until repaired"),
     ("twice", "two holders for some time"),
 )
-SHORT_OUTAGE_US = 5 * US_PER_S
+SHORT_OUTAGE_US_MAX = 5 * US_PER_S
 
 
 def _severity_css_class(results: tuple[ServiceOutcome, ...]) -> str:
@@ -311,7 +313,7 @@ def _severity_css_class(results: tuple[ServiceOutcome, ...]) -> str:
     if any(result.twice for result in results):
         return "twice"
     longest_us = max((result.away_us or 0 for result in results), default=0)
-    return "none" if not longest_us else "short" if longest_us < SHORT_OUTAGE_US else "long"
+    return "none" if not longest_us else "short" if longest_us < SHORT_OUTAGE_US_MAX else "long"
 
 
 def format_report_html(report: RehearsalReport) -> str:
@@ -372,7 +374,7 @@ HUNG_NODE_TAKEOVER_THRESHOLD_MS = 1000
 
 If the old node's kernel still runs, it keeps answering for the failover IP, and that delays the takeover.
 """
-REPLAY_TOLERANCE_US = 500 * US_PER_MS
+REPLAY_OUTAGE_TOLERANCE_US = 500 * US_PER_MS
 """A simulated outage counts as matching the real one if their lengths differ by at most this much.
 
 For long outages the tolerance is larger: half the length of the real outage.
@@ -407,7 +409,7 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
     recorded_began_us = takeover.at_us - int(takeover.facts.get("unserved_ms", 0) * US_PER_MS)
     began_us = min(recorded_began_us, failover.began_us)
     before = [entry for entry in entries if entry.at_us < began_us]
-    places = {name: next(iter(each.on)) for name, each in PlacementReplay(before).resources.items() if len(each.on) == 1}
+    places = {name: next(iter(each.on)) for name, each in PlacementReconstructor(before).resources.items() if len(each.on) == 1}
     places[failover.resource] = failover.source
     views = [entry for entry in before if entry.kind == "view" and entry.node == failover.target]
     members = (*views[-1].facts.get("members", ()), failover.source, failover.target) if views else ()
@@ -429,7 +431,9 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
     """
     source, target, name = failover.source, failover.target, failover.resource
     addresses = [
-        entry.facts for entry in PlacementReplay(entries_around_failover(entries, failover)).entries if entry.facts.get("address")
+        entry.facts
+        for entry in PlacementReconstructor(entries_around_failover(entries, failover)).entries
+        if entry.facts.get("address")
     ]
     # If the old node lost a failover IP because it was declared down, assume that clients could not reach it either.
     is_cut_off = any(facts.get("cause") == LOST and facts.get("from") == source for facts in addresses)
@@ -440,7 +444,7 @@ def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple
         if source != target:
             fault = Fault("start", (name,), f"{name} dies, and does not start again on {source}")
         return fault, "the record counts from when that was noticed, the replay from when it happened"
-    if failover.entry.facts.get("reason") == NO_MANAGER_REASON:
+    if failover.entry.facts.get("reason") == MANAGER_UNRESPONSIVE_REASON:
         return None, "a manager that does not answer is not played"
     if failover.cause not in (LOST, PARTED):
         return None, "the time that the check took to fail is not played" if failover.cause == CHECKED else "it was planned"
@@ -476,7 +480,7 @@ def _node_declared_down_at_us(entries: Sequence[Entry], failover: Failover) -> i
     return next((view.at_us for view in views if failover.source in view.facts.get("left", ())), failover.began_us)
 
 
-def replay(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
+def simulate_recorded_failover(cluster: RehearsedCluster, record: RecordedFailover) -> FaultOutcome:
     """Simulate a recorded fault, starting from the recorded placement. Raise Refused if that placement cannot be reproduced."""
     failover, names = record.failover, cluster.names.values()
     missing = [node for node in (failover.source, failover.target) if node not in names]
@@ -529,7 +533,7 @@ def _configuration_with_placement(cluster: RehearsedCluster, node_by_service: Ma
     return etree.tostring(configuration, encoding="unicode")
 
 
-def replay_text(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) -> str:
+def format_replay_text(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) -> str:
     """Return a text that compares a real failover with its replays in the simulator.
 
     `outcomes` maps a label to the outcome of each replay. The first replay uses the cluster as configured. An optional second
@@ -563,7 +567,7 @@ def replay_text(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) 
         said.append("The record counts from the last heartbeat; the replay counts the address as served while the kernel has it.")
     elif failover.cause in (LOST, MOVED):
         recorded_us = failover.unserved_ms * US_PER_MS
-        if first.away_us is None or abs(first.away_us - recorded_us) > max(REPLAY_TOLERANCE_US, recorded_us / 2):
+        if first.away_us is None or abs(first.away_us - recorded_us) > max(REPLAY_OUTAGE_TOLERANCE_US, recorded_us / 2):
             said.append("The replay is far from the recorded time: something else happened then, which is not simulated.")
     return "\n".join([f"Played as: {words} ({record.basis}).", "", format_table(rows), "", *whys, *said])
 
@@ -581,7 +585,7 @@ def _client_impact_text(outcome: FaultOutcome, service: str) -> str:
     return f"clients {away}" + (f", and two nodes hold {english_list(twice)} at once (split brain)" if twice else "")
 
 
-def replay_json(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) -> dict[str, Any]:
+def replay_as_json(record: RecordedFailover, outcomes: Mapping[str, FaultOutcome]) -> dict[str, Any]:
     """Return a replay as JSON-compatible values, with times in microseconds."""
     fault = {"fault": record.fault.key if record.fault else "move", "basis": record.basis}
     return {

@@ -124,7 +124,7 @@ def _inject_fault(world: RehearsalWorld, fault: Fault) -> bool:
             if not _fail_service(world, fault, nodes):
                 return False
         case "configure":
-            _configure(world, fault.what[0])
+            _replace_cib_configuration(world, fault.what[0])
         case _:
             _inject_node_fault(world, fault, nodes[fault.what[0]])
     world.update_service_records()
@@ -155,7 +155,7 @@ def _inject_node_fault(world: RehearsalWorld, fault: Fault, node: NodeId) -> Non
             world.stop(node)
 
 
-def _configure(world: RehearsalWorld, configuration: str) -> None:
+def _replace_cib_configuration(world: RehearsalWorld, configuration: str) -> None:
     change = {"kind": "replace", "scope": "configuration", "xml": configuration}
     machine = next(machine for machine in world.machines.values() if machine.is_running)
     machine.ask(lambda _answer: None, "cib.apply", {"operations": [change], "client": "people"})
@@ -388,5 +388,5 @@ class FaultSimulation:
                 found[name] = f"{name} is on {english_list(list(first.nodes))}, where no client reaches it."
             elif first is not None:
                 found[name] = first.sentence()
-                causes[name] = first.outage_cause()
+                causes[name] = first.outage_causes_text()
         return found, causes, blocked

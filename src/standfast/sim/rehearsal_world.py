@@ -26,9 +26,9 @@ from standfast.engine.engine_effects import NodeConfig, SendDatagram
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.cluster import simulated_kernel
 from standfast.sim.cluster.cluster_world import ClusterWorld
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT
 from standfast.sim.cluster.simulated_host import Json, SimulatedHost
-from standfast.sim.rehearsed_cluster import RehearsedCluster, Service, rehearsed_cluster
+from standfast.sim.rehearsed_cluster import RehearsedCluster, Service, build_rehearsed_cluster
 from standfast.sim.simulated_device import SimulatedQuorumDevice
 from standfast.sim.simulated_engine import EngineHost
 
@@ -84,12 +84,14 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
         """Update every service's record with the nodes on which it is currently active and promoted."""
         passes = self.segment.can_deliver
         cut_off = {
-            self.name_of(node) for node in self.hosts if not (passes(FIRST_CLIENT_PORT, node) and passes(node, FIRST_CLIENT_PORT))
+            self.name_of(node)
+            for node in self.hosts
+            if not (passes(FIRST_CLIENT_SWITCH_PORT, node) and passes(node, FIRST_CLIENT_SWITCH_PORT))
         }
         for record in self.records.values():
             service = record.service
             if service.address:
-                there = self.segment.answering_nodes(FIRST_CLIENT_PORT, service.address)
+                there = self.segment.answering_nodes(FIRST_CLIENT_SWITCH_PORT, service.address)
                 promoted: tuple[NodeId, ...] = ()
             else:
                 there = tuple(node for node in self.hosts if self._is_service_running(node, service.id))
@@ -278,7 +280,7 @@ class _PartitionSimulation(RehearsalWorld):
                 element.set("node", holder)
             elif element.get("id") == "policy":
                 element.set("value", state.policy)
-        cluster = rehearsed_cluster(config, root, quorum)
+        cluster = build_rehearsed_cluster(config, root, quorum)
         times = replace(cluster.times, floor_ms=max(cluster.times.floor_ms, state.bound_ms))
         super().__init__(replace(cluster, times=times), agent_ms=1)
         self._nodes = {name: node for node, name in cluster.names.items()}

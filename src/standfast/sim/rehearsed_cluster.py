@@ -81,7 +81,7 @@ class RehearsedCluster:
         return next(one for one in self.services if one.id == service)
 
 
-def rehearsed_cluster(
+def build_rehearsed_cluster(
     config: ClusterConfig, root: etree._Element, quorum: QuorumSettings, names: tuple[str, ...] = ()
 ) -> RehearsedCluster:
     """Build the cluster to simulate from a corosync.conf and a CIB. Raise Refused if it cannot be simulated.

@@ -13,7 +13,7 @@ from functools import partial
 
 from standfast.base.byte_reader import Reader, Writer
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
@@ -21,11 +21,11 @@ from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import (
     HEADER_BYTES,
-    Heuristics,
+    HeuristicsResult,
     MessageKind,
     NodeListKind,
-    Option,
-    Ring,
+    OptionType,
+    QnetdRingId,
     ServerError,
     Vote,
     decode_ring_id,
@@ -37,7 +37,7 @@ from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership
 from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 
 VOTE_HOLD_MS = 10_000
-RETRANSMIT_US = 200 * US_PER_MS
+TCP_RETRANSMIT_DELAY_US = 200 * US_PER_MS
 """How long the simulated TCP waits before it resends data that a network fault has blocked."""
 CONNECT_TIMEOUT_US = 3 * US_PER_S
 TIMEOUT_CHECK_INTERVAL_US = 50 * US_PER_MS
@@ -91,7 +91,7 @@ class SimulatedQuorumDevice:
 
     def on_vote_request(self, host: EngineHost, effect: AskThirdVote | ReleaseThirdVote) -> None:
         view = effect.view
-        ring = Ring(view.coordinator, view.seq)
+        ring = QnetdRingId(view.coordinator, view.seq)
         if isinstance(effect, AskThirdVote):
             alone = Membership(ring, (host.id,), effect.nodes)
             loss = qnetd.PeerLost(alone, effect.free_us, self._is_serving(host.id), effect.peer_acked_us)
@@ -120,7 +120,7 @@ class SimulatedQuorumDevice:
 
     def _perform_client_effect(self, host: EngineHost, incarnation: int, effect: qnetd.ClientEffect) -> None:
         match effect:
-            case ThirdVoteAnswer():
+            case QuorumDeviceAnswer():
                 self._world.give(host.id, effect)
             case SetTimer(at_us):
                 number = self._timers[host.id] = self._timers.get(host.id, 0) + 1
@@ -166,7 +166,7 @@ class SimulatedQuorumDevice:
             if line.is_closed_by_client:
                 return
             if self.cuts.get(host.id) and self._world.now_us < until_us:
-                self._world.at(RETRANSMIT_US, arrive)
+                self._world.at(TCP_RETRANSMIT_DELAY_US, arrive)
             elif self.cuts.get(host.id) or self.server is None:
                 self._lines.pop(host.id, None)
                 self._deliver_to_client(
@@ -183,7 +183,7 @@ class SimulatedQuorumDevice:
 
     def _deliver_next_data_to_server(self, connection: SimulatedConnection) -> None:
         if self.cuts.get(connection.node):
-            self._world.at(RETRANSMIT_US, lambda: self._deliver_next_data_to_server(connection))
+            self._world.at(TCP_RETRANSMIT_DELAY_US, lambda: self._deliver_next_data_to_server(connection))
             return
         data = connection.up.popleft()
         if self.server is None or connection.number not in self._open:
@@ -203,7 +203,7 @@ class SimulatedQuorumDevice:
         if connection.is_closed_by_client:
             return
         if self.cuts.get(connection.node):
-            self._world.at(RETRANSMIT_US, lambda: self._deliver_next_data_to_client(connection))
+            self._world.at(TCP_RETRANSMIT_DELAY_US, lambda: self._deliver_next_data_to_client(connection))
             return
         data = connection.down.popleft()
         if data is None:
@@ -239,11 +239,11 @@ class SimulatedQuorumDevice:
 
 
 ENCODED_SUPPORTED_MESSAGES = b"".join(n.to_bytes(2, "big") for n in MessageKind)
-ENCODED_SUPPORTED_OPTIONS = b"".join(n.to_bytes(2, "big") for n in Option)
+ENCODED_SUPPORTED_OPTIONS = b"".join(n.to_bytes(2, "big") for n in OptionType)
 ENCODED_SUPPORTED_ALGORITHMS = b"".join(n.to_bytes(2, "big") for n in range(4))
-MESSAGE_BYTES_MAX = (1 << 15).to_bytes(4, "big")
+ENCODED_MESSAGE_BYTES_MAX = (1 << 15).to_bytes(4, "big")
 LOWEST, HIGHEST = 1, 2
-V3_0_TIMEOUT_CHECK_INTERVAL_US = 10 * US_PER_S
+QNETD_3_0_TIMEOUT_CHECK_INTERVAL_US = 10 * US_PER_S
 
 
 @dataclass(slots=True)
@@ -252,10 +252,10 @@ class QnetdClientState:
 
     number: int
     node: int = 0
-    ring: Ring = Ring(0, 0)
+    ring: QnetdRingId = QnetdRingId(0, 0)
     members: tuple[int, ...] = ()
     configured: tuple[int, ...] = ()
-    heuristics: int = Heuristics.UNDEFINED
+    heuristics: int = HeuristicsResult.UNDEFINED
     tie_breaker: tuple[int, int] = (LOWEST, 0)
     keeps_active: bool = False
     silence_us_max: int = 1 << 62
@@ -301,7 +301,7 @@ class SimulatedQnetd:
         have sent nothing since its previous check.
         """
         if self._is_old:
-            if now_us < self._looked_us + V3_0_TIMEOUT_CHECK_INTERVAL_US:
+            if now_us < self._looked_us + QNETD_3_0_TIMEOUT_CHECK_INTERVAL_US:
                 return []
             before_us, self._looked_us = self._looked_us, now_us
             return [number for number, client in self.clients.items() if client.node and client.heard_us < before_us]
@@ -335,22 +335,23 @@ class SimulatedQnetd:
     def _on_message(self, client: QnetdClientState, kind: MessageKind, body: bytes) -> None:
         options = read_options(body)
         given = dict(options)
-        number = int.from_bytes(given[Option.NUMBER], "big")
+        number = int.from_bytes(given[OptionType.NUMBER], "big")
         match kind:
             case MessageKind.PREINIT:
-                tls = (Option.TLS, b"\0"), (Option.CERTIFICATE_REQUIRED, b"\1")
+                tls = (OptionType.TLS, b"\0"), (OptionType.CERTIFICATE_REQUIRED, b"\1")
                 self._send_to_client(client, encode_message(MessageKind.PREINIT_REPLY, number, *tls))
             case MessageKind.INIT:
                 self._on_init(client, number, given)
             case MessageKind.SET_OPTION:
-                client.keeps_active = given[Option.KEEP_ACTIVE] == b"\1"
+                client.keeps_active = given[OptionType.KEEP_ACTIVE] == b"\1"
                 self._send_to_client(
-                    client, encode_message(MessageKind.SET_OPTION_REPLY, number, (Option.KEEP_ACTIVE, given[Option.KEEP_ACTIVE]))
+                    client,
+                    encode_message(MessageKind.SET_OPTION_REPLY, number, (OptionType.KEEP_ACTIVE, given[OptionType.KEEP_ACTIVE])),
                 )
             case MessageKind.ECHO_REQUEST:
                 self._send_to_client(client, encode_message(MessageKind.ECHO_REPLY, number))
             case MessageKind.NODE_LIST:
-                nodes = tuple(int.from_bytes(value[-4:], "big") for option, value in options if option == Option.NODE_INFO)
+                nodes = tuple(int.from_bytes(value[-4:], "big") for option, value in options if option == OptionType.NODE_INFO)
                 self._on_node_list(client, number, given, nodes)
             case MessageKind.VOTE_INFO_REPLY:
                 self._on_vote_info_reply(client, number)
@@ -358,39 +359,39 @@ class SimulatedQnetd:
                 raise AssertionError(f"a client of ours does not send {kind.name}")
 
     def _on_init(self, client: QnetdClientState, message_number: int, options: dict[int, bytes]) -> None:
-        node = int.from_bytes(options[Option.NODE], "big")
+        node = int.from_bytes(options[OptionType.NODE], "big")
         if any(other.node == node for other in self.clients.values()):
             code = ServerError.DUPLICATE_NODE
         else:
             code, client.node = ServerError.NONE, node
-            client.ring = decode_ring_id(options[Option.RING])
-            client.silence_us_max = int.from_bytes(options[Option.HEARTBEAT], "big") * US_PER_MS * 3 // 2
-            breaker = Reader(options[Option.TIE_BREAKER])
+            client.ring = decode_ring_id(options[OptionType.RING])
+            client.silence_us_max = int.from_bytes(options[OptionType.HEARTBEAT], "big") * US_PER_MS * 3 // 2
+            breaker = Reader(options[OptionType.TIE_BREAKER])
             client.tie_breaker = breaker.u8("mode"), breaker.u32("node")
         known = (
-            ENCODED_SUPPORTED_OPTIONS.removesuffix(Option.KEEP_ACTIVE.to_bytes(2, "big"))
+            ENCODED_SUPPORTED_OPTIONS.removesuffix(OptionType.KEEP_ACTIVE.to_bytes(2, "big"))
             if self._is_old
             else ENCODED_SUPPORTED_OPTIONS
         )
         answer = (
-            Writer().u16(Option.ERROR).u16(2).u16(code).u16(Option.MESSAGES).u16(len(ENCODED_SUPPORTED_MESSAGES)).raw(ENCODED_SUPPORTED_MESSAGES)
-            .u16(Option.OPTIONS).u16(len(known)).raw(known).u16(Option.NUMBER).u16(4).u32(message_number)
-            .u16(Option.REQUEST_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX).u16(Option.REPLY_BYTES_MAX).u16(4).raw(MESSAGE_BYTES_MAX)
-            .u16(Option.ALGORITHMS).u16(len(ENCODED_SUPPORTED_ALGORITHMS)).raw(ENCODED_SUPPORTED_ALGORITHMS).done()
+            Writer().u16(OptionType.ERROR).u16(2).u16(code).u16(OptionType.MESSAGES).u16(len(ENCODED_SUPPORTED_MESSAGES)).raw(ENCODED_SUPPORTED_MESSAGES)
+            .u16(OptionType.OPTIONS).u16(len(known)).raw(known).u16(OptionType.NUMBER).u16(4).u32(message_number)
+            .u16(OptionType.REQUEST_BYTES_MAX).u16(4).raw(ENCODED_MESSAGE_BYTES_MAX).u16(OptionType.REPLY_BYTES_MAX).u16(4).raw(ENCODED_MESSAGE_BYTES_MAX)
+            .u16(OptionType.ALGORITHMS).u16(len(ENCODED_SUPPORTED_ALGORITHMS)).raw(ENCODED_SUPPORTED_ALGORITHMS).done()
         )  # fmt: skip
         self._send_to_client(client, Writer().u16(MessageKind.INIT_REPLY).u32(len(answer)).raw(answer).done())
 
     def _on_node_list(
         self, client: QnetdClientState, message_number: int, options: dict[int, bytes], nodes: tuple[int, ...]
     ) -> None:
-        kind, vote = NodeListKind(options[Option.LIST_KIND][0]), Vote.ASK_LATER
+        kind, vote = NodeListKind(options[OptionType.LIST_KIND][0]), Vote.ASK_LATER
         if kind is NodeListKind.MEMBERSHIP:
-            client.ring, client.members = decode_ring_id(options[Option.RING]), nodes
-            client.heuristics = options.get(Option.HEURISTICS, b"\0")[0]
+            client.ring, client.members = decode_ring_id(options[OptionType.RING]), nodes
+            client.heuristics = options.get(OptionType.HEURISTICS, b"\0")[0]
             vote = Vote.NO_CHANGE if self._run_ffsplit() else Vote.WAIT
         else:
             client.configured = nodes
-        said = (Option.LIST_KIND, bytes([kind])), encode_ring_option(client.ring), (Option.VOTE, bytes([vote]))
+        said = (OptionType.LIST_KIND, bytes([kind])), encode_ring_option(client.ring), (OptionType.VOTE, bytes([vote]))
         self._send_to_client(client, encode_message(MessageKind.NODE_LIST_REPLY, message_number, *said))
 
     # ---- ffsplit -----------------------------------------------------------------------------------------------------
@@ -435,8 +436,8 @@ class SimulatedQnetd:
 
         def score(client: QnetdClientState) -> tuple[int, int]:
             there = [by_node[node] for node in client.members if node in by_node]
-            worth = {Heuristics.PASSED: 1, Heuristics.FAILED: -1}
-            return len(there) + sum(worth.get(Heuristics(other.heuristics), 0) for other in there), len(there)
+            worth = {HeuristicsResult.PASSED: 1, HeuristicsResult.FAILED: -1}
+            return len(there) + sum(worth.get(HeuristicsResult(other.heuristics), 0) for other in there), len(there)
 
         if score(candidate) != score(best):
             return score(candidate) > score(best)
@@ -455,7 +456,7 @@ class SimulatedQnetd:
             self._send_to_client(
                 client,
                 encode_message(
-                    MessageKind.VOTE_INFO, client.votes_sent, (Option.VOTE, bytes([vote])), encode_ring_option(client.ring)
+                    MessageKind.VOTE_INFO, client.votes_sent, (OptionType.VOTE, bytes([vote])), encode_ring_option(client.ring)
                 ),
             )
         return bool(told)

@@ -29,8 +29,8 @@ from standfast.client.daemon_connection import Connection
 from standfast.client.history_source import read_history
 from standfast.compat.alert_calls import describe_alert
 from standfast.compat.date_text import ctime_text
-from standfast.history.history_text import events_text, without_duplicates
-from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver, replace_invalid_utf8
+from standfast.history.history_text import format_entries_with_times, without_duplicates
+from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver_with_retries, replace_invalid_utf8
 
 TLS_PORT = 465
 STARTTLS_PORT = 587
@@ -46,8 +46,8 @@ def _send_alert_mail(environment: Mapping[str, str]) -> None:
     port = environment.get("smtp_port") or "25"
     if not (port.isdecimal() and len(port) <= 5 and 0 < int(port) < 65536):
         raise Refused(error("alert.mail", f"smtp_port={port} is not a port", "", "smtp_port=25"), exit_code=EXIT_USAGE)
-    message = build_alert_mail(environment, environment["CRM_alert_recipient"], _last_events())
-    deliver(partial(_submit_to_smtp_server, message, environment, int(port)))
+    message = build_alert_mail(environment, environment["CRM_alert_recipient"], _recent_history_text())
+    deliver_with_retries(partial(_submit_to_smtp_server, message, environment, int(port)))
 
 
 def _submit_to_smtp_server(message: EmailMessage, environment: Mapping[str, str], port: int, timeout_s: float) -> None:
@@ -111,14 +111,14 @@ def _safe_header_text(text: str) -> str:
     return escape_control_chars(" ".join(text.split())).replace("=?", "= ?")
 
 
-def _last_events() -> str:
+def _recent_history_text() -> str:
     """Return the latest events as `crm history` prints them, or "" if the manager does not answer quickly."""
     try:
         with Connection("manager", timeout_s=2.0) as manager:
             entries = without_duplicates(read_history(manager.call, limit=5 * HISTORY_EVENTS_PER_MAIL))
     except (Refused, OSError, ValueError):
         return ""
-    return events_text(entries[-HISTORY_EVENTS_PER_MAIL:], lambda at_us: ctime_text(at_us // US_PER_S))
+    return format_entries_with_times(entries[-HISTORY_EVENTS_PER_MAIL:], lambda at_us: ctime_text(at_us // US_PER_S))
 
 
 if __name__ == "__main__":

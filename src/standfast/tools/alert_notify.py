@@ -43,9 +43,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run_notify_commands(environment: Mapping[str, str]) -> None:
     state = keepalived_state_for_alert(environment)
     if state == "BACKUP":
-        state = _state_after_stop(environment)
+        state = _query_keepalived_state_after_stop(environment)
     elif environment["CRM_alert_kind"] == "node" and environment.get("CRM_alert_desc") == "member":
-        state = _state_after_boot(environment)
+        state = _query_keepalived_state_after_boot(environment)
     failed = []
     for command, arguments in notify_commands_for_state(environment, state):  # like keepalived, run all even if one fails
         code = subprocess.call(["/bin/sh", "-c", f'{command} "$@"', "notify", *arguments])
@@ -77,7 +77,7 @@ def keepalived_state_for_alert(environment: Mapping[str, str]) -> str:
     return "MASTER" if task == "start" else "BACKUP"
 
 
-def _state_after_boot(environment: Mapping[str, str]) -> str:
+def _query_keepalived_state_after_boot(environment: Mapping[str, str]) -> str:
     """Return the keepalived state to report when a node joins the cluster, or "" if there is nothing to report.
 
     The state is BACKUP if the node is this host, and the resource does not run here once the cluster has settled.
@@ -109,7 +109,7 @@ def initial_keepalived_state(situation: ObservedClusterState, environment: Mappi
     return "" if here else "BACKUP"
 
 
-def _state_after_stop(environment: Mapping[str, str]) -> str:
+def _query_keepalived_state_after_stop(environment: Mapping[str, str]) -> str:
     """Return the keepalived state for a stopped resource, based on the CIB. Return BACKUP if the manager does not answer."""
     from lxml import etree
 

@@ -89,7 +89,7 @@ def _handle_alert(environment: Mapping[str, str]) -> None:
             (each for each in _query_resources_section().iter("primitive") if each.get("id") == environment["resource"]), None
         )
         time.sleep(failover_ip_lifetime_s(address) + IP_LEASE_EXPIRY_MARGIN_S)
-        if _has_lost_host_surely_dropped_ip(node, environment["resource"]):
+        if _is_ip_surely_gone_from_lost_host(node, environment["resource"]):
             _release_leader_key(environment, config, node)
 
 
@@ -173,7 +173,7 @@ def _query_resources_section() -> etree._Element:
         return etree.fromstring(manager.call("cib.query", scope="resources")["xml"].encode())
 
 
-def _has_lost_host_surely_dropped_ip(node: str, resource: str) -> bool:
+def _is_ip_surely_gone_from_lost_host(node: str, resource: str) -> bool:
     with Connection("manager", timeout_s=5.0) as manager, Connection("engine", timeout_s=5.0) as engine:
         status, quorum = manager.call("status"), engine.call("engine.status")["status"]["quorum"]
     if is_node_online_or_to_be_fenced(node, status):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 from standfast.base.report import Refused
 
-PAUSES_S = (1.0, 2.0, 4.0, 8.0)
+RETRY_DELAYS_S = (1.0, 2.0, 4.0, 8.0)
 ATTEMPT_TIMEOUT_S = 10.0
 DELIVERY_TIMEOUT_S = 25.0
 """All attempts should end within this time, because the manager kills an alert agent after 30 s by default."""
@@ -17,13 +17,13 @@ class TemporaryDeliveryFailure(Refused):
     """A delivery failed in a way that another attempt may overcome."""
 
 
-def deliver(attempt: Callable[[float], None]) -> None:
+def deliver_with_retries(attempt: Callable[[float], None]) -> None:
     """Deliver an alert by calling `attempt`, and retry after a pause if that raises TemporaryDeliveryFailure.
 
     `attempt` gets its timeout in seconds as its argument. Raise Refused if it fails permanently or too often.
     """
     end_s = time.monotonic() + DELIVERY_TIMEOUT_S
-    for pause_s in (*PAUSES_S, None):
+    for pause_s in (*RETRY_DELAYS_S, None):
         try:
             attempt(min(ATTEMPT_TIMEOUT_S, max(1.0, end_s - time.monotonic())))
         except TemporaryDeliveryFailure:

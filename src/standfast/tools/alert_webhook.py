@@ -26,7 +26,7 @@ from standfast.base.report import Refused, error
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, masked_value
 from standfast.cli.tool_runner import run_alert_agent
 from standfast.compat.alert_calls import describe_alert
-from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver, replace_invalid_utf8
+from standfast.tools.alert_retries import TemporaryDeliveryFailure, deliver_with_retries, replace_invalid_utf8
 
 ALERT_VARIABLE_PREFIX = "CRM_alert_"
 
@@ -64,7 +64,7 @@ def _post_alert(environment: Mapping[str, str]) -> None:
         headers["Authorization"] = authorization
     # The scheme is always http or https.
     request = urllib.request.Request(f"{url.scheme}://{host}{target}", body, headers, method="POST")  # noqa: S310
-    deliver(partial(_send_request, request, host))
+    deliver_with_retries(partial(_send_request, request, host))
 
 
 def _parse_url(text: str) -> SplitResult:

@@ -166,7 +166,9 @@ def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
         _print_json("membership", runs, corosync_seconds=_corosync_detection_s(nodes), results=rows)
     else:
         _print_node_loss_detection_table(rows, nodes)
-    return int(any(statistics.median(_detection_times(rows, fault)) > NODE_LOSS_GOAL_S for fault in NODE_LOSS_FAULT_KINDS))
+    return int(
+        any(statistics.median(_node_loss_detection_times_s(rows, fault)) > NODE_LOSS_GOAL_S for fault in NODE_LOSS_FAULT_KINDS)
+    )
 
 
 def _measure_node_loss(cluster: EngineCluster, failed_node: str, fault: str) -> float:
@@ -193,14 +195,14 @@ def _measure_node_loss(cluster: EngineCluster, failed_node: str, fault: str) -> 
     return (max(installed_us) - start_us) / 1e6
 
 
-def _detection_times(rows: list[Row], fault: str) -> list[float]:
+def _node_loss_detection_times_s(rows: list[Row], fault: str) -> list[float]:
     return [row["seconds"] for row in rows if row["fault"] == fault]
 
 
 def _print_node_loss_detection_table(rows: list[Row], nodes: int) -> None:
     table = Table("one of so many hosts", "is", "median", "worst", "runs", "goal", "Corosync, by its formula")
     for fault in NODE_LOSS_FAULT_KINDS:
-        times = _detection_times(rows, fault)
+        times = _node_loss_detection_times_s(rows, fault)
         middle, worst = f"{statistics.median(times) * 1000:.0f} ms", f"{max(times) * 1000:.0f} ms"
         table.add_row(
             str(nodes), fault, middle, worst, str(len(times)), f"{NODE_LOSS_GOAL_S:g} s", f"{_corosync_detection_s(nodes):.1f} s"
@@ -209,7 +211,7 @@ def _print_node_loss_detection_table(rows: list[Row], nodes: int) -> None:
 
 
 EXIT_GOAL_MISSED = 1
-RUNS = 5
+DEFAULT_RUN_COUNT = 5
 STANDFAST_STACK_NAME = "standfast"
 
 FALSE_FAILOVER_TEST_MINUTES = 10.0
@@ -226,9 +228,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_INTERRUPTED))
     if options.subject == "engine":
-        return _bench_engines(options.runs or RUNS, is_json=options.json)
+        return _bench_engines(options.runs or DEFAULT_RUN_COUNT, is_json=options.json)
     if options.subject == "membership":
-        return _bench_membership(options.nodes, options.runs or RUNS, is_json=options.json)
+        return _bench_membership(options.nodes, options.runs or DEFAULT_RUN_COUNT, is_json=options.json)
 
     kinds = [ON_ENGINES[options.engine] if name == STANDFAST_STACK_NAME else ALL_STACKS[name] for name in options.stack]
     if options.engine != "embedded":
@@ -247,7 +249,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         return EXIT_INTERRUPTED
 
     if options.json:
-        sys.stdout.write(json.dumps(failover_results_as_json(values, failures, missing, options.runs or RUNS), indent=1) + "\n")
+        sys.stdout.write(
+            json.dumps(failover_results_as_json(values, failures, missing, options.runs or DEFAULT_RUN_COUNT), indent=1) + "\n"
+        )
     else:
         _print_results(values, kinds, failures)
 
@@ -296,7 +300,7 @@ def run_failover_benchmark(
     if in_turns := [fault for fault in FAULTS_IN_TURNS if fault in faults]:
         try:
             with running_rigs(stack_classes, _log) as rigs:
-                for stack, key, outage_s in outages_in_turns(rigs, in_turns, runs or RUNS, _log):
+                for stack, key, outage_s in outages_in_turns(rigs, in_turns, runs or DEFAULT_RUN_COUNT, _log):
                     values.setdefault((stack.name, key), []).append(outage_s)
         except (TimeoutError, RuntimeError) as fault:
             failures.append(f"{' and '.join(in_turns)}: {fault}")
@@ -477,7 +481,7 @@ def _parse_options(words: Sequence[str]) -> argparse.Namespace:
         "--runs",
         type=_parse_count,
         metavar="N",
-        help=f"how often each fault is injected (default: {RUNS}, and 1 for start, ipdel, busy, kill and freeze)",
+        help=f"how often each fault is injected (default: {DEFAULT_RUN_COUNT}, and 1 for start, ipdel, busy, kill and freeze)",
     )
     parser.add_argument(
         "--stack",

@@ -12,10 +12,10 @@ from standfast.base.exit_codes import EXIT_CONFIG, EXIT_NO_INPUT
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, Report, Severity, error, notice, warning
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.authkey_check import parse_inline_key
-from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, FILE_BYTES_MAX, ClusterConfig
+from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.engine.embedded.engine_settings import EngineTimeouts, timeouts_from_config
 from standfast.host.host_interfaces import local_link_problems, local_source_address, resolve_host_name
@@ -33,7 +33,7 @@ daemon waits). On a node that still runs Pacemaker, `standfast migrate --check` 
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast config check", _check_config, argv)
+    return run_tool_with_raw_arguments("standfast config check", _check_config, argv)
 
 
 def _check_config(argv: Sequence[str]) -> int:
@@ -114,9 +114,9 @@ def _authkey_needed_warning(config: ClusterConfig) -> tuple[Report, ...]:
 def _read_config_bytes(path: str) -> bytes:
     try:
         if path == "-":
-            return sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+            return sys.stdin.buffer.read(COROSYNC_CONF_BYTES_MAX + 1)
         with open(path, "rb") as stream:
-            return stream.read(FILE_BYTES_MAX + 1)
+            return stream.read(COROSYNC_CONF_BYTES_MAX + 1)
     except OSError as fault:
         report = error("config.unreadable", f"the file {path} cannot be read", fault.strerror or str(fault))
         raise Refused(report, exit_code=EXIT_NO_INPUT) from None

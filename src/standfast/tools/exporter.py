@@ -30,7 +30,7 @@ from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE
 from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.report import Refused, error
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.daemon_connection import Connection
 from standfast.client.history_source import read_history
 from standfast.client.local_files import RUN_DIR
@@ -44,12 +44,12 @@ from standfast.compat.ha_cluster_metrics import (
 from standfast.compat.status_xml import render_xml
 from standfast.diagnosis.cluster_findings import unavailable_services
 from standfast.diagnosis.fault_reports import engine_network_faults
-from standfast.history.failover_list import PlacementReplay, failovers, history_metrics, replay_placements
-from standfast.host.sbd_host import readable_disks
+from standfast.history.failover_list import PlacementReconstructor, failovers, history_metrics, replay_placements
+from standfast.host.sbd_host import readability_by_disk
 
-PORT = 9664
-ALL_ADDRESSES = ("::", "0.0.0.0")  # noqa: S104  # Listen everywhere, like ha_cluster_exporter. The service is off by default.
-DAEMON_TIMEOUT_S = 1.2
+DEFAULT_LISTEN_PORT = 9664
+WILDCARD_LISTEN_ADDRESSES = ("::", "0.0.0.0")  # noqa: S104  # Listen everywhere, like ha_cluster_exporter. The service is off by default.
+DAEMON_REPLY_TIMEOUT_S = 1.2
 SCRAPE_DEADLINE_S = 1.8
 """The deadline for answering a scrape. It is far below Prometheus's default of 10 s, so that a hung daemon shows up quickly."""
 HISTOGRAM_BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
@@ -57,7 +57,7 @@ HISTOGRAM_BUCKETS_S = (0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 HELP = f"""\
 usage: standfast-exporter [OPTIONS]
 
-  --web.listen-address=[HOST]:PORT   address to listen on (default :{PORT}, on all addresses)
+  --web.listen-address=[HOST]:PORT   address to listen on (default :{DEFAULT_LISTEN_PORT}, on all addresses)
   --once                             print the metrics and exit
   --version, --help
 
@@ -73,7 +73,7 @@ _OPTIONS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast-exporter", _run_exporter, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments("standfast-exporter", _run_exporter, list(sys.argv[1:] if argv is None else argv))
 
 
 def _run_exporter(argv: Sequence[str]) -> int:
@@ -88,7 +88,7 @@ def _run_exporter(argv: Sequence[str]) -> int:
 
         say(generate_latest(registry).decode())
         return 0
-    host, port = _parse_listen_address(options.value("listen", f":{PORT}"))
+    host, port = _parse_listen_address(options.value("listen", f":{DEFAULT_LISTEN_PORT}"))
     ended = threading.Event()
     for sign in (signal.SIGTERM, signal.SIGINT):
         signal.signal(sign, lambda *_: ended.set())
@@ -102,7 +102,7 @@ def _run_exporter(argv: Sequence[str]) -> int:
 def _start_metrics_server(host: str, port: int, registry: CollectorRegistry) -> WSGIServer:
     """Start the HTTP server on `host`, or on all IPv6 and IPv4 addresses if it is empty. Raise Refused if it cannot listen."""
     fault = None
-    for place in (host,) if host else ALL_ADDRESSES:
+    for place in (host,) if host else WILDCARD_LISTEN_ADDRESSES:
         try:
             return start_http_server(port, place, registry)[0]
         except OSError as refused:
@@ -118,7 +118,7 @@ def _start_metrics_server(host: str, port: int, registry: CollectorRegistry) -> 
 def _parse_listen_address(text: str) -> tuple[str, int]:
     host, _, port = text.rpartition(":")
     if not port.isdecimal() or not 0 < int(port) < 65536:
-        remedy = f"--web.listen-address=127.0.0.1:{PORT}"
+        remedy = f"--web.listen-address=127.0.0.1:{DEFAULT_LISTEN_PORT}"
         raise Refused(error("exporter.usage", f"{text!r} is not an address with a port", "", remedy), exit_code=EXIT_USAGE)
     return host.strip("[]"), int(port)
 
@@ -140,7 +140,7 @@ class ClusterCollector:
         parts: dict[str, Callable[[], list[MetricFamily]]] = {
             "pacemaker": self._pacemaker_metrics,
             "corosync": _corosync_metrics,
-            "sbd": lambda: sbd_metric_families(readable_disks()),
+            "sbd": lambda: sbd_metric_families(readability_by_disk()),
             "history": self._history_metrics,
             "node": _manager_metrics,
         }
@@ -183,7 +183,7 @@ class ClusterCollector:
             found[name] = family._replace(samples=[*family.samples, Sample(labels, value)])
         return list(found.values())
 
-    def _record_new_failovers(self, entries: PlacementReplay, local_node: str, now_us: int) -> None:
+    def _record_new_failovers(self, entries: PlacementReconstructor, local_node: str, now_us: int) -> None:
         """Add the failovers to this node since the last scrape to the histogram."""
         with self._lock:
             for failover in failovers(entries):
@@ -215,7 +215,7 @@ class _CollectorThread(threading.Thread):
 def _connect_to_daemon(daemon: str) -> Connection:
     """Connect to a daemon through its read-only socket if this user may, otherwise through the normal haclient socket."""
     may_watch = os.access(os.path.join(RUN_DIR, f"{daemon}-watch.sock"), os.W_OK)
-    return Connection(f"{daemon}-watch" if may_watch else daemon, timeout_s=DAEMON_TIMEOUT_S)
+    return Connection(f"{daemon}-watch" if may_watch else daemon, timeout_s=DAEMON_REPLY_TIMEOUT_S)
 
 
 def failed_health_check_metric(status: dict[str, Any]) -> MetricFamily:

@@ -14,7 +14,7 @@ from standfast.base.agent_names import GLUE_AGENT, GLUE_PLUGIN_PARAMETER, is_clu
 from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import run_fence_agent
 
-STONITH = "/usr/sbin/stonith"
+STONITH_PROGRAM_PATH = "/usr/sbin/stonith"
 STONITH_OPTION_BY_QUERY_ACTION = {"list": "-l", "monitor": "-S"}
 """Maps the fence agent actions that only ask for information to options of cluster-glue's `stonith` command.
 
@@ -43,11 +43,13 @@ def _run_plugin(agent_parameters: dict[str, str], _argv: Sequence[str]) -> int:
     action = parameters.pop("action", "reboot")
     if not is_cluster_glue_plugin(plugin):
         raise Refused(error("fence.usage", f"{plugin!r} is not a plugin of cluster-glue", "", "stonith -L lists the plugins"))
-    command = [STONITH, "-t", plugin, "-E", *_stonith_options(action, parameters.get("nodename", ""))]
+    command = [STONITH_PROGRAM_PATH, "-t", plugin, "-E", *_stonith_options(action, parameters.get("nodename", ""))]
     try:
         code = subprocess.call(command, env={**os.environ, **parameters}, stdin=subprocess.DEVNULL)
     except (OSError, ValueError) as fault:
-        raise Refused(error("fence.no-glue", f"{STONITH} cannot be run", str(fault), "install cluster-glue")) from None
+        raise Refused(
+            error("fence.no-glue", f"{STONITH_PROGRAM_PATH} cannot be run", str(fault), "install cluster-glue")
+        ) from None
     return 0 if code == 0 else 1
 
 

@@ -19,7 +19,7 @@ from standfast.base.input_limits import read_all_within_limit
 from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import run_fence_agent, say
 from standfast.openstack.fence_server import NAME, FenceResult, FenceSettings, SendRequests, fence, metadata, parse_fence_settings
-from standfast.openstack.openstack_effects import HttpRequest, Reply, parse_worker_reply, worker_request_fields
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest, parse_worker_reply, worker_request_fields
 
 OPENRC_BYTES_MAX = 1 << 16
 PASSWORD_SCRIPT_TIMEOUT_S = 20
@@ -70,13 +70,13 @@ def run_fencing(settings: FenceSettings) -> FenceResult:
     steps = fence(settings.order)
     with ThreadPoolExecutor(4) as threads:
 
-        def call(request: HttpRequest) -> Reply:
+        def call(request: HttpRequest) -> HttpReply:
             return parse_worker_reply(cloud.call(worker_request_fields(request, settings.call_timeout_ms)))
 
         try:
             step = next(steps)
             while True:
-                replies: tuple[Reply, ...] = ()
+                replies: tuple[HttpReply, ...] = ()
                 if isinstance(step, SendRequests):
                     replies = tuple(threads.map(call, step.requests))
                 else:

@@ -15,7 +15,7 @@ from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import run_fence_agent, say
 from standfast.host.sbd_disk import SbdDisk
 from standfast.host.sbd_host import read_settings
-from standfast.runtime.sbd_disk_tasks import DISK_TIMEOUT_S, DiskOutcome, run_on_disks, write_message_to_disks
+from standfast.runtime.sbd_disk_tasks import DISK_TASK_TIMEOUT_S, DiskTaskResult, run_on_disks, write_message_to_disks
 from standfast.sbd.disk_format import FENCING_MESSAGES, Message, is_same_node_name
 
 EXIT_NODE_IS_OFF = 2
@@ -97,7 +97,7 @@ def _send_fence_messages(disks: list[str], node: str, messages: tuple[Message, .
 
     time.sleep(delay_s)
     for message in messages:
-        failed: list[DiskOutcome] = []
+        failed: list[DiskTaskResult] = []
         if not write_message_to_disks(disks, node, message, own_node_name(), failed.append):
             raise _failed_disks_error(f"{message.word} for {node} could not be written to more than half of the disks", failed)
 
@@ -118,9 +118,9 @@ def _pending_fencing_by_node(disks: list[str], *, needs_all: bool) -> dict[str, 
     Raise Refused if too few disks are readable.
     """
     nodes: dict[str, bool] = {}
-    failed: list[DiskOutcome] = []
+    failed: list[DiskTaskResult] = []
     missing = len(disks) if needs_all else len(disks) // 2 + 1
-    for outcome in run_on_disks(disks, _slot_states_as_text, DISK_TIMEOUT_S):
+    for outcome in run_on_disks(disks, _slot_states_as_text, DISK_TASK_TIMEOUT_S):
         if not outcome.is_done:
             failed.append(outcome)
             continue
@@ -138,7 +138,7 @@ def _slot_states_as_text(disk: SbdDisk) -> str:
     )
 
 
-def _failed_disks_error(message: str, failed: list[DiskOutcome]) -> Refused:
+def _failed_disks_error(message: str, failed: list[DiskTaskResult]) -> Refused:
     """Return an error that lists all failed disks on one line, because the cluster shows only an agent's last line."""
     return Refused(error("fence.disks", message, "; ".join(f"{outcome.path}: {outcome.text}" for outcome in failed)))
 

@@ -15,12 +15,12 @@ from pathlib import Path
 from standfast.base.input_limits import read_all_within_limit
 from standfast.base.report import Refused, error
 from standfast.base.text_input import decode_text_file
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.crm_language.keepalived_commands import split_words
-from standfast.crm_language.keepalived_import import NOTIFY_AGENT, Host, convert_to_crm, read
+from standfast.crm_language.keepalived_import import NOTIFY_AGENT, HostConfiguration, convert_to_crm, read
 
-FILE_BYTES_MAX = 1 << 20
-SCRIPT_BYTES_MAX = 1 << 16
+KEEPALIVED_CONF_BYTES_MAX = 1 << 20
+CHECK_SCRIPT_BYTES_MAX = 1 << 16
 HELP = """\
 usage: standfast import keepalived.conf [THE-OTHER-HOSTS.conf...]
 
@@ -40,7 +40,7 @@ COMMANDS = """\
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast import", _run_import, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments("standfast import", _run_import, list(sys.argv[1:] if argv is None else argv))
 
 
 def _run_import(argv: Sequence[str]) -> int:
@@ -57,19 +57,19 @@ def _run_import(argv: Sequence[str]) -> int:
     return 0
 
 
-def _parse_host_argument(argument: str, file_index: int) -> Host:
+def _parse_host_argument(argument: str, file_index: int) -> HostConfiguration:
     name, has_name, path = argument.partition("=")
     path = path if has_name else argument
     text = _read_config_file(path)
     name = name if has_name else _guess_host_name(text, file_index)
-    return Host(name, read(text, path, name, _included_files), is_named=bool(has_name) or file_index == 0)
+    return HostConfiguration(name, read(text, path, name, _included_files), is_named=bool(has_name) or file_index == 0)
 
 
 def _read_config_file(path: str) -> str:
     """Return the text of a configuration file. Raise Refused if it is unreadable or too large."""
     try:
         with Path(path).open("rb") as file:
-            return decode_text_file(read_all_within_limit(file, FILE_BYTES_MAX), path)[0]
+            return decode_text_file(read_all_within_limit(file, KEEPALIVED_CONF_BYTES_MAX), path)[0]
     except OSError as fault:
         raise Refused(error("keepalived.file", f"{path} cannot be read", fault.strerror or str(fault))) from fault
 
@@ -94,7 +94,7 @@ def _read_check_script(command: str) -> str:
     """Return the source of the script that a check command runs, or "" if it is not a local script file."""
     for word in split_words(command):
         with contextlib.suppress(OSError, ValueError):
-            if word.startswith("/") and (path := Path(word)).is_file() and path.stat().st_size < SCRIPT_BYTES_MAX:
+            if word.startswith("/") and (path := Path(word)).is_file() and path.stat().st_size < CHECK_SCRIPT_BYTES_MAX:
                 text = path.read_bytes()
                 if text.startswith(b"#!"):
                     return text.decode(errors="replace")

@@ -17,7 +17,7 @@ from pathlib import Path
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.shell.hosts.node_services import has_systemd, run_systemctl
 
 HELP = """\
@@ -26,7 +26,7 @@ usage: standfast install-units
 Installs the systemd units and creates the users and groups, after an installation with pip. Nothing is started or enabled.
 Run it again after each upgrade.
 """
-SOURCE = Path(__file__).parents[1] / "host"
+HOST_FILES_SOURCE_FOLDER = Path(__file__).parents[1] / "host"
 UNITS_FOLDER = "usr/local/lib/systemd/system"
 SYSUSERS_FILE = "usr/local/lib/sysusers.d/standfast.conf"
 PACKAGED_UNIT_FOLDERS = ("usr/lib/systemd/system", "lib/systemd/system")
@@ -48,7 +48,7 @@ _PATH_ALLOWED_IN_UNIT_PATTERN = re.compile(r"[\w./+-]+")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast install-units", _run_install, argv)
+    return run_tool_with_raw_arguments("standfast install-units", _run_install, argv)
 
 
 def _run_install(argv: Sequence[str]) -> int:
@@ -93,10 +93,10 @@ def install(root: Path, commands_folder: Path) -> None:
 
     units = root / UNITS_FOLDER
     units.mkdir(parents=True, exist_ok=True)
-    for source in (SOURCE / "units").iterdir():
+    for source in (HOST_FILES_SOURCE_FOLDER / "units").iterdir():
         (units / source.name).write_text(_EXEC_LINE_PATTERN.sub(rf"\g<1>{commands_folder}/", source.read_text()))
     for name, target in UNIT_ALIASES.items():
         if not is_packaged(name) and not os.path.lexists(units / name):
             (units / name).symlink_to(target)
     (root / SYSUSERS_FILE).parent.mkdir(parents=True, exist_ok=True)
-    (root / SYSUSERS_FILE).write_text((SOURCE / "standfast.sysusers").read_text())
+    (root / SYSUSERS_FILE).write_text((HOST_FILES_SOURCE_FOLDER / "standfast.sysusers").read_text())

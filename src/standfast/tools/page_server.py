@@ -26,23 +26,23 @@ from pathlib import Path
 from standfast import __version__, diagnosis, scheduler
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
-from standfast.cli.option_parser import Options, option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.option_parser import ParsedOptions, option, parse_options
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client import web_page
-from standfast.client.web_page import PORT, is_loopback, parse_host_and_port
+from standfast.client.web_page import DEFAULT_WEB_PORT, is_loopback, parse_host_and_port
 from standfast.runtime.local_host import notify_systemd_ready
 from standfast.web.page_routes import HttpServer, PageRoutes
-from standfast.web.user_access import LoggedInUser, LoginStore, receive_connections
+from standfast.web.user_access import LoggedInUser, LoginStore, receive_daemon_sockets
 
 CONCURRENT_LOGINS_MAX = 16
 LOGIN_TIMEOUT_S = 5.0
 LOGIN_EXPIRY_CHECK_INTERVAL_S = 60.0
-_PEER_CREDENTIALS = struct.Struct("3i")
+_PEER_CREDENTIALS_STRUCT = struct.Struct("3i")
 
 HELP = f"""\
 usage: standfast-web [OPTIONS]
 
-  --listen [ADDRESS][:PORT]   address to listen on (default localhost:{PORT})
+  --listen [ADDRESS][:PORT]   address to listen on (default localhost:{DEFAULT_WEB_PORT})
   --tls FILE                  certificate and key in one file, if it exists; required except on loopback
   --version, --help
 
@@ -57,7 +57,7 @@ _OPTIONS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast-web", _run_web_server, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments("standfast-web", _run_web_server, list(sys.argv[1:] if argv is None else argv))
 
 
 def _run_web_server(argv: Sequence[str]) -> int:
@@ -80,7 +80,7 @@ def import_diagnosis_modules() -> None:
             import_module(module.name)
 
 
-async def _serve_until_signal(options: Options) -> None:
+async def _serve_until_signal(options: ParsedOptions) -> None:
     ended = asyncio.Event()
     for sign in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(sign, ended.set)
@@ -191,7 +191,7 @@ class _LoginSocket:
             user_socket.settimeout(0)
             try:
                 await asyncio.wait_for(_wait_until_readable(user_socket), LOGIN_TIMEOUT_S)
-                wanted, connections = receive_connections(user_socket)
+                wanted, connections = receive_daemon_sockets(user_socket)
                 access = await LoggedInUser.from_sockets(await asyncio.to_thread(_peer_user_name, user_socket), connections)
                 answer: dict[str, object] = {**self._answer}
                 if wanted == web_page.TICKET:
@@ -217,7 +217,9 @@ async def _wait_until_readable(connection: socket.socket) -> None:
 
 def _peer_user_name(connection: socket.socket) -> str:
     """Return the user name of the socket's peer, from the kernel's SO_PEERCRED."""
-    _, uid, _ = _PEER_CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER_CREDENTIALS.size))
+    _, uid, _ = _PEER_CREDENTIALS_STRUCT.unpack(
+        connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER_CREDENTIALS_STRUCT.size)
+    )
     try:
         return pwd.getpwuid(uid).pw_name
     except KeyError:

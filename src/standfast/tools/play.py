@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE
 from standfast.base.report import Refused, error
-from standfast.cli.tool_runner import print_error_reports, run_tool, say
+from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.lab.lab_network import Lab, is_possible, path_of_commands, wait_until
 from standfast.lab.namespaces import enter_user_namespace
 from standfast.lab.play_cluster import FAULTS, FOLDER_VARIABLE, NODES_MAX, PlayCluster, PlayStack, describe, folder
@@ -46,10 +46,10 @@ In a browser: {page}
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Start a practice cluster, or run a command against the one that is running."""
-    return run_tool("standfast play", _run_play_command, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments("standfast play", _run_command_line, list(sys.argv[1:] if argv is None else argv))
 
 
-def _run_play_command(words: Sequence[str]) -> int:
+def _run_command_line(words: Sequence[str]) -> int:
     if words and words[0] in ("-h", "--help", "help"):
         say(HELP)
         return 0

@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.exit_codes import EXIT_CANNOT_CREATE, EXIT_DATA, EXIT_NO_INPUT, EXIT_USAGE
+from standfast.base.exit_codes import EXIT_CANNOT_CREATE, EXIT_DATA_ERROR, EXIT_NO_INPUT, EXIT_USAGE
 from standfast.base.input_limits import CIB_BYTES_MAX, read_all_within_limit
 from standfast.base.report import Refused, Report, error
-from standfast.cli.option_parser import Options, option, parse_options
+from standfast.cli.option_parser import ParsedOptions, option, parse_options
 from standfast.cli.terminal_guard import ERASE_LINE, write_control_sequences
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 DEFAULT_TIME_LIMIT_S = 300
 DEFAULT_AGENT_DURATION_MS = 1000
-ALL = 1_000_000
+DOUBLE_FAULTS_MAX = 1_000_000
 SPLIT_SIMULATION_NODES_MAX = 9
 """The most nodes for which network splits are simulated, because the cost grows with the cube of the node count.
 
@@ -72,7 +72,7 @@ _OPTIONS = (
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run `standfast rehearse` with the given arguments, and return its exit code."""
-    return run_tool("standfast rehearse", _run_rehearsal, argv)
+    return run_tool_with_raw_arguments("standfast rehearse", _run_rehearsal, argv)
 
 
 def _run_rehearsal(argv: Sequence[str]) -> int:
@@ -88,8 +88,8 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
         what = f"{form!r} is not an output format" if form not in ("text", "json") else "two files are needed"
         raise Refused(error("rehearse.usage", what, "", "standfast rehearse --help"), exit_code=EXIT_USAGE)
     doubles = options.value("doubles", "all")
-    doubles_max = {"all": ALL, "none": 0}.get(doubles, -1)
-    doubles_max = doubles_max if doubles_max >= 0 else _numeric_option(options, "doubles", 0, 0, ALL)
+    doubles_max = {"all": DOUBLE_FAULTS_MAX, "none": 0}.get(doubles, -1)
+    doubles_max = doubles_max if doubles_max >= 0 else _numeric_option(options, "doubles", 0, 0, DOUBLE_FAULTS_MAX)
     within_s = _numeric_option(options, "within", DEFAULT_TIME_LIMIT_S, 0, 86_400)
     agent_ms = _numeric_option(options, "agent-ms", DEFAULT_AGENT_DURATION_MS, 1, 60_000)
     names = tuple(name for name in options.value("names").split(",") if name)
@@ -99,14 +99,14 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
     from standfast.processes.main import quorum_settings
     from standfast.sim.rehearsal import format_report_html, format_report_text, rehearse, report_as_json
     from standfast.sim.rehearsal_faults import FAULT_KINDS
-    from standfast.sim.rehearsed_cluster import rehearsed_cluster
+    from standfast.sim.rehearsed_cluster import build_rehearsed_cluster
 
     kinds = tuple(kind for kind in options.value("faults").split(",") if kind)
     if unknown := [kind for kind in kinds if kind not in FAULT_KINDS]:
         what = f"there is no kind of fault {unknown[0]!r}"
         raise Refused(error("rehearse.usage", what, "", f"one of {', '.join(FAULT_KINDS)}"), exit_code=EXIT_USAGE)
     config = parse_config(_read_input_file(options.rest[0]), options.rest[0], resolve_host_name)
-    cast = rehearsed_cluster(
+    cast = build_rehearsed_cluster(
         config, _parse_cib(_read_input_file(options.rest[1]), options.rest[1]), quorum_settings(config.quorum), names
     )
     progress = _RehearsalProgress(within_s, is_quiet="quiet" in options)
@@ -114,7 +114,7 @@ def _run_rehearsal(argv: Sequence[str]) -> int:
     progress.end()
     say(json.dumps(report_as_json(found), indent=1) + "\n" if form == "json" else format_report_text(found))
     if "picture" in options:
-        _write(options.value("picture"), format_report_html(found))
+        _write_output_file(options.value("picture"), format_report_html(found))
     return 0
 
 
@@ -140,7 +140,7 @@ def _analyse_single_failures(corosync_conf_path: str) -> dict[str, Any]:
         last = {} if sys.stdin.isatty() else dict(json.loads(sys.stdin.read() or "{}"))
     except (ValueError, TypeError):
         raise Refused(
-            error("rehearse.usage", "stdin must be empty or contain the output of an earlier run"), exit_code=EXIT_DATA
+            error("rehearse.usage", "stdin must be empty or contain the output of an earlier run"), exit_code=EXIT_DATA_ERROR
         ) from None
     with Connection("manager") as manager:  # The two calls below only read, and do not delay the cluster's scheduler.
         xml, fencings = manager.call("cib.query")["xml"], manager.call("fence.history")["records"]
@@ -209,7 +209,7 @@ class _RehearsalProgress:
             write_control_sequences(sys.stderr, ERASE_LINE)
 
 
-def _numeric_option(options: Options, name: str, default: int, low: int, high: int) -> int:
+def _numeric_option(options: ParsedOptions, name: str, default: int, low: int, high: int) -> int:
     text = options.value(name, str(default))
     if not text.isascii() or not text.isdecimal() or not low <= int(text[:9]) <= high:
         raise Refused(error("rehearse.usage", f"--{name} {text!r} is not {low} .. {high}"), exit_code=EXIT_USAGE)
@@ -236,13 +236,13 @@ def _parse_cib(data: bytes, path: str) -> etree._Element:
     try:
         root = etree.fromstring(data, etree.XMLParser(resolve_entities=False, no_network=True, remove_blank_text=True))
     except etree.XMLSyntaxError as bad:
-        raise Refused(error("rehearse.cib", f"{path} is not XML", str(bad)), exit_code=EXIT_DATA) from None
+        raise Refused(error("rehearse.cib", f"{path} is not XML", str(bad)), exit_code=EXIT_DATA_ERROR) from None
     if root.tag != "cib":
         what = f"{path} is not a CIB: its outermost element is <{root.tag!s}>"
-        raise Refused(error("rehearse.cib", what, "", "cibadmin -Q > FILE"), exit_code=EXIT_DATA)
+        raise Refused(error("rehearse.cib", what, "", "cibadmin -Q > FILE"), exit_code=EXIT_DATA_ERROR)
     new = upgraded_cib_copy(root)
     if isinstance(new, Report):
-        raise Refused(new, exit_code=EXIT_DATA)
+        raise Refused(new, exit_code=EXIT_DATA_ERROR)
     return new
 
 
@@ -251,14 +251,14 @@ def _parse_crm_text(data: bytes, path: str) -> etree._Element:
     from standfast.cib.cib_document import Cib
     from standfast.crm_language.configuration import Configuration
     from standfast.crm_language.configuration_edit import LoadMethod, load
-    from standfast.crm_language.lexer import statements
+    from standfast.crm_language.lexer import split_into_statements
     from standfast.crm_language.statement_parser import parse
 
     try:
         text = data.decode()
     except UnicodeDecodeError:
-        raise Refused(error("rehearse.cib", f"{path} is neither XML nor text in UTF-8"), exit_code=EXIT_DATA) from None
-    definitions = [parse(statement) for statement in statements(text, path)]
+        raise Refused(error("rehearse.cib", f"{path} is neither XML nor text in UTF-8"), exit_code=EXIT_DATA_ERROR) from None
+    definitions = [parse(statement) for statement in split_into_statements(text, path)]
     # Replace masked passwords with a dummy value, because the simulation does not need the real ones.
     for definition in definitions:
         for pair in definition.element.iter("nvpair", "recipient"):
@@ -267,7 +267,7 @@ def _parse_crm_text(data: bytes, path: str) -> etree._Element:
     return load(Configuration(Cib.empty().root), definitions, LoadMethod.UPDATE)[0].root
 
 
-def _write(path: str, text: str) -> None:
+def _write_output_file(path: str, text: str) -> None:
     try:
         Path(path).write_text(text, encoding="utf-8")
     except OSError as fault:

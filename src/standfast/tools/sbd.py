@@ -17,19 +17,25 @@ from typing import Any
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.config.service_defaults import (
     SBD_GETOPT_OPTIONS,
     SBD_SETTINGS_FILES,
     SbdSettings,
     sbd_settings_from_variables,
-    with_command_line_options,
+    with_sbd_command_line_options,
 )
 from standfast.host.sbd_disk import SbdDisk
 from standfast.runtime.host_watchdog import WatchdogDevice, WatchdogInfo, find_watchdogs
 from standfast.runtime.local_host import own_node_name, read_environment_files
-from standfast.runtime.sbd_disk_tasks import DISK_TIMEOUT_S, DiskOutcome, require_node_slot, run_on_disks, write_message_to_disks
-from standfast.sbd.disk_format import SLOT_COUNT, WORDS, Header, Mailbox, Message
+from standfast.runtime.sbd_disk_tasks import (
+    DISK_TASK_TIMEOUT_S,
+    DiskTaskResult,
+    require_node_slot,
+    run_on_disks,
+    write_message_to_disks,
+)
+from standfast.sbd.disk_format import MESSAGE_BY_NAME, SLOT_COUNT, Header, Mailbox, Message
 
 HELP = """\
 usage: sbd [OPTIONS] COMMAND [ARGUMENTS]
@@ -69,7 +75,7 @@ with watch:
   -Z -Z     only log when the host would be reset, and exit. For tests
   -h        print this text
 """
-FAILED = "sbd failed; please check the logs.\n"
+FAILURE_MESSAGE = "sbd failed; please check the logs.\n"
 PING_TIMEOUT_S = 600.0
 WATCHDOG_TEST_GRACE_S = 5
 """How many seconds `test-watchdog` waits beyond the watchdog's timeout before it reports a failure."""
@@ -91,7 +97,7 @@ class SbdInvocation:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("sbd", _run_sbd_command, argv)
+    return run_tool_with_raw_arguments("sbd", _run_sbd_command, argv)
 
 
 def _run_sbd_command(argv: Sequence[str]) -> int:
@@ -119,7 +125,7 @@ def _run_sbd_command(argv: Sequence[str]) -> int:
 
     if not is_done:
         sys.stdout.flush()
-        sys.stderr.write(FAILED)
+        sys.stderr.write(FAILURE_MESSAGE)
 
     return 0 if is_done else 1
 
@@ -131,11 +137,11 @@ def _load_sbd_settings(options: list[tuple[str, str]], command: str) -> SbdSetti
     never reads that file.
     """
     variables = {name: value for name, value in os.environ.items() if name.startswith("SBD_") and name != "SBD_OPTS"}
-    settings = with_command_line_options(sbd_settings_from_variables(variables), options)
+    settings = with_sbd_command_line_options(sbd_settings_from_variables(variables), options)
     if settings.devices or variables or command == "create":
         return settings
     file = next((path for path in SBD_SETTINGS_FILES if os.path.exists(path)), SBD_SETTINGS_FILES[0])
-    return with_command_line_options(sbd_settings_from_variables(read_environment_files((file,)), file), options)
+    return with_sbd_command_line_options(sbd_settings_from_variables(read_environment_files((file,)), file), options)
 
 
 def _usage_error(text: str) -> int:
@@ -143,7 +149,7 @@ def _usage_error(text: str) -> int:
     return 1
 
 
-def _print_disk_error(outcome: DiskOutcome) -> None:
+def _print_disk_error(outcome: DiskTaskResult) -> None:
     sys.stdout.flush()
     sys.stderr.write(f"sbd: {outcome.path}: {outcome.text}\n")
 
@@ -173,7 +179,7 @@ def _create_headers(call: SbdInvocation) -> bool:
                 say(f"Initializing {SLOT_COUNT} slots on device {path}\n")
                 disk.create(mine)
         except OSError as fault:
-            _print_disk_error(DiskOutcome(path, fault.strerror or str(fault)))
+            _print_disk_error(DiskTaskResult(path, fault.strerror or str(fault)))
             sys.stderr.write(f"Failed to init device {path}\n")
             return False
         say(f"Device {path} is initialized.\n")
@@ -231,9 +237,9 @@ def _slots_text(disk: SbdDisk) -> str:
     return "".join(lines)
 
 
-def _run_on_each_disk(call: SbdInvocation, work: Callable[[SbdDisk], str]) -> list[DiskOutcome]:
+def _run_on_each_disk(call: SbdInvocation, work: Callable[[SbdDisk], str]) -> list[DiskTaskResult]:
     places = call.settings.devices
-    return sorted(run_on_disks(places, work, DISK_TIMEOUT_S), key=lambda outcome: places.index(outcome.path))
+    return sorted(run_on_disks(places, work, DISK_TASK_TIMEOUT_S), key=lambda outcome: places.index(outcome.path))
 
 
 def _allocate_slot(call: SbdInvocation) -> bool:
@@ -248,7 +254,7 @@ def _allocate_slot(call: SbdInvocation) -> bool:
             with SbdDisk(path) as disk:
                 disk.allocate(node, lambda text: say(f"{text}\n"))
         except (OSError, ValueError) as fault:
-            _print_disk_error(DiskOutcome(path, getattr(fault, "strerror", None) or str(fault)))
+            _print_disk_error(DiskTaskResult(path, getattr(fault, "strerror", None) or str(fault)))
             return False
         say(f"Slot for {node} has been allocated on {path}.\n")
     return True
@@ -259,13 +265,13 @@ def _allocate_slot(call: SbdInvocation) -> bool:
 
 def _send_message(call: SbdInvocation) -> bool:
     node, word = call.word(0), call.word(1)
-    if not node or word not in WORDS:
-        sys.stderr.write(f"sbd: message needs the name of a node, and one of: {', '.join(WORDS)}\n")
+    if not node or word not in MESSAGE_BY_NAME:
+        sys.stderr.write(f"sbd: message needs the name of a node, and one of: {', '.join(MESSAGE_BY_NAME)}\n")
         return False
 
     sender, disks = local_node_name(call.settings), call.settings.devices
-    failed: list[DiskOutcome] = []
-    is_done = write_message_to_disks(disks, sender if node == "LOCAL" else node, WORDS[word], sender, failed.append)
+    failed: list[DiskTaskResult] = []
+    is_done = write_message_to_disks(disks, sender if node == "LOCAL" else node, MESSAGE_BY_NAME[word], sender, failed.append)
     for outcome in failed:
         _print_disk_error(outcome)
     if not is_done:

@@ -19,7 +19,7 @@ from standfast.config.cluster_config import LoggingConfig
 from standfast.config.service_defaults import SbdSettings
 from standfast.runtime.host_watchdog import HostReset, WatchdogDevice
 from standfast.runtime.local_host import lock_memory_and_raise_priority
-from standfast.runtime.logs import Log
+from standfast.runtime.logs import SubsystemLogger
 from standfast.runtime.sbd_disk_tasks import run_on_disks
 from standfast.runtime.sbd_watcher_process import SbdWatcherRunner
 from standfast.runtime.supervisor import set_process_name
@@ -28,7 +28,7 @@ from standfast.sbd.watcher import ResetHost, WatcherSettings
 
 LOG_FLUSH_TIMEOUT_S = 0.5
 """The longest time for which SBD delays resetting the host, so that its last log message can be written."""
-BOOT_S = 600
+BOOT_PHASE_UPTIME_S_MAX = 600
 """The uptime in seconds below which the host counts as booting. During boot, SBD by default waits for its disks indefinitely."""
 
 
@@ -53,7 +53,7 @@ def _wait_for_first_disk_header(settings: SbdSettings) -> Header:
     someone starts it. During boot this function therefore waits forever, unless a timeout was configured.
     """
     began_s = time.monotonic()
-    wait_s = settings.disk_wait_s if settings.is_wait_chosen or began_s > BOOT_S else math.inf
+    wait_s = settings.disk_wait_s if settings.is_wait_chosen or began_s > BOOT_PHASE_UPTIME_S_MAX else math.inf
     is_told = False
     while True:
         outcomes = []
@@ -128,7 +128,7 @@ def _run_watcher(
     pid_file.truncate(0)
     pid_file.write(f"{os.getpid():>10}\n")
     pid_file.flush()
-    log = Log(LoggingConfig(), "SBD", name="sbd")
+    log = SubsystemLogger(LoggingConfig(), "SBD", name="sbd")
     rules = _build_watcher_settings(settings, header, is_continued=is_continued)
     for report in (
         *lock_memory_and_raise_priority("watcher", real_time=settings.is_real_time),

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from standfast.base.report import Refused, error
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import RUN_DIR, STATE_DIR
 from standfast.host.node_lock import is_node_running
 from standfast.shell.hosts.node_services import control_systemd_unit, has_systemd, run_systemctl
@@ -27,7 +27,7 @@ Stops the cluster on this host, so that its services move to the others, and rem
 /etc/corosync stays, and so does the CIB in /var/lib/standfast, unless --purge is given.
 """
 INSTALLED_FILES_LIST_PATH = "usr/lib/standfast/installed-files"
-UNITS = ("standfast-exporter", "standfast-web", "standfast", "standfast-remote", "standfast-keeper", "standfast-engine")
+SYSTEMD_UNITS = ("standfast-exporter", "standfast-web", "standfast", "standfast-remote", "standfast-keeper", "standfast-engine")
 """The systemd units in the order in which to stop them.
 
 The cluster manager can move resources away only while the host is a member, so it stops before the membership engine.
@@ -35,7 +35,7 @@ The cluster manager can move resources away only while the host is a member, so 
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast uninstall", _uninstall, argv)
+    return run_tool_with_raw_arguments("standfast uninstall", _uninstall, argv)
 
 
 def _uninstall(argv: Sequence[str]) -> int:
@@ -106,5 +106,5 @@ def stop_services() -> None:
         raise Refused(error("uninstall.running", "a node is running on this host", "", remedy))
     if has_systemd():
         for verb in ("stop", "disable"):
-            for unit in UNITS:
+            for unit in SYSTEMD_UNITS:
                 control_systemd_unit(verb, unit)

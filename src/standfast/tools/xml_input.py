@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from standfast.base.exit_codes import EXIT_DATA
+from standfast.base.exit_codes import EXIT_DATA_ERROR
 from standfast.base.report import Refused, error
 from standfast.client.cib_file import read_cib, read_xml_file, read_xml_stream
 from standfast.client.local_files import selected_cib_file
@@ -21,7 +21,9 @@ def stdin_bytes() -> bytes:
     try:
         return read_xml_stream(sys.stdin.buffer)
     except OSError as fault:
-        raise Refused(error("xml.input", "standard input cannot be read", fault.strerror or ""), exit_code=EXIT_DATA) from None
+        raise Refused(
+            error("xml.input", "standard input cannot be read", fault.strerror or ""), exit_code=EXIT_DATA_ERROR
+        ) from None
 
 
 def read_live_cib_bytes(client: str) -> bytes:
@@ -32,9 +34,9 @@ def read_live_cib_bytes(client: str) -> bytes:
     path = selected_cib_file()
     if path:
         return read_cib(path)
-    from standfast.cli.manager_client import Manager
+    from standfast.cli.manager_client import ManagerClient
 
-    return Manager(client).whole_cib().encode()
+    return ManagerClient(client).whole_cib().encode()
 
 
 def parse_or_none(data: bytes, *, comments: bool = False) -> Element | None:

@@ -21,8 +21,8 @@ from standfast.web.cluster_view import (
     GOOD,
     OFF,
     STATUS_SEVERITIES,
-    AddressView,
     ClusterView,
+    FailoverIpView,
     NodeView,
     ProblemView,
     ServiceView,
@@ -35,7 +35,6 @@ from standfast.web.page_frame import (
     Html,
     action_of_command,
     action_preview_link,
-    aside,
     button_link,
     button_row,
     element,
@@ -45,6 +44,7 @@ from standfast.web.page_frame import (
     render_event_list,
     render_state_badge,
     section,
+    side_note,
     table,
 )
 from standfast.web.timeline_html import SHOWN_ADDRESSES_MAX, render_timeline
@@ -70,7 +70,7 @@ def sections(view: ClusterView, range_name: str = "") -> dict[str, Html]:
     }
 
 
-def title(view: ClusterView) -> str:
+def browser_tab_title(view: ClusterView) -> str:
     """Return the browser tab's title, which summarises the cluster's state."""
     return f"{STATUS_SYMBOLS[view.tone]} {view.headline} · {view.cluster}"
 
@@ -88,13 +88,15 @@ def node_link(name: str) -> Html:
 
 def _render_cluster_state(view: ClusterView) -> Html:
     apart = element("p", view.apart, class_="notice") if view.apart else None
-    told = aside(f"As seen by {view.here} at {view.as_of}")
+    told = side_note(f"As seen by {view.here} at {view.as_of}")
     head = element("h1", render_state_badge(view.headline, view.tone))
     # During a cluster problem, only name the resources that an administrator stopped, without Start buttons.
     purpose = _render_stopped_resources_briefly(view.stopped) if view.tone == BAD else _render_stopped_resources(view.stopped)
     more = len(view.addresses) - SHOWN_ADDRESSES_MAX
     holders = [_render_address_holder(each, view.now_us) for each in view.addresses[:SHOWN_ADDRESSES_MAX]]
-    others = aside(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
+    others = (
+        side_note(f"{more} more {'address is' if more == 1 else 'addresses are'} listed under Services.") if more > 0 else None
+    )
     proof = element("p", view.proof, class_="notice" if view.is_at_risk else None) if view.proof else None
     summary = element("div", *holders, others, head, apart, proof, purpose)
     return element(
@@ -103,7 +105,7 @@ def _render_cluster_state(view: ClusterView) -> Html:
         element("div", _render_node_and_resource_counts(view), told),
         id="state",
         class_=view.tone,
-        data_title=title(view),
+        data_title=browser_tab_title(view),
     )
 
 
@@ -117,7 +119,7 @@ def _render_node_and_resource_counts(view: ClusterView) -> Html:
     return element("ul", *items, class_="counts")
 
 
-def _render_address_holder(ip: AddressView, now_us: int) -> Html:
+def _render_address_holder(ip: FailoverIpView, now_us: int) -> Html:
     """Render which node holds a failover IP, and for how long."""
     where = element("strong", english_list(ip.holders) or "down", class_=BAD if ip.tone == BAD else None)
     age = element("span", f"for {_format_age((now_us - ip.since_us) // US_PER_S)}", class_="age") if ip.since_us else None
@@ -164,7 +166,7 @@ def _render_stopped_resources_briefly(stopped_resources: Sequence[Stopped]) -> H
         for number, each in enumerate(stopped_resources[:START_BUTTONS_MAX])
     )
     more = f" and {len(stopped_resources) - START_BUTTONS_MAX} more" if len(stopped_resources) > START_BUTTONS_MAX else ""
-    return aside("Stopped by an administrator: ", names, more)
+    return side_note("Stopped by an administrator: ", names, more)
 
 
 def render_manager_down_banner(refused: Refused) -> Html:
@@ -188,7 +190,7 @@ def _render_problems(view: ClusterView) -> Html:
 def _render_problem(problem: ProblemView) -> Html:
     finding = problem.finding
     when = element("span", f" {problem.at}", class_="aside") if problem.at else None
-    what = element("div", element("p", finding.what, when), aside("What to do: ", finding.remedy))
+    what = element("div", element("p", finding.what, when), side_note("What to do: ", finding.remedy))
     buttons = [*_remedy_buttons(finding)]
     return element("li", what, button_row(*buttons) if buttons else None)
 
@@ -230,7 +232,7 @@ def _render_failovers(view: ClusterView) -> Html:
     if not view.has_record:
         return element("section", id="failovers", hidden=True)
     if not view.failovers:
-        return section("failovers", "Recent failovers", aside("No failover has been recorded."))
+        return section("failovers", "Recent failovers", side_note("No failover has been recorded."))
     rows = [
         (
             element("a", when, href=page_url("failover", failover.id)),

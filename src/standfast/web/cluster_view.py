@@ -29,14 +29,14 @@ from standfast.crm_language.move_constraints import move_and_ban_constraints
 from standfast.diagnosis.cluster_findings import (
     NOWHERE,
     Finding,
-    findings,
-    headline,
+    cluster_status_headline,
+    find_cluster_problems,
     is_local_node_isolated,
     seconds_until_rejoin_by_node_id,
     unavailable_services,
 )
 from standfast.diagnosis.explain.english_grammar import english_list
-from standfast.history.failover_list import Failover, PlacementReplay, ReplayedResourceState, failovers
+from standfast.history.failover_list import Failover, PlacementReconstructor, ReplayedResourceState, failovers
 from standfast.history.history_entries import resource_with_new_target_role
 from standfast.history.history_observer import failover_ips_by_resource
 from standfast.history.history_text import Clock, describe_entry, replace_node_ids_with_names, without_duplicates
@@ -93,7 +93,7 @@ class Stopped:
 
 
 @dataclass(frozen=True, slots=True)
-class ServingPeriod:
+class IpHoldingPeriod:
     """A period during which one node held a failover IP."""
 
     node: str
@@ -102,7 +102,7 @@ class ServingPeriod:
 
 
 @dataclass(frozen=True, slots=True)
-class AddressView:
+class FailoverIpView:
     """A failover IP as the web interface shows it.
 
     `since_us` is the time of the IP's last change: when its current nodes took it over, or when it went down if no node holds
@@ -114,7 +114,7 @@ class AddressView:
     holders: tuple[str, ...]
     tone: str
     since_us: int
-    spans: tuple[ServingPeriod, ...]
+    spans: tuple[IpHoldingPeriod, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ class ClusterView:
     here: str
     now_us: int
     as_of: str
-    addresses: tuple[AddressView, ...]
+    addresses: tuple[FailoverIpView, ...]
     headline: str
     tone: str
     apart: str
@@ -182,11 +182,11 @@ def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
     """
     status = sources.status
     situation = cluster_state_from_json(status["situation"])
-    found = [*findings(status, situation, sources.engine, sources.current_cib)]
+    found = [*find_cluster_problems(status, situation, sources.engine, sources.current_cib)]
     services = _build_service_views(situation, sources.cib)
     troubles = tuple(ProblemView(finding, clock(finding.at_s * US_PER_S) if finding.at_s else "") for finding in found)
     entries = sources.entries or ()
-    record, now_us = PlacementReplay(entries), int(status["now_s"]) * US_PER_S
+    record, now_us = PlacementReconstructor(entries), int(status["now_s"]) * US_PER_S
     # The cluster status gives the time only in whole seconds, so the newest history entry may seem to lie in the future.
     # In that case, use the entry's time as the current time.
     now_us = max(now_us, *(entry.at_us for entry in entries[-1:]), 0)
@@ -196,7 +196,7 @@ def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
         now_us=now_us,
         as_of=clock(now_us),
         addresses=tuple(_address_views(services, situation, sources.cib, record, now_us)),
-        headline=headline(status, situation, found),
+        headline=cluster_status_headline(status, situation, found),
         tone=_overall_status_severity(services, has_troubles=bool(found)),
         apart=_isolation_notice(status, situation, sources.engine) if is_local_node_isolated(status, situation) else "",
         stopped=_stopped_resources(services, entries, clock),
@@ -217,8 +217,12 @@ def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
 
 
 def _address_views(
-    services: Sequence[ServiceView], situation: ObservedClusterState, root: etree._Element, replay: PlacementReplay, now_us: int
-) -> Iterator[AddressView]:
+    services: Sequence[ServiceView],
+    situation: ObservedClusterState,
+    root: etree._Element,
+    replay: PlacementReconstructor,
+    now_us: int,
+) -> Iterator[FailoverIpView]:
     """Yield the display data of each failover IP, starting with those that have a problem."""
     addresses = failover_ips_by_resource(root)
     starts = {(op.resource, op.node): op.last_rc_change_s for op in situation.operations if op.task == "start" and not op.rc}
@@ -233,14 +237,14 @@ def _address_views(
             since_us = spans[-1].from_us
         else:  # The event history does not show when this node took the IP, so use its last start.
             since_us = starts.get((service.id, holders[0]), 0) * US_PER_S
-            spans += [ServingPeriod(holders[0], since_us, now_us)] if since_us else []
+            spans += [IpHoldingPeriod(holders[0], since_us, now_us)] if since_us else []
         tone = service.tone if len(holders) < 2 else BAD
-        yield AddressView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
+        yield FailoverIpView(service.id, addresses[service.id], holders, tone, since_us, tuple(spans))
 
 
-def _periods_on_each_node(replay: PlacementReplay, resource: str, now_us: int) -> list[ServingPeriod]:
+def _periods_on_each_node(replay: PlacementReconstructor, resource: str, now_us: int) -> list[IpHoldingPeriod]:
     """Return the periods during which each node served the resource, oldest first."""
-    spans: list[ServingPeriod] = []
+    spans: list[IpHoldingPeriod] = []
     for entry in replay.entries:
         if entry.facts.get("resource") != resource or entry.kind not in ("taken", "released"):
             continue
@@ -249,7 +253,7 @@ def _periods_on_each_node(replay: PlacementReplay, resource: str, now_us: int) -
             ended_us = entry.at_us - (int(gap_ms * US_PER_MS) if isinstance(gap_ms, int | float) else 0)
             spans[-1] = replace(spans[-1], until_us=min(spans[-1].until_us, ended_us))
         if entry.kind == "taken":
-            spans.append(ServingPeriod(node, entry.at_us, now_us))
+            spans.append(IpHoldingPeriod(node, entry.at_us, now_us))
     return spans
 
 
@@ -364,11 +368,13 @@ def _service_view_with_members(
     resource: ResourceStatus, situation: ObservedClusterState, extras: ServiceListExtras
 ) -> Iterator[ServiceView]:
     if resource.kind != "group":
-        yield _service_view(resource, situation, extras)
+        yield _build_service_view(resource, situation, extras)
         return
 
-    members = _mark_members_stopped_by_order([_service_view(member, situation, extras, resource) for member in resource.children])
-    nodes = _nodes_of(resource)
+    members = _mark_members_stopped_by_order(
+        [_build_service_view(member, situation, extras, resource) for member in resource.children]
+    )
+    nodes = _active_nodes_of(resource)
     state = f"{'Started' if is_fully_active(resource) else 'Partly started' if nodes else 'Stopped'}{_format_node_list(nodes)}"
     is_off = is_disabled(resource)
     yield ServiceView(
@@ -397,10 +403,10 @@ def _mark_members_stopped_by_order(members: Sequence[ServiceView]) -> list[Servi
     return out
 
 
-def _service_view(
+def _build_service_view(
     resource: ResourceStatus, situation: ObservedClusterState, extras: ServiceListExtras, group: ResourceStatus | None = None
 ) -> ServiceView:
-    nodes, found = _nodes_of(resource), all_primitives([resource])
+    nodes, found = _active_nodes_of(resource), all_primitives([resource])
     is_suspended = any(nodes_with_suspended_ip(leaf.id, situation) for leaf in found)
     is_off = any(map(is_disabled, (resource, *found)))
     marks = _state_flags(resource)
@@ -431,7 +437,7 @@ def _state_flags(resource: ResourceStatus) -> list[str]:
     """Return the flags shown in parentheses after a resource's state, such as FAILED."""
     found = all_primitives([resource])
     marks = [*dict.fromkeys(mark for leaf in found for mark in resource_state_flags(leaf, None, " ".join(leaf.nodes)))]
-    marks = [mark for mark in marks if mark != "disabled" or _nodes_of(resource)]
+    marks = [mark for mark in marks if mark != "disabled" or _active_nodes_of(resource)]
     return [*marks, "FAILED"] if any(leaf.failed for leaf in found) else marks
 
 
@@ -457,7 +463,7 @@ def _resource_severity(resource: ResourceStatus, *, has_marks: bool, is_off: boo
     return NOTE if has_marks or not is_steady else OFF if is_off else GOOD
 
 
-def _nodes_of(resource: ResourceStatus) -> tuple[str, ...]:
+def _active_nodes_of(resource: ResourceStatus) -> tuple[str, ...]:
     return tuple(dict.fromkeys(node for leaf in all_primitives([resource]) for node in leaf.nodes))
 
 

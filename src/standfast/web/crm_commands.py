@@ -16,7 +16,7 @@ from standfast.base.report import Refused, error
 from standfast.cib.element_lookup import resource_ids_affected_by_cleanup
 from standfast.client.cib_file import CibFile
 from standfast.crm_language import configuration_changes, configuration_edit, grammar_tables
-from standfast.crm_language.lexer import statements
+from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import canonical_keyword
 from standfast.shell.agent_lookup import cached_metadata, providers
 from standfast.shell.editing.configure_session import EditState
@@ -28,7 +28,7 @@ from standfast.shell.why_and_what_if import current_scheduler_input
 if TYPE_CHECKING:
     from standfast.crm_language.configuration import Configuration
     from standfast.diagnosis.explain.explanation import Explanation
-    from standfast.diagnosis.explain.what_if import Forecast
+    from standfast.diagnosis.explain.what_if import ClusterForecast
 
 Json = dict[str, Any]
 COMPLETIONS_MAX = 24
@@ -55,7 +55,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[UndoableCommit 
     Some `crm configure` commands read files and run programs. That is unsafe in the web server, which also holds other users'
     connections. Raise Refused, therefore, if `text` contains anything but definitions.
     """
-    found = statements(text, "typed")
+    found = split_into_statements(text, "typed")
     for statement in found:
         word = statement.tokens[0].text
         if canonical_keyword(word) in ("", "xml"):
@@ -76,7 +76,7 @@ def configure(connection: ManagerConnection, text: str) -> tuple[UndoableCommit 
     return UndoableCommit(text, before, typed) if is_good else None, said.getvalue().strip()
 
 
-def undo(connection: ManagerConnection, committed: UndoableCommit) -> None:
+def undo_commit(connection: ManagerConnection, committed: UndoableCommit) -> None:
     """Undo a configuration commit in one CIB change, and keep the changes that other users have made since.
 
     Objects that the commit added are deleted, even if they were stopped or moved since. Raise Refused if other users have
@@ -116,7 +116,7 @@ def completions(connection: ManagerConnection, line: str) -> tuple[list[str], st
     return found[:COMPLETIONS_MAX], completer.describe_option(line)
 
 
-def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Forecast, str]:
+def preview_definitions(connection: ManagerConnection, text: str) -> tuple[ClusterForecast, str]:
     """Predict what the cluster would do if the `crm configure` definitions in `text` were committed.
 
     Return the prediction and crm's output. Raise Refused if the definitions would be rejected.
@@ -129,7 +129,7 @@ def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Forec
     return _run_on_cib_copy(connection, work)
 
 
-def preview(connection: ManagerConnection, words: Sequence[str]) -> Forecast:
+def preview_crm_command(connection: ManagerConnection, words: Sequence[str]) -> ClusterForecast:
     """Predict what the cluster would do after a crm command, by running the command on a copy of the CIB.
 
     Raise Refused if the command would fail.
@@ -139,15 +139,15 @@ def preview(connection: ManagerConnection, words: Sequence[str]) -> Forecast:
 
 def _run_on_cib_copy(
     connection: ManagerConnection, work: Callable[[ManagerConnection], tuple[bool, str]]
-) -> tuple[Forecast, str]:
-    from standfast.diagnosis.explain.what_if import HypotheticalEvent, forecast
+) -> tuple[ClusterForecast, str]:
+    from standfast.diagnosis.explain.what_if import HypotheticalEvent, forecast_cluster_reaction
 
     question = current_scheduler_input(_new_shell_session(connection)[0])
     copy = InMemoryCib(etree.tostring(question.root))
     is_good, said = work(copy)
     if not is_good:
         raise Refused(error("web.refused", "the command would be refused", said.removeprefix("ERROR: ")))
-    return forecast(question, HypotheticalEvent((), copy.root())), said
+    return forecast_cluster_reaction(question, HypotheticalEvent((), copy.root())), said
 
 
 def explain_placement(connection: ManagerConnection, resource: str) -> tuple[Explanation, ...]:
@@ -157,20 +157,20 @@ def explain_placement(connection: ManagerConnection, resource: str) -> tuple[Exp
     return tuple(explain(current_scheduler_input(_new_shell_session(connection)[0]), resource))
 
 
-def forecast_node_event(connection: ManagerConnection, node: str, event: str) -> Forecast:
+def forecast_node_event(connection: ManagerConnection, node: str, event: str) -> ClusterForecast:
     """Forecast the cluster's reaction to `event` on a node. May raise Refused."""
-    from standfast.diagnosis.explain.what_if import forecast, simulate_node_event
+    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_node_event
 
     question = current_scheduler_input(_new_shell_session(connection)[0])
-    return forecast(question, simulate_node_event(question, node, event))
+    return forecast_cluster_reaction(question, simulate_node_event(question, node, event))
 
 
-def forecast_resource_failure(connection: ManagerConnection, resource: str) -> Forecast:
+def forecast_resource_failure(connection: ManagerConnection, resource: str) -> ClusterForecast:
     """Forecast the cluster's reaction to a failed monitor of a resource. May raise Refused."""
-    from standfast.diagnosis.explain.what_if import forecast, simulate_operation_failure
+    from standfast.diagnosis.explain.what_if import forecast_cluster_reaction, simulate_operation_failure
 
     question = current_scheduler_input(_new_shell_session(connection)[0])
-    return forecast(question, simulate_operation_failure(question, resource, "monitor"))
+    return forecast_cluster_reaction(question, simulate_operation_failure(question, resource, "monitor"))
 
 
 def _new_shell_session(connection: ManagerConnection) -> tuple[Session, io.StringIO]:

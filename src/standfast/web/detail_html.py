@@ -21,7 +21,6 @@ from standfast.web.page_frame import (
     PageVisitor,
     action_of_command,
     action_preview_link,
-    aside,
     button_link,
     button_row,
     element,
@@ -33,12 +32,13 @@ from standfast.web.page_frame import (
     render_event_list,
     render_state_badge,
     section,
+    side_note,
     table,
 )
 
 if TYPE_CHECKING:
-    from standfast.diagnosis.explain.explanation import Explanation, NodeEvaluation, PredictedRemedy
-    from standfast.diagnosis.explain.what_if import Forecast
+    from standfast.diagnosis.explain.explanation import Explanation, NodeEvaluation, RemedyWithPrediction
+    from standfast.diagnosis.explain.what_if import ClusterForecast
     from standfast.web.crm_commands import UndoableCommit
     from standfast.web.resource_logs import NodeLog
     from standfast.web.resource_parameters import ParameterView
@@ -85,11 +85,11 @@ class ResourceDetails:
     logs: Sequence[NodeLog]
 
 
-def resource_page(view: ClusterView, name: str, details: ResourceDetails, forecast: Forecast | None) -> Html:
+def resource_page(view: ClusterView, name: str, details: ResourceDetails, forecast: ClusterForecast | None) -> Html:
     """Render a resource's page: state, placement reasons, actions, parameters, events and log lines."""
     found = [service for service in view.services if service.id == name]
     now = [element("p", render_state_badge(service.state, service.tone), f" · {service.what}") for service in found]
-    now += [aside(service.held) for service in found if service.held]
+    now += [side_note(service.held) for service in found if service.held]
 
     nodes = {node for service in found for node in service.nodes}
     moves = [Action("move", name, node.name) for node in view.nodes if node.name not in nodes and node.state == "online"]
@@ -119,7 +119,7 @@ def _render_parameters(resource: str, by_primitive: Mapping[str, Sequence[Parame
         if parameters:
             parts.append(element("h3", primitive) if primitive != resource else None)
             parts.append(table(("Name", "Value"), ((each.name, _render_parameter_value(each)) for each in parameters)))
-    return section("parameters", "Parameters", *(parts or [aside("No parameters are set, or you may not read them.")]))
+    return section("parameters", "Parameters", *(parts or [side_note("No parameters are set, or you may not read them.")]))
 
 
 def _render_parameter_value(parameter: ParameterView) -> Html:
@@ -131,7 +131,7 @@ def _render_node_log(log: NodeLog) -> Html:
     if log.lines:
         content = element("ul", *(element("li", line) for line in log.lines), class_="log")
     else:
-        content = aside(log.fault or "No recent line names this resource.")
+        content = side_note(log.fault or "No recent line names this resource.")
     return join_html([element("h3", log.node), content])
 
 
@@ -142,7 +142,7 @@ def _render_explanation(explanation: Explanation) -> Html:
     return join_html([element("p", explanation.sentence()), *change, scores if explanation.places else None])
 
 
-def _render_remedy(remedy: PredictedRemedy) -> tuple[Content, ...]:
+def _render_remedy(remedy: RemedyWithPrediction) -> tuple[Content, ...]:
     action = action_of_command(remedy.command)
     result = f" {remedy.result}" if remedy.result else ""
     return (
@@ -167,7 +167,7 @@ def _format_score(points: int) -> str:
     return str(points) if abs(points) < 1_000_000 else "INFINITY" if points > 0 else "-INFINITY"
 
 
-def node_page(view: ClusterView, name: str, forecast: Forecast | None) -> Html:
+def node_page(view: ClusterView, name: str, forecast: ClusterForecast | None) -> Html:
     """Render a node's page: its state, resources, actions and forecasts."""
     found = [node for node in view.nodes if node.name == name]
     runs = [service for service in view.services if name in service.nodes and service.what != "group"]
@@ -189,7 +189,7 @@ def node_page(view: ClusterView, name: str, forecast: Forecast | None) -> Html:
     return join_html(parts)
 
 
-def _render_forecast(forecast: Forecast) -> Html:
+def _render_forecast(forecast: ClusterForecast) -> Html:
     """Render the predicted outcome of an action or failure, highlighting the resources that would run nowhere."""
     lines = [line.strip() for line in forecast.lines()]
     return element(
@@ -203,12 +203,16 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: Clock) ->
     phases = [(str(name), float(ms)) for name, ms in failover.entry.facts.get("phases", ())]
     rows = [(name, format_duration(ms), PHASE_DESCRIPTIONS.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")
-    measured = aside(f"Measured by {failover.target}, {basis}.") if basis else None
+    measured = side_note(f"Measured by {failover.target}, {basis}.") if basis else None
     head = element("h1", f"{f'{failover.resource} {failover.address}'.strip()}: {format_outage_phrase(failover.unserved_ms)}")
     parts = [
         element("section", head, element("p", f"{clock(failover.entry.at_us)} · {describe_entry(failover.entry)}")),
         section(
-            "phases", "Where the time went", _render_phase_bar(phases), table(("Phase", "Duration", "Meaning"), rows), measured
+            "phases",
+            "Where the time went",
+            _render_failover_phase_bar(phases),
+            table(("Phase", "Duration", "Meaning"), rows),
+            measured,
         )
         if rows
         else None,
@@ -219,7 +223,7 @@ def failover_page(failover: Failover, entries: Sequence[Entry], clock: Clock) ->
     return join_html(parts)
 
 
-def _render_phase_bar(phases: Sequence[tuple[str, float]]) -> Html:
+def _render_failover_phase_bar(phases: Sequence[tuple[str, float]]) -> Html:
     """Render the phases of a failover as a bar drawn to scale.
 
     The bar is SVG, because the page's Content Security Policy forbids the inline styles that HTML elements would need.
@@ -234,7 +238,7 @@ def _render_phase_bar(phases: Sequence[tuple[str, float]]) -> Html:
     return element("svg", *parts, class_="bar", role="img", aria_label="The phases, to scale; the table has the figures")
 
 
-def action_preview_page(action: Action, visitor: PageVisitor, plan: Forecast) -> Html:
+def action_preview_page(action: Action, visitor: PageVisitor, plan: ClusterForecast) -> Html:
     """Render the page that shows what an administrative action is predicted to do, with a button to confirm the action."""
     ends = {"move": ("cleared", "clear"), "stop": ("started", "start")}.get(action.name)
     stays = f"This stays until it is {ends[0]}: crm resource {quoted(ends[1])} {quoted(action.resource)}" if ends else ""
@@ -297,7 +301,7 @@ def _render_error_reports(refused: Refused) -> Html:
     for report in refused.reports:
         parts.append(element("p", render_state_badge(report.what, BAD)))
         parts.append(element("p", report.why) if report.why else None)
-        parts.append(aside("What to do: ", report.remedy) if report.remedy else None)
+        parts.append(side_note("What to do: ", report.remedy) if report.remedy else None)
     return join_html(parts)
 
 
@@ -329,7 +333,7 @@ def configure_form_page(
     )
 
 
-def definitions_preview_page(visitor: PageVisitor, text: str, plan: Forecast, command_output: str) -> Html:
+def definitions_preview_page(visitor: PageVisitor, text: str, plan: ClusterForecast, command_output: str) -> Html:
     """Render the forecast for the configuration that the user entered, with the Commit and Edit buttons."""
     commit = element("button", "Commit", name="step", value="commit")
     edit = element("button", "Edit", name="step", value="edit", class_="quiet")

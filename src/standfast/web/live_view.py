@@ -13,7 +13,7 @@ from typing import Any
 
 from lxml import etree
 
-from standfast.api.api_protocol import LINE_BYTES_MAX
+from standfast.api.api_protocol import JSON_LINE_BYTES_MAX
 from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_TIMEOUT
 from standfast.base.ids import US_PER_S
@@ -32,12 +32,12 @@ CALL_TIMEOUT_S = 30.0
 PENDING_CALLS_MAX = 32
 Json = dict[str, Any]
 
-HISTORY_ENTRY_DELAY_US_MAX = 600 * US_PER_S
+HISTORY_REFETCH_OVERLAP_US = 600 * US_PER_S
 """How far back the web interface looks for event history entries that arrive late, as they do after a network partition.
 
 An entry that arrives later than this appears only after the user logs in again.
 """
-COUNTDOWN_STEP_MS = 5000
+PROBATION_COUNTDOWN_STEP_MS = 5000
 """Countdowns on the web page are displayed in steps of this many milliseconds."""
 
 GATHER_S, GATHER_S_MAX = 0.03, 2.0
@@ -52,7 +52,7 @@ SETTLE_S, LINKS_S, POLL_S = 1.0, 5.0, 2.0
 - LINKS_S: the interval for polling the state of the network links.
 - POLL_S: the interval for polling the cluster state, for users who may not subscribe to events.
 """
-REDRAW_INTERVAL_S = 60.0
+FULL_REFRESH_INTERVAL_S = 60.0
 """Redraw the web page at least this often, because the displayed ages and the timeline change even without cluster events."""
 EVENT_STREAM_KEEPALIVE_S = 15.0
 """How often the web server sends a keep-alive to the browser.
@@ -84,7 +84,7 @@ class UserConnection:
 
     @classmethod
     async def from_socket(cls, connection: socket.socket) -> UserConnection:
-        return cls(*await asyncio.open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
+        return cls(*await asyncio.open_unix_connection(sock=connection, limit=JSON_LINE_BYTES_MAX))
 
     async def call(self, verb: str, **arguments: Any) -> Json:
         """Send a request and return its reply. Raise Refused with the daemon's errors, or on a timeout."""
@@ -240,8 +240,8 @@ class ClusterReader:
         if not self._may_read_record:
             return ()
         since_us = (
-            max((entry.at_us for entry in self._entries.values()), default=HISTORY_ENTRY_DELAY_US_MAX)
-            - HISTORY_ENTRY_DELAY_US_MAX
+            max((entry.at_us for entry in self._entries.values()), default=HISTORY_REFETCH_OVERLAP_US)
+            - HISTORY_REFETCH_OVERLAP_US
         )
         try:
             reply = await self.manager.call("history", since_us=since_us, limit=HISTORY_ENTRIES_MAX)
@@ -302,7 +302,7 @@ def engine_state_fingerprint(engine: Json | None) -> tuple[object, ...]:
     """
     known = engine or {}
     links = [
-        (peer["node"], peer.get("probation_ms", 0) // COUNTDOWN_STEP_MS, *(tuple(link) for link in peer["links"]))
+        (peer["node"], peer.get("probation_ms", 0) // PROBATION_COUNTDOWN_STEP_MS, *(tuple(link) for link in peer["links"]))
         for peer in known.get("peers", ())
     ]
     return (*links, *(fault["code"] for fault in faults_of_absent_nodes(engine).values()), *known.get("wire", {}).values())
@@ -320,7 +320,7 @@ def refresh_delay_s(last_refresh_s: float, previous_refresh_s: float) -> float:
     return min(GATHER_S_MAX, max(GATHER_S, 2 * min(last_refresh_s, previous_refresh_s)))
 
 
-class LiveView:
+class OverviewUpdateStreamer:
     """Streams updates of the overview page to one user's browsers. It queries nothing while no browser listens.
 
     Between cluster events, it polls the state of the network links, and refreshes everything once a minute. A user restricted
@@ -394,7 +394,7 @@ class LiveView:
             pause_s = POLL_S if not self._has_events else LINKS_S if is_settled else SETTLE_S
             has_changed = await self._wait_for_event(pause_s)
             links = engine_state_fingerprint(await self._reader.engine_status())
-            is_fresh = time.monotonic() - begun_s < REDRAW_INTERVAL_S
+            is_fresh = time.monotonic() - begun_s < FULL_REFRESH_INTERVAL_S
             if is_settled and is_fresh and self._has_events and not has_changed and links == self._links:
                 continue
             is_settled, self._links = not has_changed, links

@@ -14,13 +14,13 @@ from html import escape
 from urllib.parse import quote, urlencode
 
 from standfast.base.dataclass import dataclass
-from standfast.base.quoting import quoted_words
+from standfast.base.quoting import shell_quote_and_join
 from standfast.base.report import Refused, error
 
 STATUS_SYMBOLS = {"good": "●", "off": "◯", "note": "▲", "bad": "■"}
 """The symbol for each category of state, so that states are not distinguished by colour alone."""
 
-_NAME_PATTERN = re.compile(r"\w[\w.:@-]{0,254}\Z")
+_NODE_OR_RESOURCE_NAME_PATTERN = re.compile(r"\w[\w.:@-]{0,254}\Z")
 
 ACTIONS: dict[str, tuple[str, str]] = {
     "start": ("resource start RSC", "Start RSC"),
@@ -144,7 +144,7 @@ def button_row(*buttons: Content) -> Html:
     return element("div", *buttons, class_="ways")
 
 
-def aside(*content: Content) -> Html:
+def side_note(*content: Content) -> Html:
     return element("p", *content, class_="aside")
 
 
@@ -169,7 +169,7 @@ class Action:
 
     @property
     def command(self) -> str:
-        return f"crm {quoted_words(self.words)}"
+        return f"crm {shell_quote_and_join(self.words)}"
 
     @property
     def label(self) -> str:
@@ -193,7 +193,7 @@ def action_from_form(fields: Mapping[str, str]) -> Action:
     needed = ACTIONS[name][0].split()
     resource, node = (fields.get(field, "") if word in needed else "" for field, word in (("resource", "RSC"), ("node", "NODE")))
     for word, given in (("RSC", resource), ("NODE", node)):
-        if word in needed and not _NAME_PATTERN.match(given):
+        if word in needed and not _NODE_OR_RESOURCE_NAME_PATTERN.match(given):
             what = f"{given!r} is not a valid resource or node name"
             raise Refused(error("web.name", what, "", "go back and choose one on the page"))
     return Action(name, resource, node)

@@ -24,7 +24,7 @@ from standfast.base.report import Refused, error
 from standfast.history.failover_list import entries_around_failover, failovers, find_by_number_or_id
 from standfast.history.history_text import describe_entry, without_duplicates
 from standfast.web import crm_commands, detail_html
-from standfast.web.cluster_html import render_overview_columns, title
+from standfast.web.cluster_html import browser_tab_title, render_overview_columns
 from standfast.web.page_frame import PageVisitor, action_from_form, page
 from standfast.web.resource_logs import fetch_resource_logs
 from standfast.web.user_access import SESSION_S, LoggedInUser, LoginStore
@@ -33,7 +33,7 @@ FAILED_LOGIN_DELAY_S = 1.0
 """How long the web server delays its response to a wrong log-in ticket, to slow down guessing."""
 RESOURCE_PAGE_EVENTS_MAX = 12
 FILES = {"/page.css": "text/css; charset=utf-8", "/page.js": "text/javascript; charset=utf-8"}
-PLAIN = "text/plain; charset=utf-8"
+PLAIN_TEXT_CONTENT_TYPE = "text/plain; charset=utf-8"
 _PACKAGE_DIR = Path(__file__).parent
 
 CONNECTIONS_MAX, PEER_CONNECTIONS_MAX = 128, 64
@@ -79,7 +79,7 @@ class PageRoutes:
         if request.method == "GET" and request.path in FILES:
             return Response(200, self._files[request.path], FILES[request.path], {"Cache-Control": "max-age=300"})
         if request.method not in ("GET", "POST"):
-            return Response(405, "GET and POST are answered\n", PLAIN, {"Allow": "GET, POST"})
+            return Response(405, "GET and POST are answered\n", PLAIN_TEXT_CONTENT_TYPE, {"Allow": "GET, POST"})
         if request.path == "/login" and request.method == "POST":
             return await self._log_in(request)
 
@@ -87,14 +87,14 @@ class PageRoutes:
         session = self._logins.find(self._now_s(), cookie)
         if session is None or session.access.is_disconnected:
             if request.path == "/events":
-                return Response(403, "Log in first\n", PLAIN)
+                return Response(403, "Log in first\n", PLAIN_TEXT_CONTENT_TYPE)
             note = "" if session is None else "The cluster's manager on this node has stopped or restarted."
             return Response(200 if request.path == "/" else 403, page("Log in", PageVisitor(), detail_html.log_in_page(note)))
 
         visitor = PageVisitor(session.access.user, session.token, session.access.reader.cluster)
         if request.method == "POST":
             if not compare_digest(request.form.get("token", "").encode(), session.token.encode()):
-                return Response(403, "This form is from another session: reload the page\n", PLAIN)
+                return Response(403, "This form is from another session: reload the page\n", PLAIN_TEXT_CONTENT_TYPE)
             if request.path == "/logout":
                 self._logins.end(cookie)
                 return Response(303, headers={"Location": "/"})
@@ -130,7 +130,7 @@ class PageRoutes:
                 view = await access.reader.view()
                 visitor = replace(visitor, cluster=view.cluster)
                 columns = render_overview_columns(view, request.query.get("find", ""), request.query.get("range", ""))
-                return Response(200, page(title(view), visitor, columns, is_live=True))
+                return Response(200, page(browser_tab_title(view), visitor, columns, is_live=True))
             case ["events"]:
                 stream = access.live.server_sent_events(request.query.get("range", ""))
                 return Response(200, kind="text/event-stream", stream=stream)
@@ -155,11 +155,11 @@ class PageRoutes:
     @staticmethod
     async def _handle_post(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
         if request.path == "/configure":
-            return await _configure(request, access, visitor)
+            return await _handle_configure_form(request, access, visitor)
         if request.path == "/undo":
-            return await _undo(request, access, visitor)
+            return await _handle_undo_form(request, access, visitor)
         if request.path != "/do":
-            return Response(405, "This page takes no forms\n", PLAIN, {"Allow": "GET"})
+            return Response(405, "This page takes no forms\n", PLAIN_TEXT_CONTENT_TYPE, {"Allow": "GET"})
         action = action_from_form(request.form)
         is_good, said = await access.command(crm_commands.run, action.words)
         return Response(
@@ -205,11 +205,11 @@ async def _serve_failover_page(access: LoggedInUser, visitor: PageVisitor, failo
 
 async def _serve_preview_page(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
     action = action_from_form(request.query)
-    plan = await access.command(crm_commands.preview, action.words)
+    plan = await access.command(crm_commands.preview_crm_command, action.words)
     return Response(200, page(action.label, visitor, detail_html.action_preview_page(action, visitor, plan)))
 
 
-async def _configure(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
+async def _handle_configure_form(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
     """Handle the web form in which the user adds resources or constraints in crm syntax.
 
     The form's `step` field says whether to preview, commit or keep editing the text.
@@ -231,12 +231,12 @@ async def _configure(request: PageRequest, access: LoggedInUser, visitor: PageVi
     return Response(200, page("Add", visitor, detail_html.commit_done_page(visitor, committed, said)))
 
 
-async def _undo(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
+async def _handle_undo_form(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
     """Undo the user's latest configuration commit. Raise Refused if the submitted form refers to an earlier commit."""
     committed = access.committed
     if committed is None or committed.after.version != request.form.get("version", ""):
         raise Refused(error("web.undone", "that is not the latest commit", "", "see Add a resource or constraint"))
-    await access.command(crm_commands.undo, committed)
+    await access.command(crm_commands.undo_commit, committed)
     access.committed = None
     return Response(200, page("Undo", visitor, detail_html.undo_done_page(committed)))
 
@@ -316,13 +316,17 @@ class HttpServer:
                     request = await asyncio.wait_for(_read_request(connection, reader), REQUEST_TIMEOUT_S)
                 except h11.RemoteProtocolError as bad:
                     if connection.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-                        refusal = Response(bad.error_status_hint, f"{_rejected_request_text(bad)}\n", PLAIN)
+                        refusal = Response(bad.error_status_hint, f"{_rejected_request_text(bad)}\n", PLAIN_TEXT_CONTENT_TYPE)
                         await _send_response(connection, reader, writer, refusal)
                     return
                 if request is None:
                     return
                 is_foreign = request.is_from_another_site()
-                response = Response(403, "This form is from another site\n", PLAIN) if is_foreign else await self._handle(request)
+                response = (
+                    Response(403, "This form is from another site\n", PLAIN_TEXT_CONTENT_TYPE)
+                    if is_foreign
+                    else await self._handle(request)
+                )
                 await _send_response(connection, reader, writer, response)
                 if connection.our_state is not h11.DONE or connection.their_state is not h11.DONE:
                     return
@@ -398,22 +402,22 @@ async def _send_response(
         headers["Content-Length"] = str(len(body))
     else:
         headers["Connection"] = "close"
-    await _write(writer, connection.send(h11.Response(status_code=response.status, headers=list(headers.items()))))
+    await _write_and_drain(writer, connection.send(h11.Response(status_code=response.status, headers=list(headers.items()))))
     if response.stream is not None:
-        await _send_stream(connection, reader, writer, response.stream)
+        await _send_streamed_body(connection, reader, writer, response.stream)
         return
-    await _write(writer, (connection.send(h11.Data(data=body)) or b"") + (connection.send(h11.EndOfMessage()) or b""))
+    await _write_and_drain(writer, (connection.send(h11.Data(data=body)) or b"") + (connection.send(h11.EndOfMessage()) or b""))
 
 
-async def _send_stream(
+async def _send_streamed_body(
     connection: h11.Connection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, stream: AsyncIterator[bytes]
 ) -> None:
     """Send a streamed body until it ends or the client disconnects. Any input from the client counts as a disconnect."""
 
     async def send() -> None:
         async for part in stream:
-            await _write(writer, connection.send(h11.Data(data=part)))
-        await _write(writer, connection.send(h11.EndOfMessage()))
+            await _write_and_drain(writer, connection.send(h11.Data(data=part)))
+        await _write_and_drain(writer, connection.send(h11.EndOfMessage()))
 
     tasks = [asyncio.ensure_future(send()), asyncio.ensure_future(reader.read(1))]
     try:
@@ -426,6 +430,6 @@ async def _send_stream(
             await stream.aclose()  # type: ignore[attr-defined]
 
 
-async def _write(writer: asyncio.StreamWriter, data: bytes | None) -> None:
+async def _write_and_drain(writer: asyncio.StreamWriter, data: bytes | None) -> None:
     writer.write(data or b"")
     await asyncio.wait_for(writer.drain(), WRITE_TIMEOUT_S)

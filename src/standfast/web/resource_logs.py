@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_codes import EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.report import Refused
 
 if TYPE_CHECKING:
     from standfast.web.cluster_view import ClusterView
     from standfast.web.live_view import UserConnection
 
-LOG_NODES_MAX = 4
+NODES_QUERIED_FOR_LOGS_MAX = 4
 """The maximum number of nodes whose logs one web page shows for a resource. A clone can run on hundreds of nodes."""
 
 
@@ -33,7 +33,7 @@ async def fetch_resource_logs(manager: UserConnection, view: ClusterView, resour
     """
     failed = [each.finding.node for each in view.troubles if each.finding.resource.partition(":")[0] == resource]
     running = [node for service in view.services if service.id == resource for node in service.nodes]
-    nodes = list(dict.fromkeys(filter(None, (*failed, *running, view.here))))[:LOG_NODES_MAX]
+    nodes = list(dict.fromkeys(filter(None, (*failed, *running, view.here))))[:NODES_QUERIED_FOR_LOGS_MAX]
     logs = await asyncio.gather(*(_fetch_node_log(manager, resource, node) for node in nodes))
     return [log for log in logs if log is not None]
 
@@ -42,5 +42,5 @@ async def _fetch_node_log(manager: UserConnection, resource: str, node: str) -> 
     try:
         reply = await manager.call("resource.log", resource=resource, node=node)
     except Refused as refused:
-        return None if refused.exit_code == EXIT_PRIVILEGES else NodeLog(node, (), refused.reports[0].as_one_line())
+        return None if refused.exit_code == EXIT_INSUFFICIENT_PRIVILEGES else NodeLog(node, (), refused.reports[0].as_one_line())
     return NodeLog(node, tuple(reply["lines"]))

@@ -14,15 +14,15 @@ from standfast.base.ids import US_PER_S
 from standfast.history.failover_list import Failover, count_incidents
 from standfast.history.history_entries import MOVED
 from standfast.history.history_text import CAUSE_LABELS, format_outage_phrase
-from standfast.web.cluster_view import AddressView, ClusterView
-from standfast.web.page_frame import Html, aside, element, join_html, page_url
+from standfast.web.cluster_view import ClusterView, FailoverIpView
+from standfast.web.page_frame import Html, element, join_html, page_url, side_note
 
 SHOWN_ADDRESSES_MAX = 3
 """The most failover IPs shown in the header and on the timeline. The service list shows all of them."""
 FAILOVER_MARKERS_MAX = 200
 NODE_COLOUR_COUNT = 6
 """page.css defines this many colours for nodes."""
-LABELLED_SEGMENT_PERCENT_MIN = 5
+LABELLED_SEGMENT_WIDTH_PERCENT_MIN = 5
 """A timeline segment gets its node's name as a label only if it is at least this many percent of the timeline's width."""
 
 
@@ -109,7 +109,7 @@ def _render_range_links(current_name: str) -> Html:
     return element("nav", *links, aria_label="Range of the timeline", class_="ranges")
 
 
-def _render_ip_location_segments(ip: AddressView, axis: TimeAxis, colours: Mapping[str, str]) -> Iterator[Html]:
+def _render_ip_location_segments(ip: FailoverIpView, axis: TimeAxis, colours: Mapping[str, str]) -> Iterator[Html]:
     if ip.spans:  # Draw a "down" bar under the nodes' segments, so that it shows only where no node had the IP.
         left = axis.position_percent(ip.spans[0].from_us)
         yield element("rect", x=f"{left:.2f}%", width=f"{100 - left:.2f}%", y="30%", height="70%", class_="down")
@@ -120,7 +120,7 @@ def _render_ip_location_segments(ip: AddressView, axis: TimeAxis, colours: Mappi
         width = max(0.0, axis.position_percent(span.until_us) - left)
         place = {"x": f"{left:.2f}%", "width": f"{width:.2f}%", "y": "30%", "height": "70%"}
         yield element("rect", element("title", span.node), class_=colours.get(span.node), **place)
-        if width >= LABELLED_SEGMENT_PERCENT_MIN:
+        if width >= LABELLED_SEGMENT_WIDTH_PERCENT_MIN:
             yield element("foreignObject", element("div", element("span", span.node)), **place)
 
 
@@ -150,4 +150,4 @@ def _render_missing_failovers_note(view: ClusterView, axis: TimeAxis) -> Html | 
     """Render a note that the timeline may lack failovers, if its time range begins before the oldest event that was loaded."""
     if not view.omits_older_events or view.recorded_from_us <= axis.from_us:
         return None
-    return aside("The page reads only the newest events. For earlier failovers in this range, run: crm history failovers")
+    return side_note("The page reads only the newest events. For earlier failovers in this range, run: crm history failovers")

@@ -21,9 +21,9 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import Entropy
 from standfast.base.report import Refused, error
 from standfast.client.local_files import RUN_DIR
-from standfast.client.web_page import DAEMONS_CONNECTED_AT_LOGIN, MESSAGE_BYTES_MAX
+from standfast.client.web_page import DAEMONS_TO_CONNECT_TO_AT_LOGIN, LOGIN_SOCKET_MESSAGE_BYTES_MAX
 from standfast.web.crm_commands import UndoableCommit
-from standfast.web.live_view import BlockingUserConnection, ClusterReader, LiveView, UserConnection
+from standfast.web.live_view import BlockingUserConnection, ClusterReader, OverviewUpdateStreamer, UserConnection
 
 QUEUED_COMMANDS_MAX = 4
 T = TypeVar("T")
@@ -40,20 +40,20 @@ LOGIN_TICKET_BYTES = 10
 Access = TypeVar("Access")
 
 
-def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.socket]]:
+def receive_daemon_sockets(page: socket.socket) -> tuple[str, dict[str, socket.socket]]:
     """Receive the daemon connections that a user passes to the web server over the Unix socket `page` when logging in.
 
     Return the user's request (TICKET or STATUS) and the connections, keyed by daemon name. Raise ValueError or OSError for any
     message that client/web_page.py would not send.
     """
-    data, handles, _, _ = socket.recv_fds(page, MESSAGE_BYTES_MAX, len(DAEMONS_CONNECTED_AT_LOGIN))
+    data, handles, _, _ = socket.recv_fds(page, LOGIN_SOCKET_MESSAGE_BYTES_MAX, len(DAEMONS_TO_CONNECT_TO_AT_LOGIN))
     connections = [socket.socket(fileno=handle) for handle in handles]
     with contextlib.ExitStack() as opened:
         for connection in connections:
             opened.enter_context(connection)
         wanted, *names = json.loads(data)
         named = dict(zip(names, connections, strict=True))
-        if DAEMONS_CONNECTED_AT_LOGIN[0] not in named or not all(
+        if DAEMONS_TO_CONNECT_TO_AT_LOGIN[0] not in named or not all(
             _is_connected_to_daemon(name, connection) for name, connection in named.items()
         ):
             raise ValueError("these connections do not lead to this node's daemons")
@@ -62,7 +62,7 @@ def receive_connections(page: socket.socket) -> tuple[str, dict[str, socket.sock
 
 
 def _is_connected_to_daemon(name: str, connection: socket.socket) -> bool:
-    is_known = name in DAEMONS_CONNECTED_AT_LOGIN and connection.family == socket.AF_UNIX
+    is_known = name in DAEMONS_TO_CONNECT_TO_AT_LOGIN and connection.family == socket.AF_UNIX
     # Build the socket's path with os.path.join, as the clients do, so that the two strings compare equal.
     return is_known and connection.getpeername() == os.path.join(RUN_DIR, f"{name}.sock")  # noqa: PTH118
 
@@ -77,7 +77,7 @@ class LoggedInUser:
     def __init__(self, user: str, manager: UserConnection, engine: UserConnection | None) -> None:
         self.user = user
         self.reader = ClusterReader(manager, engine)
-        self.live = LiveView(self.reader)
+        self.live = OverviewUpdateStreamer(self.reader)
         self.committed: UndoableCommit | None = None
         """The last configuration change that the user committed in the web interface, or None if there is none to undo."""
         self._connections = [each for each in (manager, engine) if each is not None]

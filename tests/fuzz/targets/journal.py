@@ -10,7 +10,7 @@ import contextlib
 from standfast.base.report import Refused
 from standfast.cib.cib_document import Cib
 from standfast.cib.journal import RECORD_MAGIC, JournalPayload, encode_record
-from standfast.cib.journal import HEAD, checksum
+from standfast.cib.journal import HEAD, record_checksum
 from standfast.cib.journal import JournalWritePlanner
 from standfast.cib.journal import recover_newest_record
 
@@ -24,7 +24,7 @@ CPU_MS = 1500
 def one(data: bytes) -> None:
     if data[:1] == b"\0":
         head = HEAD.pack(RECORD_MAGIC, len(data) - 1, 2)
-        data = head + checksum(head, data[1:]) + data[1:]
+        data = head + record_checksum(head, data[1:]) + data[1:]
     with contextlib.suppress(Refused):
         _recovered(data)
     _recovered(GOOD + data)  # Only a complete, newer record may supersede the valid record.

@@ -44,7 +44,7 @@ from dataclasses import replace
 from standfast.agents.ip.ip_effects import InterfaceAddress, RouteWithSourceAddress
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_effects import OperatorCommand
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NIC, DiskFault, HeldAddress
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import NetworkConditions
@@ -229,7 +229,7 @@ class FaultCommands:
         ends = [int(word) for word in words[: words.index("link") if "link" in words else None] if word != "->"]
         pairs = [(ends[0], ends[1])] if "->" in words else [(ends[0], ends[1]), (ends[1], ends[0])]
         for a, b in pairs:
-            if max(a, b) >= FIRST_CLIENT_PORT:
+            if max(a, b) >= FIRST_CLIENT_SWITCH_PORT:
                 self.world.segment.cut(a, b)
             else:
                 for link in links:
@@ -270,11 +270,11 @@ class FaultCommands:
     def _carrier(self, words: list[str]) -> None:
         node, kernel = _node(words[0]), self.world.machines[_node(words[0])].kernel
         if words[1] == "off" and kernel.carrier:
-            kernel.unplug()
+            kernel.unplug_cable()
             self._wires(node, self.world.cut_link_one_way)
         elif words[1] == "on" and not kernel.is_forwarded:
             port_ms = int(words[2]) if len(words) > 2 else 0
-            kernel.plug_in(port_ms, lambda: self._wires(node, self.world.mend_wire))
+            kernel.plug_in_cable(port_ms, lambda: self._wires(node, self.world.mend_wire))
 
     def _wires(self, node: NodeId, change: Callable[[NodeId, NodeId, int], None]) -> None:
         """Apply `change` to the node's first cluster link to every peer, if that link runs over the clients' LAN segment."""
@@ -356,7 +356,7 @@ class FaultCommands:
         kernel = self.world.machines[node].kernel
         if kernel.is_running and ADDRESS in kernel.held and node not in self.world.invariants.by_hand:
             kernel.routes = {network: replace(route, source=ADDRESS) for network, route in kernel.routes.items()}
-            kernel.put_route(ADDED_ROUTE)
+            kernel.add_route(ADDED_ROUTE)
 
     def _votes(self, words: list[str]) -> None:
         node = _node(words[0])

@@ -199,7 +199,7 @@ class CheckedCluster(ClusterWorld[CheckedHost], CheckedEngines):
             self.watchdogs[node].power_off()
         super().power_off(node)
 
-    def persist(self, host: EngineHost, name: str, data: bytes) -> None:
+    def write_to_disk(self, host: EngineHost, name: str, data: bytes) -> None:
         """Write a file of the engine. The file shares the journal's disk, so the engine exits if that disk has failed."""
         if self.machines[host.id].disk.is_working:
             host.disk[name] = data

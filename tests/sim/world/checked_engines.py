@@ -14,7 +14,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused
-from standfast.engine.embedded.cluster_reload import VERSION_FILE, encode_conf_version_file
+from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, encode_conf_version_file
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.engine_contract import Alive, Attach, Broadcast, ClientEvent, Congested, MembershipConfirmed
 from standfast.engine.engine_effects import (
@@ -113,7 +113,7 @@ class CheckedEngines(EngineWorld):
         """Restart the engine with a newer corosync.conf that it had missed."""
         self.kill(host.id)
         self.store_file(host.id, newer.text)
-        host.disk[VERSION_FILE] = encode_conf_version_file(newer.version, newer.text)
+        host.disk[COROSYNC_CONF_VERSION_FILE] = encode_conf_version_file(newer.version, newer.text)
         life = host.life
         self.at(20 * US_PER_MS, lambda: None if host.is_up or host.life != life else self.start(host.id))
 

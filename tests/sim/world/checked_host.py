@@ -117,9 +117,9 @@ class CheckedKeeper(SimulatedKeeper):
         if self.keeper is not None and self._steps % CHECK_EVERY == 0 and not self.is_paused:
             self.keeper.check(self.host.to_host_time_us(self.world.now_us))
 
-    def _perform_next(self) -> None:
+    def _perform_next_effect(self) -> None:
         if not self._machine.is_interrupted():
-            super()._perform_next()
+            super()._perform_next_effect()
 
     def _perform_one(self, effect: KeeperEffect) -> None:
         world = self._machine.world
@@ -145,7 +145,7 @@ class CheckedHost(SimulatedHost):
         super().__init__(world, host)
         self.keeper = CheckedKeeper(self)
         self.kernel.expired = lambda address: world.invariants.let_go(self, address, "nobody has renewed it")
-        self.agents = FaultyAgents(SeededRandom(world.seed, f"agents {host.id}"), world, self._agent_exited, self.processor)
+        self.agents = FaultyAgents(SeededRandom(world.seed, f"agents {host.id}"), world, self._on_agent_exited, self.processor)
         self.agents.overlap = lambda one, other: world.invariants.overlapped(self, one, other)
         self.agents.started = lambda resource: world.invariants.service_started(self, resource)
         self.agents.fences = lambda target: world.invariants.fences(self, target)
@@ -249,9 +249,9 @@ class CheckedHost(SimulatedHost):
         self.world.invariants.stepped(self)
         self.idle.on_step()
 
-    def _perform_next(self) -> None:
+    def _perform_next_effect(self) -> None:
         if not self.is_interrupted():
-            super()._perform_next()
+            super()._perform_next_effect()
 
     def _perform_one(self, effect: fx.NodeEffect) -> None:
         match effect:
@@ -264,7 +264,7 @@ class CheckedHost(SimulatedHost):
             case CallCloudApi() | ReadCloudIdentity():
                 assert self.world.neutron is not None, "no cloud is configured here"
                 self.world.neutron.perform(self, effect)
-            case ex.RunUnit() | ex.WatchProcess():
+            case ex.RunSystemdJob() | ex.WatchInheritedProcess():
                 raise AssertionError(f"no units, no agents of an earlier manager here: {effect}")
         super()._perform_one(effect)
 

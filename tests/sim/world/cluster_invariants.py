@@ -25,7 +25,7 @@ from standfast.cib.cib_document import Cib, Version, compact_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
 from standfast.controller.keeper_policy import address_keeper_settings
-from standfast.engine.embedded.engine_settings import STRICT_TOKEN_PROTOCOL_LEVEL
+from standfast.engine.embedded.engine_settings import FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE, AgentProcess
@@ -131,7 +131,7 @@ class ManagedEngineInvariants(EngineInvariants):
         Such a node keeps no quorum history, so Corosync's flaw remains until it is upgraded (docs/protocol.md, "Limits").
         """
         world = self._world
-        if not world.settings.quorum_option or min(map(world.newest_level, world.hosts)) >= STRICT_TOKEN_PROTOCOL_LEVEL:
+        if not world.settings.quorum_option or min(map(world.newest_level, world.hosts)) >= FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL:
             return False
         views = [life.view for life in self.lives.values() if life.view and life.quorum and life.quorum.quorate]
         return any(2 * len(view.members) <= len(world.hosts) for view in views)
@@ -436,7 +436,7 @@ class ClusterInvariants:
         life = self._world.checks.lives.get(machine.id)
         if life is None or life.view is None or life.quorum is None or not life.quorum.quorate or self._world.goes_on_alone:
             return  # Both sides of a partition may continue, and give their changes the same version numbers.
-        if not controller.has_enough_managers:
+        if not controller.has_enough_managers_for_cib_changes:
             return  # Too few managers to have every change. Their CIB is replaced when the others are back.
 
         others = self._world.checks.lives.values()

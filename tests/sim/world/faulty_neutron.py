@@ -29,17 +29,17 @@ from standfast.openstack import wanted_addresses
 from standfast.openstack.cloud_survey import ReconcileResult, reconcile_until_stable
 from standfast.openstack.neutron_api import is_single_address
 from standfast.openstack.openstack_effects import (
-    CALL_TIMEOUT_MS,
+    DEFAULT_API_CALL_TIMEOUT_MS,
     CallCloudApi,
     CloudApiReplied,
+    CloudIdentity,
     HttpFault,
+    HttpReply,
     HttpRequest,
-    Identity,
     Nic,
-    Reply,
     Service,
 )
-from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
+from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.openstack.wanted_addresses import DesiredAddress
 from standfast.sim.cluster.simulated_kernel import ADDRESS, NETWORK, NIC, mac_of, permanent_address_of
 from standfast.sim.seeded_random import SeededRandom
@@ -131,7 +131,7 @@ class FaultyNeutron:
     def _identify(self, machine: CheckedHost) -> None:
         """Answer as the metadata service, which omits the port id one time in five."""
         port = self.ports[machine.id] if self._chance.happens(800) else ""
-        found = CloudIdentityRead(Identity(self._servers[machine.id], (Nic(NIC, _mac(machine.id), port),)))
+        found = CloudIdentityReceived(CloudIdentity(self._servers[machine.id], (Nic(NIC, _mac(machine.id), port),)))
         self._answer(machine, self._chance.between(5, 400) * US_PER_MS, found)
 
     def _call(self, machine: CheckedHost, call: CallCloudApi) -> None:
@@ -151,27 +151,27 @@ class FaultyNeutron:
         life, api_fault = machine.life, self.api_fault
         self._world.at(took_us // 2, lambda: self._take_effect(machine, life, call, took_us // 2, api_fault))
 
-    def _refusal(self, request: HttpRequest) -> Reply | None:
+    def _refusal(self, request: HttpRequest) -> HttpReply | None:
         """Return the error reply for a request that the current fault blocks, or None if the request reaches the service."""
         match self.api_fault:
             case ApiFault.AWAY:
-                return Reply(fault=HttpFault.UNREACHABLE, detail="connection refused")
+                return HttpReply(fault=HttpFault.UNREACHABLE, detail="connection refused")
             case ApiFault.HANGS:
-                return Reply(fault=HttpFault.TIMEOUT, detail="no answer")
+                return HttpReply(fault=HttpFault.TIMEOUT, detail="no answer")
             case ApiFault.BUSY:
-                return Reply(self._chance.choice((429, 503)), retry_after_s=self._chance.between(1, 5))
+                return HttpReply(self._chance.choice((429, 503)), retry_after_s=self._chance.between(1, 5))
             case ApiFault.HTML:
-                return Reply(fault=HttpFault.NOT_JSON, detail="<html>")
+                return HttpReply(fault=HttpFault.NOT_JSON, detail="<html>")
             case ApiFault.LOCKED:
-                return Reply(401, {"error": {"message": "The request you have made requires authentication."}})
+                return HttpReply(401, {"error": {"message": "The request you have made requires authentication."}})
             case ApiFault.CONFLICTS if request.is_write and self._chance.happens(500):
                 kind = self._chance.choice(("RevisionNumberConstraintFailed", "IpAddressAlreadyAllocated", "StateInvalid"))
                 status = 412 if kind.startswith("Revision") else 409
-                return Reply(status, {"NeutronError": {"type": kind, "message": "not now", "detail": ""}})
+                return HttpReply(status, {"NeutronError": {"type": kind, "message": "not now", "detail": ""}})
             case _:
                 return None
 
-    def answer(self, machine: CheckedHost, request: HttpRequest) -> Reply:
+    def answer(self, machine: CheckedHost, request: HttpRequest) -> HttpReply:
         """Return the reply to a request from a command that a user typed. Such commands are about other addresses."""
         self._is_typed = True
         try:
@@ -179,13 +179,13 @@ class FaultyNeutron:
         finally:
             self._is_typed = False
 
-    def _carry_out(self, machine: CheckedHost, request: HttpRequest, api_fault: ApiFault) -> Reply:
+    def _carry_out(self, machine: CheckedHost, request: HttpRequest, api_fault: ApiFault) -> HttpReply:
         if not request.is_write:
             return self._read(request, is_stale=api_fault is ApiFault.STALE)
         reply = self._write(machine, request)
         if api_fault is ApiFault.LOSES:
             self.lost += 1
-            return Reply(502) if self._chance.happens(500) else Reply(fault=HttpFault.TIMEOUT, detail="no answer")
+            return HttpReply(502) if self._chance.happens(500) else HttpReply(fault=HttpFault.TIMEOUT, detail="no answer")
         return reply
 
     def _take_effect(self, machine: CheckedHost, life: int, call: CallCloudApi, rest_us: int, api_fault: ApiFault) -> None:
@@ -193,7 +193,7 @@ class FaultyNeutron:
         if machine.life == life:
             self._answer(machine, rest_us, CloudApiReplied(call.owner, call.number, reply))
 
-    def _read(self, request: HttpRequest, *, is_stale: bool) -> Reply:
+    def _read(self, request: HttpRequest, *, is_stale: bool) -> HttpReply:
         now = self.cloud.ports
         if is_stale and self._before != now:
             self.lagged += 1
@@ -202,7 +202,7 @@ class FaultyNeutron:
         self.cloud.ports = now
         return reply
 
-    def _write(self, machine: CheckedHost, request: HttpRequest) -> Reply:
+    def _write(self, machine: CheckedHost, request: HttpRequest) -> HttpReply:
         before = copy.deepcopy(self.cloud.ports)
         try:
             reply = self.cloud.carry_out(request)
@@ -240,7 +240,7 @@ class FaultyNeutron:
                 self._owned_us[self._owner] = self._world.now_us
             self._owner = owner
 
-    def _answer(self, machine: CheckedHost, after_us: int, event: CloudApiReplied | CloudIdentityRead) -> None:
+    def _answer(self, machine: CheckedHost, after_us: int, event: CloudApiReplied | CloudIdentityReceived) -> None:
         life = machine.life
         self._world.at(after_us, lambda: machine.handle_or_queue_event(event) if machine.life == life else None)
 
@@ -403,8 +403,8 @@ class CloudUsers:
         self,
         machine: CheckedHost,
         life: int,
-        steps: Generator[tuple[HttpRequest, ...], tuple[Reply, ...], ReconcileResult],
-        answers: tuple[Reply, ...],
+        steps: Generator[tuple[HttpRequest, ...], tuple[HttpReply, ...], ReconcileResult],
+        answers: tuple[HttpReply, ...],
         ended: Callable[[ReconcileResult], None],
     ) -> None:
         """Send a command's next batch of requests, and continue after a delay. The command ends if the host's manager ends."""
@@ -419,7 +419,7 @@ class CloudUsers:
 
         replies = tuple(self._api.answer(machine, request) for request in batch)
         is_hung = any(reply.fault is HttpFault.TIMEOUT for reply in replies)
-        took_ms = CALL_TIMEOUT_MS if is_hung else self._chance.between(20, 300)
+        took_ms = DEFAULT_API_CALL_TIMEOUT_MS if is_hung else self._chance.between(20, 300)
         self._world.at(took_ms * US_PER_MS, lambda: self._go_on(machine, life, steps, replies, ended))
 
     def _keep(

@@ -18,8 +18,8 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 from standfast.openstack.neutron_api import VIP_DEVICE_OWNER
-from standfast.openstack.openstack_effects import CALL_TIMEOUT_MS, HttpRequest, Json, Reply, Service
-from standfast.runtime.cloud_worker import COMPUTE_MICROVERSION, fetch_all_pages, request_url
+from standfast.openstack.openstack_effects import DEFAULT_API_CALL_TIMEOUT_MS, HttpReply, HttpRequest, Json, Service
+from standfast.runtime.cloud_worker import COMPUTE_MICROVERSION, build_request_url, fetch_all_pages
 from tests.sim.world.engine_invariants import InvariantViolated
 
 PAIRS_MAX = 10
@@ -57,7 +57,7 @@ class FakeCloud:
         """Neutron's pagination_max_limit. The product's own code puts the pages together, as it does in the worker."""
         self.pages = 0
         """The number of requests for pages after the first one."""
-        self._faults: list[Callable[[HttpRequest], Reply | None]] = []
+        self._faults: list[Callable[[HttpRequest], HttpReply | None]] = []
         self._number = 0
 
     # ---- setup -------------------------------------------------------------------------------------------------------
@@ -140,13 +140,13 @@ class FakeCloud:
             return ""
         return "" if any(ip in self.pairs(own) for own in self.ports) else str(port["mac_address"])
 
-    def inject(self, fault: Callable[[HttpRequest], Reply | None]) -> None:
+    def inject(self, fault: Callable[[HttpRequest], HttpReply | None]) -> None:
         """Add a one-time fault. The first time that `fault` returns a reply for a request, that reply replaces the real one."""
         self._faults.append(fault)
 
     # ---- answering ---------------------------------------------------------------------------------------------------
 
-    def call(self, request: HttpRequest) -> Reply:
+    def call(self, request: HttpRequest) -> HttpReply:
         """Log a request and return its reply, which may come from an injected fault."""
         self.log.append(str(request))
         for fault in list(self._faults):
@@ -156,7 +156,7 @@ class FakeCloud:
                 return reply
         return self.carry_out(request)
 
-    def carry_out(self, request: HttpRequest) -> Reply:
+    def carry_out(self, request: HttpRequest) -> HttpReply:
         """Execute a request without injected faults. A fault calls this to apply a write whose reply it then drops."""
         if refusal := self.refusal(request):
             return refusal
@@ -173,25 +173,25 @@ class FakeCloud:
             limit = -1 if self.ports_max is None else self.ports_max
             return self._ok({"quota": {"port": {"limit": limit, "used": self._ports_used(), "reserved": 0}}})
         if request.method == "GET":
-            given = {"method": "GET", "query": request.query, "timeout_ms": CALL_TIMEOUT_MS}
+            given = {"method": "GET", "query": request.query, "timeout_ms": DEFAULT_API_CALL_TIMEOUT_MS}
             whole = fetch_all_pages(lambda each: self._page(what[1], each["query"]), given)
-            return Reply(whole["status"], whole["body"], whole.get("fault"))
+            return HttpReply(whole["status"], whole["body"], whole.get("fault"))
         if what[1] == "ports":
             return self._change(request, what[2] if len(what) > 2 else "")
         if what[1] == "floatingips" and request.method == "PUT":
             return self._lead(request, what[2])
         return _error(404, "NotFound", "no such resource")
 
-    def refusal(self, request: HttpRequest) -> Reply | None:
+    def refusal(self, request: HttpRequest) -> HttpReply | None:
         """Return the error from keystonemiddleware or Nova's microversion check, or None if the request passes both."""
-        path = request_url(self.paths[request.service], request.service, request.path)
+        path = build_request_url(self.paths[request.service], request.service, request.path)
         rules = [rule for rule in self.access_rules if (rule["service"], rule["method"]) == (request.service, request.method)]
         patterns = (re.escape(rule["path"]).replace(r"\*\*", ".*").replace(r"\*", "[^/]+") for rule in rules)
         if not any(re.fullmatch(pattern, path) for pattern in patterns):
-            return Reply(401, {"error": {"message": "The request you have made requires authentication."}})
+            return HttpReply(401, {"error": {"message": "The request you have made requires authentication."}})
         asked, highest = (int(text.removeprefix("2.")) for text in (COMPUTE_MICROVERSION, self.microversion or "2.999"))
         if request.service is Service.COMPUTE and asked > highest:
-            return Reply(406, {"computeFault": {"message": f"Version {COMPUTE_MICROVERSION} is not supported by the API."}})
+            return HttpReply(406, {"computeFault": {"message": f"Version {COMPUTE_MICROVERSION} is not supported by the API."}})
         return None
 
     def _page(self, kind: str, query: Iterable[tuple[str, str]]) -> Json:
@@ -209,7 +209,7 @@ class FakeCloud:
                 body[f"{name}_links"] = [{"rel": "next", "href": href}]
         return {"status": reply.status, "body": body}
 
-    def _list(self, kind: str, query: tuple[tuple[str, str], ...]) -> Reply:
+    def _list(self, kind: str, query: tuple[tuple[str, str], ...]) -> HttpReply:
         known: dict[str, list[Json]] = {"ports": list(self.ports.values()), "subnets": self.subnets}
         items = known.get(kind, self.others.get(kind, []))
         query = tuple(pair for pair in query if pair[0] != "fields")
@@ -220,7 +220,7 @@ class FakeCloud:
             items = [item for item in items if any(_matches(item, name, value) for value in values)]
         return self._ok({kind.replace("-", "_"): [self._shown(item) for item in items]})
 
-    def _change(self, request: HttpRequest, own: str) -> Reply:
+    def _change(self, request: HttpRequest, own: str) -> HttpReply:
         fields: Json = copy.deepcopy((request.body or {}).get("port", {}))
         if any(word in self.forbidden for word in (request.method, *fields)):
             return _error(403, "PolicyNotAuthorized", f"(rule:{request.method.lower()}_port) is disallowed by policy")
@@ -240,11 +240,11 @@ class FakeCloud:
             del self.ports[own]
             for floating in self._floating_of(own):  # l3_db.disassociate_floatingips
                 floating.update(port_id=None, fixed_ip_address=None)
-            return Reply(204)
+            return HttpReply(204)
 
         return self._update(port, fields)
 
-    def _make(self, fields: Json) -> Reply:
+    def _make(self, fields: Json) -> HttpReply:
         if self.ports_max is not None and self._ports_used() >= self.ports_max:
             return _error(409, "OverQuota", "Quota exceeded for resources: ['port'].")
         network = fields["network_id"]
@@ -272,7 +272,7 @@ class FakeCloud:
         self.ports[own].update(fields)
         return self._ok({"port": self._shown(self.ports[own])}, 201)
 
-    def _update(self, port: Json, fields: Json) -> Reply:
+    def _update(self, port: Json, fields: Json) -> HttpReply:
         if "allowed_address_pairs" in fields:
             if len(fields["allowed_address_pairs"]) > PAIRS_MAX:
                 return _error(400, "AllowedAddressPairExhausted", "The number of allowed address pair exceeds the maximum 10.")
@@ -292,7 +292,7 @@ class FakeCloud:
         self._write(port, fields)
         return self._ok({"port": self._shown(port)})
 
-    def _lead(self, request: HttpRequest, own: str) -> Reply:
+    def _lead(self, request: HttpRequest, own: str) -> HttpReply:
         """Associate a floating IP with an address of a port, or disassociate it."""
         fields: Json = copy.deepcopy((request.body or {}).get("floatingip", {}))
         found = next((item for item in self.others.get("floatingips", ()) if item["id"] == own), None)
@@ -342,8 +342,8 @@ class FakeCloud:
         return f"{prefix}{self._number:06x}-0000-4000-8000-000000000000"
 
     @staticmethod
-    def _ok(body: Json, status: int = 200) -> Reply:
-        return Reply(status, body)
+    def _ok(body: Json, status: int = 200) -> HttpReply:
+        return HttpReply(status, body)
 
 
 def _matches(item: Json, name: str, value: str) -> bool:
@@ -352,8 +352,8 @@ def _matches(item: Json, name: str, value: str) -> bool:
     return bool(item.get(name) == value)
 
 
-def _error(status: int, kind: str, message: str) -> Reply:
-    return Reply(status, {"NeutronError": {"type": kind, "message": message, "detail": ""}})
+def _error(status: int, kind: str, message: str) -> HttpReply:
+    return HttpReply(status, {"NeutronError": {"type": kind, "message": message, "detail": ""}})
 
 
 # ---- watched neutron -------------------------------------------------------------------------------------------------
@@ -381,7 +381,7 @@ class WatchedCloud(FakeCloud):
         """Ids of the nodes' ports."""
         self.stays: Callable[[], Iterable[tuple[str, str]]] = tuple
 
-    def carry_out(self, request: HttpRequest) -> Reply:
+    def carry_out(self, request: HttpRequest) -> HttpReply:
         """Execute a request. Raise InvariantViolated if it changes another user's data or blocks a running resource's address."""
         if not request.is_write:
             return super().carry_out(request)

@@ -15,7 +15,7 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.cib import merge_conflicts
-from standfast.compat.xml_text import set_attribute_xml, transient_attribute_location
+from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.world.faulty_agents import AGENT, DATABASE
 
@@ -122,7 +122,7 @@ class SimulatedPeople:
             else:
                 self.refused += 1
 
-        score = set_attribute_xml(transient_attribute_location(f"n{node}", str(node)), SCORE, "100")
+        score = build_attribute_update_xml(transient_attribute_location(f"n{node}", str(node)), SCORE, "100")
         self.apply(node, [_modify("crm_config", properties("marks", {mark.name: "1"})), _modify("status", score)], answered)
 
     def contest(self, node: NodeId) -> None:
@@ -222,7 +222,7 @@ class SimulatedPeople:
         """Write a slightly different promotion score, as a database agent does while replication progresses."""
         self.scores += 1
         fit = PRIMARY_SCORE if self.world.machines[node].agents.promoted.get(resource) else REPLICA_SCORE
-        score = set_attribute_xml(
+        score = build_attribute_update_xml(
             transient_attribute_location(f"n{node}", str(node)), f"master-{resource}", str(fit + self.scores % SCORES)
         )
         self.apply(node, [_modify("status", score)], lambda _answer: None)

@@ -18,8 +18,8 @@ from standfast.sbd.watcher import (
     Event,
     FeedWatchdog,
     ManagerAnswered,
-    OwnFencingDetector,
     ResetHost,
+    ThisHostFencingDetector,
     Watcher,
     WatcherSettings,
 )
@@ -39,7 +39,7 @@ class SimulatedWatchdog:
         self._world, self._machine = world, machine
         self._watcher: Watcher | None = None
         self._fed_us = 0
-        self._fencing = OwnFencingDetector()
+        self._fencing = ThisHostFencingDetector()
         self.resets = 0
 
     def boot(self) -> None:
@@ -47,7 +47,7 @@ class SimulatedWatchdog:
         if self._watcher is None:
             self._watcher = watcher = Watcher(RULES, self._local_us)
             self._fed_us = self._world.now_us
-            self._fencing = OwnFencingDetector()
+            self._fencing = ThisHostFencingDetector()
             self._tick(watcher)
             self._count(watcher)
 

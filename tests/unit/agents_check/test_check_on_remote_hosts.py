@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from standfast.agents.check import health_checks as native
-from standfast.base.operations import Agent, AgentClass, NativeOperationDone, Request, RunNativeOperation
+from standfast.base.operations import Agent, AgentClass, NativeOperationDone, OperationRequest, RunNativeOperation
 
 AGENT = Path(__file__).parents[3] / "packaging/ocf/check"
 ANSWERS = "bad bad good good bad good bad bad bad good good good bad"
@@ -48,10 +48,12 @@ def test_remote_check_script_reaches_the_same_verdicts_as_the_native_check(tmp_p
         action = "monitor" if number else "start"
         agent, interval_ms = Agent(AgentClass.OCF, "standfast", "check"), 2000 if number else 0
         member.step(
-            RunNativeOperation(number, Request("web-ok:1", agent, action, interval_ms, 0, tuple(parameters.items()), (), ""))
+            RunNativeOperation(
+                number, OperationRequest("web-ok:1", agent, action, interval_ms, 0, tuple(parameters.items()), (), "")
+            )
         )
         attribute, done = member.step(native.CheckResult(number, answer == "good", "" if answer == "good" else "exit code 1"))
-        assert isinstance(attribute, native.SetAttribute)
+        assert isinstance(attribute, native.SetNodeAttribute)
         assert isinstance(done, NativeOperationDone)
         wanted = done.rc, done.reason, f"-n {attribute.name} -U {attribute.value}"
         assert host.run(action, 2000) == wanted, (number, answer)

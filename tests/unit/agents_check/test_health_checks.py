@@ -13,7 +13,7 @@ from standfast.agents.check.health_checks import (
     CheckResult,
     HealthChecks,
     ProbeTcpService,
-    SetAttribute,
+    SetNodeAttribute,
     TcpCheckTarget,
     parse,
     parse_check_target,
@@ -24,12 +24,12 @@ from standfast.base.operations import (
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
-    Request,
+    OperationRequest,
     RunAgent,
     RunNativeOperation,
 )
 from standfast.base.report import Refused
-from standfast.runtime.agents.service_checks import ServiceChecks
+from standfast.runtime.agents.service_checks import ServiceHealthChecker
 
 COMMAND = (("check", "killall -0 haproxy"),)
 
@@ -45,7 +45,9 @@ class Rig:
     def operate(self, action: str, is_probe: bool = False) -> tuple[CheckEffect, ...]:
         self.run += 1
         interval_ms = 2_000 if action == "monitor" and not is_probe else 0
-        request = Request("web:0", Agent(AgentClass.OCF, "standfast", "check"), action, interval_ms, 0, self.parameters, (), "")
+        request = OperationRequest(
+            "web:0", Agent(AgentClass.OCF, "standfast", "check"), action, interval_ms, 0, self.parameters, (), ""
+        )
         effects = self.machine.step(RunNativeOperation(self.run, request))
         self.machine.check()
         return effects
@@ -56,7 +58,7 @@ class Rig:
         assert isinstance(asked, RunAgent)
         attribute, done = self.machine.step(AgentExited(asked.run, 0 if is_good else 1, b"", b""))
         self.machine.check()
-        assert isinstance(attribute, SetAttribute)
+        assert isinstance(attribute, SetNodeAttribute)
         assert isinstance(done, NativeOperationDone)
         assert attribute.name == "web"
         assert done.reason == ("the check `killall -0 haproxy` fails: exit code 1" if done.rc else "")
@@ -70,7 +72,7 @@ def test_node_attribute_follows_the_check_results() -> None:
     assert rig.answer("monitor", is_good=False) == ("0", 190)
     assert rig.operate("monitor", is_probe=True) == (NativeOperationDone(4, 190),)
     assert rig.answer("monitor", is_good=True) == ("1", 0)
-    assert rig.operate("stop") == (SetAttribute("web", ""), NativeOperationDone(6, 0))
+    assert rig.operate("stop") == (SetNodeAttribute("web", ""), NativeOperationDone(6, 0))
     assert rig.operate("monitor") == (NativeOperationDone(7, 7),)
 
 
@@ -94,7 +96,7 @@ def test_http_status_configured_as_run_elsewhere_marks_the_node_unfit_without_a_
         rig.operate("monitor")
         said.append(rig.machine.step(CheckResult(rig.run, is_good=False, detail=detail, status=status)))
     refused = "the check `killall -0 haproxy` fails: Connection refused"
-    verdict = SetAttribute("web", "0")
+    verdict = SetNodeAttribute("web", "0")
     assert said == [
         (verdict, NativeOperationDone(2, 0)),
         (verdict, NativeOperationDone(3, 190, refused)),
@@ -148,7 +150,7 @@ def ask(handler: Callable[[asyncio.StreamReader, asyncio.StreamWriter], object],
         server = await asyncio.start_server(handler, "127.0.0.1", 0)  # type: ignore[arg-type]
         port = server.sockets[0].getsockname()[1]
         answers: asyncio.Queue[CheckResult] = asyncio.Queue()
-        ServiceChecks(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", port, path), 500))
+        ServiceHealthChecker(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", port, path), 500))
         answer = await answers.get()
         server.close()
         return answer
@@ -182,7 +184,7 @@ def test_hanging_or_unreachable_service_fails_the_check_in_time() -> None:
 
     async def nobody() -> CheckResult:
         answers: asyncio.Queue[CheckResult] = asyncio.Queue()
-        ServiceChecks(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", 1, "/"), 500))
+        ServiceHealthChecker(answers.put_nowait).start_check(ProbeTcpService(5, TcpCheckTarget("127.0.0.1", 1, "/"), 500))
         return await answers.get()
 
     assert asyncio.run(nobody()) == CheckResult(5, False, "Connection refused")

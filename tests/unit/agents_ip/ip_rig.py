@@ -8,20 +8,20 @@ from itertools import count
 
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     AddressesRevoked,
     AdoptAddress,
-    Announce,
+    AnnounceAddress,
+    ArpOrNdpFrameReceived,
     DropAddress,
     EnablePromoteSecondaries,
     Interface,
     InterfaceAddress,
     IpEffect,
     IpInput,
-    KernelRefused,
+    KernelRequestRefused,
     MayHoldAddressesUntil,
     Neighbour,
-    NeighbourHeard,
     NetworkChanged,
     NetworkState,
     PersistHeldAddress,
@@ -34,11 +34,11 @@ from standfast.agents.ip.ip_effects import (
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
+    SetArpAndNdpListening,
     SurveyReachability,
-    WatchAddressFrames,
 )
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
 
 MS, S = 1_000, 1_000_000
@@ -89,7 +89,7 @@ class Rig:
         self.labels: dict[str, int] = {}
         self.log: list[str] = []
         self.done: dict[int, NativeOperationDone] = {}
-        self.changed: list[NativeResourceChanged] = []
+        self.changed: list[NativeResourceStateChanged] = []
         self.told: list[str] = []
         self.remembered: dict[str, tuple[tuple[str, str], ...]] = {}
         self.announced: list[int] = []
@@ -187,19 +187,19 @@ class Rig:
             case SendAddressProbe():
                 self.note("ask" if not effect.to else f"ask {effect.to.hex()[-2:]}")
                 if self.now < self.stranger_until and self.passes and effect.to in (b"", self.stranger):
-                    self.at(1 * MS, NeighbourHeard("eth0", effect.ip, self.stranger, "reply"))
+                    self.at(1 * MS, ArpOrNdpFrameReceived("eth0", effect.ip, self.stranger, "reply"))
                     if effect.to:
-                        self.at(1 * MS, NeighbourHeard("eth0", effect.ip, self.stranger, "echo"))
+                        self.at(1 * MS, ArpOrNdpFrameReceived("eth0", effect.ip, self.stranger, "echo"))
                 if self.now < self.switch_until and (self.switch_answers_all or not effect.to):
-                    self.at(1 * MS, NeighbourHeard("eth0", effect.ip, self.switch_says, "reply"))
+                    self.at(1 * MS, ArpOrNdpFrameReceived("eth0", effect.ip, self.switch_says, "reply"))
                 if effect.to and effect.to == self.gateway:
-                    self.at(1 * MS + 100, NeighbourHeard("eth0", effect.ip, self.gateway, "proxy"))
+                    self.at(1 * MS + 100, ArpOrNdpFrameReceived("eth0", effect.ip, self.gateway, "proxy"))
             case SurveyReachability():
                 self.queue = [
                     entry for entry in self.queue if not isinstance(entry[2], ReachabilitySurveyDone)
                 ]  # A new survey replaces the one in progress.
                 heapq.heapify(self.queue)
-                assert len(effect.ips) <= NEIGHBOURS_MAX
+                assert len(effect.ips) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX
                 self.surveys[effect.interface] = effect
                 is_prompt = bool(self.answered(effect))
                 reply_us = MS if effect.ends_at_first_answer else 21 * MS
@@ -210,19 +210,19 @@ class Rig:
             case SendHandoverSignal():
                 assert not self.is_up
                 self.signals.append(effect.signal)
-            case Announce():
+            case AnnounceAddress():
                 assert effect.mac == self.link.mac
                 self.announced.append(self.now)
                 self.note("announce")
                 if self.now < self.stranger_until and self.passes and self.is_keeper:
-                    self.at(1 * MS, NeighbourHeard("eth0", effect.ip, self.stranger, "announcement"))
+                    self.at(1 * MS, ArpOrNdpFrameReceived("eth0", effect.ip, self.stranger, "announcement"))
             case ReadNetworkState():
                 self.tell_network()
             case NativeOperationDone():
                 assert effect.run not in self.done, "answered twice"
                 self.done[effect.run] = effect
                 self.note(f"done {effect.rc} {effect.reason}".strip())
-            case NativeResourceChanged():
+            case NativeResourceStateChanged():
                 self.changed.append(effect)
                 self.note(f"changed {effect.rc} {effect.reason}")
             case LogReport():
@@ -239,7 +239,7 @@ class Rig:
                 self.labels[ip] = label
             case SetAddressLabel(ip, _, False):
                 self.labels.pop(ip, None)
-            case WatchAddressFrames() | EnablePromoteSecondaries():
+            case SetArpAndNdpListening() | EnablePromoteSecondaries():
                 pass
 
     def answered(self, survey: SurveyReachability) -> tuple[str, ...]:
@@ -257,7 +257,7 @@ class Rig:
         assert self.remembered, "an address goes up that nobody would know of after a crash"
         self.puts.append(put)
         if self.deaf:
-            self.at(0, KernelRefused(put, "Operation not permitted", is_permission=True))
+            self.at(0, KernelRequestRefused(put, "Operation not permitted", is_permission=True))
             return
         key = (put.interface, put.ip, put.prefix)
         # An interface has an IPv6 address only once, so an existing one is updated and keeps its prefix length.

@@ -7,8 +7,8 @@ import pytest
 
 from standfast.agents.ip import ip_effects as ip
 from standfast.base.effects import TimerFired
-from standfast.base.message_frames import HEADER_BYTES, MessageFrames
-from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceChanged
+from standfast.base.message_frames import HEADER_BYTES, MessageFrameCodec
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.runtime.keeper.address_keeper_connection import ANSWER_FRAMING, REQUEST_FRAMING
@@ -131,9 +131,9 @@ def test_restarted_manager_gets_no_results_of_operations_that_its_predecessor_re
 def test_reconnecting_manager_gets_missed_notifications(host: Host) -> None:
     host.give(ManagerLost())
     host.give(ip.AddressesRevoked("a test"))
-    assert not [effect for effect in host.said if isinstance(effect, NativeResourceChanged)]
+    assert not [effect for effect in host.said if isinstance(effect, NativeResourceStateChanged)]
     host.give(ip.ManagerConnected(is_new=False))
-    assert [effect.rc for effect in host.said if isinstance(effect, NativeResourceChanged)] == [7]
+    assert [effect.rc for effect in host.said if isinstance(effect, NativeResourceStateChanged)] == [7]
 
 
 ON_THE_SOCKET = [
@@ -155,13 +155,13 @@ ON_THE_SOCKET = [
     ),
     (REQUEST_FRAMING, 3, CancelNativeOperation(4), {"run": 4, "reason": "the start took longer than its timeout"}),
     (ANSWER_FRAMING, 0, NativeOperationDone(4, 1, "in use"), {"run": 4, "rc": 1, "reason": "in use"}),
-    (ANSWER_FRAMING, 1, NativeResourceChanged("vip", 7, "gone"), {"resource": "vip", "rc": 7, "reason": "gone"}),
+    (ANSWER_FRAMING, 1, NativeResourceStateChanged("vip", 7, "gone"), {"resource": "vip", "rc": 7, "reason": "gone"}),
 ]
 
 
 @pytest.mark.parametrize(("frames", "kind", "message", "fields"), ON_THE_SOCKET)
 def test_keeper_messages_are_compatible_with_the_previous_release(
-    frames: MessageFrames, kind: int, message: object, fields: dict[str, object]
+    frames: MessageFrameCodec, kind: int, message: object, fields: dict[str, object]
 ) -> None:
     """The message kinds and fields are those of commit 982d6828, whose decoder skips unknown fields."""
     assert frames.decode(bytes([kind]) + msgspec.msgpack.encode(fields)) == message

@@ -13,13 +13,13 @@ from lxml import etree
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
-    AddressGroupsChanged,
+    ArpOrNdpFrameReceived,
+    ColocatedAddressGroupsChanged,
     Interface,
     MajorityChanged,
     MayHoldAddressesUntil,
     Neighbour,
-    NeighbourHeard,
-    NeighboursRead,
+    NeighbourTableReceived,
     NetworkState,
     PeersChanged,
     PeerSuspected,
@@ -114,7 +114,7 @@ def test_arp_probes_sent_too_long_before_a_takeover_are_repeated():
 
 def test_arp_probes_sent_ahead_of_a_takeover_are_repeated_if_another_node_probed_too():
     rig = suspecting()
-    rig.give(NeighbourHeard("eth0", VIP, PEER, "probe"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "probe"))
     assert takeover_ms(rig) == 80
 
 
@@ -181,7 +181,7 @@ def test_standby_checks_for_isolation_by_probing_neighbours_that_the_previous_ho
     check = IsolationCheck(("172.16.0.20",))
     for witnesses in ((CLIENT_IP,), ()):
         check.on_witnesses_shared(0, WitnessesShared("eth0", (STATICS[0].ip,), witnesses), ETH0)
-    assert [survey.ips for survey in check.survey_while_peer_suspect("eth0")] == [(CLIENT_IP,)]
+    assert [survey.ips for survey in check.request_survey_ahead_of_takeover("eth0")] == [(CLIENT_IP,)]
 
 
 @pytest.mark.parametrize(
@@ -191,7 +191,9 @@ def test_standby_checks_for_isolation_by_probing_neighbours_that_the_previous_ho
 def test_address_holder_shares_recently_seen_neighbours_with_peers_and_probes_idle_ones(after_s, age_s, kinds):
     check = IsolationCheck(("172.16.0.20",))
     check.begin_witness_list_update(0, "eth0")
-    effects = check.on_neighbours_read(after_s * S, NeighboursRead("eth0", (Neighbour(CLIENT_IP, CLIENT, age_s),)), ETH0, ())
+    effects = check.on_neighbours_read(
+        after_s * S, NeighbourTableReceived("eth0", (Neighbour(CLIENT_IP, CLIENT, age_s),)), ETH0, ()
+    )
     assert list(map(type, effects)) == kinds
 
 
@@ -220,11 +222,11 @@ def test_holder_yields_its_address_to_a_probing_peer_only_if_an_ip_in_its_group_
     rig.give(
         RunIpOperation(90, "inner", "monitor", (("ip", "10.1.0.1"), ("nic", "eth1"), ("cidr_netmask", "24")), 20_000, probe=True)
     )
-    rig.give(AddressGroupsChanged((("inner", "vip"),) if is_grouped else ()))
+    rig.give(ColocatedAddressGroupsChanged((("inner", "vip"),) if is_grouped else ()))
     rig.give(MajorityChanged(is_alone=True))
     rig.run(5 * S)
     assert rig.is_up, "a lone survivor keeps what it can serve"
-    rig.give(NeighbourHeard("eth0", VIP, PEER, "probe"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "probe"))
     assert rig.is_up is not yields
 
 
@@ -252,7 +254,7 @@ def test_unmanaged_address_is_not_announced_or_defended_unless_a_split_is_recent
         rig.give(MajorityChanged(is_alone=False))
         rig.run(DUPLICATE_SEARCH_AFTER_SPLIT_US)
     rig.announced.clear()
-    rig.give(NeighbourHeard("eth0", VIP, PEER, "announcement"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "announcement"))
     rig.run(60 * S)
     assert rig.is_up
     assert not rig.announced

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from standfast.agents.ip.ip_effects import AddressesRevoked, KernelRefused, MajorityChanged, SendAddressProbe
+from standfast.agents.ip.ip_effects import AddressesRevoked, KernelRequestRefused, MajorityChanged, SendAddressProbe
 from standfast.base.effects import TimerFired
 from standfast.base.operations import Rc
 from tests.unit.agents_ip.ip_rig import MS, VIP, Rig, S
@@ -21,7 +21,7 @@ def test_start_reports_missing_privileges_only_if_the_kernel_denied_permission(i
     rig = member()
     start = rig.operate("start")
 
-    rig.give(KernelRefused(SendAddressProbe("eth0", VIP), "the probe was not sent", is_permission=is_permission))
+    rig.give(KernelRequestRefused(SendAddressProbe("eth0", VIP), "the probe was not sent", is_permission=is_permission))
 
     assert rig.done[start].rc == rc
 

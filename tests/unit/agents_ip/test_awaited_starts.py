@@ -7,14 +7,14 @@ import pytest
 from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import NativeOperationDone, Rc
-from standfast.controller.keeper_requests import FailedStartRechecks, TransientStartFailure
+from standfast.controller.keeper_requests import FailedIpStartRechecker, TransientStartFailure
 
 START = RunIpOperation(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
 NO_NETWORK = NativeOperationDone(7, Rc.NOT_INSTALLED, "no interface")
 TAKEN = NativeOperationDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host")
 
 
-def answers(starts: FailedStartRechecks, *codes: int) -> list[TransientStartFailure | None]:
+def answers(starts: FailedIpStartRechecker, *codes: int) -> list[TransientStartFailure | None]:
     """Answer each recheck, when it is due, with the next exit code. Return the outcome of each recheck."""
     out = []
     for rc in codes:
@@ -28,7 +28,7 @@ def answers(starts: FailedStartRechecks, *codes: int) -> list[TransientStartFail
 
 
 def test_ban_after_a_failed_ip_start_is_lifted_when_the_network_is_stable_again() -> None:
-    starts = FailedStartRechecks()
+    starts = FailedIpStartRechecker()
     starts.on_start_result(0, START, NO_NETWORK)
     assert starts.next_check_us == 5 * US_PER_S
     assert answers(starts, Rc.NOT_INSTALLED, 0, Rc.NOT_INSTALLED, 0, 0) == [None, None, None, None, TransientStartFailure.NETWORK]
@@ -38,7 +38,7 @@ def test_ban_after_a_failed_ip_start_is_lifted_when_the_network_is_stable_again(
 
 
 def test_ban_for_a_network_failure_is_lifted_once_arp_probes_get_replies_again() -> None:
-    starts = FailedStartRechecks()
+    starts = FailedIpStartRechecker()
     starts.on_start_result(0, START, NO_NETWORK)
     found = []
     for at_us in (5 * US_PER_S, 10 * US_PER_S):
@@ -48,7 +48,7 @@ def test_ban_for_a_network_failure_is_lifted_once_arp_probes_get_replies_again()
 
 
 def test_ban_for_an_address_conflict_is_lifted_when_the_other_host_stops_answering() -> None:
-    starts = FailedStartRechecks()
+    starts = FailedIpStartRechecker()
     starts.on_start_result(0, START, TAKEN)
     assert starts.is_address_in_use_elsewhere("vip")
     assert starts.next_check_us == 2 * US_PER_S
@@ -57,7 +57,7 @@ def test_ban_for_an_address_conflict_is_lifted_when_the_other_host_stops_answeri
 
 @pytest.mark.parametrize("done", [NativeOperationDone(8, 0, ""), NativeOperationDone(8, 1, "Operation not permitted")])
 def test_rechecks_of_a_failed_ip_start_stop_after_a_success_or_a_permanent_failure(done: NativeOperationDone) -> None:
-    starts = FailedStartRechecks()
+    starts = FailedIpStartRechecker()
     starts.on_start_result(0, START, NO_NETWORK)
     (question,) = starts.take_due_checks(5 * US_PER_S)
     starts.on_start_result(0, START, done)

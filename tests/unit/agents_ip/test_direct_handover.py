@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.agents.ip.direct_handover import HANDOVER_WAIT_US, handover_signal
-from standfast.agents.ip.failover_ip import EARLY_ADDRESS_START_TIMEOUT_US
+from standfast.agents.ip.direct_handover import HANDOVER_SIGNAL_TIMEOUT_US, derive_handover_signal
+from standfast.agents.ip.failover_ip import EARLY_ADDED_IP_WAIT_FOR_START_US
 from standfast.agents.ip.ip_effects import AddressesRevoked, HandoverSignalHeard, RunIpOperation, UnmanagedResourcesChanged
 from standfast.runtime.keeper import handover_frames
 from tests.unit.agents_ip.ip_rig import MS, OWN, SEED, Rig, S
 
 KEY = "3:7:0:a-coordinator"
-READY, RELEASED = handover_signal("ready", KEY), handover_signal("released", KEY)
+READY, RELEASED = derive_handover_signal("ready", KEY), derive_handover_signal("released", KEY)
 STOP = 99
 
 
@@ -31,7 +31,7 @@ def waiting_successor():
 def test_old_node_keeps_the_ip_until_the_new_node_is_ready_and_then_signals_its_release():
     rig = stopping_holder()
     rig.run(50 * MS)
-    rig.give(HandoverSignalHeard(handover_signal("ready", "another move")))
+    rig.give(HandoverSignalHeard(derive_handover_signal("ready", "another move")))
     assert rig.is_up
     rig.give(HandoverSignalHeard(READY))
     rig.run(5 * MS)
@@ -40,7 +40,7 @@ def test_old_node_keeps_the_ip_until_the_new_node_is_ready_and_then_signals_its_
 
 def test_address_is_stopped_without_a_handover_signal_if_the_next_node_is_not_ready():
     rig = stopping_holder()
-    rig.run(HANDOVER_WAIT_US + 5 * MS)
+    rig.run(HANDOVER_SIGNAL_TIMEOUT_US + 5 * MS)
     rig.give(HandoverSignalHeard(READY))
     assert (rig.is_up, rig.signals, rig.done[STOP].rc) == (False, [], 0)
 
@@ -78,7 +78,7 @@ def test_new_node_adds_the_ip_as_soon_as_the_old_node_releases_it():
 def test_new_node_removes_a_handed_over_ip_if_no_start_operation_follows():
     rig = waiting_successor()
     rig.give(HandoverSignalHeard(RELEASED))
-    rig.run(EARLY_ADDRESS_START_TIMEOUT_US + MS)
+    rig.run(EARLY_ADDED_IP_WAIT_FOR_START_US + MS)
     assert rig.puts
     assert not rig.is_up
 
@@ -88,7 +88,7 @@ def test_new_node_ignores_the_release_signal_once_the_handover_is_no_longer_safe
     rig = waiting_successor()
     match obstacle:
         case "timeout":
-            rig.run(HANDOVER_WAIT_US)
+            rig.run(HANDOVER_SIGNAL_TIMEOUT_US)
         case "stall":
             rig.now += 30 * MS
         case "maintenance":

@@ -4,15 +4,15 @@ import pytest
 
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.agents.ip.duplicate_holders import (
-    ADDRESS_CONFLICT_DURATION_US_MAX,
-    LONG_PROBE_SERIES_US_MIN,
+    PERSISTENT_PEER_PROBING_US_MIN,
     RELEASE_DELAY_IF_NOT_ISOLATED_US,
+    SAME_ADDRESS_CONFLICT_WINDOW_US,
 )
-from standfast.agents.ip.ip_effects import MajorityChanged, Neighbour, NeighbourHeard
+from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, MajorityChanged, Neighbour
 from tests.unit.agents_ip.ip_rig import CLIENT, PEERS, VIP, Rig, S
 
 LOWER_MAC = bytes.fromhex("010000000002")
-PEER_ANNOUNCEMENT = NeighbourHeard("eth0", VIP, LOWER_MAC, "announcement")
+PEER_ANNOUNCEMENT = ArpOrNdpFrameReceived("eth0", VIP, LOWER_MAC, "announcement")
 
 
 def holder_in_a_split():
@@ -38,7 +38,7 @@ def test_ip_holder_that_never_lost_its_network_sends_no_arp_probe_when_its_peer_
 def test_peer_announcements_far_apart_do_not_make_the_holder_give_up_its_ip():
     rig = holder_in_a_split()
     rig.give(PEER_ANNOUNCEMENT)
-    rig.run(ADDRESS_CONFLICT_DURATION_US_MAX)
+    rig.run(SAME_ADDRESS_CONFLICT_WINDOW_US)
 
     rig.give(PEER_ANNOUNCEMENT)
     assert rig.is_up
@@ -69,9 +69,9 @@ def test_node_takes_back_an_ip_only_after_the_peer_stops_announcing_it(is_announ
 def test_holder_gives_up_its_ip_if_a_peer_announces_it_after_a_long_series_of_probes(kind, yields):
     rig = holder_in_a_split()
     for _ in range(6):
-        rig.give(NeighbourHeard("eth0", VIP, LOWER_MAC, "probe"))
-        rig.run(LONG_PROBE_SERIES_US_MIN // 4)
+        rig.give(ArpOrNdpFrameReceived("eth0", VIP, LOWER_MAC, "probe"))
+        rig.run(PERSISTENT_PEER_PROBING_US_MIN // 4)
 
-    rig.give(NeighbourHeard("eth0", VIP, LOWER_MAC, kind))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, LOWER_MAC, kind))
 
     assert rig.is_up is not yields

@@ -9,7 +9,13 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from standfast.agents.ip.ip_effects import AddressesRevoked, AnnounceAgain, MajorityChanged, Neighbour, NeighbourHeard
+from standfast.agents.ip.ip_effects import (
+    AddressesRevoked,
+    ArpOrNdpFrameReceived,
+    MajorityChanged,
+    Neighbour,
+    RestartAddressAnnouncements,
+)
 from standfast.base.operations import CancelNativeOperation
 from tests.repeats import examples
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, PEERS, VIP, VIP6, Rig, S, reborn
@@ -122,7 +128,7 @@ class AnyLife(RuleBasedStateMachine):
 
     @rule(kind=st.sampled_from(["reply", "announcement", "probe", "advertisement"]), mac=st.binary(min_size=6, max_size=6))
     def heard(self, kind: str, mac: bytes) -> None:
-        self.rig.give(NeighbourHeard("eth0", self.ip, mac, kind))
+        self.rig.give(ArpOrNdpFrameReceived("eth0", self.ip, mac, kind))
 
     @rule(
         more=st.sampled_from([{"carrier": False}, {"carrier": True, "is_up": True, "index": 2}, {"is_up": False}, {"index": 0}])
@@ -177,7 +183,7 @@ class AnyLife(RuleBasedStateMachine):
 
     @rule()
     def healed(self) -> None:
-        self.rig.give(AnnounceAgain())
+        self.rig.give(RestartAddressAnnouncements())
 
     @precondition(lambda self: self.rig.remembered)
     @rule()

@@ -8,23 +8,23 @@ from dataclasses import replace
 import pytest
 
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     AddressesRevoked,
-    AnnounceAgain,
+    ArpOrNdpFrameReceived,
     Interface,
     InterfaceAddress,
-    KernelRefused,
+    KernelRequestRefused,
     MajorityChanged,
     Neighbour,
-    NeighbourHeard,
     NetworkState,
     PeersChanged,
     ReachabilitySurveyDone,
+    RestartAddressAnnouncements,
     Route,
     SurveyReachability,
 )
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, PEERS, ROUTES, SEED, VIP, Rig, S, reborn
 
 PEER_SEEN = Neighbour(PEERS[0], PEER, 0)
@@ -154,7 +154,7 @@ def test_reachability_check_refused_by_the_kernel_is_retried_and_the_address_sta
     rig.give(MajorityChanged(is_alone=True))
     survey = rig.surveys.pop("eth0")
     rig.queue.clear()
-    rig.give(KernelRefused(survey, "Operation not permitted", is_permission=True))
+    rig.give(KernelRequestRefused(survey, "Operation not permitted", is_permission=True))
     rig.run(900 * MS)
     assert rig.is_up
     assert not rig.surveys
@@ -281,7 +281,7 @@ def test_isolated_node_keeps_its_ip_after_the_split_if_no_other_node_has_it() ->
     rig = isolated_holder(PEER)
     rig.announced.clear()
     rig.give(MajorityChanged(is_alone=False))
-    rig.give(AnnounceAgain())
+    rig.give(RestartAddressAnnouncements())
     assert rig.announced == [], "first it is asked for"
     rig.run(10 * S)
     assert rig.is_up
@@ -382,7 +382,7 @@ def test_holder_keeps_the_address_if_a_host_outside_the_cluster_announces_it() -
     rig = holding()
     rig.give(MajorityChanged(is_alone=True))
     rig.run(100 * MS)
-    rig.give(NeighbourHeard("eth0", VIP, bytes.fromhex("000000000001"), "announcement"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, bytes.fromhex("000000000001"), "announcement"))
     assert rig.is_up
 
 
@@ -431,7 +431,7 @@ def test_ip_started_without_carrier_on_an_isolated_node_comes_up_when_the_link_r
     rig.living = {"172.16.0.200": CLIENT}
     rig.run(2 * S)
     assert rig.is_up
-    assert rig.changed == [NativeResourceChanged("vip", 0, "")]
+    assert rig.changed == [NativeResourceStateChanged("vip", 0, "")]
 
 
 # ---- a link that has just come back ---------------------------------------------------------------------------------
@@ -521,7 +521,7 @@ def test_no_reachability_probes_are_sent_on_a_link_with_only_a_link_local_addres
     link, own = Interface("veth0", 7, OWN, is_up=True, carrier=True), InterfaceAddress("veth0", "fe80::1", 64, "", None)
     plugged = NetworkState((link,), (own,), ())
     isolation.on_network_changed(0, NetworkState((replace(link, carrier=False),), (), ()), plugged)
-    assert not isolation.take_due_surveys(0, (), plugged)
+    assert not isolation.start_due_surveys(0, (), plugged)
 
 
 def test_reachability_probe_interrupted_by_a_carrier_loss_is_repeated() -> None:
@@ -531,12 +531,12 @@ def test_reachability_probe_interrupted_by_a_carrier_loss_is_repeated() -> None:
     isolation.on_network_changed(0, NetworkState(), plugged)
     isolation.on_split_possibility_changed(0, is_alone=True)
     asked = (SurveyReachability("eth0", PEERS, 1000),)
-    assert isolation.take_due_surveys(0, ("eth0",), plugged) == asked
-    assert not isolation.take_due_surveys(1, ("eth0",), plugged)
+    assert isolation.start_due_surveys(0, ("eth0",), plugged) == asked
+    assert not isolation.start_due_surveys(1, ("eth0",), plugged)
     isolation.on_network_changed(2, plugged, pulled)
-    assert isolation.take_due_surveys(2, ("eth0",), pulled) == asked
+    assert isolation.start_due_surveys(2, ("eth0",), pulled) == asked
     isolation.on_network_changed(3, pulled, plugged)
-    assert isolation.take_due_surveys(3, ("eth0",), plugged) == asked
+    assert isolation.start_due_surveys(3, ("eth0",), plugged) == asked
     assert isolation.is_link_settling("eth0")
     isolation.on_reachability_result(4, ReachabilitySurveyDone("eth0", (), PEERS), ())
     assert not isolation.is_link_settling("eth0")
@@ -679,7 +679,7 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
     isolation = IsolationCheck(PEERS)
     isolation.on_split_possibility_changed(0, is_alone=True)
     network = NetworkState(routes=(Route("172.16.0.0/24", "eth0", 0),))
-    assert isolation.take_due_surveys(0, ("eth0", "eth1"), network) == (
+    assert isolation.start_due_surveys(0, ("eth0", "eth1"), network) == (
         SurveyReachability("eth0", PEERS, 1000),
         SurveyReachability("eth1", PEERS, 1000),
     )
@@ -687,8 +687,10 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
     isolation.on_reachability_result(S, ReachabilitySurveyDone("eth0", crowd, ()), (VIP,))
     isolation.check()
     assert isolation.result("eth0") is ReachabilityResult.CUT_OFF
-    (again,) = isolation.take_due_surveys(S, ("eth0",), network)
-    assert again == SurveyReachability("eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - NEIGHBOURS_MAX, -1)), 300)
+    (again,) = isolation.start_due_surveys(S, ("eth0",), network)
+    assert again == SurveyReachability(
+        "eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - PROBED_NEIGHBOURS_PER_INTERFACE_MAX, -1)), 300
+    )
     assert isolation.cut_off_reason("eth0").endswith(
         "neither 172.16.1.199, 172.16.1.198, 172.16.1.197, 172.16.1.196, ... nor any other node answers there"
     )
@@ -697,7 +699,7 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
 def test_reachability_result_that_arrives_after_the_split_has_ended_is_ignored() -> None:
     isolation = IsolationCheck()
     isolation.on_split_possibility_changed(0, is_alone=True)
-    isolation.take_due_surveys(0, ("eth0",), NetworkState())
+    isolation.start_due_surveys(0, ("eth0",), NetworkState())
     isolation.on_split_possibility_changed(0, is_alone=False)
     isolation.on_reachability_result(S, ReachabilitySurveyDone("eth0", (CLIENT_SEEN,), ()), ())
     isolation.check()

@@ -7,18 +7,18 @@ import pytest
 from standfast.agents.ip.failover_ips import FailoverIps
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
-    AnnounceAgain,
+    ArpOrNdpFrameReceived,
     LeaveAddressesUp,
     MayHoldAddressesUntil,
     Neighbour,
-    NeighbourHeard,
     NetworkChanged,
     NetworkState,
     ReadNetworkState,
+    RestartAddressAnnouncements,
     RunIpOperation,
 )
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from tests.unit.agents_ip.ip_rig import FOREIGN, MS, PEER, PEERS, SEED, VIP, VIP6, Rig, S, reborn
 
 # ---- normal operation -----------------------------------------------------------------------------------------------
@@ -61,7 +61,7 @@ def test_gratuitous_arp_series_restarts_after_a_partition_heals() -> None:
     rig = Rig().started()
     rig.run(30 * S)
     before, begin = len(rig.announced), rig.now
-    rig.give(AnnounceAgain())
+    rig.give(RestartAddressAnnouncements())
     rig.run(3 * S)
     assert [(at - begin) // MS for at in rig.announced[before:]] == [0, 50, 150, 400, 1100, 2500]
 
@@ -283,7 +283,7 @@ def test_start_is_blocked_if_another_node_announces_the_ip_after_not_answering_p
     rig.switch_until = 1000 * S
     run = rig.operate("start")
     rig.run(180 * MS)
-    rig.give(NeighbourHeard("eth0", VIP, PEER, "announcement"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "announcement"))
     rig.run(60 * MS)
     assert run not in rig.done, "it was silent when it was asked, and has the address now"
 
@@ -302,7 +302,7 @@ def test_two_hosts_claiming_the_address_cause_no_storm_of_arp_requests() -> None
     """If each reply triggered a probe of the other host, requests would be sent as fast as the network allows."""
     rig = Rig().started()
     rig.stranger_until, rig.switch_until, rig.switch_answers_all = 1000 * S, 1000 * S, True
-    rig.give(NeighbourHeard("eth0", VIP, FOREIGN, "reply"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, FOREIGN, "reply"))
     rig.run(S)
     assert sum("ask" in line for line in rig.log) < 10
 
@@ -312,7 +312,7 @@ def test_start_fails_on_time_even_if_another_host_keeps_announcing_the_address()
     rig.run(10 * MS)
     run = rig.operate("start")
     for step in range(1000):
-        rig.at(step * 10 * MS, NeighbourHeard("eth0", VIP, FOREIGN, "announcement"))
+        rig.at(step * 10 * MS, ArpOrNdpFrameReceived("eth0", VIP, FOREIGN, "announcement"))
     rig.run(9 * S)
     assert rig.done[run].rc == 1
 
@@ -323,7 +323,7 @@ def test_node_with_the_lower_mac_gets_the_address_if_two_nodes_probe_for_it_at_o
         rig = Rig()
         rig.run(10 * MS)
         rig.operate("start")
-        rig.at(15 * MS, NeighbourHeard("eth0", VIP, mac, "probe"))
+        rig.at(15 * MS, ArpOrNdpFrameReceived("eth0", VIP, mac, "probe"))
         rig.run(85 * MS)
         assert rig.is_up is taken
 
@@ -360,7 +360,7 @@ def test_start_is_blocked_by_a_host_that_answers_only_one_arp_probe_in_eight() -
     run = rig.operate("start")
     for after_ms in (70, *[110] * 40):
         rig.run(after_ms * MS)
-        rig.give(NeighbourHeard("eth0", VIP, FOREIGN, "reply"))
+        rig.give(ArpOrNdpFrameReceived("eth0", VIP, FOREIGN, "reply"))
     assert not rig.is_up
     rig.run(210 * MS)
     assert rig.done[run].rc == 0, "and seven more in a row have no answer: it has gone"
@@ -385,14 +385,14 @@ def test_holder_defends_its_ip_once_and_reports_a_conflict_if_a_host_keeps_claim
     rig.run(12 * S)
     before = len(rig.announced)
     for _ in range(20):
-        rig.give(NeighbourHeard("eth0", VIP, FOREIGN, "announcement"))
+        rig.give(ArpOrNdpFrameReceived("eth0", VIP, FOREIGN, "announcement"))
         rig.run(100 * MS)
     assert len(rig.announced) - before == 1
     assert rig.told == ["ip.claimed", "ip.conflict"]
     assert rig.is_up, "never dropped for a frame"
     run = rig.operate("monitor")
     assert "02:00:00:00:00:ff" in rig.done[run].reason
-    rig.give(NeighbourHeard("eth0", VIP, FOREIGN, "probe"))
+    rig.give(ArpOrNdpFrameReceived("eth0", VIP, FOREIGN, "probe"))
     assert rig.told == ["ip.claimed", "ip.conflict"], "asking is no claim"
 
 
@@ -457,7 +457,7 @@ def test_address_is_removed_at_once_when_quorum_is_lost() -> None:
     rig.confirming = False
     rig.give(AddressesRevoked("quorum was lost"))
     assert not rig.is_up
-    assert rig.changed == [NativeResourceChanged("vip", 7, "quorum was lost")]
+    assert rig.changed == [NativeResourceStateChanged("vip", 7, "quorum was lost")]
 
 
 def test_unmanaged_address_stays_up_after_its_node_leaves_the_cluster() -> None:
@@ -529,7 +529,7 @@ def test_failover_ip_is_given_up_if_another_program_keeps_deleting_it() -> None:
 def test_link_failure_removes_the_address_and_is_reported_at_once(more: dict[str, bool | int], reason: str) -> None:
     rig = Rig().started()
     rig.set_link(**more)
-    assert rig.changed == [NativeResourceChanged("vip", 7, reason)]
+    assert rig.changed == [NativeResourceStateChanged("vip", 7, reason)]
     assert not rig.is_up
 
 

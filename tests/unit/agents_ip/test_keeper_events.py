@@ -57,7 +57,7 @@ def test_addresses_prepared_for_takeover_are_added_only_if_the_surviving_node_ha
 ) -> None:
     keeper = AddressKeeper((), ())
     keeper.step(1, ConfirmedMembership(until_us=100, is_quorate=True, member_count=2))
-    keeper.step(2, ip.PrepareTakeover(0, (ip.PreparedAddress("vip", ()),)))
+    keeper.step(2, ip.PrepareTakeover(0, (ip.AddressReadyForTakeover("vip", ()),)))
 
     keeper.step(3, ConfirmedMembership(until_us=100, is_quorate=is_quorate, member_count=1))
 

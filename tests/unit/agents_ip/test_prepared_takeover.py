@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.agents.ip.failover_ip import EARLY_ADDRESS_START_TIMEOUT_US
+from standfast.agents.ip.failover_ip import EARLY_ADDED_IP_WAIT_FOR_START_US
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
+    AddressReadyForTakeover,
+    ArpOrNdpFrameReceived,
     LeaveAddressesUp,
     MajorityChanged,
-    NeighbourHeard,
     PeerDeclaredDown,
     PeerSuspected,
-    PreparedAddress,
     UnmanagedResourcesChanged,
     WitnessesShared,
 )
@@ -37,7 +37,7 @@ def suspecting(*, suspicion_ms=188, waited_ms=None, holder_answers=False, is_cut
 
 def declare_down(rig):
     rig.give(MajorityChanged(is_alone=True))
-    rig.give(PeerDeclaredDown((PreparedAddress("vip", SEED),)))
+    rig.give(PeerDeclaredDown((AddressReadyForTakeover("vip", SEED),)))
     rig.give(PeerSuspected(is_suspect=False))
 
 
@@ -68,7 +68,11 @@ def test_address_is_not_added_ahead_of_its_start_unless_arp_probes_show_it_free(
 
 @pytest.mark.parametrize(
     "event",
-    [NeighbourHeard("eth0", VIP, PEER, "probe"), UnmanagedResourcesChanged(("vip",)), AddressesRevoked("this node stalled")],
+    [
+        ArpOrNdpFrameReceived("eth0", VIP, PEER, "probe"),
+        UnmanagedResourcesChanged(("vip",)),
+        AddressesRevoked("this node stalled"),
+    ],
 )
 def test_ip_is_not_added_ahead_of_its_start_if_contested_unmanaged_or_revoked(event):
     rig = suspecting()
@@ -92,7 +96,7 @@ def test_address_added_ahead_of_its_start_is_removed_if_no_start_follows(unmanag
     declare_down(rig)
     rig.run(10 * MS)
     rig.give(UnmanagedResourcesChanged(unmanaged))
-    rig.run(EARLY_ADDRESS_START_TIMEOUT_US)
+    rig.run(EARLY_ADDED_IP_WAIT_FOR_START_US)
     assert not rig.is_up
     assert (rig.changed, rig.remembered) == ([], {})
 
@@ -103,7 +107,7 @@ def test_ip_added_ahead_of_its_start_is_not_left_up_when_the_node_leaves_the_clu
     rig.run(10 * MS)
 
     rig.give(LeaveAddressesUp(("vip",)))
-    rig.run(EARLY_ADDRESS_START_TIMEOUT_US)
+    rig.run(EARLY_ADDED_IP_WAIT_FOR_START_US)
 
     assert not rig.is_up
     assert "ip.left-up" not in rig.told

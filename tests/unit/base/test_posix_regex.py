@@ -12,7 +12,7 @@ from standfast.base.posix_regex import compile_posix_regex
 from standfast.cli.attribute_sets import _compile_pattern
 from standfast.fencing.fencing_topology import _level_matches_target
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell.editing.resource_inspection import _matches_rsc_pattern
 from standfast.tools.pacemaker.crm_report import _compile_patterns
 from tests.unit.scheduler.test_scheduler_plan import NOW_S, add, cib
@@ -58,7 +58,7 @@ def test_invalid_pattern_raises_a_regex_error(pattern: str) -> None:
 def test_location_constraint_applies_to_a_resource_matched_by_a_character_class() -> None:
     constraint = '<rsc_location id="l" rsc-pattern="^h[[:xdigit:]][[:punct:]]vip$" node="n2" score="20"/>'
     root = add(cib(), "configuration/constraints", constraint)
-    after = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+    after = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
     assert after.xpath("//node_state[.//lrm_rsc_op/@operation='start']/@uname") == ["n2"]
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.side_messages import SideMessageCodec
+from standfast.base.side_messages import PiggybackedMessageCodec
 
 
 def test_message_encoding_is_byte_identical_to_that_of_earlier_releases():
-    codec = SideMessageCodec("record", int)
+    codec = PiggybackedMessageCodec("record", int)
     payload = b"E\x84\xa6record\xc4\x01\x07\xa6sender\x02\xa6number\x00\xa4view\x05"
     assert codec.encode(7, 2, 5) == payload
     assert payload.startswith(codec.prefix)
@@ -18,5 +18,5 @@ def test_message_encoding_is_byte_identical_to_that_of_earlier_releases():
 
 def test_error_for_a_message_of_the_wrong_type_does_not_reveal_its_contents():
     with pytest.raises(Malformed) as refused:
-        SideMessageCodec("secrets", int).decode(SideMessageCodec("secrets", str).encode("hunter2", 2, 5))
+        PiggybackedMessageCodec("secrets", int).decode(PiggybackedMessageCodec("secrets", str).encode("hunter2", 2, 5))
     assert "hunter2" not in str(refused.value)

@@ -286,7 +286,7 @@ class World:
         assert host.view is not None
         machine = host.machine
         assert machine is not None
-        if applied.outcome is None or not applied.outcome.changed_configuration:
+        if applied.outcome is None or not applied.outcome.has_configuration_changes:
             return
         host.view.taken[host.at, node] = None
         if applied.sender != node:

@@ -11,7 +11,7 @@ from lxml import etree
 
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused
-from standfast.cib.access_control_lists import Caller, access_levels_of_caller, check_write_access, readable_copy
+from standfast.cib.access_control_lists import Caller, access_levels_of_caller, check_write_access, copy_of_readable_elements
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import LAST_CHANGE_ATTRIBUTES, VERSION_COUNTERS, Cib
@@ -158,7 +158,7 @@ def test_accepted_random_edits_change_only_elements_that_the_user_may_write(seed
     accepted = denied = 0
     for _ in range(120):
         cib = random_cib(chance)
-        draft = chance.choice([copy.deepcopy(cib.root), readable_copy(cib.root, ANNA)])
+        draft = chance.choice([copy.deepcopy(cib.root), copy_of_readable_elements(cib.root, ANNA)])
         if draft is None:
             continue
         for _ in range(chance.randrange(1, 8)):
@@ -187,7 +187,7 @@ def test_edits_of_writable_elements_are_accepted_and_leave_hidden_elements_intac
         if not writable:
             continue
         path = path_of(chance.choice(writable))
-        expected, draft = copy.deepcopy(cib.root), readable_copy(cib.root, ANNA)
+        expected, draft = copy.deepcopy(cib.root), copy_of_readable_elements(cib.root, ANNA)
         for root in (expected, draft):
             edit_randomly(random.Random(number), by_path(root)[path])
         try:
@@ -318,7 +318,7 @@ def test_crm_applies_a_permitted_change_for_a_user_who_cannot_read_the_whole_cib
 
 
 def test_unreadable_ancestor_of_a_readable_element_shows_only_its_id() -> None:
-    visible = readable_copy(cib_with(("read", "//*[@id='db-fake']")).root, ANNA)
+    visible = copy_of_readable_elements(cib_with(("read", "//*[@id='db-fake']")).root, ANNA)
 
     assert visible.find(".//primitive").attrib == {"id": "db"}
     assert [pair.attrib for pair in visible.iter("nvpair")] == [{"id": "db-fake", "name": "fake", "value": "1"}]

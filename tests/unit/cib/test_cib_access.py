@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.cib.cib_document import Cib
-from standfast.cib.element_lookup import attribute_value, find_by_id, node_state, nodes
+from standfast.cib.element_lookup import find_by_id, node_state, nodes, option_value_in_section
 
 ROOT = Cib.parse(
     b"""<cib>
@@ -34,8 +34,8 @@ ROOT = Cib.parse(
 
 def test_option_lookup_prefers_the_set_with_the_highest_precedence() -> None:
     wanted = {"a": "first", "b": "high", "d": "low", "e": None, "none": None}
-    assert {name: attribute_value(ROOT, "crm_config", name) for name in wanted} == wanted
-    assert attribute_value(ROOT, "op_defaults", "a") is None
+    assert {name: option_value_in_section(ROOT, "crm_config", name) for name in wanted} == wanted
+    assert option_value_in_section(ROOT, "op_defaults", "a") is None
 
 
 def test_objects_are_found_by_id_and_node_states_by_id_or_name() -> None:

@@ -95,7 +95,7 @@ def test_randomly_corrupted_journal_is_recovered_or_refused_without_a_crash(nois
 
 
 def test_journal_is_appended_to_until_it_is_too_large_and_is_then_compacted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(journal, "COMPACT_BYTES", 2000)
+    monkeypatch.setattr(journal, "COMPACTION_THRESHOLD_BYTES_MIN", 2000)
     plan, disk, kinds = JournalWritePlanner(None), b"", ""
     for epoch in range(1, 30):
         effect = plan.write(JournalPayload(3, document(epoch, padding=epoch)))

@@ -19,7 +19,7 @@ from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Origin
 from standfast.cib.cib_document import Cib, compact_xml
 from standfast.cib.cib_effects import Past, State
-from standfast.cib.merge_documents import RECORDED_CONFLICTS_MAX, MergedCib, MergeSource, merge_sources
+from standfast.cib.merge_documents import RECORDED_CONFLICTS_MAX, MergedCib, MergeSource, merge_source_cibs
 from standfast.cib.schema_validation import schema_violation_reports
 from tests.repeats import examples
 
@@ -99,7 +99,7 @@ def apart(base: Cib, here: Cib, there: Cib) -> list[MergeSource]:
 
 
 def merged(base: Model, here: Model, there: Model) -> MergedCib:
-    return merge_sources(apart(base.cib(), here.cib(), there.cib()))
+    return merge_source_cibs(apart(base.cib(), here.cib(), there.cib()))
 
 
 def things(configuration: Element) -> dict[str, bytes]:
@@ -187,7 +187,7 @@ def test_merge_takes_the_attributes_of_each_node_from_the_partition_it_was_in(or
             databases("DISCONNECT", "LATEST", third="ASYNC", connected_by=2), past.extended_with_change(THERE, text), "n2"
         ),
     ]
-    found = merge_sources(sides[::order])
+    found = merge_source_cibs(sides[::order])
     values = [pair.get("value") for pair in found.cib.root.iterfind("configuration/nodes//nvpair")]
     assert (values, found.conflicts) == (["DISCONNECT", "LATEST", "ASYNC"], ())
 
@@ -286,7 +286,7 @@ def closed(*, standby: int = 0, banned: int = 0) -> Cib:
     ids=["standby", "ban", "both"],
 )
 def test_merge_keeps_one_host_usable_if_two_partitions_banned_each_other(here: Cib, there: Cib, told: str) -> None:
-    found = merge_sources(apart(closed(), here, there))
+    found = merge_source_cibs(apart(closed(), here, there))
     (sentence,) = sentences(found.cib)
     assert told in sentence
     assert _same_places(found.cib, here)
@@ -300,7 +300,7 @@ def test_merge_keeps_one_host_usable_if_two_partitions_banned_each_other(here: C
 )
 def test_merge_keeps_a_ban_from_the_minority_partition_only_if_it_bans_a_minority_host(wish: Cib, *, stands: bool) -> None:
     unchanged = Past((BEFORE,))
-    found = merge_sources(
+    found = merge_source_cibs(
         [MergeSource(closed(), unchanged, "n1"), MergeSource(wish, Past((BEFORE, THERE)), "n2", frozenset(["n1"]))]
     )
     assert _same_places(found.cib, wish if stands else closed())
@@ -332,7 +332,7 @@ def test_conflicts_beyond_the_limit_are_combined_into_one_record() -> None:
 
 
 def test_merge_without_a_common_ancestor_keeps_only_the_preferred_cib() -> None:
-    found = merge_sources(
+    found = merge_source_cibs(
         [MergeSource(services(a="1").cib(), Past((HERE,)), "n1"), MergeSource(services(b="1").cib(), Past((THERE,)), "n2")]
     )
     assert list(things(found.cib.configuration)) == ["a"]
@@ -357,7 +357,7 @@ def test_merge_with_version_1_rules_is_byte_identical_to_release_0_3_0() -> None
     for chance in map(random.Random, range(200)):
         base = edited(services(a="1", b="1", c="1", d="1"), chance, "z")
         cases.append((base.cib(), edited(base, chance, "x").cib(), edited(base, chance, "y").cib()))
-    digest = hashlib.sha256(b"".join(merge_sources(apart(*case), rules=1).cib.to_compact_xml() for case in cases))
+    digest = hashlib.sha256(b"".join(merge_source_cibs(apart(*case), rules=1).cib.to_compact_xml() for case in cases))
     assert digest.hexdigest()[:16] == "be1c73e830455ddb"
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
-from standfast.cib.element_lookup import history_belongs_to_resources, resource_ids_affected_by_cleanup
+from standfast.cib.element_lookup import is_history_entry_of_any_resource, resource_ids_affected_by_cleanup
 
 CIB = etree.fromstring("""<cib><configuration><resources>
   <primitive id="ip"/>
@@ -43,9 +43,9 @@ def test_resource_name_expands_to_the_primitives_it_contains(name: str, only: st
 def test_history_of_a_clone_instance_or_bundle_replica_belongs_to_its_resource() -> None:
     of = resource_ids_affected_by_cleanup(CIB, "web")
     assert all(
-        history_belongs_to_resources(name, of) for name in ("httpd", "httpd:1", "web-docker-0", "web-ip-172.16.0.7", "web-1")
+        is_history_entry_of_any_resource(name, of) for name in ("httpd", "httpd:1", "web-docker-0", "web-ip-172.16.0.7", "web-1")
     )
-    assert not any(history_belongs_to_resources(name, of) for name in ("web-server", "ip", "httpd-2-x", "webby-0"))
-    assert history_belongs_to_resources("db:1", resource_ids_affected_by_cleanup(CIB, "db:0")), (
+    assert not any(is_history_entry_of_any_resource(name, of) for name in ("web-server", "ip", "httpd-2-x", "webby-0"))
+    assert is_history_entry_of_any_resource("db:1", resource_ids_affected_by_cleanup(CIB, "db:0")), (
         "instances of a clone have one history on each node"
     )

@@ -8,7 +8,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.report import Refused, Report
 from standfast.cib.change_format import Operation, OpKind
-from standfast.cib.schema_upgrade import upgrade_replace_operation, upgraded_cib_copy
+from standfast.cib.schema_upgrade import upgrade_cib_in_replace_operation, upgraded_cib_copy
 from standfast.cib.schema_validation import conforms_to_schema, version_from_schema_name
 
 
@@ -106,10 +106,12 @@ def test_old_document_is_upgraded_before_it_replaces_the_cib() -> None:
     nodes = '<nodes><node id="1" uname="a" type="normal"/></nodes>'
     inside = f"<configuration><crm_config/>{nodes}<resources/><constraints/></configuration>"
     old = f'<cib validate-with="pacemaker-1.0" admin_epoch="0" epoch="1" num_updates="0">{inside}<status/></cib>'
-    new = upgrade_replace_operation(Operation(OpKind.REPLACE, xml=old)).xml
+    new = upgrade_cib_in_replace_operation(Operation(OpKind.REPLACE, xml=old)).xml
     assert 'validate-with="pacemaker-3.' in new
     assert 'type="normal"' not in new
     for untouched in (Operation(OpKind.MODIFY, xml=old), Operation(OpKind.REPLACE, xml=new), Operation(OpKind.REPLACE, "status")):
-        assert upgrade_replace_operation(untouched) is untouched
+        assert upgrade_cib_in_replace_operation(untouched) is untouched
     with pytest.raises(Refused):
-        upgrade_replace_operation(Operation(OpKind.REPLACE, xml=old.replace("<resources/>", "<resources><nosuch/></resources>")))
+        upgrade_cib_in_replace_operation(
+            Operation(OpKind.REPLACE, xml=old.replace("<resources/>", "<resources><nosuch/></resources>"))
+        )

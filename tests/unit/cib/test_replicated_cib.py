@@ -78,7 +78,7 @@ def test_first_node_writes_an_empty_cib_to_disk_before_it_reports_being_in_sync(
     effects = machine.step(MessageDelivered(NodeId(1), hello.message))
     assert [type(effect).__name__ for effect in effects] == ["Rewrite", "LogReport", "Synced"], "durable before visible"
     assert str(machine.cib.version) == "0.1.0"
-    assert (machine.last_quorate_sync_view_seq, machine.has_enough_managers) == (4, True)
+    assert (machine.last_quorate_sync_view_seq, machine.has_enough_running_managers) == (4, True)
 
 
 def test_changes_reach_every_node_and_survive_a_power_cut_of_all_nodes() -> None:

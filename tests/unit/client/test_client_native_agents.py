@@ -38,16 +38,16 @@ def test_native_agents_are_listed_on_a_host_without_agent_packages(bare: install
 
 
 def test_native_ipaddr2_meta_data_lists_its_parameters(bare: installed_agents.AgentDirectories) -> None:
-    described = installed_agents.parsed_metadata(IPADDR2, places=bare)
+    described = installed_agents.read_parsed_metadata(IPADDR2, places=bare)
     names = {parameter.name for parameter in described.parameters}
     assert {"ip", "nic", "cidr_netmask", "arp_count", "lease"} <= names
     assert names <= set(PARAMETER_NAMES)
     with pytest.raises(Refused, match="is not installed here"):
-        installed_agents.parsed_metadata(IPADDR2, places=bare, native=False)
+        installed_agents.read_parsed_metadata(IPADDR2, places=bare, native=False)
 
 
 def test_a_remote_node_can_be_configured_without_pacemakers_agents(bare: installed_agents.AgentDirectories) -> None:
-    described = installed_agents.parsed_metadata(Agent(AgentClass.OCF, "pacemaker", "remote"), places=bare)
+    described = installed_agents.read_parsed_metadata(Agent(AgentClass.OCF, "pacemaker", "remote"), places=bare)
     assert {parameter.name for parameter in described.parameters} == {"server", "port", "reconnect_interval"}
 
 

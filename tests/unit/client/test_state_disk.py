@@ -9,19 +9,19 @@ from types import SimpleNamespace
 import pytest
 from lxml import etree
 
-from standfast.shell.hosts.all_nodes import data_disk_faults, state_disk_faults
+from standfast.shell.hosts.all_nodes import database_disk_faults, state_directory_disk_faults
 
 
 def test_state_disk_is_reported_only_if_it_is_full_or_read_only(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert state_disk_faults(str(tmp_path / "none")) == ()
+    assert state_directory_disk_faults(str(tmp_path / "none")) == ()
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=0, f_bavail=256, f_frsize=4096))
-    assert state_disk_faults(str(tmp_path)) == ()
+    assert state_directory_disk_faults(str(tmp_path)) == ()
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=0, f_bavail=255, f_frsize=4096))
-    (fault,) = state_disk_faults(str(tmp_path))
+    (fault,) = state_directory_disk_faults(str(tmp_path))
     assert fault.as_one_line().startswith(f"the disk under {tmp_path} is full: once the reserved space is used up")
     assert f"(free space: df {tmp_path})" in fault.as_one_line()
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY, f_bavail=256, f_frsize=4096))
-    assert [fault.what for fault in state_disk_faults(str(tmp_path))] == [f"the disk under {tmp_path} is read-only"]
+    assert [fault.what for fault in state_directory_disk_faults(str(tmp_path))] == [f"the disk under {tmp_path} is read-only"]
 
 
 def test_full_data_disk_shared_by_two_databases_is_reported_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -31,9 +31,9 @@ def test_full_data_disk_shared_by_two_databases_is_reported_once(tmp_path: Path,
     elsewhere = text.format("away", "pgsql", "pgdata", tmp_path / "none")
     configuration = etree.fromstring(f"<cib>{elsewhere}{''.join(here)}</cib>")
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=4096, f_frsize=4096))
-    assert list(data_disk_faults(configuration)) == []
+    assert list(database_disk_faults(configuration)) == []
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=4095, f_frsize=4096))
-    (fault,) = data_disk_faults(configuration)
+    (fault,) = database_disk_faults(configuration)
     assert fault.as_one_line().startswith(f"the disk under {tmp_path} is full: pg cannot write on this host")
 
 
@@ -41,5 +41,5 @@ def test_full_data_disk_is_reported_for_a_database_defined_by_a_template(tmp_pat
     folder = f"<instance_attributes id='i'><nvpair id='p' name='pgdata' value='{tmp_path}'/></instance_attributes>"
     resources = f"<template id='db' type='pgsql'>{folder}</template><primitive id='pg' template='db'/>"
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=0, f_frsize=4096))
-    (fault,) = data_disk_faults(etree.fromstring(f"<configuration><resources>{resources}</resources></configuration>"))
+    (fault,) = database_disk_faults(etree.fromstring(f"<configuration><resources>{resources}</resources></configuration>"))
     assert "pg cannot write" in fault.as_one_line()

@@ -8,10 +8,10 @@ from lxml import etree
 
 from standfast.compat.alert_calls import (
     AlertAgent,
-    Event,
+    AlertEvent,
     agents,
     alert_events,
-    attribute_events,
+    attribute_change_events,
     describe_alert,
     transient_node_attributes,
 )
@@ -40,7 +40,7 @@ CIB = etree.fromstring(b"""<cib><configuration><nodes><node id="1" uname="a"/><n
 </lrm_resource></lrm_resources></lrm></node_state></status></cib>""")  # fmt: skip
 
 
-def told(**published: Any) -> list[Event]:
+def told(**published: Any) -> list[AlertEvent]:
     return list(alert_events(published, CIB, "a"))
 
 
@@ -95,12 +95,12 @@ def test_fencing_is_alerted_only_after_it_has_ended() -> None:
 def test_attribute_change_is_sent_only_to_agents_that_select_it() -> None:
     before = transient_node_attributes(CIB)
     assert before == {("a", "pingd"): "100"}
-    (event,) = attribute_events(before, {("a", "pingd"): "0"}, CIB)
+    (event,) = attribute_change_events(before, {("a", "pingd"): "0"}, CIB)
     assert event.facts == {"node": "a", "nodeid": "1", "attribute_name": "pingd", "attribute_value": "0"}
     assert [agent.id for agent in agents(CIB) if agent.selects_event(event)] == ["some"]
-    assert not agents(CIB)[2].selects_event(Event("attribute", {"attribute_name": "other"}))
+    assert not agents(CIB)[2].selects_event(AlertEvent("attribute", {"attribute_name": "other"}))
 
 
 def test_alert_agent_without_an_attribute_filter_gets_every_attribute_change() -> None:
     agent = AlertAgent("x", "/x", "", (), ("attribute",), (), 1, "")
-    assert agent.selects_event(Event("attribute", {"attribute_name": "other"}))
+    assert agent.selects_event(AlertEvent("attribute", {"attribute_name": "other"}))

@@ -11,13 +11,13 @@ import msgspec
 from standfast.base.ids import NodeId
 from standfast.compat.corosync_text import (
     MemberTableOptions,
-    addresses_text,
+    cfgtool_addresses_text,
+    cfgtool_nodes_text,
     cmap_from_status,
     cmap_lines,
     links_text,
-    members_text,
-    nodes_text,
     quorum_text,
+    quorumtool_members_text,
     stats_cmap_keys,
 )
 from standfast.engine.engine_contract import EngineStatus, PeerStatus, Quorum, View, ViewId
@@ -85,14 +85,14 @@ def test_cfgtool_status_with_two_links_supports_brief_and_per_link_output() -> N
         "Local node ID 1, transport knet\nLINK ID 1 udp\n\taddr\t= 10.1.0.1\n\tstatus:\n"
         "\t\tnodeid:          1:\tlocalhost\n\t\tnodeid:          2:\tdisconnected\n"
     )
-    assert nodes_text(status) == (
+    assert cfgtool_nodes_text(status) == (
         "Local node ID 1, transport knet\n"
         "nodeid: 2 reachable   onwire (min/max/cur): 1, 1, 1\n"
         "   LINK: 0 udp (10.0.0.1->10.0.0.2) enabled connected mtu: 1500\n"
         "   LINK: 1 udp (10.1.0.1->10.1.0.2) enabled mtu: 1500\n\n"
     )
-    assert addresses_text(status, 2) == "10.0.0.2 10.1.0.2\n"
-    assert addresses_text(status, 9) is None
+    assert cfgtool_addresses_text(status, 2) == "10.0.0.2 10.1.0.2\n"
+    assert cfgtool_addresses_text(status, 9) is None
 
 
 def test_quorumtool_status_matches_the_corosync_format() -> None:
@@ -129,13 +129,13 @@ def test_quorumtool_shows_activity_blocked_without_quorum() -> None:
 
 
 def test_quorumtool_member_table_supports_parsable_and_hex_output() -> None:
-    assert members_text(plain(WHOLE), MemberTableOptions(parsable=True)) == (
+    assert quorumtool_members_text(plain(WHOLE), MemberTableOptions(parsable=True)) == (
         "\nMembership information\n----------------------\n"
         "    Nodeid      Votes    Qdevice Name\n"
         "2886729738          1         NR test-node-1 (local)\n"
         "2886729748          1         NR test-node-2\n"
     )
-    assert members_text(plain(WHOLE), MemberTableOptions(hexadecimal=True, addresses=True)).endswith(
+    assert quorumtool_members_text(plain(WHOLE), MemberTableOptions(hexadecimal=True, addresses=True)).endswith(
         "0xac10000a          1 172.16.0.10 (local)\n0xac100014          1 172.16.0.20\n"
     )
 

@@ -15,7 +15,7 @@ from standfast.compat.status_text import render_status_text
 from standfast.compat.status_text_parts import StatusDisplayOptions
 from standfast.compat.status_xml import render_xml
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 
 NOW_S = 1_782_000_000
 CIB = """
@@ -68,7 +68,7 @@ DETAILED = """  * Container bundle set: httpd [pcmk:http]:
 def status(tmp_path: Path) -> dict[str, object]:
     root = etree.fromstring(CIB)
     for _ in range(4):
-        root = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+        root = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
     path = tmp_path / "cib.xml"
     path.write_bytes(etree.tostring(root))
     return {**status_reply_for_cib(CibFile(str(path)).root()), "now_s": NOW_S}

@@ -29,11 +29,11 @@ from standfast.compat.exit_codes import interval_text
 from standfast.compat.status_text import render_one_line_status, render_status_text
 from standfast.compat.status_text_parts import StatusDisplayOptions
 from standfast.compat.status_xml import render_xml
-from standfast.diagnosis.cluster_findings import findings, node_status_notes, outage_findings
+from standfast.diagnosis.cluster_findings import find_cluster_problems, node_status_notes, outage_findings
 from standfast.diagnosis.fault_reports import slow_operation_warnings
 from standfast.scheduler.cluster_options import node_name_sort_key
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from tests.repeats import examples
 from tests.unit.compat_status.status_from_xml import status_of_xml
 
@@ -168,7 +168,7 @@ def test_status_notes_an_isolated_local_host_and_a_returned_peer_separately() ->
         "this host is cut off (eth0 has no carrier): it neither fences nor takes over services",
         f"node2 was lost and is back: services that have another place go there from {clock} on, or with crm resource move",
     ]
-    wrong = [found.what for found in findings({"quorate": True}, situation, engine)]
+    wrong = [found.what for found in find_cluster_problems({"quorate": True}, situation, engine)]
     assert wrong == node_status_notes(situation, engine)[:1], "that services wait for a minute is nothing to mend"
 
 
@@ -183,7 +183,10 @@ def test_status_warns_if_no_replica_could_be_promoted() -> None:
     for score in ("-INFINITY", "100"):
         status["situation"]["nodes"][1]["attributes"] = [["master-db", score]]
         situation = cluster_state_from_json(status["situation"])
-        told[score] = [node_status_notes(situation, None), [found.what for found in findings({"quorate": True}, situation)]]
+        told[score] = [
+            node_status_notes(situation, None),
+            [found.what for found in find_cluster_problems({"quorate": True}, situation)],
+        ]
     said = "the agent of db-clone does not trust the data on node2, so no replica could take over"
     assert told["100"] == [[], []]
     assert [told["-INFINITY"][0][0].startswith(said), told["-INFINITY"][1]] == [True, [said]]
@@ -329,7 +332,7 @@ def judged(constraints: str, change: Callable[[etree._Element], None] = lambda r
     """Simulate the cluster until it settles, apply `change`, and return the problem and remedy reported for each service."""
     root = etree.fromstring(IDLE_CIB.format(constraints))
     for _ in range(4):
-        root = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+        root = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
     change(root)
     status = status_reply_for_cib(root)
     situation = cluster_state_from_json(status["situation"])

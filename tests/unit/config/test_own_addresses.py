@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.report import Severity
-from standfast.config.nodelist import NO_ADDRESS_CODE, HostAddress, Interface, broken_link_reports
+from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE, HostAddress, Interface, broken_link_reports
 from standfast.config.parse_corosync_conf import parse_config
 
 NODES = ("a", "172.16.0.10", "fd00::10"), ("b", "172.16.0.20", "fd00::20")
@@ -40,7 +40,7 @@ def test_no_broken_link_is_reported_if_the_host_has_the_address_of_every_link() 
 def test_host_without_any_cluster_address_gets_an_error_with_a_remedy(named: bool, words: tuple[str, ...]) -> None:
     interfaces = (_interface("eth0", HostAddress("10.0.0.7", 8)), _interface("eth1", is_up=False))
     (fault,) = broken_link_reports(parse_config(_config(named=named)), [], interfaces, "a")
-    assert (fault.code, fault.severity) == (NO_ADDRESS_CODE, Severity.ERROR)
+    assert (fault.code, fault.severity) == (HOST_LACKS_ADDRESS_REPORT_CODE, Severity.ERROR)
     assert all(word in fault.as_one_line() for word in (*words, "ip link set eth1 up", "crm corosync edit")), fault.as_one_line()
 
 
@@ -48,7 +48,7 @@ def test_host_without_any_cluster_address_gets_an_error_with_a_remedy(named: boo
 def test_duplicate_address_is_reported_with_the_commands_to_fix_it(named: bool) -> None:
     interfaces = (_interface("eth1", SECOND._replace(is_tentative=True, is_duplicate=True)),)
     (fault,) = broken_link_reports(parse_config(_config(named=named)), [], interfaces, "a")
-    assert fault.code == NO_ADDRESS_CODE
+    assert fault.code == HOST_LACKS_ADDRESS_REPORT_CODE
     assert "fd00::10 cannot be used: another host on the network of eth1 has it" in fault.what
     assert "ip addr del fd00::10/64 dev eth1; ip addr add fd00::10/64 dev eth1" in fault.remedy
 
@@ -70,5 +70,5 @@ def test_one_broken_link_of_two_gives_only_a_warning(own: list[str], second: Int
 
 def test_host_with_the_addresses_of_two_nodes_is_reported_as_ambiguous() -> None:
     (fault,) = broken_link_reports(parse_config(_config(named=False)), ["172.16.0.10", "172.16.0.20"], (), "c")
-    assert fault.code != NO_ADDRESS_CODE
+    assert fault.code != HOST_LACKS_ADDRESS_REPORT_CODE
     assert "addresses of nodes 1 and 2" in fault.what

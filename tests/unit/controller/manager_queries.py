@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
-from standfast.controller.present_managers import ManagerRelease, PresentManagers
+from standfast.controller.present_managers import ManagerSoftwareVersion, PresentManagers
 from standfast.engine.engine_contract import Quorum, View, ViewId
 
 
@@ -14,5 +14,5 @@ def managers(local: int, members: tuple[int, ...], *, expected: int) -> PresentM
     view = View(ViewId(1, ids[0]), ids, (), (), ids)
     made.install(0, view, Quorum(True, len(ids), len(ids) // 2 + 1, expected, "votes"))
     for node in ids:
-        made.mark_present(node, f"node{node}", ManagerRelease(NEWEST_PROTOCOL_LEVEL, ""))
+        made.mark_present(node, f"node{node}", ManagerSoftwareVersion(NEWEST_PROTOCOL_LEVEL, ""))
     return made

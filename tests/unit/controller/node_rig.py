@@ -35,11 +35,11 @@ from standfast.engine.engine_contract import (
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import MembershipSummary
+from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.processes.keeper import KeeperEffect, KeeperInput
-from standfast.processes.manager import ManagerEventRouter, NodeSettings
+from standfast.processes.manager import ManagerEventRouter, ManagerStartupSettings
 from standfast.scheduler.incremental_planner import IncrementalPlanner
-from standfast.sim.cluster.network_segment import FIRST_CLIENT_PORT, FailoverIpClient, NetworkSegment
+from standfast.sim.cluster.network_segment import FIRST_CLIENT_SWITCH_PORT, FailoverIpClient, NetworkSegment
 from standfast.sim.cluster.simulated_host import NetworkChange, SimulatedHost, SimulatedKeeper
 from standfast.sim.cluster.simulated_kernel import DiskFault, HeldAddress, SimulatedDisk, SimulatedKernel
 from standfast.sim.cluster.simulated_processes import SimulatedScheduler
@@ -80,7 +80,7 @@ class Host(SimulatedHost):
         super().__init__(rig, EngineHost(node, 0, is_attached=True))  # type: ignore[arg-type]  # a world without engines
         self.rig, self.keeper, self.disk = rig, Keeper(self), QuickDisk(self.disk.chance)
         self.processor.per_mille = 10**9
-        self.membership = MembershipSummary()
+        self.membership = MembershipSummaryTracker()
         self.is_up = True
         self.is_slow = False  # writes do not reach the disk until `disk_done`
         self.is_node_started = False
@@ -113,7 +113,7 @@ class Host(SimulatedHost):
     def tell(self, report: Report) -> None:
         self.told.append(report.as_one_line())
 
-    def _new_event_router(self, settings: NodeSettings, cib: ReplicatedCib) -> ManagerEventRouter:
+    def _new_event_router(self, settings: ManagerStartupSettings, cib: ReplicatedCib) -> ManagerEventRouter:
         return ManagerEventRouter(
             replace(settings, cluster_name="test", admin_gid=990, is_node_started=self.is_node_started), cib
         )
@@ -180,7 +180,7 @@ class Rig:
         self.plans = PlanCheck(every=1)
         self._kernels: dict[NodeId, SimulatedKernel] = {}
         self.segment = Segment(self, SeededRandom(1, "segment"), self._kernels, self._hears)  # type: ignore[arg-type]
-        self.segment.clients[FIRST_CLIENT_PORT] = FailoverIpClient(FIRST_CLIENT_PORT)
+        self.segment.clients[FIRST_CLIENT_SWITCH_PORT] = FailoverIpClient(FIRST_CLIENT_SWITCH_PORT)
         self.hosts = {NodeId(n): self.boot(NodeId(n)) for n in range(1, count + 1)}
         for host in self.hosts.values():
             self.begin(host)
@@ -256,7 +256,7 @@ class Rig:
 
     def _hears(self, node: NodeId, event: ip.IpInput) -> None:
         host = self.hosts[node]
-        if not isinstance(event, ip.NeighbourHeard) or event.ip in host.kernel.watched:
+        if not isinstance(event, ip.ArpOrNdpFrameReceived) or event.ip in host.kernel.watched:
             self.keep(host, event)
 
     # ---- time ----------------------------------------------------------------------------------------------------

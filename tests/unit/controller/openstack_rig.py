@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, Identity, Nic
-from standfast.openstack.openstack_node import CloudIdentityRead, ReadCloudIdentity
+from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, CloudIdentity, Nic
+from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from tests.sim.world.simulated_neutron import FakeCloud
 from tests.unit.controller.node_rig import Host, Rig
 
@@ -27,8 +27,8 @@ class CloudRig(Rig):
         match effect:
             case ReadCloudIdentity():
                 port = self.cloud.ports[self.ports[host.name]]
-                found = Identity(port["device_id"], (Nic("eth0", port["mac_address"], port["id"]),))
-                self.at(30_000, ("cloud", host.id, CloudIdentityRead(found)))
+                found = CloudIdentity(port["device_id"], (Nic("eth0", port["mac_address"], port["id"]),))
+                self.at(30_000, ("cloud", host.id, CloudIdentityReceived(found)))
             case CallCloudApi(owner, number, _, request):
                 self.calls.append((self.now_us, host.name, str(request)))
                 if not self.is_hung:

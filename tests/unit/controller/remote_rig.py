@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from standfast.controller import node_effects as fx
-from standfast.controller.node_commands import remote_tool_request
+from standfast.controller.node_commands import remote_tool_request_to_api_request
 from standfast.remote.remote_effects import (
     CloseConnection,
     ConnectionClosed,
@@ -15,7 +15,7 @@ from standfast.remote.remote_effects import (
     OpenConnection,
     WriteToConnection,
 )
-from standfast.remote.tool_sessions import AskManager
+from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from tests.sim.world.simulated_remote_host import SimulatedRemoteHost
 from tests.unit.controller.node_rig import SECOND, Host, Rig, options
 
@@ -47,8 +47,8 @@ class RemoteRig(Rig):
             case fx.Answer(connection, message) if connection < 0:
                 reply = ManagerRepliedToTool(-connection, message)
                 self.at(10, lambda: self.step(host, reply))
-            case AskManager():
-                question = remote_tool_request(effect, 990)
+            case ForwardToolRequestToManager():
+                question = remote_tool_request_to_api_request(effect, 990)
                 self.at(10, lambda: self.step(host, question))
             case OpenConnection(line, _, _, only_looks):
                 self.at(500, lambda: self.open(host, line, only_looks=only_looks))

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from standfast.base.ids import NodeId
-from standfast.base.operations import Agent, AgentClass, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.node_commands import StaleCommandGuard
 from standfast.controller.node_effects import ToEngine
@@ -17,7 +17,7 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.engine.engine_contract import Quorum, View, ViewId
 
 DUMMY = Agent(AgentClass.OCF, "heartbeat", "Dummy")
-START = Request("db", DUMMY, "start", 0, 20_000, (), (), transition_key="4:1:0:x")
+START = OperationRequest("db", DUMMY, "start", 0, 20_000, (), (), transition_key="4:1:0:x")
 
 
 class Node:
@@ -31,7 +31,7 @@ class Node:
         managers.install(0, view, Quorum(quorate=True, votes=3, votes_needed=2, expected_votes=3, reason=""))
         self.orders = StaleCommandGuard(managers, self.out)
 
-    def order(self, *requests: Request) -> int:
+    def order(self, *requests: OperationRequest) -> int:
         """Submit the requests, and return the number of the one message that is sent to confirm the membership."""
         for request in requests:
             self.orders.submit(request)
@@ -43,7 +43,7 @@ class Node:
         return self.out._number
 
     def performed(self) -> list[str]:
-        return [effect.resource for effect in self.out.take_effects() if isinstance(effect, Request)]
+        return [effect.resource for effect in self.out.take_effects() if isinstance(effect, OperationRequest)]
 
 
 def test_starts_in_one_batch_share_one_membership_confirmation() -> None:
@@ -52,7 +52,7 @@ def test_starts_in_one_batch_share_one_membership_confirmation() -> None:
     node.orders.on_own_message_delivered(
         11, number - 1
     )  # This message was sent before the command arrived, so it confirms nothing.
-    node.orders.on_messages_stable(12)
+    node.orders.on_messages_received_by_all(12)
     assert node.performed() == []
     node.orders.on_own_message_delivered(13, number)
     assert node.performed() == ["db", "web"]
@@ -61,16 +61,16 @@ def test_starts_in_one_batch_share_one_membership_confirmation() -> None:
 def test_sequencer_node_delays_a_start_until_all_members_received_its_membership_check() -> None:
     node = Node(sequencer=2)
     node.orders.on_own_message_delivered(11, node.order(START))
-    node.orders.on_messages_stable(10)
+    node.orders.on_messages_received_by_all(10)
     assert node.performed() == []
-    node.orders.on_messages_stable(11)
+    node.orders.on_messages_received_by_all(11)
     assert node.performed() == ["db"]
 
 
 def test_command_awaiting_confirmation_is_dropped_when_the_membership_changes() -> None:
     node = Node()
     number = node.order(START)
-    assert node.orders.drop_all() == (START,)
+    assert node.orders.drop_waiting_commands() == (START,)
     node.orders.on_own_message_delivered(1, number)
     assert node.performed() == []
 
@@ -83,7 +83,7 @@ def test_stop_queues_behind_a_start_that_awaits_membership_confirmation() -> Non
     assert node.performed() == ["web"]
     node.orders.on_own_message_delivered(11, first)
     node.orders.on_own_message_delivered(12, second)
-    assert [effect.action for effect in node.out.take_effects() if isinstance(effect, Request)] == ["start", "stop"]
+    assert [effect.action for effect in node.out.take_effects() if isinstance(effect, OperationRequest)] == ["start", "stop"]
 
 
 ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")

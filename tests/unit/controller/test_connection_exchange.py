@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged, Rc
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.controller import connection_exchange, manager_messages
 from standfast.controller.connection_exchange import (
-    SHARED_CONNECTIONS_MAX,
+    CONNECTIONS_SENT_TO_PEERS_MAX,
     STORED_CONNECTIONS_MAX,
-    ConnectionExchange,
     ListsRequest,
     ListUpdate,
+    TcpConnectionListExchange,
 )
 from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import View, ViewId
@@ -28,7 +28,7 @@ HOLDER, STANDBY = NodeId(1), NodeId(2)
 
 
 def connections(numbers, ip=IP):
-    return {number.to_bytes(connection_exchange.connection_size_bytes(ip)) for number in numbers}
+    return {number.to_bytes(connection_exchange.encoded_connection_size_bytes(ip)) for number in numbers}
 
 
 class Pair:
@@ -46,7 +46,7 @@ class Pair:
         self.payloads.clear()
 
     def start_manager(self, node):
-        self.nodes[node] = ConnectionExchange(node)
+        self.nodes[node] = TcpConnectionListExchange(node)
         self.nodes[node].on_view(View(ViewId(1, HOLDER), (HOLDER, STANDBY), joined=(HOLDER, STANDBY), level=self.level))
 
     def scan(self, numbers, times=2):
@@ -90,11 +90,11 @@ def test_unchanged_and_short_lived_tcp_connections_cause_no_updates_to_the_stand
 
 def test_tcp_connections_shared_with_the_standby_are_limited_in_number_and_send_rate():
     pair = Pair(IP6)
-    pair.scan(range(SHARED_CONNECTIONS_MAX + 500))
+    pair.scan(range(CONNECTIONS_SENT_TO_PEERS_MAX + 500))
     pair.run(1)
     assert 300_000 < sum(map(len, pair.payloads)) < 325_000
     pair.run(0.5)
-    assert len(pair.take_over()) == SHARED_CONNECTIONS_MAX
+    assert len(pair.take_over()) == CONNECTIONS_SENT_TO_PEERS_MAX
 
 
 def test_active_node_sends_no_second_connection_list_update_until_the_first_is_delivered():
@@ -140,7 +140,7 @@ def test_connection_list_request_decodes_as_a_manager_message_without_change_or_
 
 
 def test_least_recently_changed_connection_list_is_dropped_when_the_store_is_full():
-    exchange = ConnectionExchange(STANDBY)
+    exchange = TcpConnectionListExchange(STANDBY)
     update = b"".join(connections(range(2000)))
     ips = [f"10.0.0.{number}" for number in range(STORED_CONNECTIONS_MAX // 2000 + 1)]
     for ip in ips:
@@ -167,15 +167,17 @@ def test_decoding_a_truncated_or_oversized_connection_list_update_raises_malform
 @given(st.binary(max_size=80))
 def test_arbitrary_connection_list_message_is_decoded_or_raises_malformed(tail):
     with contextlib.suppress(Malformed):
-        ConnectionExchange(STANDBY).on_message(HOLDER, connection_exchange.decode(connection_exchange.MARK + tail))
+        TcpConnectionListExchange(STANDBY).on_message(
+            HOLDER, connection_exchange.decode(connection_exchange.MESSAGE_PREFIX + tail)
+        )
 
 
 VIP = ServedAddress("vip", IP, "")
 
 
 def operate(served, action, rc=Rc.OK, resource="vip", **parameters):
-    asked = served.on_request(RunIpOperation(1, resource, action, (("ip", IP), *parameters.items()), 20_000))
-    return (*asked, *served.on_answer(NativeOperationDone(1, rc, "")))
+    asked = served.on_ip_operation_request(RunIpOperation(1, resource, action, (("ip", IP), *parameters.items()), 20_000))
+    return (*asked, *served.on_ip_result_or_state_change(NativeOperationDone(1, rc, "")))
 
 
 @pytest.mark.parametrize("action", ["start", "monitor"])
@@ -189,8 +191,8 @@ def test_tcp_connections_are_tracked_from_when_the_ip_is_known_to_be_up_until_it
 def test_tcp_connections_are_tracked_only_while_the_failover_ip_is_not_suspended():
     served = ServedAddressTracker()
     assert operate(served, "start", Rc.DEGRADED) == ()
-    assert served.on_answer(NativeResourceChanged("vip", Rc.OK, "")) == ((VIP, True),)
-    assert served.on_answer(NativeResourceChanged("vip", Rc.DEGRADED, "")) == ((VIP, False),)
+    assert served.on_ip_result_or_state_change(NativeResourceStateChanged("vip", Rc.OK, "")) == ((VIP, True),)
+    assert served.on_ip_result_or_state_change(NativeResourceStateChanged("vip", Rc.DEGRADED, "")) == ((VIP, False),)
 
 
 def test_tcp_connections_are_not_tracked_unless_the_ip_started_with_tickling_enabled():

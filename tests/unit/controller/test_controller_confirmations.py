@@ -12,7 +12,7 @@ from standfast.cib.cib_document import Version
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import manager_messages
 from standfast.controller import node_effects as fx
-from standfast.controller.pending_answers import JOURNAL_TIMEOUT_US, PendingAnswers, Requester
+from standfast.controller.pending_answers import SAVE_CONFIRMATION_TIMEOUT_US, PendingAnswers, Requester
 from standfast.sim.cluster.simulated_kernel import DiskFault
 from tests.unit.controller.node_rig import SECOND, Rig, options
 
@@ -216,16 +216,20 @@ def test_replies_to_newer_changes_wait_until_an_older_unsaved_change_times_out()
     for number in range(1, 101):
         answers.register_change_waiter(number, Requester(1, number), {})
         answers.on_change_applied(number, (1, number), Version(0, number, 0), changed_configuration=True)
-    answers.on_messages_stable(0, 1, 100, is_agreed=True)
+    answers.on_messages_received_by_all(0, 1, 100, is_agreed=True)
     asked: list[int] = []
 
     def verdict(version: Version, is_late: bool) -> dict[str, Any] | None:
         asked.append(version.epoch)
         return {} if version.epoch <= 40 or is_late else None
 
-    assert [message["id"] for _, message in answers.take_confirmed_replies(JOURNAL_TIMEOUT_US - 1, verdict)] == list(range(1, 41))
+    assert [message["id"] for _, message in answers.take_confirmed_replies(SAVE_CONFIRMATION_TIMEOUT_US - 1, verdict)] == list(
+        range(1, 41)
+    )
     assert asked == list(range(1, 42))
-    assert [message["id"] for _, message in answers.take_confirmed_replies(JOURNAL_TIMEOUT_US, verdict)] == list(range(41, 101))
+    assert [message["id"] for _, message in answers.take_confirmed_replies(SAVE_CONFIRMATION_TIMEOUT_US, verdict)] == list(
+        range(41, 101)
+    )
 
 
 @pytest.mark.parametrize("broken", ["n1", "n2"])

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from standfast.agents.ip import ip_effects as ip
-from standfast.openstack.openstack_effects import HttpFault, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.repeats import repeats
 from tests.unit.controller.fenced_mode_rig import FENCED, Watched
 from tests.unit.controller.node_rig import VIP, Host, options
@@ -62,7 +62,7 @@ def test_planned_move_in_exclusive_mode_waits_until_openstack_has_reassigned_the
 def test_failover_in_exclusive_mode_waits_until_the_openstack_api_is_back() -> None:
     rig = up()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: HttpReply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(100)
     assert not rig.holders()

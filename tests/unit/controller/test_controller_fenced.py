@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from standfast.base.ids import NodeId
-from standfast.openstack.openstack_effects import HttpFault, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.repeats import repeats
 from tests.unit.controller.fenced_mode_rig import FENCED, Watched
 from tests.unit.controller.node_rig import DUMMY, VIP, options
@@ -59,7 +59,7 @@ def test_hanging_openstack_api_delays_only_the_address_and_not_other_resources()
 @pytest.mark.slow
 def test_address_stays_down_and_the_reason_is_logged_while_the_openstack_api_is_down() -> None:
     rig = up()
-    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: HttpReply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(200)
     assert not [name for name in rig.holders() if name != "n1"]
@@ -71,7 +71,7 @@ def test_address_stays_down_and_the_reason_is_logged_while_the_openstack_api_is_
 def test_address_starts_once_the_openstack_api_is_reachable_again() -> None:
     rig = up()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: HttpReply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.kill(1)
     rig.run(200)
     rig.cloud.call = works  # type: ignore[method-assign]
@@ -135,9 +135,9 @@ def test_failover_completes_after_an_openstack_outage_at_any_api_call(answers: i
     left = [answers]
     works = rig.cloud.call
 
-    def call(request: Any) -> Reply:
+    def call(request: Any) -> HttpReply:
         left[0] -= 1
-        return works(request) if left[0] > 0 else Reply(fault=HttpFault.TIMEOUT)
+        return works(request) if left[0] > 0 else HttpReply(fault=HttpFault.TIMEOUT)
 
     rig.cloud.call = call  # type: ignore[method-assign]
     rig.kill(1)

@@ -6,7 +6,7 @@ import pytest
 
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.controller import coordinator_election
-from standfast.openstack.openstack_effects import HttpFault, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.unit.controller.node_rig import VIP, options
 from tests.unit.controller.openstack_rig import IP, CloudRig
 
@@ -80,7 +80,7 @@ def test_an_api_error_neither_moves_nor_stops_the_address() -> None:
     rig = up()
     rig.run(12)
     before = list(rig.ran)
-    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: HttpReply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.run(300)
     assert rig.ran == before
     assert len(rig.holders()) == 1

@@ -15,7 +15,7 @@ from standfast.cib.change_format import Change, Operation, OpKind, Origin, encod
 from standfast.cib.cib_document import Cib, Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
-from standfast.controller.coordinator_election import SchedulerRequests, cib_changes_for_node_failures
+from standfast.controller.coordinator_election import SchedulerProcessClient, hypothetical_node_loss_cib_changes
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from tests.unit.controller.manager_queries import managers
@@ -27,7 +27,7 @@ BY_HAND = Origin("root", "test", "n1", 1_782_000_000)
 def test_node_address_followed_by_punctuation_is_replaced_by_the_node_name_in_messages() -> None:
     managers = PresentManagers(NodeId(1), names={NodeId(2): "two"}, engine_names={NodeId(2): "10.0.0.2"})
     said = "start 10.0.0.2: ask 10.0.0.2. Not 10.0.0.20 or 10.0.0.2:5405"
-    assert managers.text_with_node_names(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
+    assert managers.put_node_names_in_text(said) == "start two: ask two. Not 10.0.0.20 or 10.0.0.2:5405"
 
 
 def fail(rig: Rig, name: str) -> None:
@@ -91,7 +91,7 @@ def test_scheduler_that_lost_its_cib_copy_receives_it_again_and_plans() -> None:
     assert rig.holders() == []
 
 
-# ---- SchedulerRequests and precomputed plans, without a cluster --------------------------------------------------------
+# ---- SchedulerProcessClient and precomputed plans, without a cluster --------------------------------------------------------
 
 
 LOST = '<node_state id="3" in_ccm="false" crmd="offline"/>'
@@ -100,20 +100,20 @@ BACK = '<node_state id="3" in_ccm="true" crmd="online"/>'
 
 @dataclass
 class Machine:
-    """A stub for `ReplicatedCib` with only the attributes that `SchedulerRequests` reads."""
+    """A stub for `ReplicatedCib` with only the attributes that `SchedulerProcessClient` reads."""
 
     cib: Cib
     is_synced: bool = True
 
 
-class LogReport:
-    """Drives `SchedulerRequests` with a CIB. Each action returns the type names of the messages sent to the scheduler."""
+class RequestRig:
+    """Drives `SchedulerProcessClient` with a CIB. Each action returns the type names of the messages sent to the scheduler."""
 
     def __init__(self) -> None:
         self.machine = Machine(Cib.parse(etree.tostring(settled(3, 9))))
         where = managers(1, (1, 2, 3), expected=3)
         self.say = OutgoingMessages("node1", where, ReplicatedCib(where.local, 1, None))
-        self.scheduling = SchedulerRequests("node1", "test", where, self.machine, self.say)  # type: ignore[arg-type]
+        self.scheduling = SchedulerProcessClient("node1", "test", where, self.machine, self.say)  # type: ignore[arg-type]
         self.number = 0
 
     @property
@@ -144,7 +144,7 @@ class LogReport:
 
 
 def test_scheduler_receives_the_whole_cib_once_and_then_only_changes() -> None:
-    told = LogReport()
+    told = RequestRig()
     assert told.change(LOST) == [], "nobody asked yet"
     assert told.ask() == ["Document", "AskPlan"]
     assert told.change(BACK) == ["Follow"]
@@ -153,7 +153,7 @@ def test_scheduler_receives_the_whole_cib_once_and_then_only_changes() -> None:
 
 
 def test_scheduler_gets_the_whole_cib_after_a_replacement_but_not_after_a_version_bump() -> None:
-    told = LogReport()
+    told = RequestRig()
     told.ask()
     higher = Version(0, 9, 0)
     told.cib.root.set("epoch", "9")
@@ -168,7 +168,7 @@ def test_scheduler_gets_the_whole_cib_after_a_replacement_but_not_after_a_versio
 
 
 def test_scheduler_is_sent_the_whole_cib_again_after_a_cib_version_was_skipped() -> None:
-    told = LogReport()
+    told = RequestRig()
     told.ask()
     told.cib.root.set("epoch", "9")
     told.cib.invalidate_caches(configuration=False)
@@ -177,7 +177,7 @@ def test_scheduler_is_sent_the_whole_cib_again_after_a_cib_version_was_skipped()
 
 
 def test_plan_request_fails_after_one_retry_if_the_scheduler_cannot_load_the_cib() -> None:
-    told = LogReport()
+    told = RequestRig()
     told.ask()
     assert told.lose(1) == ["Document", "AskPlan"]
     assert told.lose(1) == ["scheduler.no-document"]
@@ -201,11 +201,11 @@ def test_node_failure_is_simulated_in_advance_only_if_this_node_would_then_be_co
     local: int, members: tuple[int, ...], expected: int, count: int
 ) -> None:
     cib = settled(3, 9)
-    assert len(cib_changes_for_node_failures(cib, managers(local, members, expected=expected), "test", BY_HAND)) == count
+    assert len(hypothetical_node_loss_cib_changes(cib, managers(local, members, expected=expected), "test", BY_HAND)) == count
 
 
 def test_no_failover_plans_are_precomputed_before_a_membership_exists() -> None:
-    assert cib_changes_for_node_failures(settled(3, 9), PresentManagers(NodeId(1)), "test", BY_HAND) == ()
+    assert hypothetical_node_loss_cib_changes(settled(3, 9), PresentManagers(NodeId(1)), "test", BY_HAND) == ()
 
 
 def test_cib_request_after_a_process_pause_sets_no_timer_in_the_past(monkeypatch: pytest.MonkeyPatch) -> None:

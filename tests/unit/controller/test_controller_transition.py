@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from standfast.base.cib_values import INFINITY
 from standfast.controller.batch_and_migration_limits import TransitionLimits
-from standfast.controller.running_transition import RunningTransition, RunState, target_rc
+from standfast.controller.running_transition import RunningTransition, TransitionState, target_rc
 from standfast.executor.lrm_rsc_op import TransitionKey, parse_transition_key
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 
@@ -25,7 +25,7 @@ MOVE = Graph(
 )
 
 
-def state(run: RunningTransition) -> RunState:
+def state(run: RunningTransition) -> TransitionState:
     return run.state
 
 
@@ -38,9 +38,9 @@ def test_a_move_stops_first_and_starts_when_the_stop_is_confirmed() -> None:
     assert names(run.start_ready_actions()) == ["stop on n1"]
     assert names(run.start_ready_actions()) == []
     assert names(run.on_action_succeeded(1)) == ["start on n2"]
-    assert state(run) is RunState.RUNNING
+    assert state(run) is TransitionState.RUNNING
     assert names(run.on_action_succeeded(3)) == []
-    assert state(run) is RunState.COMPLETE
+    assert state(run) is TransitionState.COMPLETE
 
 
 def test_failed_stop_aborts_the_transition_before_the_start() -> None:
@@ -48,16 +48,16 @@ def test_failed_stop_aborts_the_transition_before_the_start() -> None:
     run.start_ready_actions()
     run.on_action_failed(1, "stop failed")
     assert run.start_ready_actions() == ()
-    assert state(run) is RunState.ABORTED
+    assert state(run) is TransitionState.ABORTED
 
 
 def test_aborted_transition_ends_only_after_its_running_actions_finish() -> None:
     run = RunningTransition(MOVE, 0, "u")
     run.start_ready_actions()
     run.abort("the configuration changed")
-    assert state(run) is RunState.ENDING
+    assert state(run) is TransitionState.ENDING
     assert run.on_action_succeeded(1) == ()
-    assert state(run) is RunState.ABORTED
+    assert state(run) is TransitionState.ABORTED
 
 
 PROMOTION = Graph(
@@ -85,9 +85,9 @@ def test_post_promote_notifications_are_sent_even_after_the_transition_is_aborte
     run.abort("the agent wrote an attribute when it was notified")
     assert run.start_ready_actions() == ()
     assert run.on_action_succeeded(4) == ()
-    assert state(run) is RunState.ENDING
+    assert state(run) is TransitionState.ENDING
     assert run.on_action_succeeded(5) == (), "a monitor belongs to the next plan"
-    assert state(run) is RunState.ABORTED
+    assert state(run) is TransitionState.ABORTED
 
 
 def test_failed_promotion_is_followed_only_by_post_notifications() -> None:
@@ -111,7 +111,7 @@ def test_failed_stop_blocks_even_a_start_with_infinite_priority() -> None:
     run.start_ready_actions()
     run.on_unexpected_result(1, "the stop failed")
     assert run.start_ready_actions() == ()
-    assert state(run) is RunState.ABORTED
+    assert state(run) is TransitionState.ABORTED
 
 
 def test_failed_action_cancels_only_actions_of_equal_or_lower_priority() -> None:
@@ -175,7 +175,7 @@ def test_transition_always_ends_and_never_starts_an_action_twice(graph, random, 
     run.check()
     assert len(fired) == len(set(fired))
     assert run.is_over
-    if run.state is RunState.COMPLETE:
+    if run.state is TransitionState.COMPLETE:
         assert sorted(fired) == [a.id for a in graph.actions if a.kind is ActionKind.RSC_OP]
 
 
@@ -190,10 +190,10 @@ def test_transition_runs_exactly_batch_limit_actions_in_parallel() -> None:
     assert under_way == [1, 2, 3]
     for expected in range(4, 11):
         assert [a.id for a in run.on_action_succeeded(expected - 3)] == [expected]
-    assert state(run) is RunState.RUNNING
+    assert state(run) is TransitionState.RUNNING
     for last in (8, 9, 10):
         run.on_action_succeeded(last)
-    assert state(run) is RunState.COMPLETE
+    assert state(run) is TransitionState.COMPLETE
 
 
 def test_migration_limit_of_one_runs_migrations_one_at_a_time() -> None:
@@ -220,7 +220,7 @@ def test_throttled_actions_are_not_started_after_an_abort() -> None:
     run.start_ready_actions()
     run.abort("the configuration changed")
     assert (run.on_action_succeeded(1), run.on_action_succeeded(2)) == ((), ())
-    assert state(run) is RunState.ABORTED
+    assert state(run) is TransitionState.ABORTED
 
 
 def test_throttled_actions_are_not_rechecked_after_every_result(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -236,5 +236,5 @@ def test_throttled_actions_are_not_rechecked_after_every_result(monkeypatch: pyt
     run.start_ready_actions()
     for number in range(1, 1001):
         run.on_action_succeeded(number)
-    assert state(run) is RunState.COMPLETE
+    assert state(run) is TransitionState.COMPLETE
     assert looked[0] < 100_000

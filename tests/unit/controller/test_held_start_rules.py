@@ -9,15 +9,15 @@ from lxml import etree
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.ids import US_PER_S
 from standfast.cib.cib_document import Cib
-from standfast.controller.lost_host_start_delay import LostHostStartGate
+from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.openstack_start_gate import (
-    CLUSTER_ID_RETRY_US,
+    CLUSTER_ID_WRITE_RETRY_INTERVAL_US,
     START_DELAY_US_MAX,
     CloudStartGate,
     DesiredCloudStateTracker,
 )
 from standfast.controller.planning_loop import DelayedStartCancelled
-from standfast.openstack.openstack_effects import BlockedPorts
+from standfast.openstack.openstack_effects import ReportBlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 
 QUORUM = SimpleNamespace(quorate=True, flags=(), is_sole=False, votes=2, expected_votes=3)
@@ -40,10 +40,12 @@ def start(number: int, node: str, agent: tuple[str, str, str], ip: str = "192.0.
 
 @pytest.mark.parametrize(("expected", "waits"), [("member", True), ("down", False)])
 def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_up(expected: str, waits: bool) -> None:
-    wait = LostHostStartGate(None, SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,))), output())
+    wait = StartDelayAfterHostLoss(None, SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,))), output())
     wait.on_view_installed(US_PER_S)
 
-    assert wait.delay_if_needed(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy"))) is waits
+    assert (
+        wait.delay_start_if_needed(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy"))) is waits
+    )
 
 
 def test_newer_start_of_an_ip_replaces_the_older_one_that_waits_for_openstack() -> None:
@@ -62,7 +64,7 @@ def test_cluster_id_is_written_again_if_the_first_write_was_lost() -> None:
     cib = Cib.parse_trusted(CIB.format("member").encode())
     writes = []
 
-    for now_us in (0, 1, CLUSTER_ID_RETRY_US):
+    for now_us in (0, 1, CLUSTER_ID_WRITE_RETRY_INTERVAL_US):
         updates.refresh(now_us, cib, writes.append)
 
     assert len(writes) == 2
@@ -85,7 +87,7 @@ def test_ip_start_waits_for_openstack_again_when_the_same_node_is_lost_a_second_
         state.attrib.update({"in_ccm": "true", "crmd": "online"})
     n2_lost = deepcopy(all_online)
     n2_lost.find("status/node_state[@uname='n2']").set("in_ccm", "false")
-    gate.on_cloud_report(BlockedPorts((("n2", "192.0.2.100"),)))
+    gate.on_cloud_report(ReportBlockedPorts((("n2", "192.0.2.100"),)))
     gate.release_due_starts(n2_lost)
     assert not gate.delay_start_if_needed(n2_lost, start(1, "n1", FAILOVER_IP))
 

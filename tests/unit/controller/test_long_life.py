@@ -109,7 +109,7 @@ def in_memory(host: Host) -> Counter[str]:
 @pytest.mark.thorough
 @pytest.mark.timeout(60 * MINUTES)
 def test_memory_and_disk_usage_stay_bounded_in_a_long_running_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(journal, "COMPACT_BYTES", JOURNAL_BYTES)
+    monkeypatch.setattr(journal, "COMPACTION_THRESHOLD_BYTES_MIN", JOURNAL_BYTES)
     cluster = LivingCluster()
     cluster.live(FULL_AFTER)
     early = {host.name: in_memory(host) for host in cluster.hosts.values()}

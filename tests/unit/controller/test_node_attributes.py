@@ -9,9 +9,9 @@ from standfast.cib.change_format import Change, Origin
 from standfast.cib.cib_document import Cib
 from standfast.controller.cib_queries import node_watchdog_timeout
 from standfast.controller.status_records import set_watchdog_timeout
-from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_ATTRIBUTE
+from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 
-PAIR = f'<nvpair id="own" name="{WATCHDOG_RESET_ATTRIBUTE}" value="5"/>'
+PAIR = f'<nvpair id="own" name="{WATCHDOG_RESET_TIME_ATTRIBUTE}" value="5"/>'
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from lxml import etree
 
 from standfast.base.ids import NodeId
 from standfast.base.operations import OpStatus, Rc
-from standfast.controller.node_commands import result_to_report
+from standfast.controller.node_commands import cancel_unanswered_probe_if_runs_elsewhere
 from standfast.executor.executor_effects import Result
 from tests.unit.executor.executor_lab import request
 
@@ -36,12 +36,12 @@ def result(
 
 @pytest.mark.parametrize("history", [(STARTED,), RAN, (("monitor", 0, "0"),)])
 def test_unanswered_probe_counts_as_cancelled_if_the_resource_runs_elsewhere(history: tuple[tuple[str, int, str], ...]) -> None:
-    assert result_to_report(cib(history), HERE, result()).status is OpStatus.CANCELLED
+    assert cancel_unanswered_probe_if_runs_elsewhere(cib(history), HERE, result()).status is OpStatus.CANCELLED
 
 
 @pytest.mark.parametrize("root", [cib(STOPPED), cib(FOUND_NOTHING), cib(()), cib(RAN, node="2"), cib(RAN, crmd="offline")])
 def test_unanswered_probe_stays_a_failure_if_the_resource_runs_nowhere_else(root: etree._Element) -> None:
-    assert result_to_report(root, HERE, result()) == result()
+    assert cancel_unanswered_probe_if_runs_elsewhere(root, HERE, result()) == result()
 
 
 @pytest.mark.parametrize(
@@ -54,4 +54,4 @@ def test_unanswered_probe_stays_a_failure_if_the_resource_runs_nowhere_else(root
     ],
 )
 def test_conclusive_operation_results_are_reported_unchanged(answered: Result) -> None:
-    assert result_to_report(cib(RAN), HERE, answered) == answered
+    assert cancel_unanswered_probe_if_runs_elsewhere(cib(RAN), HERE, answered) == answered

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
-from standfast.base.secret_versions import NAME_BYTES_MAX, SECRETS_MAX, SecretKey, SecretVersion
+from standfast.base.secret_versions import SECRET_FILE_NAME_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
 from standfast.controller import manager_messages
 from standfast.controller.secret_exchange import (
     SECRET_SEND_ATTEMPTS_MAX,
@@ -27,7 +27,7 @@ from standfast.host import secret_files
 from standfast.host.secret_files import SecretMissing, delete_secret, read_secret, write_secret
 
 SECOND_US = 1_000_000
-KEY = SecretKey("db", "password")
+KEY = SecretParameterId("db", "password")
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +46,7 @@ class Member:
 
     def send(self, now_us):
         self.exchange.on_secret_files_read(now_us, secret_files.stored_secret_versions(self.folder))
-        if announcement := self.exchange.due_announcement(now_us):
+        if announcement := self.exchange.take_due_version_announcement(now_us):
             yield encode(announcement, self.node, 1)
         if keys := self.exchange.secrets_to_broadcast(now_us):
             yield encode(
@@ -104,7 +104,7 @@ def test_last_change_of_each_secret_wins_after_random_partitions(seed, tmp_path,
     members = [Member(node, tmp_path) for node in range(1, random.randint(2, 4) + 1)]
     network, expected = Network(), {}
     for turn in range(8):
-        key, folder = SecretKey("db", random.choice("abc")), random.choice(members).folder
+        key, folder = SecretParameterId("db", random.choice("abc")), random.choice(members).folder
         expected[key] = random.choice((None, f"value {turn}", f"value {turn}"))
         if expected[key] is None:
             delete_secret(folder, *key)
@@ -176,7 +176,7 @@ def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
     network = Network()
     assert sum(b"hush-hush" in payload for payload in network.join(members, 60)) == SECRET_SEND_ATTEMPTS_MAX
     assert one.exchange.current_secrets_by_member()[two.node] == ()
-    assert not two.exchange.is_up_to_date(network.now_us)
+    assert not two.exchange.has_newest_secrets(network.now_us)
 
 
 def test_member_with_an_older_release_delays_secret_synchronization_only_briefly():
@@ -184,15 +184,15 @@ def test_member_with_an_older_release_delays_secret_synchronization_only_briefly
     assert manager_messages.decode(payload[1:]) == manager_messages.ManagerMessage(NodeId(7), 0, 12)
     exchange = SecretExchange(NodeId(1), is_encrypted=True)
     exchange.on_view(0, (NodeId(1), NodeId(2)), (NodeId(2),))
-    assert [exchange.is_up_to_date(seconds * SECOND_US) for seconds in (0, 3)] == [False, True]
+    assert [exchange.has_newest_secrets(seconds * SECOND_US) for seconds in (0, 3)] == [False, True]
 
 
 @pytest.mark.parametrize("key", [("..", "x"), ("db", "a/b"), ("", "x"), (".versions", "x"), ("db", "x.sign"), ("db", "x\0")])
 def test_secret_name_that_is_not_a_plain_file_name_is_rejected(key):
     with pytest.raises(Malformed):
-        decode(encode(Batch((Value(SecretKey(*key), SecretVersion(1, "x"), b""),)), NodeId(1), 1))
+        decode(encode(Batch((Value(SecretParameterId(*key), SecretVersion(1, "x"), b""),)), NodeId(1), 1))
 
 
 def test_announcement_of_the_maximum_number_of_secrets_fits_into_one_message():
-    entry = SecretKey("r" * NAME_BYTES_MAX, "n" * NAME_BYTES_MAX), SecretVersion(2**61, "f" * 32)
+    entry = SecretParameterId("r" * SECRET_FILE_NAME_BYTES_MAX, "n" * SECRET_FILE_NAME_BYTES_MAX), SecretVersion(2**61, "f" * 32)
     assert len(encode(Announcement((entry,) * SECRETS_MAX), NodeId(1), 1)) < PAYLOAD_BYTES_MAX

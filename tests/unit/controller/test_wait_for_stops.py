@@ -9,7 +9,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.controller.lost_host_start_delay import LostHostStartGate
+from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.planning_loop import DelayedStartCancelled, DelayedStartReleased
 from standfast.scheduler.plan_result import Action, ActionKind
 
@@ -40,38 +40,38 @@ class Setting:
         self.out = fake(now=fake(us=10), add=self.woken.append)
         self.coordinator = fake(is_action_in_progress=lambda _key: True, is_transition_aborting=False)
         managers = fake(view=fake(members=(2, 3)), quorum=fake(flags=flags))
-        self.wait = LostHostStartGate(self.coordinator, managers, self.out)
+        self.wait = StartDelayAfterHostLoss(self.coordinator, managers, self.out)
         self.wait.until_us = 1000
 
 
 @pytest.mark.parametrize("operation", ["start", "promote"])
 def test_service_start_is_delayed_until_the_lost_host_must_have_stopped_its_services(operation: str) -> None:
     setting, held = Setting(), start(operation=operation)
-    assert setting.wait.delay_if_needed(cib(), held)
+    assert setting.wait.delay_start_if_needed(cib(), held)
     assert [wake.at_us for wake in setting.woken] == [1000]
     assert setting.wait.release_due_starts() == ()
     setting.out.now.us = 1000
     assert setting.wait.release_due_starts() == (DelayedStartReleased(held),)
     assert setting.wait.release_due_starts() == ()
-    assert not setting.wait.delay_if_needed(cib(), start())
+    assert not setting.wait.delay_start_if_needed(cib(), start())
 
 
 def test_stops_failover_ips_and_fence_devices_do_not_wait_for_a_lost_host() -> None:
     wait = Setting().wait
-    assert not wait.delay_if_needed(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
-    assert not wait.delay_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))
-    assert not wait.delay_if_needed(cib(), start(operation="stop"))
-    assert not wait.delay_if_needed(cib(expected="down"), start()), "it was fenced, or has left in order"
+    assert not wait.delay_start_if_needed(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
+    assert not wait.delay_start_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))
+    assert not wait.delay_start_if_needed(cib(), start(operation="stop"))
+    assert not wait.delay_start_if_needed(cib(expected="down"), start()), "it was fenced, or has left in order"
 
 
 def test_start_is_not_delayed_if_the_quorum_rules_let_the_lost_host_keep_its_services() -> None:
-    assert not Setting().wait.delay_if_needed(cib("ignore"), start())
-    assert not Setting("2Node", "Quorate").wait.delay_if_needed(cib(), start())
+    assert not Setting().wait.delay_start_if_needed(cib("ignore"), start())
+    assert not Setting("2Node", "Quorate").wait.delay_start_if_needed(cib(), start())
 
 
 def test_delayed_start_is_withdrawn_when_the_transition_is_aborted() -> None:
     setting = Setting()
-    assert setting.wait.delay_if_needed(cib(), start())
+    assert setting.wait.delay_start_if_needed(cib(), start())
     setting.coordinator.is_transition_aborting = True
     (given_back,) = setting.wait.release_due_starts()
     assert isinstance(given_back, DelayedStartCancelled)
@@ -84,9 +84,9 @@ def test_isolated_host_takes_over_no_service_even_if_quorum_is_ignored(flags: tu
     setting, held = Setting(*flags), start(operation="promote")
     setting.wait.until_us = 0
     setting.wait.set_isolated(is_cut_off=True)
-    assert not setting.wait.delay_if_needed(cib("ignore", expected="down"), start()), "nobody else can run it"
-    assert not setting.wait.delay_if_needed(cib("ignore"), start(FAILOVER_IP))
-    assert setting.wait.delay_if_needed(cib("ignore"), held)
+    assert not setting.wait.delay_start_if_needed(cib("ignore", expected="down"), start()), "nobody else can run it"
+    assert not setting.wait.delay_start_if_needed(cib("ignore"), start(FAILOVER_IP))
+    assert setting.wait.delay_start_if_needed(cib("ignore"), held)
     setting.wait.check()
     assert setting.wait.release_due_starts() == ()
     setting.wait.set_isolated(is_cut_off=False)  # The host hears a peer again, but their common view is not installed yet.

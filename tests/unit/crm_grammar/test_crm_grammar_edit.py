@@ -15,7 +15,7 @@ from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_changes import changed_ids, cib_operations_between, merge
 from standfast.crm_language.configuration_edit import LoadMethod, apply_definition, delete, load, rename
 from standfast.crm_language.configuration_text import format_as_xml, select, show
-from standfast.crm_language.lexer import statements
+from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import parse, parse_text
 
 EMPTY = (Path(__file__).parent / "golden" / "empty.xml").read_bytes()
@@ -283,14 +283,14 @@ def test_single_configure_command_extends_an_existing_object_instead_of_replacin
         "monitor d 15s:7s",
         "op_defaults timeout=30s",
     ):
-        configuration, _ = apply_definition(configuration, parse(statements(line)[0]))
+        configuration, _ = apply_definition(configuration, parse(split_into_statements(line)[0]))
     text = show(configuration)
     assert "stonith-enabled=false \\\n\tmaintenance-mode=true" in text
     assert "node 1: node1 \\\n\tattributes a=b c=d" in text
     assert "op monitor interval=15s timeout=7s" in text
     assert "op_defaults op-options: \\\n\ttimeout=30s" in text
     with pytest.raises(Refused, match="already in use"):
-        apply_definition(configuration, parse(statements("primitive d Dummy")[0]))
+        apply_definition(configuration, parse(split_into_statements("primitive d Dummy")[0]))
 
 
 def test_ids_are_kept_when_an_object_changes() -> None:

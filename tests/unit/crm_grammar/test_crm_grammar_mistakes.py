@@ -14,12 +14,12 @@ from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.configuration_edit import LoadMethod, load
 from standfast.crm_language.configuration_text import show
 from standfast.crm_language.lexer import (
+    INPUT_TEXT_CHARS_MAX,
     NAME_CHARS_MAX,
     STATEMENTS_MAX,
-    TEXT_CHARS_MAX,
     TOKENS_PER_STATEMENT_MAX,
+    split_into_statements,
     statement_from_words,
-    statements,
 )
 from standfast.crm_language.statement_parser import KEYWORDS, parse, parse_text
 
@@ -59,12 +59,12 @@ def test_syntax_error_in_the_last_line_prevents_all_changes() -> None:
 @pytest.mark.slow
 def test_input_beyond_the_size_limits_is_refused() -> None:
     with pytest.raises(Refused, match="longer than"):
-        statements("#" * (TEXT_CHARS_MAX + 1))
+        split_into_statements("#" * (INPUT_TEXT_CHARS_MAX + 1))
     with pytest.raises(Refused, match="more than"):
-        statements("tag t " + "a " * TOKENS_PER_STATEMENT_MAX)
+        split_into_statements("tag t " + "a " * TOKENS_PER_STATEMENT_MAX)
     with pytest.raises(Refused, match="more than 50000 statements"):
-        statements("primitive a Dummy\n" * (STATEMENTS_MAX + 1))
-    assert len(statements("tag t \\\n a\n" * STATEMENTS_MAX)) == STATEMENTS_MAX
+        split_into_statements("primitive a Dummy\n" * (STATEMENTS_MAX + 1))
+    assert len(split_into_statements("tag t \\\n a\n" * STATEMENTS_MAX)) == STATEMENTS_MAX
     with pytest.raises(Refused, match="has 256 characters: 255 are allowed"):
         parse_text(f"primitive {'a' * (NAME_CHARS_MAX + 1)} Dummy")
     with pytest.raises(Refused, match="more than"):
@@ -152,7 +152,7 @@ def test_mutated_golden_texts_never_crash_the_parser(text: str) -> None:
 
 def test_line_ending_in_two_backslashes_continues_on_the_next_line() -> None:
     text = "primitive a Dummy \\\\\n params fake=c\\\\\nprimitive b Dummy\n"
-    assert [[token.text for token in found.tokens] for found in statements(text)] == [
+    assert [[token.text for token in found.tokens] for found in split_into_statements(text)] == [
         ["primitive", "a", "Dummy", "params", "fake=c\\"],
         ["primitive", "b", "Dummy"],
     ]

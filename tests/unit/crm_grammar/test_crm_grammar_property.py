@@ -11,9 +11,14 @@ from lxml import etree
 
 from standfast.crm_language.configuration import Configuration, used_ids
 from standfast.crm_language.configuration_edit import LoadMethod, load
-from standfast.crm_language.configuration_text import is_same_configuration, is_simple_object, round_trips_as_crm_text, show
+from standfast.crm_language.configuration_text import (
+    is_same_configuration,
+    is_simple_enough_to_round_trip,
+    round_trips_as_crm_text,
+    show,
+)
 from standfast.crm_language.format_objects import FormatContext
-from standfast.crm_language.lexer import statements
+from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import parse_text
 
 EMPTY = (Path(__file__).parent / "golden" / "empty.xml").read_bytes()
@@ -115,7 +120,7 @@ def test_token_positions_lie_inside_the_source_text(text: str) -> None:
 
     lines = text.split("\n")
     try:
-        found = statements(text)
+        found = split_into_statements(text)
     except Refused:
         return
     for statement in found:
@@ -131,6 +136,6 @@ def test_every_object_classified_as_simple_round_trips_as_crm_text(before: Confi
     style = FormatContext(nodes=2)
     used = used_ids(before.root)
     for item in before.objects():
-        if is_simple_object(item):
+        if is_simple_enough_to_round_trip(item):
             assert round_trips_as_crm_text(before, item, style, used), item.ident
     assert used == used_ids(before.root)

@@ -10,7 +10,7 @@ from lxml import etree
 
 from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.diagnosis import failure_proof
-from standfast.diagnosis.cluster_findings import findings
+from standfast.diagnosis.cluster_findings import find_cluster_problems
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.failure_proof import (
     HOST,
@@ -70,7 +70,7 @@ def test_service_missing_on_the_standby_is_reported_in_status_and_metrics() -> N
     question = with_reports(cluster(WEB + UNFENCED), beta=BROKEN)
     status = {"quorate": True, "proof": {**proved(question).summary(), "is_current": True}}
     assert status["proof"]["text"] == "If alpha fails, web stays down: it is not installed on beta (crm what-if all)"
-    (finding,) = findings(status, observed_cluster_state(question.unpack()))
+    (finding,) = find_cluster_problems(status, observed_cluster_state(question.unpack()))
     assert finding.what == "web would not work on beta: it is not installed on beta"
     (sample,) = next(
         family for family in failure_forecast_metrics(status) if family.name == "standfast_readiness_problem"
@@ -96,8 +96,8 @@ def test_report_of_a_failed_start_gives_the_failed_node_and_the_cleanup_command(
     inject_node_shutdown(question.root, "alpha")
     question = after(question, "web_start_0@beta=6", "web_stop_0@beta=0")
     situation = observed_cluster_state(question.unpack())
-    finding = next(findings({"quorate": True, "now_s": question.now_s}, situation, None, lambda: question.root))
-    state, cause, fix = finding.format_state_cause_fix().splitlines()
+    finding = next(find_cluster_problems({"quorate": True, "now_s": question.now_s}, situation, None, lambda: question.root))
+    state, cause, fix = finding.format_symptom_cause_and_fix().splitlines()
     assert state == "web is not running"
     assert cause.startswith("  cause: the start of web failed on beta")
     assert fix.endswith("crm resource cleanup web")

@@ -31,7 +31,7 @@ from standfast.diagnosis.readiness_report import FILE_PRESENT, FileAccess, FileR
 from standfast.executor.agent_environment import Settings
 from standfast.host import secret_files
 from standfast.runtime.readiness import named_files, resource_tests
-from standfast.runtime.readiness.host_network import HostNetwork
+from standfast.runtime.readiness.host_network import HostNetworkSnapshot
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.run_tests import run_tests
 from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
@@ -93,9 +93,9 @@ def certificate(days: int) -> str:
 
 @pytest.fixture
 def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hosts:
-    monkeypatch.setattr(named_files, "_VOLATILE_FOLDERS", ())
-    monkeypatch.setattr(resource_tests, "UNIT_FOLDERS", (str(tmp_path / "units"),))
-    monkeypatch.setattr(resource_tests, "COMMAND_FOLDER", str(tmp_path / "readiness.d"))
+    monkeypatch.setattr(named_files, "_TEMPORARY_DATA_FOLDERS", ())
+    monkeypatch.setattr(resource_tests, "SYSTEMD_UNIT_FOLDERS", (str(tmp_path / "units"),))
+    monkeypatch.setattr(resource_tests, "CUSTOM_TEST_FOLDER", str(tmp_path / "readiness.d"))
     monkeypatch.setattr(secret_files, "FOLDER", tmp_path / "secrets")
     monkeypatch.setattr("tests.sim.readiness_rig.NOW_S", int(time.time()) + 5)
     return Hosts(tmp_path)
@@ -290,7 +290,7 @@ def test_outage_is_predicted_if_the_standby_lacks_the_user_of_a_systemd_unit(
 def test_listen_address_must_be_local_or_a_failover_ip_that_starts_before_the_service(listen: str, is_bindable: bool) -> None:
     def lacks_address(**addresses: object) -> bool:
         subject = ResourceUnderTest("web", ("ocf", "site", "Web"), {}, **addresses)
-        return HostNetwork("beta").test_port(80, listen, subject).lacks_address
+        return HostNetworkSnapshot("beta").test_tcp_port_usability(80, listen, subject).lacks_address
 
     is_bindable = is_bindable or Path("/proc/sys/net/ipv4/ip_nonlocal_bind").read_text() == "1\n"
     assert lacks_address() is not is_bindable

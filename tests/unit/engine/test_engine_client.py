@@ -8,7 +8,7 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.graceful_leave import GracefulLeave
-from standfast.engine.embedded.manager_liveness import ManagerEvent, ManagerLiveness, Presence
+from standfast.engine.embedded.manager_liveness import ManagerEvent, ManagerLiveness, ManagerPresence
 from standfast.engine.embedded.membership_lease import HeartbeatAckTracker, StallRecovery
 from standfast.engine.packet_format import NO_VIEW, Heartbeat
 
@@ -59,17 +59,21 @@ def test_hung_manager_is_declared_absent_until_it_answers_again() -> None:
     assert not c.is_absent
 
 
-@pytest.mark.parametrize("presence", list(Presence))
+@pytest.mark.parametrize("presence", list(ManagerPresence))
 @pytest.mark.parametrize("sign", list(ManagerEvent))
-def test_manager_liveness_keeps_its_invariants_for_every_state_and_event(presence: Presence, sign: ManagerEvent) -> None:
+def test_manager_liveness_keeps_its_invariants_for_every_state_and_event(presence: ManagerPresence, sign: ManagerEvent) -> None:
     c = ManagerLiveness(EngineTimeouts())
     c.presence = presence
-    c.deadline_us = 1 if presence is Presence.AWAY else None
+    c.deadline_us = 1 if presence is ManagerPresence.AWAY else None
     c.on_event(10, sign)
     c.check()
     is_for_attached = sign not in (ManagerEvent.ATTACHED, ManagerEvent.EXPIRED)
-    is_told = sign is ManagerEvent.EXPIRED and presence in (Presence.HUNG, Presence.ABSENT)
-    if is_told or sign is ManagerEvent.CONFIRMATION_SENT or (is_for_attached and presence not in (Presence.HERE, Presence.HUNG)):
+    is_told = sign is ManagerEvent.EXPIRED and presence in (ManagerPresence.HUNG, ManagerPresence.ABSENT)
+    if (
+        is_told
+        or sign is ManagerEvent.CONFIRMATION_SENT
+        or (is_for_attached and presence not in (ManagerPresence.HERE, ManagerPresence.HUNG))
+    ):
         assert c.presence is presence
 
 
@@ -188,5 +192,5 @@ def test_manager_that_connects_too_late_is_declared_absent_but_still_accepted() 
     assert client.is_absent
     client.check()
     client.on_event(client.times.manager_start_ms * 1000 + 1, ManagerEvent.ATTACHED)
-    assert client.presence is Presence.HERE
+    assert client.presence is ManagerPresence.HERE
     client.check()

@@ -16,24 +16,24 @@ from standfast.base.ids import NodeId
 from standfast.base.report import LogReport, Refused
 from standfast.engine.corosync import corosync_effects
 from standfast.engine.corosync.corosync_effects import (
-    REJOIN_DELAY_MS,
+    CPG_REJOIN_DELAY_MS,
     CorosyncDisconnected,
+    CorosyncEngineTimeouts,
     CorosyncInput,
-    CorosyncTimes,
     CpgChangeReason,
+    CpgMembersChanged,
     LeaveGroup,
-    MembersChanged,
     MessageReceived,
-    MulticastFrame,
     Process,
     QueryRingStats,
     QuorumReported,
     RejoinGroup,
     RingChanged,
     RingStatsReported,
-    derive_corosync_times,
+    SendFrameToGroup,
+    derive_corosync_engine_timeouts,
 )
-from standfast.engine.corosync.corosync_engine import SHUTDOWN_GRACE_US, CorosyncEngine
+from standfast.engine.corosync.corosync_engine import PEER_SHUTDOWN_GRACE_US, CorosyncEngine
 from standfast.engine.engine_contract import (
     COROSYNC_GUARANTEES,
     Alive,
@@ -55,8 +55,8 @@ from tests.repeats import examples
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 MS = 1000
-TIMES = CorosyncTimes()
-REJOIN_US = REJOIN_DELAY_MS * MS
+TIMES = CorosyncEngineTimeouts()
+REJOIN_US = CPG_REJOIN_DELAY_MS * MS
 """How long an excluded manager waits before it rejoins, so that its old messages cannot be mistaken for new ones."""
 
 
@@ -125,7 +125,7 @@ class Host:
         self.group.check()
         for effect in effects:
             match effect:
-                case MulticastFrame(data):
+                case SendFrameToGroup(data):
                     self.casts.append(data)
                 case QueryRingStats() if not self.is_daemon_frozen:
                     tokens = 0 if self.world.stands_still else self.world.now_us
@@ -194,9 +194,9 @@ class World:
                 before = tuple(p for p in here if p[0] in host.ring)
                 if host.is_joined:
                     if gone:
-                        host.inbox.append(MembersChanged(before, tuple((p, CpgChangeReason.NODE_DOWN) for p in gone)))
+                        host.inbox.append(CpgMembersChanged(before, tuple((p, CpgChangeReason.NODE_DOWN) for p in gone)))
                     if len(before) < len(here):
-                        host.inbox.append(MembersChanged(tuple(here), ()))
+                        host.inbox.append(CpgMembersChanged(tuple(here), ()))
                     host.inbox.append(RingChanged((ring[0], self.ring_seq), ring))
         for ring in rings:
             for node in ring:
@@ -232,7 +232,7 @@ class World:
         processes = tuple(p for node in ring if (p := self.joined(node)))
         for node in ring:
             if self.joined(node):
-                self.hosts[node].inbox.append(MembersChanged(processes, left))
+                self.hosts[node].inbox.append(CpgMembersChanged(processes, left))
 
     # ---- time passes ------------------------------------------------------------------------------------------------
 
@@ -621,7 +621,7 @@ def test_host_whose_corosync_is_shut_down_gets_time_to_stop_its_services() -> No
     world.run(100 * MS)
     installed = told(world.hosts[A], ViewInstalled)[-1]
     assert installed.view.members == (A, B), "the address does not wait"
-    assert begun_us < installed.stopping_until_us - SHUTDOWN_GRACE_US < begun_us + 100 * MS
+    assert begun_us < installed.stopping_until_us - PEER_SHUTDOWN_GRACE_US < begun_us + 100 * MS
 
 
 def test_view_numbers_grow_across_a_full_cluster_restart() -> None:
@@ -650,7 +650,7 @@ def test_broadcast_overload_signals_congestion_and_then_refuses_messages() -> No
     said = [e for _ in range(5000) for e in host.group.step(world.now_us, Requested(Broadcast(b"x" * 100)))]
     assert ToClient(Congested(True)) in said
     assert any(isinstance(e, LogReport) and e.report.code == "engine.congested" for e in said)
-    assert len([e for e in said if isinstance(e, MulticastFrame)]) <= 64
+    assert len([e for e in said if isinstance(e, SendFrameToGroup)]) <= 64
     too_large = host.group.step(world.now_us, Requested(Broadcast(b"x" * ((1 << 20) + 1))))
     assert [e.report.code for e in too_large if isinstance(e, LogReport)] == ["engine.too-large"]
 
@@ -719,10 +719,10 @@ def test_nodes_on_the_corosync_engine_agree_again_after_random_faults(seed: int)
 def test_arbitrary_bytes_decode_to_a_frame_or_raise_malformed(data: bytes) -> None:
     for head in (b"", b"\x00", b"\x01"):
         try:
-            frame = corosync_effects.decode(head + data)
+            frame = corosync_effects.decode_cpg_frame(head + data)
         except Malformed:
             continue
-        assert corosync_effects.decode(corosync_effects.encode(frame)) == frame
+        assert corosync_effects.decode_cpg_frame(corosync_effects.encode(frame)) == frame
 
 
 def test_corosync_frames_survive_an_encoding_round_trip() -> None:
@@ -733,16 +733,16 @@ def test_corosync_frames_survive_an_encoding_round_trip() -> None:
         corosync_effects.ManagerMissing((5, 1), 2),
         corosync_effects.Exclude(b"g", ((2, 77),)),
     ):
-        assert corosync_effects.decode(corosync_effects.encode(frame)) == frame
+        assert corosync_effects.decode_cpg_frame(corosync_effects.encode(frame)) == frame
     with pytest.raises(Malformed):
-        corosync_effects.decode(corosync_effects.encode(state)[:-1])
+        corosync_effects.decode_cpg_frame(corosync_effects.encode(state)[:-1])
 
 
 def test_lease_is_derived_from_corosync_consensus_unless_configured() -> None:
-    assert derive_corosync_times(1000, 3600, None, 1500).lease_ms == 3240
-    assert derive_corosync_times(1000, 1200, None, 1500).lease_ms == 1500
-    assert derive_corosync_times(1000, 60_000, None, 1500).lease_ms == 10_000
-    assert derive_corosync_times(1000, 3600, 700, 1500).lease_ms == 700
+    assert derive_corosync_engine_timeouts(1000, 3600, None, 1500).lease_ms == 3240
+    assert derive_corosync_engine_timeouts(1000, 1200, None, 1500).lease_ms == 1500
+    assert derive_corosync_engine_timeouts(1000, 60_000, None, 1500).lease_ms == 10_000
+    assert derive_corosync_engine_timeouts(1000, 3600, 700, 1500).lease_ms == 700
 
 
 def test_membership_is_never_confirmed_further_ahead_than_the_lease_duration() -> None:
@@ -757,7 +757,7 @@ def test_membership_is_never_confirmed_further_ahead_than_the_lease_duration() -
 
 @pytest.mark.parametrize(("token_ms", "consensus_ms"), [(5000, 6000), (20_000, 24_000), (30_000, 36_000)])
 def test_membership_lease_and_address_lifetime_outlast_a_long_token_timeout(token_ms: int, consensus_ms: int) -> None:
-    times = derive_corosync_times(token_ms, consensus_ms, None, 1500)
+    times = derive_corosync_engine_timeouts(token_ms, consensus_ms, None, 1500)
     assert token_ms < times.lease_ms < consensus_ms
     assert times.silence_ms == token_ms
     assert token_ms < 2000 + times.address_grace_ms < token_ms + consensus_ms

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from standfast.engine.etcd.etcd_troubles import (
-    AUTO_DEFRAGMENT_USED_BYTES_MAX,
+    DATA_BYTES_FOR_AUTO_DEFRAGMENT_MAX,
     REVISIONS_KEPT_BY_COMPACTION,
     EtcdCompactionPlan,
     EtcdDiskUsage,
@@ -37,7 +37,7 @@ def test_nearly_full_etcd_is_fully_compacted_and_defragmented() -> None:
 
 def test_large_etcd_database_is_not_defragmented_while_the_cluster_runs() -> None:
     assert NEARLY.is_quick_to_defragment
-    assert not replace(NEARLY, used_bytes=AUTO_DEFRAGMENT_USED_BYTES_MAX).is_quick_to_defragment
+    assert not replace(NEARLY, used_bytes=DATA_BYTES_FOR_AUTO_DEFRAGMENT_MAX).is_quick_to_defragment
 
 
 def test_nearly_full_etcd_is_logged_once_and_shown_as_a_fault_until_resolved() -> None:

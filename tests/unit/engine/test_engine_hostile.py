@@ -18,9 +18,9 @@ import pytest
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport
 from standfast.engine.embedded.impossible_claims import (
+    ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX,
     CONTROL_RECORDS_PER_PACKET_MAX,
     RECORDS_PER_PACKET_MAX,
-    VIEW_NUMBER_ALWAYS_ACCEPTED_MAX,
     VIEW_NUMBER_JUMP_MAX,
 )
 from standfast.engine.embedded.links.fragments import MESSAGE_BYTES_MAX
@@ -51,7 +51,7 @@ from standfast.engine.packet_format import (
     write_packet,
     write_record,
 )
-from standfast.engine.quorum_settings import PeerVotes
+from standfast.engine.quorum_settings import AnnouncedQuorumState
 from tests.sim.world.checked_engines import CheckedEngines
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
@@ -138,16 +138,19 @@ def impossible(scene: Scene) -> dict[str, Record]:
         "an order of an operator in the coordinator's name": Entry(view, 1, B, 1, EntryKind.COMMAND, True, b"\3" + bytes(8)),
         "what is stable, in the coordinator's name": Progress(view, 500),
         "a proposal in another's name": Propose(high, (a, b, c)),
-        "an installation in another's name": Install(high, (Origin(a, view, 0, PeerVotes(1, 3)),)),
+        "an installation in another's name": Install(high, (Origin(a, view, 0, AnnouncedQuorumState(1, 3)),)),
         "a view with a stranger": Install(
             ViewId(view.seq + 1, C),
-            (Origin(c, view, 0, PeerVotes(1, 3)), Origin(Incarnation(NodeId(9), 1), NO_VIEW, 0, PeerVotes(1, 3))),
+            (
+                Origin(c, view, 0, AnnouncedQuorumState(1, 3)),
+                Origin(Incarnation(NodeId(9), 1), NO_VIEW, 0, AnnouncedQuorumState(1, 3)),
+            ),
         ),
         "a cut in another's name": Recover(high, view, 5, C),
         "a view number that leaves no higher one": Heartbeat(False, 1, 0, 0, NO_VIEW, far, 0),
         "the same in a refusal": Refuse(view, far),
         "the same in a proposal": Propose(far, (c,)),
-        "more than can have been ordered": Accept(high, view, OUT_OF_ORDER_DISTANCE_MAX + 100, PeerVotes(1, 3)),
+        "more than can have been ordered": Accept(high, view, OUT_OF_ORDER_DISTANCE_MAX + 100, AnnouncedQuorumState(1, 3)),
         "a node that hears two lives of another": Gossip((ReachabilityRow(c, 1 << 30, (Incarnation(A, 1), Incarnation(A, 2))),)),
         "a segment that fills memory": Submit(view, 1, EntryKind.DATA, False, bytes(1 << 20)),
     }
@@ -253,7 +256,7 @@ def test_packet_with_too_many_records_is_dropped_entirely(name: str) -> None:
 def test_packet_limits_are_consistent_with_each_other() -> None:
     assert CONTROL_RECORDS_PER_PACKET_MAX < RECORDS_PER_PACKET_MAX
     assert NODES_MAX * 2 == REACHABILITY_ROWS_MAX
-    assert VIEW_NUMBER_JUMP_MAX < VIEW_NUMBER_ALWAYS_ACCEPTED_MAX < VIEW_NUMBER_MAX
+    assert VIEW_NUMBER_JUMP_MAX < ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX < VIEW_NUMBER_MAX
 
 
 @pytest.mark.slow

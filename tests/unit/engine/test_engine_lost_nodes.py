@@ -9,7 +9,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import LogReport
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer, PeerEvent
-from standfast.engine.embedded.lost_nodes import LostNodeWatch
+from standfast.engine.embedded.lost_nodes import LostNodeTracker
 from standfast.engine.engine_contract import LostNodes
 from standfast.engine.engine_effects import CheckLinks, EngineEffect, StepOutput, ToClient
 
@@ -19,13 +19,13 @@ RETURN_US_MAX = 15 * US_PER_S
 
 
 class Rig:
-    """A LostNodeWatch with two peers. Its link checks report `fault`, which is empty for healthy links."""
+    """A LostNodeTracker with two peers. Its link checks report `fault`, which is empty for healthy links."""
 
     def __init__(self, *, is_wanted: bool = True) -> None:
         self.output = StepOutput()
         self.output.has_client = True
         self.peers: Mapping[NodeId, Peer] = {node: Peer(node, EngineTimeouts()) for node in (P, Q)}
-        self.watch = LostNodeWatch()
+        self.watch = LostNodeTracker()
         self.fault = ""
         self.log: list[str] = []
         for node in (P, Q):

@@ -35,7 +35,7 @@ from standfast.engine.packet_format import (
     write_packet,
     write_record,
 )
-from standfast.engine.quorum_settings import PeerVotes
+from standfast.engine.quorum_settings import AnnouncedQuorumState
 
 V, W = ViewId(7, NodeId(1)), ViewId(9, NodeId(1))
 A, B, C = Incarnation(NodeId(1), 11), Incarnation(NodeId(2), 22), Incarnation(NodeId(300), 2**64 - 1)
@@ -51,11 +51,17 @@ RECORDS: tuple[Record, ...] = (
     ),
     Gossip(()),
     Propose(V, (A, B)),
-    Accept(W, V, 17, PeerVotes(1, 2, is_quorate=True)),
+    Accept(W, V, 17, AnnouncedQuorumState(1, 2, is_quorate=True)),
     Refuse(V, W),
     Recover(W, V, 20, NodeId(2)),
     Ready(W),
-    Install(W, (Origin(A, V, 20, PeerVotes(1, 2)), Origin(B, ViewId(0, NodeId(0)), 0, PeerVotes(3, 4, is_waiting=True)))),
+    Install(
+        W,
+        (
+            Origin(A, V, 20, AnnouncedQuorumState(1, 2)),
+            Origin(B, ViewId(0, NodeId(0)), 0, AnnouncedQuorumState(3, 4, is_waiting=True)),
+        ),
+    ),
     Fetch(V, 3, 9),
     Submit(V, 5, EntryKind.DATA, False, b"half a mess"),
     Entry(V, 6, NodeId(2), 5, EntryKind.ABSENT, True, b""),

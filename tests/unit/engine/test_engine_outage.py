@@ -20,10 +20,10 @@ from standfast.engine.engine_contract import (
 from standfast.engine.engine_effects import Requested, ToClient
 from standfast.engine.layer_outage import (
     NO_CLUSTER_LAYER_FLAG,
+    ClusterLayerEventReceived,
     ClusterLayerLost,
-    ClusterLayerOutage,
+    ClusterLayerOutageHandler,
     ForwardToClusterLayer,
-    LayerEventReceived,
     OutageInput,
     SingleNodeView,
     ViewLost,
@@ -38,14 +38,16 @@ def view(seq: int, *members: NodeId, quorate: bool = True) -> ViewInstalled:
 
 
 class Layer:
-    """A ClusterLayerOutage on node A. `told` records the events that it sends to the manager."""
+    """A ClusterLayerOutageHandler on node A. `told` records the events that it sends to the manager."""
 
     def __init__(self) -> None:
         self.now_us, self.timer_us, self.is_connected = 0, 0, True
         self.told: list[ClientEvent | str] = []
         self.asked: list[object] = []
-        self.outage = ClusterLayerOutage("etcd", lambda: SingleNodeView(A, {A: 1, B: 1}, {A: "n1"}, None, tells_along=True))
-        self.step(LayerEventReceived(view(1, A, B)))
+        self.outage = ClusterLayerOutageHandler(
+            "etcd", lambda: SingleNodeView(A, {A: 1, B: 1}, {A: "n1"}, None, tells_along=True)
+        )
+        self.step(ClusterLayerEventReceived(view(1, A, B)))
 
     def step(self, event: OutageInput) -> None:
         for effect in self.outage.step(self.now_us, event, is_connected=self.is_connected):
@@ -82,9 +84,9 @@ def test_brief_daemon_outage_keeps_the_membership_valid_until_a_new_one_forms() 
     assert reaches == sorted(reaches)
     assert len(reaches) == len(layer.told) > 4
     layer.is_connected = True
-    layer.step(LayerEventReceived(view(2, A, quorate=False)))  # Every daemon starts in a single-node ring.
+    layer.step(ClusterLayerEventReceived(view(2, A, quorate=False)))  # Every daemon starts in a single-node ring.
     assert len(reaches) == len(layer.told)
-    layer.step(LayerEventReceived(view(3, A, B)))
+    layer.step(ClusterLayerEventReceived(view(3, A, B)))
     assert layer.told[-2:] == ["etcd is back", view(3, A, B)]
 
 
@@ -103,7 +105,7 @@ def test_long_daemon_outage_yields_a_single_node_membership_without_quorum() -> 
     layer.step(Requested(Broadcast(b"stop it")))
     assert layer.told == [Delivered(alone.view.id, 1, A, b"stop it"), Stable(alone.view.id, 1)]
     layer.is_connected = True
-    layer.step(LayerEventReceived(view(200, A, B)))
+    layer.step(ClusterLayerEventReceived(view(200, A, B)))
     assert layer.told[-2:] == ["etcd is back", view(200, A, B)]
 
 
@@ -111,8 +113,8 @@ def test_single_node_view_after_an_outage_is_withheld_until_the_old_view_expires
     layer = Layer()
     layer.lose(4 * SECOND)
     layer.is_connected = True
-    layer.step(LayerEventReceived(view(2, A, quorate=False)))
-    layer.step(LayerEventReceived(QuorumChanged(Quorum(False, 1, 2, 2, "still"))))
+    layer.step(ClusterLayerEventReceived(view(2, A, quorate=False)))
+    layer.step(ClusterLayerEventReceived(QuorumChanged(Quorum(False, 1, 2, 2, "still"))))
     layer.run(5 * SECOND)
     assert layer.told[-3:-1] == ["it went", view(2, A, quorate=False)]
 

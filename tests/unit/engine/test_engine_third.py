@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 import pytest
 
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
 from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, Reply
+from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpReply
 from standfast.openstack.third_vote_lock import (
     ARBITER_CALL_TAG,
     ArbiterInput,
@@ -96,7 +96,7 @@ class Pair:
             match effect:
                 case CallCloudApi(_, number, _, request):
                     self.calls.append(str(request))
-                    reply = Reply(fault=HttpFault.TIMEOUT) if self.is_away[node] else self.cloud.call(request)
+                    reply = HttpReply(fault=HttpFault.TIMEOUT) if self.is_away[node] else self.cloud.call(request)
                     self.soon(
                         self.latency_us[node], lambda n=number, r=reply: self.step(node, CloudApiReplied(ARBITER_CALL_TAG, n, r))
                     )  # type: ignore[misc]
@@ -104,7 +104,7 @@ class Pair:
                     self.timers[node] += 1
                     mine, delay_us = self.timers[node], max(0, host.to_simulation_time_us(at_us) - self.world.now_us)
                     self.soon(delay_us, lambda n=mine: self.fired(node, n))  # type: ignore[misc]
-                case ThirdVoteAnswer():
+                case QuorumDeviceAnswer():
                     self.world.give(node, effect)
                 case _:
                     pass

@@ -3,14 +3,14 @@
 import pytest
 
 from standfast.base.assumptions import with_drift_margin_us
-from standfast.base.effects import ThirdVoteAnswer
+from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer, PeerEvent
-from standfast.engine.embedded.lost_nodes import LostNodeWatch
+from standfast.engine.embedded.lost_nodes import LostNodeTracker
 from standfast.engine.embedded.membership import (
     MEMBERSHIP_SETTLE_DELAY_US,
     RETRANSMIT_INTERVAL_US,
@@ -36,15 +36,15 @@ from standfast.engine.packet_format import (
     Refuse,
     write_record,
 )
-from standfast.engine.quorum.third_vote import QuorumDeviceVote
+from standfast.engine.quorum.third_vote import QuorumDeviceVoteRequester
 from standfast.engine.quorum.votequorum import VoteQuorum
-from standfast.engine.quorum_settings import PeerVotes, QuorumSettings
+from standfast.engine.quorum_settings import AnnouncedQuorumState, QuorumSettings
 from tests.sim.world.checked_engines import CheckedEngines
 
 A, B, C, D = (NodeId(number) for number in (1, 2, 3, 4))
 FIRST, SECOND = Incarnation(A, 11), Incarnation(B, 22)
 VOTES = {A: 1, B: 1}
-ONE_VOTE = PeerVotes(1, 2)
+ONE_VOTE = AnnouncedQuorumState(1, 2)
 NOW_US = 100 * US_PER_S
 
 
@@ -129,7 +129,7 @@ def test_coordinator_stops_retransmitting_once_every_member_has_installed_the_me
     coordinator, output = started(FIRST, SECOND)
     coordinator.on_accept(NOW_US, output, SECOND, Accept(coordinator.promised, NO_VIEW, 0, ONE_VOTE))
 
-    coordinator.mark_view_installed_on(B)
+    coordinator.record_peer_installed_view(B)
     coordinator.run_timers(NOW_US + RETRANSMIT_INTERVAL_US, output)
 
     assert coordinator.next_deadline_us is None
@@ -201,7 +201,7 @@ def test_losing_a_peer_does_not_start_stall_recovery_on_a_node_that_never_paused
 def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly() -> None:
     peers = {B: Peer(B, EngineTimeouts())}
     peers[B].on_event(NOW_US, PeerEvent.HEARD)
-    watch = LostNodeWatch()
+    watch = LostNodeTracker()
     watch.on_peer_left(B)
     watch.update_missing_nodes(NOW_US, [B], [A])
     assert watch.missing_nodes_stop_deadline_us(peers, [A]) == 0
@@ -213,7 +213,7 @@ def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly()
 
 
 def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() -> None:
-    watch = LostNodeWatch()
+    watch = LostNodeTracker()
     watch.update_missing_nodes(NOW_US, [B], [A])
     watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
     assert watch.cut_off == "no carrier"
@@ -226,13 +226,13 @@ def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() 
 
 def test_new_view_waits_at_most_one_lease_for_the_quorum_device_vote() -> None:
     quorum = VoteQuorum(QuorumSettings(two_node=True, device_votes=1), A, VOTES)
-    vote = QuorumDeviceVote(quorum, StepOutput(), US_PER_S)
+    vote = QuorumDeviceVoteRequester(quorum, StepOutput(), US_PER_S)
     for number, members in enumerate([(A, B), (A,)], 1):
         vote.prepare_for_new_view(NOW_US, ViewId(number, A), members)
         quorum.on_view(NOW_US, members, {})
         vote.resolve_quorum_of_new_view(NOW_US)
 
-    vote.on_answer(NOW_US, ThirdVoteAnswer(NOW_US + 10 * US_PER_S, NOW_US + 20 * US_PER_S, "won"))
+    vote.on_answer(NOW_US, QuorumDeviceAnswer(NOW_US + 10 * US_PER_S, NOW_US + 20 * US_PER_S, "won"))
     vote.on_timer(NOW_US + with_drift_margin_us(US_PER_S))
 
     assert not vote.is_withholding_view
@@ -263,7 +263,7 @@ def test_lost_quorum_advice_uses_the_plural_when_several_nodes_are_absent() -> N
 def test_wait_for_all_is_not_ended_by_a_peer_that_has_no_quorum_itself() -> None:
     quorum = VoteQuorum(QuorumSettings(wait_for_all=True), A, {A: 1, B: 1, C: 1})
 
-    assert not quorum.on_view(NOW_US, (A, B), {B: PeerVotes(1, 3, is_quorate=False, is_waiting=False)}).quorate
+    assert not quorum.on_view(NOW_US, (A, B), {B: AnnouncedQuorumState(1, 3, is_quorate=False, is_waiting=False)}).quorate
 
 
 def test_last_man_standing_does_not_plan_to_lower_the_quorum_of_a_two_node_cluster() -> None:

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from standfast.base.effects import ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport, Report
 from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
-from standfast.engine.quorum.qnetd_messages import HIGHEST_NODE_TIE_BREAKER, Heuristics, Ring, TieBreaker
+from standfast.engine.quorum.qnetd_messages import HIGHEST_NODE_TIE_BREAKER, HeuristicsResult, QnetdRingId, TieBreaker
 from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER as LOWEST_NODE
 from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership, TlsMode
 from standfast.sim.simulated_device import SimulatedQnetd
 
 A, B = NodeId(1), NodeId(2)
-TOGETHER = qnetd.PeerPresent(Membership(Ring(1, 8), (A, B), (A, B)))
-ALONE = Membership(Ring(1, 9), (A,), (A, B))
+TOGETHER = qnetd.PeerPresent(Membership(QnetdRingId(1, 8), (A, B), (A, B)))
+ALONE = Membership(QnetdRingId(1, 9), (A,), (A, B))
 
 
 class Node:
@@ -25,7 +25,7 @@ class Node:
         self.server = SimulatedQnetd()
         self.is_heard = True
         self.now_us = 0
-        self.votes: list[ThirdVoteAnswer] = []
+        self.votes: list[QuorumDeviceAnswer] = []
         self.reports: list[Report] = []
         self.did: list[str] = []
 
@@ -33,7 +33,7 @@ class Node:
         for effect in self.client.step(self.now_us, event):
             self.did.append(type(effect).__name__)
             match effect:
-                case ThirdVoteAnswer():
+                case QuorumDeviceAnswer():
                     self.votes.append(effect)
                 case LogReport(report):
                     self.reports.append(report)
@@ -96,9 +96,9 @@ def test_lost_connection_restarts_the_delay_before_a_qnetd_vote_takes_effect() -
 
 def test_active_node_reports_passed_heuristics_to_qnetd_only_if_the_tie_breaker_is_lowest() -> None:
     for breaker, said in (
-        (LOWEST_NODE, Heuristics.PASSED),
-        (HIGHEST_NODE_TIE_BREAKER, Heuristics.UNDEFINED),
-        (TieBreaker(3, 2), Heuristics.UNDEFINED),
+        (LOWEST_NODE, HeuristicsResult.PASSED),
+        (HIGHEST_NODE_TIE_BREAKER, HeuristicsResult.UNDEFINED),
+        (TieBreaker(3, 2), HeuristicsResult.UNDEFINED),
     ):
         node = Node(tie_breaker=breaker)
         node.step(TOGETHER)

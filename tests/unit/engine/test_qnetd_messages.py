@@ -9,10 +9,10 @@ from standfast.base.ids import NodeId
 from standfast.engine.quorum import qnetd_messages as messages
 from standfast.engine.quorum.qnetd_messages import (
     Algorithm,
-    Heuristics,
+    HeuristicsResult,
     MessageKind,
     MessageStreamParser,
-    Ring,
+    QnetdRingId,
     ServerError,
     TlsSupport,
     Vote,
@@ -22,7 +22,7 @@ from standfast.sim.simulated_device import SimulatedQnetd
 A, B = NodeId(1), NodeId(2)
 OPTIONS = "00240000000100020003000400050006000700080009000a000b000c000d000e000f00100011"
 ALL = f"{OPTIONS}000500300000000100020003000400050006000700080009000a000b000c000d000e000f0010001100120013001400150016"
-TOGETHER, ONE, TWO = Ring(1, 8), Ring(1, 9), Ring(2, 9)
+TOGETHER, ONE, TWO = QnetdRingId(1, 8), QnetdRingId(1, 9), QnetdRingId(2, 9)
 
 SAID = (
     # Columns: client, request, recorded request, reply to that client, message to the other client.
@@ -52,7 +52,7 @@ SAID = (
     ),
     (
         A,
-        messages.encode_membership(4, TOGETHER, (A, B), Heuristics.UNDEFINED),
+        messages.encode_membership(4, TOGETHER, (A, B), HeuristicsResult.UNDEFINED),
         "000a0000003500000004000000040012000102000d000c000000010000000000000008001100080009000400000001001100080009000400000002",
         (
             "000e0000001d00000004000000010013000101000d000c000000010000000000000008"
@@ -72,7 +72,7 @@ SAID = (
     ),
     (
         B,
-        messages.encode_membership(4, TOGETHER, (A, B), Heuristics.UNDEFINED),
+        messages.encode_membership(4, TOGETHER, (A, B), HeuristicsResult.UNDEFINED),
         "",
         (
             "000e0000001d00000004000000010013000101000d000c000000010000000000000008"
@@ -85,14 +85,14 @@ SAID = (
     (A, messages.encode_echo_request(5), "0008000000080000000400000005", "0009000000080000000400000005", ""),
     (
         B,  # The nodes are partitioned, and the heuristics of B have passed.
-        messages.encode_membership(6, TWO, (B,), Heuristics.PASSED),
+        messages.encode_membership(6, TWO, (B,), HeuristicsResult.PASSED),
         "000a0000002e00000004000000060012000102000d000c0000000200000000000000090016000101001100080009000400000002",
         "000b0000002200000004000000060012000102000d000c0000000200000000000000090013000104",
         "",
     ),
     (
         A,
-        messages.encode_membership(6, ONE, (A,), Heuristics.UNDEFINED),
+        messages.encode_membership(6, ONE, (A,), HeuristicsResult.UNDEFINED),
         "000a0000002900000004000000060012000102000d000c000000010000000000000009001100080009000400000001",
         (
             "000e0000001d00000004000000030013000102000d000c000000010000000000000009"
@@ -131,7 +131,7 @@ def test_recorded_qnetd_replies_decode_to_the_expected_votes() -> None:
     answers = [answer for *_, answered, _ in SAID if answered for answer in MessageStreamParser().feed(bytes.fromhex(answered))]
     assert answers[0].tls is TlsSupport.UNSUPPORTED
     assert answers[1].error is ServerError.NONE
-    assert messages.Option.KEEP_ACTIVE in answers[1].options
+    assert messages.OptionType.KEEP_ACTIVE in answers[1].options
     lost = [answer for answer in answers if answer.vote is Vote.NACK]
     assert [(answer.kind, answer.ring, answer.number) for answer in lost] == [(MessageKind.VOTE_INFO, ONE, 3)]
 

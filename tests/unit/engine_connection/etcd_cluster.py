@@ -19,8 +19,8 @@ from standfast.cib.journal import recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent, ViewInstalled
-from standfast.processes.manager import ManagerEventRouter, NodeSettings
-from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
+from standfast.processes.manager import ManagerEventRouter, ManagerStartupSettings
+from standfast.runtime.call_with_deadline import CallTimedOut, DaemonCallFailed
 from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes
 from standfast.runtime.other_engines.etcd_client import EtcdError, Json
 from standfast.runtime.other_engines.etcd_connection import EtcdConnection
@@ -106,7 +106,7 @@ class Wire:
             while watch.pending and not (watch.is_silent or self.is_cut or self.is_over):
                 yield watch.pending.popleft()
             await self.news.wait()
-        raise Unreachable("the connection broke")
+        raise DaemonCallFailed("the connection broke")
 
     def close(self) -> None:
         pass
@@ -115,7 +115,7 @@ class Wire:
         if self.is_over:
             await asyncio.get_running_loop().create_future()
         if self.is_refused:
-            raise Unreachable("Connect call failed")
+            raise DaemonCallFailed("Connect call failed")
         if self.is_cut:
             await asyncio.sleep(end_s - asyncio.get_running_loop().time())
             raise CallTimedOut(f"{self.url} has not answered in time")
@@ -148,7 +148,7 @@ class Manager:
         ways = range(1, self.cluster.servers + 1)
         self.wires = [Wire(self.cluster.etcd, self.cluster.chance, self.cluster.delay_ms, number) for number in ways]
         self.wire = self.wires[0]
-        settings = NodeSettings(self.id, self.name, f"{self.id}-{self.life}", "test", 4, 990)
+        settings = ManagerStartupSettings(self.id, self.name, f"{self.id}-{self.life}", "test", 4, 990)
         session = 1000 * self.id + self.life
         self.node = ManagerEventRouter(
             settings, ReplicatedCib(self.id, session, recover_newest_record(self.disk) if self.disk else None)

@@ -13,10 +13,10 @@ from standfast.base.operations import (
     CancelNativeOperation,
     KillAgent,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    NoExitCodeReason,
+    OperationRequest,
     OpStatus,
-    ProcessFault,
-    Request,
     RunAgent,
     RunNativeOperation,
 )
@@ -29,8 +29,8 @@ from standfast.executor.executor_effects import (
     ExecutorInput,
     InheritedOperation,
     Result,
-    RunUnit,
-    WatchProcess,
+    RunSystemdJob,
+    WatchInheritedProcess,
 )
 from standfast.executor.exit_status import describe_exit_code
 
@@ -47,9 +47,9 @@ def request(
     native: bool = False,
     agent: Agent = DUMMY,
     key: str = "1:2:0:uuid",
-) -> Request:
+) -> OperationRequest:
     """Return a request, with defaults for every field that the test does not set."""
-    return Request(resource, agent, action, interval_ms, timeout_ms, (), (), key, start_delay_ms, native=native)
+    return OperationRequest(resource, agent, action, interval_ms, timeout_ms, (), (), key, start_delay_ms, native=native)
 
 
 class Lab:
@@ -91,7 +91,7 @@ def show(effect: ExecutorEffect) -> str:
     match effect:
         case RunAgent(run, argv):
             return f"agent {run}: {' '.join(argv).removeprefix('/usr/lib/ocf/resource.d/heartbeat/')}"
-        case RunUnit(run, unit, verb):
+        case RunSystemdJob(run, unit, verb):
             return f"unit {run}: {verb} {unit}"
         case RunNativeOperation(run, asked):
             return f"native {run}: {asked.key}"
@@ -99,7 +99,7 @@ def show(effect: ExecutorEffect) -> str:
             return f"{'kill' if force else 'term'} {run}"
         case CancelNativeOperation(run):
             return f"forget {run}"
-        case WatchProcess(run, pid):
+        case WatchInheritedProcess(run, pid):
             return f"watch {run} pid {pid}"
         case Result() as result:
             reason = f" ({result.reason})" if result.reason else ""
@@ -141,10 +141,10 @@ def _event(words: list[str]) -> ExecutorInput:
         stderr = f"ocf-exit-reason:{options['reason']}\n" if "reason" in options else ""
         return AgentExited(int(plain[0]), int(options["rc"]), b"", stderr.encode())
     if verb == "broken":
-        return AgentExited(int(plain[0]), None, b"", b"", options["text"], ProcessFault(options["fault"]))
+        return AgentExited(int(plain[0]), None, b"", b"", options["text"], NoExitCodeReason(options["fault"]))
     if verb == "answered":
         return NativeOperationDone(int(plain[0]), int(options["rc"]), options.get("reason", ""))
     if verb == "changed":
-        return NativeResourceChanged(plain[0], int(options["rc"]), options.get("reason", ""))
+        return NativeResourceStateChanged(plain[0], int(options["rc"]), options.get("reason", ""))
     assert verb == "timer", verb
     return TimerFired()

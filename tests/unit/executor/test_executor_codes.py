@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.exit_codes import OP_STATUS_DESCRIPTIONS
-from standfast.base.operations import AgentClass, AgentExited, OpStatus, ProcessFault, Rc
+from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OpStatus, Rc
 from standfast.executor import agent_timeouts, exit_status, lrm_rsc_op
-from standfast.executor.agent_metadata import REASON_CHARS_MAX
+from standfast.executor.agent_metadata import EXIT_REASON_CHARS_MAX
 from standfast.executor.exit_status import Outcome
 
 
@@ -86,10 +86,12 @@ def test_only_ok_promoted_and_degraded_exit_codes_mean_running() -> None:
     ],
 )
 def test_init_script_exit_codes_are_mapped_to_ocf_codes(action: str, table: dict[int, int]) -> None:
-    assert {rc: exit_status.lsb_to_ocf(action, rc) for rc in table} == table
+    assert {rc: exit_status.lsb_to_ocf_exit_code(action, rc) for rc in table} == table
 
 
-def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: ProcessFault = ProcessFault.NONE) -> AgentExited:
+def exited(
+    rc: int | None, stderr: bytes = b"", failure: str = "", fault: NoExitCodeReason = NoExitCodeReason.NONE
+) -> AgentExited:
     return AgentExited(1, rc, b"", stderr, failure, fault)
 
 
@@ -105,11 +107,15 @@ def exited(rc: int | None, stderr: bytes = b"", failure: str = "", fault: Proces
         (AgentClass.SYSTEMD, exited(7, failure="failed"), Outcome(OpStatus.DONE, 7, "failed")),
         (AgentClass.OCF, exited(-9), Outcome(OpStatus.ERROR, 1, "Resource agent interrupted by Killed signal")),
         (AgentClass.OCF, exited(-200), Outcome(OpStatus.ERROR, 1, "Resource agent interrupted by Unknown signal 200 signal")),
-        (AgentClass.OCF, exited(None, failure="gone", fault=ProcessFault.MISSING), Outcome(OpStatus.NOT_INSTALLED, 5, "gone")),
-        (AgentClass.OCF, exited(None, failure="no", fault=ProcessFault.DENIED), Outcome(OpStatus.ERROR, 4, "no")),
-        (AgentClass.SYSTEMD, exited(None, failure="t", fault=ProcessFault.TIMED_OUT), Outcome(OpStatus.TIMEOUT, 1, "t")),
-        (AgentClass.SYSTEMD, exited(None, failure="u", fault=ProcessFault.UNSUPPORTED), Outcome(OpStatus.ERROR, 3, "u")),
-        (AgentClass.OCF, exited(None, failure="o", fault=ProcessFault.OTHER), Outcome(OpStatus.ERROR, 1, "o")),
+        (
+            AgentClass.OCF,
+            exited(None, failure="gone", fault=NoExitCodeReason.MISSING),
+            Outcome(OpStatus.NOT_INSTALLED, 5, "gone"),
+        ),
+        (AgentClass.OCF, exited(None, failure="no", fault=NoExitCodeReason.DENIED), Outcome(OpStatus.ERROR, 4, "no")),
+        (AgentClass.SYSTEMD, exited(None, failure="t", fault=NoExitCodeReason.TIMED_OUT), Outcome(OpStatus.TIMEOUT, 1, "t")),
+        (AgentClass.SYSTEMD, exited(None, failure="u", fault=NoExitCodeReason.UNSUPPORTED), Outcome(OpStatus.ERROR, 3, "u")),
+        (AgentClass.OCF, exited(None, failure="o", fault=NoExitCodeReason.OTHER), Outcome(OpStatus.ERROR, 1, "o")),
     ],
 )
 def test_agent_exit_status_is_interpreted_according_to_the_agent_class(
@@ -138,14 +144,14 @@ def test_exit_reason_is_extracted_from_agent_stderr(stderr: bytes, reason: str) 
 
 def test_long_exit_reason_is_truncated_with_an_ellipsis() -> None:
     reason = exit_status.exit_reason(b"ocf-exit-reason:" + b"x" * 5_000)
-    assert len(reason) == REASON_CHARS_MAX
+    assert len(reason) == EXIT_REASON_CHARS_MAX
     assert reason.endswith("…")
 
 
 @given(st.binary(max_size=3_000))
 def test_exit_reason_from_arbitrary_bytes_is_one_printable_line_of_limited_length(noise: bytes) -> None:
     reason = exit_status.exit_reason(b"ocf-exit-reason:" + noise)
-    assert len(reason) <= REASON_CHARS_MAX
+    assert len(reason) <= EXIT_REASON_CHARS_MAX
     assert reason.isprintable()
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.base.operations import Agent, AgentClass, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused
 from standfast.executor.agent_environment import (
     ENVIRONMENT_BYTES_MAX,
@@ -30,11 +30,11 @@ def asked(
     meta: tuple[tuple[str, str], ...] = (),
     interval_ms: int = 0,
     resource: str = "d",
-) -> Request:
-    return Request(resource, agent, action, interval_ms, 20_000, parameters, meta, "")
+) -> OperationRequest:
+    return OperationRequest(resource, agent, action, interval_ms, 20_000, parameters, meta, "")
 
 
-def process(request: Request, settings: Settings = HERE) -> ProcessInvocation:
+def process(request: OperationRequest, settings: Settings = HERE) -> ProcessInvocation:
     made = build_agent_invocation(request, settings)
     assert isinstance(made, ProcessInvocation)
     return made

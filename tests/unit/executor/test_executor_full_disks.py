@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from standfast.base.operations import Agent, AgentClass, OpStatus, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
 from standfast.executor import exit_status, lrm_rsc_op
 from standfast.executor.agent_environment import ProcessInvocation, Settings, build_agent_invocation
 from standfast.executor.executor_effects import Result
 from standfast.executor.exit_status import Outcome
 
-MONITOR = Request(
+MONITOR = OperationRequest(
     "data",
     Agent(AgentClass.OCF, "heartbeat", "Filesystem"),
     "monitor",

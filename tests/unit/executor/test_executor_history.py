@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 from lxml import etree
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.operations import Agent, AgentClass, OpStatus, Request
+from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
 from standfast.base.primitive_settings import parameters_digest
 from standfast.executor import lrm_rsc_op
 from standfast.executor.agent_metadata import AgentMetadata, parse
@@ -40,7 +40,7 @@ def result(
     reason: str = "",
 ) -> Result:
     timeout_ms = 15_000 if action == "monitor" else 20_000
-    asked = Request("d", DUMMY, action, interval_ms, timeout_ms, parameters, meta, f"2:-1:{expected}:{UUID}")
+    asked = OperationRequest("d", DUMMY, action, interval_ms, timeout_ms, parameters, meta, f"2:-1:{expected}:{UUID}")
     return Result(asked, 2, status, rc, reason, 1_795_357_015, 1_795_357_099, 12, 3)
 
 
@@ -247,7 +247,7 @@ def test_history_entries_match_those_that_crm_simulate_writes(tmp_path: Path, fa
     for op in sorted(theirs, key=lambda op: int(op.get("call-id", "0"))):
         action, interval_ms = op.get("operation", ""), int(op.get("interval", "0"))
         timeout_ms = 15_000 if action == "monitor" else 20_000
-        asked = Request("d", DUMMY, action, interval_ms, timeout_ms, parameters, (), op.get("transition-key", ""))
+        asked = OperationRequest("d", DUMMY, action, interval_ms, timeout_ms, parameters, (), op.get("transition-key", ""))
         when = int(op.get("last-rc-change", "0"))
         reason = "User-injected result" if op.get("exit-reason") else ""
         ended = Result(asked, int(op.get("call-id", "0")), OpStatus.DONE, int(op.get("rc-code", "0")), reason, when, when, 0, 0)

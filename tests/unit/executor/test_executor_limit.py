@@ -9,12 +9,12 @@ import pytest
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import RunAgent
 from standfast.executor.executor_effects import ExecutorEffect, SetActionLimits
-from standfast.executor.load_throttling import LOAD_EVALUATION_INTERVAL_US, LOAD_MAX_AGE_US, ActionLimit
+from standfast.executor.load_throttling import LOAD_EVALUATION_INTERVAL_US, LOAD_SAMPLE_AGE_US_MAX, NodeActionLimiter
 from tests.unit.executor.executor_lab import Lab, request
 
 
-def judged(load: float, *, processors: int = 2, threshold: float = 80.0) -> ActionLimit:
-    limit = ActionLimit(2 * processors, processors, load_threshold=threshold)
+def judged(load: float, *, processors: int = 2, threshold: float = 80.0) -> NodeActionLimiter:
+    limit = NodeActionLimiter(2 * processors, processors, load_threshold=threshold)
     limit.update_load(0, 0.0)
     limit.update_load(LOAD_EVALUATION_INTERVAL_US, load)
     return limit
@@ -46,14 +46,14 @@ def test_load_reading_for_the_action_limit_is_kept_for_30_seconds_and_ignored_on
     limit = judged(9.0)
     limit.update_load(LOAD_EVALUATION_INTERVAL_US + 29 * US_PER_S, 0.1)
     assert limit.current_limit(LOAD_EVALUATION_INTERVAL_US + 29 * US_PER_S) == 1
-    assert limit.current_limit(LOAD_EVALUATION_INTERVAL_US + LOAD_MAX_AGE_US + 1) == 4
+    assert limit.current_limit(LOAD_EVALUATION_INTERVAL_US + LOAD_SAMPLE_AGE_US_MAX + 1) == 4
     limit.update_load(2 * LOAD_EVALUATION_INTERVAL_US, 0.1)
     assert limit.current_limit(2 * LOAD_EVALUATION_INTERVAL_US) == 4
 
 
 def test_node_specific_action_limit_overrides_the_cluster_option() -> None:
-    assert ActionLimit(4, 2, node_action_limit=9).current_limit(0) == 9
-    assert ActionLimit(3, 2, is_own=True, node_action_limit=9).current_limit(0) == 3
+    assert NodeActionLimiter(4, 2, node_action_limit=9).current_limit(0) == 9
+    assert NodeActionLimiter(3, 2, is_own=True, node_action_limit=9).current_limit(0) == 3
 
 
 def test_changed_action_limit_applies_to_the_next_operations() -> None:

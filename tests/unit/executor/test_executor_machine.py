@@ -13,13 +13,13 @@ from standfast.base.operations import (
     AgentClass,
     AgentExited,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
     OpStatus,
     Rc,
     RunAgent,
 )
 from standfast.executor.agent_environment import Settings
-from standfast.executor.executor import QUEUED_PER_RESOURCE_MAX, Executor
+from standfast.executor.executor import QUEUED_OPERATIONS_PER_RESOURCE_MAX, Executor
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.executor.operation_queues import RunState, RunStateEvent
 from tests.unit.executor.executor_lab import WALL_S, Lab, request, trimmed
@@ -560,14 +560,14 @@ def test_built_in_agent_operation_is_exempt_from_the_concurrency_limit() -> None
 def test_full_queue_refuses_a_start_but_accepts_a_stop() -> None:
     lab = Lab()
     lab.step(request("d", "start"))
-    for _ in range(QUEUED_PER_RESOURCE_MAX):
+    for _ in range(QUEUED_OPERATIONS_PER_RESOURCE_MAX):
         assert not any(isinstance(e, Result) for e in lab.step(request("d", "start")))
     (refused,) = [e for e in lab.step(request("d", "start")) if isinstance(e, Result)]
     assert (refused.status, refused.rc) == (OpStatus.ERROR, Rc.UNKNOWN_ERROR)
     assert "are already queued" in refused.reason
     cancelled = [e for e in lab.step(request("d", "stop")) if isinstance(e, Result)]
     assert {r.status for r in cancelled} == {OpStatus.CANCELLED}
-    assert len(cancelled) == QUEUED_PER_RESOURCE_MAX
+    assert len(cancelled) == QUEUED_OPERATIONS_PER_RESOURCE_MAX
 
 
 def test_operation_result_carries_its_call_id_and_its_start_and_end_times() -> None:
@@ -583,8 +583,8 @@ def test_results_within_one_second_get_increasing_timestamps() -> None:
     told = []
     for event in (
         NativeOperationDone(1, 0, ""),
-        NativeResourceChanged("ip", 7, "the address is gone"),
-        NativeResourceChanged("ip", 0, ""),
+        NativeResourceStateChanged("ip", 7, "the address is gone"),
+        NativeResourceStateChanged("ip", 0, ""),
     ):
         told += [e.last_rc_change_s for e in executor.step(1, WALL_S, event) if isinstance(e, Result)]
     assert told == [WALL_S, WALL_S + 1, WALL_S + 2], "or the scheduler could not tell which came last"

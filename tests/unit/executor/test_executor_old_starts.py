@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from standfast.base.operations import AgentExited, Request
+from standfast.base.operations import AgentExited, OperationRequest
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
 from tests.unit.executor.executor_lab import Lab, request, show
@@ -12,7 +12,7 @@ def test_start_that_had_to_wait_in_the_queue_runs_only_if_it_is_requested_again(
     lab = Lab()
     lab.executor = Executor(Settings("n1"), 1, returns_waited_starts=True)
 
-    def said(event: AgentExited | Request) -> list[str]:
+    def said(event: AgentExited | OperationRequest) -> list[str]:
         return [text for effect in lab.step(event) if not (text := show(effect)).startswith(("timer", "="))]
 
     delayed = request("c", start_delay_ms=1_000)

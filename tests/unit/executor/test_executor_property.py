@@ -19,13 +19,13 @@ from standfast.base.operations import (
     CancelNativeOperation,
     KillAgent,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
+    NoExitCodeReason,
     OpStatus,
-    ProcessFault,
     RunAgent,
     RunNativeOperation,
 )
-from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunUnit
+from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunSystemdJob
 from tests.repeats import examples
 from tests.unit.executor.executor_lab import DUMMY, Lab, request
 
@@ -52,7 +52,7 @@ class Host(RuleBasedStateMachine):
     def step(self, event: ExecutorInput) -> None:
         for effect in self.lab.step(event):
             match effect:
-                case RunAgent(run) | RunUnit(run) | RunNativeOperation(run):
+                case RunAgent(run) | RunSystemdJob(run) | RunNativeOperation(run):
                     resource = self.lab.executor._runs[run].queue.resource
                     assert resource not in self.living.values(), f"two operations of {resource} at once"
                     self.living[run] = resource
@@ -97,7 +97,7 @@ class Host(RuleBasedStateMachine):
 
     @rule(resource=RESOURCES, rc=CODES)
     def change(self, resource: str, rc: int) -> None:
-        self.step(NativeResourceChanged(resource, rc, ""))
+        self.step(NativeResourceStateChanged(resource, rc, ""))
 
     @rule(rc=CODES, which=st.integers(0, 5))
     def one_ends(self, rc: int, which: int) -> None:
@@ -109,7 +109,7 @@ class Host(RuleBasedStateMachine):
         if self.living:
             run = sorted(self.living)[which % len(self.living)]
             self.living.pop(run)
-            self.step(AgentExited(run, None, b"", b"", "not there", ProcessFault.MISSING))
+            self.step(AgentExited(run, None, b"", b"", "not there", NoExitCodeReason.MISSING))
             self.step(NativeOperationDone(run, 5, ""))
 
     def end(self, run: int, rc: int) -> None:

@@ -11,7 +11,7 @@ from lxml import etree
 
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.fencing.device_actions import FencingJobRunner
-from standfast.fencing.fencing_effects import FencingJobFinished, FencingJobResult, Job, RunFencingJob
+from standfast.fencing.fencing_effects import FencingJob, FencingJobFinished, FencingJobResult, RunFencingJob
 from tests.unit.fencing.agent_table import Said, agents
 
 HERE = "helper"
@@ -23,7 +23,7 @@ def carry_out(agent: str, said: Said, action: str, target: str = "lost") -> tupl
     The simulated agent always succeeds, and its status action reports "off".
     """
     runner = FencingJobRunner(HERE, (), "boot")
-    job = Job("1.1", "device", agent, (("pcmk_host_map", f"{target}:7"),), target, action, 20_000, 0)
+    job = FencingJob("1.1", "device", agent, (("pcmk_host_map", f"{target}:7"),), target, action, 20_000, 0)
     asked: list[dict[str, str]] = []
     effects = runner.step(0, RunFencingJob(job))
     while True:

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration
 from standfast.base.report import Refused
 from standfast.fencing import device_actions, fencing_delay, fencing_devices, fencing_topology
-from standfast.fencing.fencing_effects import Job
+from standfast.fencing.fencing_effects import FencingJob
 
 
 @pytest.mark.parametrize(
@@ -20,17 +20,19 @@ def test_fence_device_duration_parameter_is_parsed_or_falls_back_to_the_default(
 
 
 def test_host_list_and_host_map_accept_all_separators_and_escapes() -> None:
-    assert fencing_devices.host_list("n1, n2;n3\nn4") == ("n1", "n2", "n3", "n4")
-    assert fencing_devices.host_map("n1:1;n2=2,3 n3:a:b") == {"n1": "1", "n2": "2,3", "n3": "a:b"}
-    assert fencing_devices.host_map(r"n1:plug\;1;n2:x") == {"n1": "plug;1", "n2": "x"}
+    assert fencing_devices.parse_host_list("n1, n2;n3\nn4") == ("n1", "n2", "n3", "n4")
+    assert fencing_devices.parse_host_map("n1:1;n2=2,3 n3:a:b") == {"n1": "1", "n2": "2,3", "n3": "a:b"}
+    assert fencing_devices.parse_host_map(r"n1:plug\;1;n2:x") == {"n1": "plug;1", "n2": "x"}
 
 
 def test_fencing_delay_lies_between_delay_base_and_delay_max() -> None:
-    assert fencing_delay.delay_ms((("pcmk_delay_base", "5s"),), "n1", 99) == 5_000
-    assert fencing_delay.delay_ms((("pcmk_delay_base", "n1:5s;n2:1s"),), "n2", 0) == 1_000
-    assert fencing_delay.delay_ms((("pcmk_delay_base", "n1:5s"),), "n3", 0) == 0
+    assert fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", "5s"),), "n1", 99) == 5_000
+    assert fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", "n1:5s;n2:1s"),), "n2", 0) == 1_000
+    assert fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", "n1:5s"),), "n3", 0) == 0
     both = (("pcmk_delay_base", "1s"), ("pcmk_delay_max", "3s"))
-    assert {fencing_delay.delay_ms(both, "n1", chance) for chance in range(0, 5_000, 7)} <= set(range(1_000, 3_001))
+    assert {fencing_delay.random_fencing_delay_ms(both, "n1", chance) for chance in range(0, 5_000, 7)} <= set(
+        range(1_000, 3_001)
+    )
 
 
 def device(name: str, **parameters: str) -> FenceDevice:
@@ -53,9 +55,9 @@ def test_host_names_are_matched_case_insensitively() -> None:
     """Pacemaker does the same in fenced_commands.c: pcmk__str_casei for targets, and a pcmk__strikey_table for aliases."""
     listed, mapped = device("listed", pcmk_host_list="Node-1.Example.com"), device("mapped", pcmk_host_map="NODE-1.example.com:7")
     assert names(FencingConfiguration((listed, mapped)), "node-1.example.com") == [[("listed", "reboot")], [("mapped", "reboot")]]
-    order = Job("1", "d", "fence_x", (("pcmk_host_map", "NODE-1:7"),), "node-1", "off", 1_000, 0)
+    order = FencingJob("1", "d", "fence_x", (("pcmk_host_map", "NODE-1:7"),), "node-1", "off", 1_000, 0)
     assert device_actions.target_port_name(order) == "7"
-    assert fencing_delay.delay_ms((("pcmk_delay_base", "NODE-1:5s"),), "node-1", 0) == 5_000
+    assert fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", "NODE-1:5s"),), "node-1", 0) == 5_000
 
 
 def test_fencing_levels_match_by_name_then_pattern_then_attribute() -> None:
@@ -72,8 +74,8 @@ def test_fencing_levels_match_by_name_then_pattern_then_attribute() -> None:
     assert names(FencingConfiguration(two, (FenceLevel(1, "target", "n1", "", ("a", "gone")),)), "n1") == []
 
 
-def job(**parameters: str) -> Job:
-    return Job("1", "d", "fence_x", tuple(parameters.items()), "n1", "off", 1_000, 0)
+def job(**parameters: str) -> FencingJob:
+    return FencingJob("1", "d", "fence_x", tuple(parameters.items()), "n1", "off", 1_000, 0)
 
 
 def test_fence_agent_input_has_action_target_and_device_parameters() -> None:
@@ -88,7 +90,7 @@ def test_fence_agent_input_has_action_target_and_device_parameters() -> None:
 
 @given(st.dictionaries(st.text(max_size=12), st.text(max_size=20), max_size=4), st.text(max_size=12))
 def test_parameters_cannot_inject_lines_into_fence_agent_input(parameters: dict[str, str], target: str) -> None:
-    one = Job("1", "d", "fence_x", tuple(parameters.items()), target, "off", 1_000, 0)
+    one = FencingJob("1", "d", "fence_x", tuple(parameters.items()), target, "off", 1_000, 0)
     try:
         made = device_actions.agent_stdin_for_target(one, "off", "plug").decode()
     except (Refused, UnicodeEncodeError):
@@ -102,11 +104,11 @@ def test_parameters_cannot_inject_lines_into_fence_agent_input(parameters: dict[
 @given(st.text(max_size=60))
 def test_device_parameter_parsers_never_raise_on_arbitrary_text(text: str) -> None:
     fencing_devices.parse_duration_ms(text, 1)
-    fencing_devices.host_list(text)
-    fencing_devices.host_map(text)
-    fencing_delay.delay_ms((("pcmk_delay_base", text), ("pcmk_delay_max", text)), text, 3)
-    assert fencing_devices.attempts_max((("pcmk_off_retries", text),), "off") >= 1
-    assert fencing_devices.action_limit((("pcmk_action_limit", text),)) >= 1
+    fencing_devices.parse_host_list(text)
+    fencing_devices.parse_host_map(text)
+    fencing_delay.random_fencing_delay_ms((("pcmk_delay_base", text), ("pcmk_delay_max", text)), text, 3)
+    assert fencing_devices.action_attempts_max((("pcmk_off_retries", text),), "off") >= 1
+    assert fencing_devices.concurrent_action_limit((("pcmk_action_limit", text),)) >= 1
 
 
 @given(st.binary(max_size=200))

@@ -18,11 +18,11 @@ from standfast.fencing.fencing_effects import (
     FencingApproved,
     FencingDenied,
     FencingHistory,
+    FencingJob,
     FencingJobFinished,
     FencingJobResult,
-    Job,
-    Phase,
-    Record,
+    FencingPhase,
+    FencingRecord,
     RunFencingJob,
     RunnerEffect,
 )
@@ -84,9 +84,9 @@ class Bench:
             self.feed(TimerFired())
 
 
-def job(action: str = "off", number: int = 1, **parameters: str) -> Job:
+def job(action: str = "off", number: int = 1, **parameters: str) -> FencingJob:
     given = {"pcmk_host_list": "n1", **parameters}
-    return Job(f"j{number}", "d", "fence_x", tuple(given.items()), "n1", action, 20_000, 0)
+    return FencingJob(f"j{number}", "d", "fence_x", tuple(given.items()), "n1", action, 20_000, 0)
 
 
 def test_off_action_is_verified_with_a_status_check() -> None:
@@ -173,7 +173,7 @@ def test_missing_fence_agent_fails_the_job() -> None:
 
 def test_invalid_agent_name_fails_the_job_without_running_anything() -> None:
     bench = Bench("off")
-    bench.feed(RunFencingJob(Job("j", "d", "../bin/sh", (), "n1", "off", 1_000, 0)))
+    bench.feed(RunFencingJob(FencingJob("j", "d", "../bin/sh", (), "n1", "off", 1_000, 0)))
     assert bench.asked == []
     assert not bench.ran[0].ok
 
@@ -191,7 +191,9 @@ def test_each_fencing_job_gets_one_result_and_succeeds_only_if_the_fence_agent_s
     wanted = data.draw(st.sampled_from(["off", "reboot"]))
     bench.feed(
         RunFencingJob(
-            Job("j", "d", "fence_x", (("pcmk_host_check", check),), "n1", wanted, 20_000, data.draw(st.integers(-1, 5_000)))
+            FencingJob(
+                "j", "d", "fence_x", (("pcmk_host_check", check),), "n1", wanted, 20_000, data.draw(st.integers(-1, 5_000))
+            )
         )
     )
     bench.run(600)
@@ -206,12 +208,12 @@ def test_fencing_history_keeps_only_the_newest_records_and_never_reopens_a_finis
     for number in itertools.count():
         if number > FENCING_RECORDS_MAX + 20:
             break
-        history.add_or_update_record(Record(str(number), "n1", "off", "c", "o", Phase.FAILED, completed_s=number))
+        history.add_or_update_record(FencingRecord(str(number), "n1", "off", "c", "o", FencingPhase.FAILED, completed_s=number))
         history.check()
     assert len(history.records()) == FENCING_RECORDS_MAX
     assert history.records()[0].id == str(FENCING_RECORDS_MAX + 20)
-    history.add_or_update_record(Record(str(FENCING_RECORDS_MAX), "n1", "off", "c", "o", Phase.PENDING))
-    assert all(r.phase is Phase.FAILED for r in history.records())
+    history.add_or_update_record(FencingRecord(str(FENCING_RECORDS_MAX), "n1", "off", "c", "o", FencingPhase.PENDING))
+    assert all(r.phase is FencingPhase.FAILED for r in history.records())
     history.delete_finished_records("n1")
     assert history.records() == ()
 
@@ -290,8 +292,10 @@ def test_cancelling_an_unknown_job_has_no_effect() -> None:
 
 def test_updated_fencing_record_keeps_its_earliest_start_time() -> None:
     history = FencingHistory()
-    history.add_or_update_record(Record("1", "n1", "off", "c", "o", Phase.PENDING, began_s=100))
-    history.add_or_update_record(Record("1", "n1", "off", "c", "o", Phase.SUCCESS, "n2", began_s=160, completed_s=160))
+    history.add_or_update_record(FencingRecord("1", "n1", "off", "c", "o", FencingPhase.PENDING, began_s=100))
+    history.add_or_update_record(
+        FencingRecord("1", "n1", "off", "c", "o", FencingPhase.SUCCESS, "n2", began_s=160, completed_s=160)
+    )
     assert [(r.began_s, r.completed_s) for r in history.records()] == [(100, 160)]
 
 

@@ -8,7 +8,13 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.fencing_configuration import FenceDevice, FenceLevel, FencingConfiguration
 from standfast.fencing import watchdog_fencing
 from standfast.fencing.device_actions import FencingJobRunner
-from standfast.fencing.fencing_effects import CancelUnstartedFencingJob, FencingJobFinished, FencingJobResult, Job, RunFencingJob
+from standfast.fencing.fencing_effects import (
+    CancelUnstartedFencingJob,
+    FencingJob,
+    FencingJobFinished,
+    FencingJobResult,
+    RunFencingJob,
+)
 from standfast.fencing.fencing_topology import fencing_alternatives
 
 SECOND = 1_000_000
@@ -17,7 +23,7 @@ IPMI = FenceDevice("ipmi", "fence_ipmilan", (("pcmk_host_list", "n1"), ("priorit
 
 
 def waits(option: str, resets: dict[str, str] = BOTH, *devices: FenceDevice) -> tuple[str, int] | None:
-    found = watchdog_fencing.watchdog_device(option, resets, devices)
+    found = watchdog_fencing.build_watchdog_fence_device(option, resets, devices)
     if found is None:
         return None
     return dict(found.parameters)["pcmk_host_list"], watchdog_fencing.watchdog_wait_ms(found.parameters)
@@ -43,7 +49,7 @@ def test_fence_watchdog_resource_limits_watchdog_fencing_to_its_host_list() -> N
 
 
 def test_watchdog_fencing_is_tried_last_unless_a_fencing_topology_level_names_it() -> None:
-    own = watchdog_fencing.watchdog_device("10", BOTH, ())
+    own = watchdog_fencing.build_watchdog_fence_device("10", BOTH, ())
     assert own is not None
     configuration = FencingConfiguration((own, IPMI))
 
@@ -61,10 +67,10 @@ def test_watchdog_fencing_is_tried_last_unless_a_fencing_topology_level_names_it
 
 
 def test_watchdog_fencing_reports_success_only_after_the_whole_watchdog_timeout() -> None:
-    own = watchdog_fencing.watchdog_device("10", BOTH, ())
+    own = watchdog_fencing.build_watchdog_fence_device("10", BOTH, ())
     assert own is not None
     runner = FencingJobRunner("n2", (), "boot")
-    effects = runner.step(0, RunFencingJob(Job("j1", own.id, own.agent, own.parameters, "n1", "reboot", 15_000, 0)))
+    effects = runner.step(0, RunFencingJob(FencingJob("j1", own.id, own.agent, own.parameters, "n1", "reboot", 15_000, 0)))
     assert [effect.at_us for effect in effects if isinstance(effect, SetTimer)] == [10 * SECOND]
     assert not any(
         isinstance(effect, FencingJobFinished)

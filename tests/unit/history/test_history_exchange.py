@@ -9,7 +9,7 @@ import pytest
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.controller import manager_messages
-from standfast.history.entry_exchange import BATCH_ROWS_MAX, EntryExchange, Holdings, Part, build_entry_batch, decode, encode
+from standfast.history.entry_exchange import BATCH_ROWS_MAX, HistoryReplicator, Holdings, Part, build_entry_batch, decode, encode
 from standfast.history.history_entries import Row
 
 SECOND = 1_000_000
@@ -21,7 +21,7 @@ class Member:
     def __init__(self, node: NodeId) -> None:
         self.node = node
         self.rows: dict[tuple[str, int], Row] = {}
-        self.exchange = EntryExchange(node, {})
+        self.exchange = HistoryReplicator(node, {})
 
     def write(self, number: int) -> None:
         self.store(((f"n{self.node}", number, number, "report", "{}"),))
@@ -133,8 +133,8 @@ def test_history_entries_lost_in_a_power_cut_are_recovered_even_after_newer_ones
         one.write(number)
     run([[one, two]], 0, 10)
     one.rows = {key: row for key, row in one.rows.items() if key[1] <= kept}
-    one.exchange = EntryExchange(one.node, {"n1": kept} if kept else {})
-    one.exchange.fetch_own_missing_entries("n1", kept)
+    one.exchange = HistoryReplicator(one.node, {"n1": kept} if kept else {})
+    one.exchange.begin_own_entry_recovery("n1", kept)
     one.write(9)
     run([[one]], 20 * SECOND, 30)
     run([[one, two]], 60 * SECOND, 15)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from standfast.base import exit_reasons
-from standfast.history.failover_list import PlacementReplay, count_incidents, downtime_of_addresses, failovers
+from standfast.history.failover_list import PlacementReconstructor, count_incidents, downtime_of_addresses, failovers
 from standfast.history.history_entries import Entry
 from standfast.history.history_text import describe_entry, without_duplicates
 
@@ -173,19 +173,19 @@ def test_clone_instance_starts_and_stops_are_not_counted_as_moves() -> None:
     web = {"resource": "web", "cause": "started"}
     entries = record((1, "a", "taken", web), (2, "b", "taken", web), (3, "b", "released", web), (4, "b", "taken", web))
     assert failovers(entries) == ()
-    assert PlacementReplay(entries).entries == entries
+    assert PlacementReconstructor(entries).entries == entries
 
 
 def test_history_entries_with_values_of_the_wrong_type_are_replayed_without_error() -> None:
     entries = record(
         (1, "a", "view", {"left": 3}), (2, "a", "taken", {"resource": ["x"]}), (3, "a", "taken", {"resource": "x", "from": 7})
     )
-    assert len(PlacementReplay(entries).entries) == 3
+    assert len(PlacementReconstructor(entries).entries) == 3
 
 
 def test_restarted_node_is_no_longer_listed_as_running_its_former_resource() -> None:
     entries = record(*BEGINNING, *CUT, (40, "a", "begun", {}), (50, "b", "released", {"resource": "vip"}))
-    assert PlacementReplay(entries).resources["vip"].on == {}
+    assert PlacementReconstructor(entries).resources["vip"].on == {}
 
 
 def test_move_whose_start_fails_is_recorded_as_a_failure() -> None:

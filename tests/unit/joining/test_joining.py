@@ -11,7 +11,16 @@ from hypothesis import strategies as st
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, error
-from standfast.joining.join_exchange import CONVERSATIONS_MAX, Admit, Admitted, JoinClient, JoinServer, Received, Save, SendTo
+from standfast.joining.join_exchange import (
+    JOIN_CONVERSATIONS_MAX,
+    Admit,
+    Admitted,
+    JoinClient,
+    JoinServer,
+    Received,
+    Save,
+    SendTo,
+)
 from standfast.joining.join_messages import Handshake, JoinPackage, JoinRequest
 from standfast.joining.join_token import INVITATIONS_MAX, TOKEN_USES_MAX, Invitations, JoinToken, parse_token
 from standfast.sim.seeded_random import SeededRandom
@@ -188,7 +197,7 @@ def test_replaying_a_recorded_join_reveals_nothing_and_admits_no_host() -> None:
 def test_join_server_limits_the_number_of_concurrent_join_attempts() -> None:
     world = Join()
     token = world.invite(count=TOKEN_USES_MAX)
-    for host in range(3 * CONVERSATIONS_MAX):
+    for host in range(3 * JOIN_CONVERSATIONS_MAX):
         world.run(token, bytes([host]) * 16, (f"172.16.1.{host}", 5405))
         world.now_us += US_PER_S
 

@@ -19,9 +19,9 @@ from standfast.engine.embedded.links.encryption import (
 )
 from standfast.engine.embedded.links.links import Inbound
 from standfast.engine.embedded.links.rejected_datagrams import (
-    LOG_INTERVAL_US,
+    REJECTION_LOG_INTERVAL_US,
     TRACKED_SOURCES_MAX,
-    RejectedDatagrams,
+    RejectedDatagramTracker,
     RejectReason,
 )
 from tests.repeats import examples
@@ -317,7 +317,7 @@ def test_node_missing_from_the_nodelist_is_rejected_and_logged() -> None:
 
 
 def test_rejections_are_reported_once_a_minute_for_each_reason_and_source() -> None:
-    complaints = RejectedDatagrams()
+    complaints = RejectedDatagramTracker()
 
     def said(at_s: int, kind: RejectReason = RejectReason.FORGED, source: str = "10.0.0.1") -> list[str]:
         return [report.why for report in complaints.record(at_s * US_PER_S, kind, source)]
@@ -333,12 +333,12 @@ def test_rejections_are_reported_once_a_minute_for_each_reason_and_source() -> N
 
 
 def test_forged_source_addresses_cannot_overflow_the_rejection_table() -> None:
-    complaints = RejectedDatagrams()
+    complaints = RejectedDatagramTracker()
     said = [complaints.record(0, RejectReason.MALFORMED, f"source {number}") for number in range(10_000)]
     complaints.check()
     assert sum(map(len, said)) == TRACKED_SOURCES_MAX
     assert complaints.counters[RejectReason.MALFORMED] == 10_000
-    assert len(complaints.record(LOG_INTERVAL_US, RejectReason.MALFORMED, "a new one")) == 1
+    assert len(complaints.record(REJECTION_LOG_INTERVAL_US, RejectReason.MALFORMED, "a new one")) == 1
 
 
 def test_secrets_never_appear_in_a_repr() -> None:

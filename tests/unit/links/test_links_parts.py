@@ -129,7 +129,7 @@ def test_decryption_fails_for_a_changed_header_or_receiver() -> None:
 def test_handshake_challenge_is_valid_only_for_one_peer_and_session_for_a_few_seconds() -> None:
     challenger = HandshakeChallenger(bytes(32))
     boot, other = bytes(16), bytes(15) + b"\1"
-    given_out = challenger.challenge(12_000_000, A, boot, 3)
+    given_out = challenger.challenge_for_peer(12_000_000, A, boot, 3)
     assert challenger.is_valid_answer(12_000_000, A, boot, 3, given_out)
     assert challenger.is_valid_answer(19_999_999, A, boot, 3, given_out)
     assert not challenger.is_valid_answer(20_000_000, A, boot, 3, given_out)

@@ -14,7 +14,7 @@ from standfast.engine.embedded.links.path_mtu import (
     MTU_SEARCH_INTERVAL_US,
     MTU_SEARCH_PRECISION_BYTES,
     TINY_PROBE_BYTES,
-    PathMtu,
+    PathMtuDiscovery,
 )
 
 BEAT_US = 125 * US_PER_MS
@@ -27,7 +27,7 @@ class Wire:
     def __init__(self, carries: int, allowed: int = ALLOWED, loss: float = 0.0) -> None:
         self.carries, self.loss = carries, loss
         self.now_us = US_PER_S
-        self.path = PathMtu(self.now_us, allowed)
+        self.path = PathMtuDiscovery(self.now_us, allowed)
         self.is_heard = True
         self.sent = 0
         self._heard_us = 0
@@ -161,7 +161,7 @@ def test_probe_rejected_by_the_local_kernel_fails_without_waiting() -> None:
 
 
 def test_reply_to_an_mtu_probe_that_was_never_sent_is_ignored() -> None:
-    path = PathMtu(0, ALLOWED)
+    path = PathMtuDiscovery(0, ALLOWED)
     assert not path.on_probe_reply(0, 60_000)
     assert path.usable == GUARANTEED_PAYLOAD_BYTES
     path.check()

@@ -10,13 +10,13 @@ from standfast.base.report import LogReport, Report
 from standfast.openstack.openstack_effects import (
     AddressesInUseElsewhere,
     AddressMoved,
-    AddressOwners,
-    BlockedPorts,
     CallCloudApi,
     CloudApiReplied,
+    HttpReply,
     HttpRequest,
     Nic,
-    Reply,
+    ReportAddressOwners,
+    ReportBlockedPorts,
 )
 from standfast.openstack.port_reconciler import RECONCILER_CALL_TAG, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
@@ -38,12 +38,12 @@ class Rig:
         self.now_us = 1_000 * US_PER_S
         self.machine = Reconciler(seed=7)
         self.timer_us: int | None = None
-        self.coming: list[tuple[int, int, Reply]] = []
+        self.coming: list[tuple[int, int, HttpReply]] = []
         self.made: list[tuple[int, HttpRequest]] = []
         self.reports: list[Report] = []
         self.moved: list[tuple[str, str]] = []
-        self.closed: list[BlockedPorts] = []
-        self.owned: list[AddressOwners] = []
+        self.closed: list[ReportBlockedPorts] = []
+        self.owned: list[ReportAddressOwners] = []
         self.taken: list[AddressesInUseElsewhere] = []
         self.is_hung = False
         if not self.cloud.subnets:
@@ -79,11 +79,11 @@ class Rig:
                     self.reports.append(report)
                 case AddressMoved(address, node):
                     self.moved.append((address, node))
-                case AddressOwners():
+                case ReportAddressOwners():
                     self.owned.append(effect)
                 case AddressesInUseElsewhere():
                     self.taken.append(effect)
-                case BlockedPorts():
+                case ReportBlockedPorts():
                     self.closed.append(effect)
         self.machine.check()
 

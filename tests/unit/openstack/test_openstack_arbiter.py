@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, Report
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpRequest, Reply
+from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpReply, HttpRequest
 from standfast.openstack.third_vote_lock import (
     ARBITER_CALL_TAG,
     ArbiterInput,
@@ -52,8 +52,8 @@ class Talk:
     def __post_init__(self) -> None:
         self.machine = NeutronLockArbiter(LOCK, self.node, self.life)
         self.timer_us: int | None = None
-        self.coming: list[tuple[int, int, Reply]] = []
-        self.opinions: list[ThirdVoteAnswer] = []
+        self.coming: list[tuple[int, int, HttpReply]] = []
+        self.opinions: list[QuorumDeviceAnswer] = []
         self.reports: list[Report] = []
         self.made: list[tuple[int, str]] = []
         self.is_cut = False
@@ -71,7 +71,7 @@ class Talk:
                     self.timer_us = at_us
                 case LogReport(report):
                     self.reports.append(report)
-                case ThirdVoteAnswer() as opinion:
+                case QuorumDeviceAnswer() as opinion:
                     self.opinions.append(opinion)
         self.machine.check()
 
@@ -111,7 +111,7 @@ def test_quorum_lock_grants_its_vote_only_after_the_lease_of_the_lost_peer_expir
     talk.lose_peer()
     talk.run(0.1)
     assert talk.made[-1] == (lost_us, "POST")
-    assert talk.opinions[-1] == ThirdVoteAnswer(
+    assert talk.opinions[-1] == QuorumDeviceAnswer(
         lost_us + HOLD_S * US_PER_S, lost_us + LEASE_US, "this node has the lock in Neutron", is_first=True
     )
 
@@ -124,7 +124,7 @@ def test_second_node_to_request_the_quorum_lock_gets_http_409_and_loses_the_vote
     two.lose_peer()
     two.run(0.1)
     assert [method for _, method in two.made] == ["POST", "GET"]
-    assert two.opinions == [ThirdVoteAnswer(0, 0, "a has the lock in Neutron", is_lost=True)]
+    assert two.opinions == [QuorumDeviceAnswer(0, 0, "a has the lock in Neutron", is_lost=True)]
     assert two.codes == ["openstack.lock-lost"]
 
 
@@ -171,12 +171,12 @@ def test_lost_reply_to_creating_the_quorum_lock_is_resolved_by_reading_the_lock(
     talk = Talk()
     lost: list[HttpRequest] = []
 
-    def lose(request: HttpRequest) -> Reply | None:
+    def lose(request: HttpRequest) -> HttpReply | None:
         if request.method != "POST":
             return None
         lost.append(request)
         talk.cloud.carry_out(request)
-        return Reply(fault=HttpFault.TIMEOUT)
+        return HttpReply(fault=HttpFault.TIMEOUT)
 
     talk.cloud.inject(lose)
     talk.lose_peer()
@@ -227,21 +227,21 @@ def test_foreign_port_with_the_lock_address_is_reported_and_not_deleted() -> Non
 @pytest.mark.parametrize(
     "answer",
     [
-        Reply(500),
-        Reply(200),
-        Reply(200, {"ports": "x"}),
-        Reply(200, {"ports": [{"id": 7}, 3]}),
-        Reply(201, {"port": []}),
-        Reply(403, {"NeutronError": {"type": "PolicyNotAuthorized", "message": "no"}}),
-        Reply(409, {"NeutronError": {"type": "OverQuota", "message": "Quota exceeded"}}),
-        Reply(409, {"NeutronError": {"type": "IpAddressAlreadyAllocated", "message": "taken"}}),
-        Reply(429, retry_after_s=1),
-        Reply(fault=HttpFault.CREDENTIALS),
-        Reply(fault=HttpFault.NOT_JSON),
+        HttpReply(500),
+        HttpReply(200),
+        HttpReply(200, {"ports": "x"}),
+        HttpReply(200, {"ports": [{"id": 7}, 3]}),
+        HttpReply(201, {"port": []}),
+        HttpReply(403, {"NeutronError": {"type": "PolicyNotAuthorized", "message": "no"}}),
+        HttpReply(409, {"NeutronError": {"type": "OverQuota", "message": "Quota exceeded"}}),
+        HttpReply(409, {"NeutronError": {"type": "IpAddressAlreadyAllocated", "message": "taken"}}),
+        HttpReply(429, retry_after_s=1),
+        HttpReply(fault=HttpFault.CREDENTIALS),
+        HttpReply(fault=HttpFault.NOT_JSON),
     ],
     ids=str,
 )
-def test_neutron_errors_cause_no_request_storm_and_grant_no_quorum_lock(answer: Reply) -> None:
+def test_neutron_errors_cause_no_request_storm_and_grant_no_quorum_lock(answer: HttpReply) -> None:
     talk = Talk()
     for _ in range(1000):
         talk.cloud.inject(lambda _request: answer)
@@ -292,7 +292,7 @@ class Side:
         self.lives += 1
         self.arbiter = NeutronLockArbiter(LOCK, self.name, str(self.lives))
         self.is_pair, self.is_dead, self.was_pair = False, False, False
-        self.opinion = ThirdVoteAnswer(0, 0, "")
+        self.opinion = QuorumDeviceAnswer(0, 0, "")
         self.timer_us: int | None = None
         self.lone_shown_us = 0
 
@@ -306,7 +306,7 @@ class Side:
                     self.model.send(self, number, request, timeout_ms)
                 case SetTimer(due_us):
                     self.timer_us = due_us
-                case ThirdVoteAnswer() as opinion:
+                case QuorumDeviceAnswer() as opinion:
                     self.opinion = opinion
                 case LogReport(_):
                     pass
@@ -398,7 +398,7 @@ class Model:
         now_us = side.clock(self.now_us)
         was_pair, side.is_pair = side.is_pair, False
         side.was_pair = True
-        side.opinion = side.opinion if not was_pair else ThirdVoteAnswer(0, 0, "")
+        side.opinion = side.opinion if not was_pair else QuorumDeviceAnswer(0, 0, "")
         side.say(self.now_us, PeerLost(now_us + LEASE_US + LEASE_US // 100 if was_pair else None))
 
     def happens(self) -> None:
@@ -412,7 +412,7 @@ class Model:
         elif chance < 0.7 and not side.is_dead:
             side.is_dead = True  # only the engine dies; the address stays until its lease expires
             side.pair_until_us = max(side.pair_until_us, min(side.clock(self.now_us) + LEASE_US, side.opinion.until_us))
-            side.opinion = ThirdVoteAnswer(0, 0, "")
+            side.opinion = QuorumDeviceAnswer(0, 0, "")
             self.cut()
         elif chance < 0.85 and side.is_dead:
             left_us, lived = side.pair_until_us, side.lives
@@ -464,7 +464,7 @@ class Model:
             self.alone(side, what[1])
         elif not self.is_cut and not side.is_dead:
             side.is_pair = side.was_pair = True
-            side.opinion = ThirdVoteAnswer(0, 0, "")
+            side.opinion = QuorumDeviceAnswer(0, 0, "")
             side.say(self.now_us, PeerIsMember())
 
     def look(self) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from standfast.openstack.cloud_survey import cloud_status_json
 from standfast.openstack.openstack_doctor import diagnose_cloud
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest
 from standfast.openstack.port_reconciler import DesiredStateChanged, Reconciler
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress
 from standfast.shell.hosts.openstack_commands import query_cloud_state
@@ -26,7 +26,7 @@ class Worker:
         self.calls = 0
         self._cloud = cloud
 
-    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
         self.calls += len(batch)
         return tuple(self._cloud.call(request) for request in batch)
 
@@ -42,13 +42,13 @@ def lose_answers(rig: Rig, number: int) -> None:
     """Make the cloud execute its `number`-th write from now, but lose the reply."""
     writes = 0
 
-    def lost(request: HttpRequest) -> Reply | None:
+    def lost(request: HttpRequest) -> HttpReply | None:
         nonlocal writes
         writes += request.is_write
         if writes < number:
             return None
         rig.cloud.carry_out(request)
-        return Reply(fault=HttpFault.TIMEOUT)
+        return HttpReply(fault=HttpFault.TIMEOUT)
 
     rig.cloud.inject(lost)
 

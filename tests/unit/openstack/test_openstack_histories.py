@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from standfast.openstack.neutron_api import is_single_address
-from standfast.openstack.openstack_effects import HttpRequest, Json, Reply, Service
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest, Json, Service
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress
 from standfast.shell.hosts.openstack_commands import reconcile_cloud_state
 from tests.repeats import examples
@@ -29,7 +29,7 @@ class Commands:
         self.calls = 0
         self._rig = rig
 
-    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
         self.calls += len(batch)
         return tuple(self._rig.cloud.call(request) for request in batch)
 

@@ -12,14 +12,14 @@ from standfast.base.report import Refused
 from standfast.openstack.fence_server import (
     NAME,
     FenceResult,
-    Pause,
     SendRequests,
-    ServerAction,
+    ServerFenceRequest,
+    WaitBeforeNextPoll,
     fence,
     metadata,
     parse_fence_settings,
 )
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest
 from tests.sim.world.simulated_neutron import FakeCloud
 
 NODE = "5e5c0f3a-1111-4222-8333-944444444444"
@@ -47,9 +47,9 @@ class Nova:
     def is_port_up(self) -> bool:
         return self.neutron.ports[self.port].get("admin_state_up") is not False
 
-    def call(self, request: HttpRequest) -> Reply:
+    def call(self, request: HttpRequest) -> HttpReply:
         if self.cut(request):
-            return Reply(fault=HttpFault.TIMEOUT)
+            return HttpReply(fault=HttpFault.TIMEOUT)
         if request.service == "network":
             return self.neutron.call(request)
         if refusal := self.neutron.refusal(request):
@@ -58,30 +58,30 @@ class Nova:
         if request.method == "POST":
             return self.order(next(iter(request.body or {})))
         if what[-1] == "os-instance-actions":
-            return Reply(200, {"instanceActions": [dict(item, events=None) for item in reversed(self.recorded)]})
+            return HttpReply(200, {"instanceActions": [dict(item, events=None) for item in reversed(self.recorded)]})
         if "os-instance-actions" in what:
             (found,) = [item for item in self.recorded if item["request_id"] == what[-1]]
-            return Reply(200, {"instanceAction": found})
+            return HttpReply(200, {"instanceAction": found})
         if request.path == "/servers/detail":
-            return Reply(200, {"servers": [{"id": NODE, "name": "node-a", "status": self.status}]})
+            return HttpReply(200, {"servers": [{"id": NODE, "name": "node-a", "status": self.status}]})
         if request.path == "/servers":
-            return Reply(200, {"servers": [{"id": NODE, "name": "node-a"}] if "node" in str(request.query) else []})
+            return HttpReply(200, {"servers": [{"id": NODE, "name": "node-a"}] if "node" in str(request.query) else []})
         if what[2] != NODE:
-            return Reply(404, {"itemNotFound": {"message": "Instance could not be found."}})
+            return HttpReply(404, {"itemNotFound": {"message": "Instance could not be found."}})
         self.work()
         shown = {"id": NODE, "name": "node-a", "status": self.status, "OS-EXT-STS:task_state": self.task or None}
-        return Reply(200, {"server": shown | ({"host_status": self.host} if self.host else {})})
+        return HttpReply(200, {"server": shown | ({"host_status": self.host} if self.host else {})})
 
-    def order(self, name: str) -> Reply:
+    def order(self, name: str) -> HttpReply:
         if name in self.refuses:
-            return Reply(403, {"forbidden": {"message": f"Policy doesn't allow {name} to be performed."}})
+            return HttpReply(403, {"forbidden": {"message": f"Policy doesn't allow {name} to be performed."}})
         if self.task:
-            return Reply(409, {"conflictingRequest": {"message": f"Cannot {name} while it is in task_state {self.task}"}})
+            return HttpReply(409, {"conflictingRequest": {"message": f"Cannot {name} while it is in task_state {self.task}"}})
         self.task = {"reboot": "reboot_started_hard", "os-stop": "powering-off", "os-start": "powering-on"}[name]
         self.recorded.append({"action": name.removeprefix("os-"), "request_id": f"req-{len(self.recorded)}", "events": []})
         if name in self.obeys:
             self.due = [name, 2]
-        return Reply(202)
+        return HttpReply(202)
 
     def work(self) -> None:
         if self.due:
@@ -93,11 +93,11 @@ class Nova:
                 self.done.append(name)
 
 
-def run(nova: Nova, order: ServerAction, cut_after: int = 10**6) -> FenceResult:
+def run(nova: Nova, order: ServerFenceRequest, cut_after: int = 10**6) -> FenceResult:
     steps = fence(order)
-    step: SendRequests | Pause = next(steps)
+    step: SendRequests | WaitBeforeNextPoll = next(steps)
     for count in range(10_000):
-        replies: tuple[Reply, ...] = ()
+        replies: tuple[HttpReply, ...] = ()
         if isinstance(step, SendRequests):
             if count >= cut_after:
                 nova.cut = lambda _request: True
@@ -117,12 +117,12 @@ def run(nova: Nova, order: ServerAction, cut_after: int = 10**6) -> FenceResult:
 def test_fencing_requires_nova_from_pike_or_later(microversion: str, rc: int, done: list[str]) -> None:
     nova = Nova("reboot")
     nova.neutron.microversion = microversion
-    assert (run(nova, ServerAction("reboot", NODE)).rc, nova.done) == (rc, done)
+    assert (run(nova, ServerFenceRequest("reboot", NODE)).rc, nova.done) == (rc, done)
 
 
 def test_successful_reboot_re_enables_the_port_of_the_fenced_server() -> None:
     nova = Nova("reboot")
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["reboot"]
     assert nova.is_port_up, "its network is back"
@@ -133,13 +133,13 @@ def test_fence_agent_disables_the_servers_ports_before_it_requests_the_reboot() 
     nova = Nova("reboot")
     order, was_up = nova.order, []
     nova.order = lambda name: was_up.append(nova.is_port_up) or order(name)  # type: ignore[method-assign, func-returns-value]
-    run(nova, ServerAction("reboot", NODE))
+    run(nova, ServerFenceRequest("reboot", NODE))
     assert was_up == [False]
 
 
 def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
     nova = Nova()
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert any("accepted the hard reboot, and after 20 s it is not done" in text for text in result.remarks)
     assert any("hypervisor is probably dead" in text for text in result.remarks)
@@ -147,7 +147,7 @@ def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
     assert nova.now_ms < 50_000, "within stonith-timeout"
     nova = Nova()
     nova.host = "DOWN"
-    assert any("its hypervisor is DOWN" in text for text in run(nova, ServerAction("off", NODE)).remarks)
+    assert any("its hypervisor is DOWN" in text for text in run(nova, ServerFenceRequest("off", NODE)).remarks)
 
 
 def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested() -> None:
@@ -155,11 +155,11 @@ def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested(
     disabled.
     """
     nova = Nova("os-stop")
-    assert run(nova, ServerAction("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"
+    assert run(nova, ServerFenceRequest("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"
     nova.due = ["os-stop", 100]
     lift, was_up = nova.neutron.call, []
     nova.neutron.call = lambda request: was_up.append((nova.status, nova.is_port_up)) or lift(request)  # type: ignore[method-assign, func-returns-value]
-    result = run(nova, ServerAction("off", NODE))
+    result = run(nova, ServerFenceRequest("off", NODE))
     assert result.rc == 0
     assert nova.done == ["os-stop"]
     assert ("ACTIVE", True) not in was_up
@@ -168,12 +168,12 @@ def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested(
 
 def test_port_stays_disabled_if_nova_refuses_a_repeated_fencing_attempt() -> None:
     nova = Nova()
-    assert run(nova, ServerAction("off", NODE)).rc == 1
+    assert run(nova, ServerFenceRequest("off", NODE)).rc == 1
     assert not nova.is_port_up
-    assert run(nova, ServerAction("off", NODE)).rc == 1, "the same order is still under way"
+    assert run(nova, ServerFenceRequest("off", NODE)).rc == 1, "the same order is still under way"
     assert not nova.is_port_up
     nova.task, nova.refuses = "", ("os-stop", "reboot")
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert not nova.is_port_up
     assert f"openstack port set --enable opens them ({nova.port})" in result.remarks[-1]
@@ -183,32 +183,32 @@ def test_power_off_succeeds_even_if_nova_takes_a_minute_to_stop_the_server() -> 
     nova = Nova("os-stop")
     order = nova.order
 
-    def slow(name: str) -> Reply:
+    def slow(name: str) -> HttpReply:
         answer = order(name)
         nova.due[1] = 110  # the number of polls, one every 0.55 s
         return answer
 
     nova.order = slow  # type: ignore[method-assign]
-    assert run(nova, ServerAction("off", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("off", NODE)).rc == 0
     assert nova.now_ms > 60_000
 
 
 def test_network_enough_option_makes_disabling_the_ports_suffice_for_fencing() -> None:
     nova = Nova()
-    result = run(nova, ServerAction("off", NODE, network="enough"))
+    result = run(nova, ServerFenceRequest("off", NODE, network="enough"))
     assert result.rc == 0
     assert not nova.is_port_up
-    assert run(nova, ServerAction("status", NODE, network="enough")).rc == 2
-    assert run(nova, ServerAction("status", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("status", NODE, network="enough")).rc == 2
+    assert run(nova, ServerFenceRequest("status", NODE)).rc == 0
     nova.task, nova.obeys = "", ("os-start",)
-    assert run(nova, ServerAction("on", NODE, network="enough")).rc == 0
+    assert run(nova, ServerFenceRequest("on", NODE, network="enough")).rc == 0
     assert nova.is_port_up
 
 
 def test_forbidden_reboot_falls_back_to_stop_and_start() -> None:
     nova = Nova("os-stop", "os-start")
     nova.refuses = ("reboot",)
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["os-stop", "os-start"]
     assert nova.is_port_up
@@ -217,7 +217,7 @@ def test_forbidden_reboot_falls_back_to_stop_and_start() -> None:
 def test_fence_agent_re_enables_the_ports_if_nova_refuses_both_reboot_and_stop() -> None:
     nova = Nova()
     nova.refuses = ("reboot", "os-stop")
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert nova.is_port_up
     assert any("Policy doesn't allow reboot" in text for text in result.remarks)
@@ -233,30 +233,30 @@ def test_reboot_recorded_as_failed_falls_back_to_stop_and_start() -> None:
             nova.recorded[-1]["events"] = [{"result": "Error", "finish_time": "now"}]
 
     nova.work = fails  # type: ignore[method-assign]
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 0
     assert nova.done == ["reboot", "os-stop", "os-start"], "the next rung"
 
 
 def test_fence_agent_actions_return_the_expected_exit_codes() -> None:
     nova = Nova("os-stop", "os-start")
-    assert run(nova, ServerAction("status", NODE)).rc == 0
-    assert run(nova, ServerAction("off", NODE)).rc == 0
-    assert run(nova, ServerAction("status", NODE)).rc == 2
-    assert run(nova, ServerAction("off", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("status", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("off", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("status", NODE)).rc == 2
+    assert run(nova, ServerFenceRequest("off", NODE)).rc == 0
     assert nova.done == ["os-stop"]
-    assert run(nova, ServerAction("on", "node-a")).rc == 0
-    assert run(nova, ServerAction("list")).output == f"{NODE},node-a\n"
-    assert run(nova, ServerAction("monitor")).rc == 0
+    assert run(nova, ServerFenceRequest("on", "node-a")).rc == 0
+    assert run(nova, ServerFenceRequest("list")).output == f"{NODE},node-a\n"
+    assert run(nova, ServerFenceRequest("monitor")).rc == 0
     nova.status = "PAUSED"
-    assert run(nova, ServerAction("status", NODE)).rc == 1
+    assert run(nova, ServerFenceRequest("status", NODE)).rc == 1
 
 
 def test_fencing_fails_if_nova_does_not_know_the_server() -> None:
     wrong = NODE.replace("5", "6")
-    assert run(Nova("reboot"), ServerAction("off", wrong)).rc == 1
+    assert run(Nova("reboot"), ServerFenceRequest("off", wrong)).rc == 1
     other = Nova("reboot")
-    result = run(other, ServerAction("reboot", "db-1"))
+    result = run(other, ServerFenceRequest("reboot", "db-1"))
     assert result.rc == 1
     assert "no servers are called db-1" in result.remarks[0]
 
@@ -265,7 +265,7 @@ def test_fencing_fails_if_nova_does_not_know_the_server() -> None:
 @pytest.mark.parametrize("obeys", [("reboot",), (), ("os-stop",)])
 def test_fence_agent_never_falsely_reports_success_during_an_api_outage(calls: int, obeys: tuple[str, ...]) -> None:
     nova = Nova(*obeys)
-    result = run(nova, ServerAction("reboot", NODE), cut_after=calls)
+    result = run(nova, ServerFenceRequest("reboot", NODE), cut_after=calls)
     if result.rc == 0:
         assert nova.done, "success needs a deed"
     assert result.rc == 0 or result.remarks
@@ -276,13 +276,13 @@ OLD = {"login": "admin", "passwd": "s3cret", "auth-url": "http://k:5000/v3", "pr
 
 def test_parameters_of_upstream_fence_openstack_are_accepted() -> None:
     found = parse_fence_settings(OLD)
-    assert found.order == ServerAction("off", NODE)
+    assert found.order == ServerFenceRequest("off", NODE)
     assert found.auth["username"] == "admin"
     assert found.auth["project_name"] == "ha"
     assert found.auth["user_domain_name"] == "Default"
     assert "s3cret" not in repr(found)
     assert parse_fence_settings({"cloud": "lab", "uuid": NODE, "plug": "n1", "nodename": "n1"}).order.server == NODE
-    assert parse_fence_settings({"cloud": "lab", "nodename": "n1"}).order == ServerAction("reboot", "n1")
+    assert parse_fence_settings({"cloud": "lab", "nodename": "n1"}).order == ServerFenceRequest("reboot", "n1")
 
 
 @pytest.mark.parametrize(("value", "is_insecure"), [("", False), ("0", False), ("false", False), ("1", True), ("true", True)])
@@ -311,7 +311,7 @@ def test_fencing_fails_if_the_reboot_request_is_lost_and_the_nova_action_log_is_
     """A server that never received the reboot request is also ACTIVE with no task, so that state proves nothing."""
     nova = Nova("reboot", "os-stop")
     nova.cut = lambda request: request.method == "POST" or "os-instance-actions" in request.path
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert nova.done == []
     assert "Nova accepted the hard reboot" not in " ".join(result.remarks)
@@ -320,17 +320,17 @@ def test_fencing_fails_if_the_reboot_request_is_lost_and_the_nova_action_log_is_
 def test_fence_agent_verifies_a_reboot_by_task_state_if_the_nova_action_log_is_unreadable() -> None:
     nova = Nova("reboot")
     nova.cut = lambda request: "os-instance-actions" in request.path
-    assert run(nova, ServerAction("reboot", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("reboot", NODE)).rc == 0
     assert nova.done == ["reboot"]
 
 
 def test_reboot_result_depends_on_whether_the_server_ends_up_in_error_state() -> None:
     nova = Nova("reboot")
     nova.status = "ERROR"
-    assert run(nova, ServerAction("reboot", NODE)).rc == 0
+    assert run(nova, ServerFenceRequest("reboot", NODE)).rc == 0
     nova = Nova()
     nova.work = lambda: vars(nova).update(status="ERROR", task="")  # type: ignore[method-assign]
     nova.refuses = ("os-stop",)
-    result = run(nova, ServerAction("reboot", NODE))
+    result = run(nova, ServerFenceRequest("reboot", NODE))
     assert result.rc == 1
     assert "the hard reboot has ended in ERROR" in result.remarks

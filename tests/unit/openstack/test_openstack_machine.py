@@ -10,10 +10,10 @@ from lxml import etree
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.controller.status_records import set_permanent_attributes
-from standfast.openstack.openstack_effects import CallCloudApi, Identity, Nic
+from standfast.openstack.openstack_effects import CallCloudApi, CloudIdentity, Nic
 from standfast.openstack.openstack_node import (
-    CloudConfigured,
-    CloudIdentityRead,
+    CloudConfigChanged,
+    CloudIdentityReceived,
     OpenStackNodeMachine,
     PublishCloudIdentity,
     ReadCloudIdentity,
@@ -32,40 +32,42 @@ def kinds(effects: tuple[object, ...], kind: type) -> list[object]:
 
 def test_cloud_module_is_idle_without_the_openstack_cloud_property() -> None:
     room = OpenStackNodeMachine(1)
-    assert room.step(0, CloudConfigured(None, "a", coordinates=True)) == ()
+    assert room.step(0, CloudConfigChanged(None, "a", coordinates=True)) == ()
     assert room.step(10**9, TimerFired()) == ()
 
 
 def test_node_announces_its_openstack_identity_to_the_cluster_only_once() -> None:
     room = OpenStackNodeMachine(1)
-    assert kinds(room.step(0, CloudConfigured(WISH, "a", coordinates=False)), ReadCloudIdentity)
-    found = Identity("server", (CARD,))
-    assert kinds(room.step(1, CloudIdentityRead(found)), PublishCloudIdentity) == [PublishCloudIdentity(found)]
+    assert kinds(room.step(0, CloudConfigChanged(WISH, "a", coordinates=False)), ReadCloudIdentity)
+    found = CloudIdentity("server", (CARD,))
+    assert kinds(room.step(1, CloudIdentityReceived(found)), PublishCloudIdentity) == [PublishCloudIdentity(found)]
     known = replace(WISH, nodes=(DesiredNode("a", "server", (CARD,)), DesiredNode("b")))
-    assert not kinds(room.step(2, CloudConfigured(known, "a", coordinates=False)), PublishCloudIdentity)
+    assert not kinds(room.step(2, CloudConfigChanged(known, "a", coordinates=False)), PublishCloudIdentity)
     lost = replace(WISH, cloud="lab")
-    assert not kinds(room.step(3, CloudConfigured(lost, "a", coordinates=False)), PublishCloudIdentity), (
+    assert not kinds(room.step(3, CloudConfigChanged(lost, "a", coordinates=False)), PublishCloudIdentity), (
         "not twice within a moment"
     )
-    assert kinds(room.step(20 * US_PER_S, CloudConfigured(lost, "a", coordinates=False)), PublishCloudIdentity)
+    assert kinds(room.step(20 * US_PER_S, CloudConfigChanged(lost, "a", coordinates=False)), PublishCloudIdentity)
 
 
 def test_node_keeps_its_known_cloud_identity_while_the_metadata_service_is_down() -> None:
     room = OpenStackNodeMachine(1)
     known = replace(WISH, nodes=(DesiredNode("a", "server", (CARD,)), DesiredNode("b")))
-    room.step(0, CloudConfigured(known, "a", coordinates=False))
-    assert not kinds(room.step(1, CloudIdentityRead(Identity("", (replace(CARD, port=""),)))), PublishCloudIdentity)
-    assert not kinds(room.step(2, CloudIdentityRead(Identity())), PublishCloudIdentity), "a worker that died says nothing"
+    room.step(0, CloudConfigChanged(known, "a", coordinates=False))
+    assert not kinds(room.step(1, CloudIdentityReceived(CloudIdentity("", (replace(CARD, port=""),)))), PublishCloudIdentity)
+    assert not kinds(room.step(2, CloudIdentityReceived(CloudIdentity())), PublishCloudIdentity), (
+        "a worker that died says nothing"
+    )
 
 
 def test_node_without_a_port_id_retries_the_metadata_service_with_backoff() -> None:
     room = OpenStackNodeMachine(1)
     now_us, asked = 0, []
-    effects: tuple[object, ...] = room.step(0, CloudConfigured(WISH, "a", coordinates=False))
+    effects: tuple[object, ...] = room.step(0, CloudConfigChanged(WISH, "a", coordinates=False))
     while now_us < 3600 * US_PER_S:
         if kinds(effects, ReadCloudIdentity):
             asked.append(now_us)
-            room.step(now_us, CloudIdentityRead(Identity("", (replace(CARD, port=""),))))
+            room.step(now_us, CloudIdentityReceived(CloudIdentity("", (replace(CARD, port=""),))))
         now_us += US_PER_S
         effects = room.step(now_us, TimerFired())
     gaps = [(b - a) // US_PER_S for a, b in pairwise(asked)]
@@ -74,9 +76,9 @@ def test_node_without_a_port_id_retries_the_metadata_service_with_backoff() -> N
 
 def test_only_the_coordinator_calls_the_openstack_api() -> None:
     room = OpenStackNodeMachine(1)
-    room.step(0, CloudConfigured(WISH, "a", coordinates=False))
+    room.step(0, CloudConfigChanged(WISH, "a", coordinates=False))
     assert not kinds(room.step(60 * US_PER_S, TimerFired()), CallCloudApi)
-    room.step(61 * US_PER_S, CloudConfigured(WISH, "a", coordinates=True))
+    room.step(61 * US_PER_S, CloudConfigChanged(WISH, "a", coordinates=True))
     assert kinds(room.step(70 * US_PER_S, TimerFired()), CallCloudApi)
 
 

@@ -13,9 +13,9 @@ from lxml import etree
 from standfast.base.byte_reader import Malformed
 from standfast.openstack import neutron_api, openstack_effects, wanted_addresses
 from standfast.openstack.neutron_api import ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply, Service
-from standfast.openstack.port_changes import parse_preexisting_pair_ports, vip_port_description
-from standfast.openstack.port_reconciler import BACKOFF_MAX_US, RETRY_AFTER_MAX_US, BackOff, CallRateLimiter
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest, Service
+from standfast.openstack.port_changes import parse_preexisting_port_ids, vip_port_description
+from standfast.openstack.port_reconciler import BACKOFF_US_MAX, RETRY_AFTER_HEADER_US_MAX, BackOff, CallRateLimiter
 
 JUNK = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=20),
@@ -107,7 +107,7 @@ NETWORK_DATA = json.dumps(
 def test_network_metadata_maps_each_nic_to_its_neutron_port() -> None:
     cards = (("lo", "00:00:00:00:00:00"), ("eth0", "fa:16:3e:7d:f5:fe"), ("eth1", "fa:16:3e:00:00:01"))
     found = openstack_effects.host_identity_from_metadata(cards, json.dumps({"uuid": UUID}).encode(), NETWORK_DATA)
-    assert found == openstack_effects.Identity(
+    assert found == openstack_effects.CloudIdentity(
         UUID, (openstack_effects.Nic("eth0", "fa:16:3e:7d:f5:fe", UUID), openstack_effects.Nic("eth1", "fa:16:3e:00:00:01"))
     )
     assert openstack_effects.parse_nics_attribute(openstack_effects.format_nics_attribute(found.nics)) == found.nics
@@ -115,7 +115,7 @@ def test_network_metadata_maps_each_nic_to_its_neutron_port() -> None:
 
 def test_missing_metadata_yields_an_identity_without_server_or_port_ids() -> None:
     found = openstack_effects.host_identity_from_metadata((("eth0", "fa:16:3e:7d:f5:fe"),), b"", b"<html>404</html>")
-    assert found == openstack_effects.Identity("", (openstack_effects.Nic("eth0", "fa:16:3e:7d:f5:fe"),))
+    assert found == openstack_effects.CloudIdentity("", (openstack_effects.Nic("eth0", "fa:16:3e:7d:f5:fe"),))
 
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -144,30 +144,30 @@ def test_worker_request_is_one_json_line_without_credentials() -> None:
 
 def test_json_replies_of_the_cloud_worker_are_parsed() -> None:
     given = {"id": 1, "status": 429, "body": None, "fault": None, "detail": "", "retry_after_s": 7}
-    assert openstack_effects.parse_worker_reply(given) == Reply(429, None, None, "", 7)
+    assert openstack_effects.parse_worker_reply(given) == HttpReply(429, None, None, "", 7)
     assert openstack_effects.parse_worker_reply({"status": 0, "fault": "tls", "detail": "expired"}).fault is HttpFault.TLS
     assert openstack_effects.parse_worker_identity_reply({"server": UUID, "nics": [["eth0", "m", ""]]}).nics[0].name == "eth0"
 
 
 # ---- classification of HTTP responses -----------------------------------------------------------------------------------
 
-GET = neutron_api.list_ports("id", ["x"])
+GET = neutron_api.list_ports_request("id", ["x"])
 DELETE = HttpRequest(Service.NETWORK, "DELETE", "/v2.0/ports/x")
 
 
-def neutron(status: int, kind: str) -> Reply:
-    return Reply(status, {"NeutronError": {"type": kind, "message": "m", "detail": ""}})
+def neutron(status: int, kind: str) -> HttpReply:
+    return HttpReply(status, {"NeutronError": {"type": kind, "message": "m", "detail": ""}})
 
 
 @pytest.mark.parametrize(
     ("reply", "meant"),
     [
-        (Reply(200, {"ports": []}), ResponseVerdict.DONE),
-        (Reply(200, None, HttpFault.NOT_JSON), ResponseVerdict.UNKNOWN),
+        (HttpReply(200, {"ports": []}), ResponseVerdict.DONE),
+        (HttpReply(200, None, HttpFault.NOT_JSON), ResponseVerdict.UNKNOWN),
         (neutron(400, "AllowedAddressPairExhausted"), ResponseVerdict.FULL),
         (neutron(400, "DuplicateAddressPairInRequest"), ResponseVerdict.BAD),
-        (Reply(401, {"error": {"message": "x"}}), ResponseVerdict.REFUSED),
-        (Reply(fault=HttpFault.CREDENTIALS), ResponseVerdict.REFUSED),
+        (HttpReply(401, {"error": {"message": "x"}}), ResponseVerdict.REFUSED),
+        (HttpReply(fault=HttpFault.CREDENTIALS), ResponseVerdict.REFUSED),
         (neutron(403, "PolicyNotAuthorized"), ResponseVerdict.FORBIDDEN),
         (neutron(404, "PortNotFound"), ResponseVerdict.GONE),
         (neutron(409, "IpAddressAlreadyAllocated"), ResponseVerdict.TAKEN),
@@ -175,41 +175,44 @@ def neutron(status: int, kind: str) -> Reply:
         (neutron(409, "AddressPairAndPortSecurityRequired"), ResponseVerdict.NOT_NEEDED),
         (neutron(409, "OverQuota"), ResponseVerdict.QUOTA),
         (neutron(412, "RevisionNumberConstraintFailed"), ResponseVerdict.STALE),
-        (Reply(429, retry_after_s=3), ResponseVerdict.BUSY),
-        (Reply(413), ResponseVerdict.BUSY),
-        (Reply(503, retry_after_s=3), ResponseVerdict.BUSY),
-        (Reply(503), ResponseVerdict.UNKNOWN),
-        (Reply(500), ResponseVerdict.UNKNOWN),
-        (Reply(302), ResponseVerdict.UNKNOWN),
-        (Reply(fault=HttpFault.TIMEOUT), ResponseVerdict.UNKNOWN),
-        (Reply(), ResponseVerdict.UNKNOWN),
+        (HttpReply(429, retry_after_s=3), ResponseVerdict.BUSY),
+        (HttpReply(413), ResponseVerdict.BUSY),
+        (HttpReply(503, retry_after_s=3), ResponseVerdict.BUSY),
+        (HttpReply(503), ResponseVerdict.UNKNOWN),
+        (HttpReply(500), ResponseVerdict.UNKNOWN),
+        (HttpReply(302), ResponseVerdict.UNKNOWN),
+        (HttpReply(fault=HttpFault.TIMEOUT), ResponseVerdict.UNKNOWN),
+        (HttpReply(), ResponseVerdict.UNKNOWN),
     ],
 )
-def test_http_responses_map_to_the_expected_result_categories(reply: Reply, meant: ResponseVerdict) -> None:
+def test_http_responses_map_to_the_expected_result_categories(reply: HttpReply, meant: ResponseVerdict) -> None:
     assert classify_response(GET, reply) is meant
 
 
 def test_http_401_from_an_openstack_service_counts_as_forbidden_not_as_bad_credentials() -> None:
     """keystonemiddleware answers 401 to a request outside the credential's access rules, as it does to an invalid token."""
-    reply = Reply(401, {"error": {"message": "The request you have made requires authentication."}})
-    assert classify_response(neutron_api.list_servers(["n1"]), reply) is ResponseVerdict.FORBIDDEN
+    reply = HttpReply(401, {"error": {"message": "The request you have made requires authentication."}})
+    assert classify_response(neutron_api.list_servers_request(["n1"]), reply) is ResponseVerdict.FORBIDDEN
     assert classify_response(DELETE, reply) is ResponseVerdict.FORBIDDEN
-    assert classify_response(neutron_api.list_servers(["n1"]), Reply(fault=HttpFault.CREDENTIALS)) is ResponseVerdict.REFUSED
+    assert (
+        classify_response(neutron_api.list_servers_request(["n1"]), HttpReply(fault=HttpFault.CREDENTIALS))
+        is ResponseVerdict.REFUSED
+    )
 
 
 def test_delete_response_without_a_body_counts_as_done() -> None:
-    assert classify_response(DELETE, Reply(204)) is ResponseVerdict.DONE
+    assert classify_response(DELETE, HttpReply(204)) is ResponseVerdict.DONE
 
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(0, 999), st.dictionaries(st.text(max_size=10), JUNK, max_size=3))
 def test_any_http_response_gets_a_result_category_and_a_bounded_detail_text(status: int, body: dict[str, Any]) -> None:
-    assert classify_response(GET, Reply(status, body)) in ResponseVerdict
-    assert len(neutron_api.error_text(Reply(status, body))) <= neutron_api.ERROR_DETAIL_CHARS_MAX
+    assert classify_response(GET, HttpReply(status, body)) in ResponseVerdict
+    assert len(neutron_api.error_text(HttpReply(status, body))) <= neutron_api.ERROR_DETAIL_CHARS_MAX
 
 
 def test_server_names_are_escaped_in_the_regex_filter() -> None:
-    assert neutron_api.list_servers(["a.b", "c-1"]).query == (("name", r"^(a\.b|c-1)$"),)
+    assert neutron_api.list_servers_request(["a.b", "c-1"]).query == (("name", r"^(a\.b|c-1)$"),)
 
 
 # ---- back-off and rate limits -------------------------------------------------------------------------------------------
@@ -222,7 +225,7 @@ def test_retry_delays_are_bounded_and_reproducible(seed: int, failures: list[int
     for retry in failures:
         pause = one.next_delay_after_failure(retry)
         assert pause == two.next_delay_after_failure(retry)
-        bound = BACKOFF_MAX_US if retry is None else RETRY_AFTER_MAX_US
+        bound = BACKOFF_US_MAX if retry is None else RETRY_AFTER_HEADER_US_MAX
         assert 0 < pause <= bound * 5 // 4
 
 
@@ -237,8 +240,8 @@ def test_rate_limiter_allows_one_call_a_second_per_node() -> None:
 def test_vip_port_description_stores_which_ports_already_had_the_address_pair() -> None:
     item = wanted_addresses.DesiredAddress("172.16.0.100", "ha-vip")
     ids = tuple(f"{n:08x}-aaaa" for n in range(3))
-    assert parse_preexisting_pair_ports(vip_port_description(item, ids)) == tuple(own[:8] for own in ids)
-    assert parse_preexisting_pair_ports(vip_port_description(item, ())) == ()
+    assert parse_preexisting_port_ids(vip_port_description(item, ids)) == tuple(own[:8] for own in ids)
+    assert parse_preexisting_port_ids(vip_port_description(item, ())) == ()
     assert len(vip_port_description(wanted_addresses.DesiredAddress("1.2.3.4", "x" * 300), ids * 20)) <= 255
 
 

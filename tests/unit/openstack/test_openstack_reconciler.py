@@ -9,24 +9,24 @@ from typing import Any
 import pytest
 
 from standfast.base.ids import US_PER_S
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest
 from standfast.openstack.port_reconciler import DesiredStateChanged, ReconcileNow
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress, DesiredNode
 from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
-HTML = Reply(200, None, HttpFault.NOT_JSON, "not JSON but text/html")
+HTML = HttpReply(200, None, HttpFault.NOT_JSON, "not JSON but text/html")
 
 
-def always(reply: Reply) -> Callable[[HttpRequest], Reply | None]:
+def always(reply: HttpReply) -> Callable[[HttpRequest], HttpReply | None]:
     return lambda _request: reply
 
 
-def on(method: str, reply: Reply) -> Callable[[HttpRequest], Reply | None]:
+def on(method: str, reply: HttpReply) -> Callable[[HttpRequest], HttpReply | None]:
     return lambda request: reply if request.method == method else None
 
 
-def error(status: int, kind: str = "", message: str = "no") -> Reply:
-    return Reply(status, {"NeutronError": {"type": kind, "message": message, "detail": ""}})
+def error(status: int, kind: str = "", message: str = "no") -> HttpReply:
+    return HttpReply(status, {"NeutronError": {"type": kind, "message": message, "detail": ""}})
 
 
 def test_first_reconciliation_creates_the_vip_port_and_adds_address_pairs_on_both_nodes() -> None:
@@ -195,7 +195,7 @@ def test_address_pair_is_not_retried_on_a_port_without_port_security() -> None:
     hidden.cloud.inject(lambda request: None)
     original = hidden.cloud._list
 
-    def blind(kind: str, query: tuple[tuple[str, str], ...]) -> Reply:
+    def blind(kind: str, query: tuple[tuple[str, str], ...]) -> HttpReply:
         reply = original(kind, query)
         for item in (reply.body or {}).get("ports", []):
             item.pop("port_security_enabled", None)
@@ -231,16 +231,16 @@ def test_failover_ip_in_a_slaac_subnet_is_set_up_and_later_cleaned_up() -> None:
 # ---- API errors ---------------------------------------------------------------------------------------------------------
 
 OUTAGES = {
-    "no answer": Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"),
-    "away": Reply(fault=HttpFault.UNREACHABLE, detail="refused"),
-    "expired certificate": Reply(fault=HttpFault.TLS, detail="certificate has expired"),
-    "401 after renewal": Reply(401, {"error": {"message": "Unauthorized", "code": 401}}),
-    "429": Reply(429, None, None, "", 20),
+    "no answer": HttpReply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"),
+    "away": HttpReply(fault=HttpFault.UNREACHABLE, detail="refused"),
+    "expired certificate": HttpReply(fault=HttpFault.TLS, detail="certificate has expired"),
+    "401 after renewal": HttpReply(401, {"error": {"message": "Unauthorized", "code": 401}}),
+    "429": HttpReply(429, None, None, "", 20),
     "500": error(500),
-    "503": Reply(503),
+    "503": HttpReply(503),
     "html": HTML,
-    "nonsense": Reply(200, {"ports": [{"id": 5}]}),
-    "empty": Reply(200, {}),
+    "nonsense": HttpReply(200, {"ports": [{"id": 5}]}),
+    "empty": HttpReply(200, {}),
 }
 
 
@@ -280,7 +280,7 @@ def test_ports_are_reconciled_even_if_nova_refuses_the_credentials() -> None:
 def test_write_with_a_lost_reply_is_verified_before_it_is_repeated(name: str) -> None:
     rig = Rig()
 
-    def takes_effect(request: HttpRequest) -> Reply | None:
+    def takes_effect(request: HttpRequest) -> HttpReply | None:
         if not request.is_write:
             return None
         rig.cloud.carry_out(request)
@@ -309,7 +309,7 @@ def test_hung_api_call_times_out_and_is_retried() -> None:
 def test_write_rejected_with_412_is_retried_without_losing_foreign_pairs() -> None:
     rig = Rig()
 
-    def sneak(request: HttpRequest) -> Reply | None:
+    def sneak(request: HttpRequest) -> HttpReply | None:
         if request.method == "PUT" and request.path.endswith(rig.nodes["a"]):
             rig.cloud.set_pairs(rig.nodes["a"], "10.1.1.1")
             return rig.cloud.carry_out(request)
@@ -388,7 +388,7 @@ def test_port_at_its_address_pair_limit_does_not_block_updates_of_other_ports() 
 def test_deleted_node_port_does_not_block_the_other_node() -> None:
     rig = Rig()
 
-    def vanish(request: HttpRequest) -> Reply | None:
+    def vanish(request: HttpRequest) -> HttpReply | None:
         if request.method == "PUT" and request.path.endswith(rig.nodes["b"]):
             del rig.cloud.ports[rig.nodes["b"]]
             return rig.cloud.carry_out(request)
@@ -415,7 +415,7 @@ def test_deleted_failover_ip_is_cleaned_up_even_if_neutron_returns_stale_data() 
 
         def lagging(
             kind: str, query: tuple[tuple[str, str], ...], held: Any = held, rig: Rig = rig, answer: Any = answer
-        ) -> Reply:
+        ) -> HttpReply:
             now, rig.cloud.ports = (
                 rig.cloud.ports,
                 {own: port for own, port in held.items() if port["device_owner"] != "standfast:vip"},
@@ -456,7 +456,7 @@ def test_reconciler_writes_nothing_when_neutron_briefly_returns_an_outdated_port
 def test_no_address_pair_is_added_if_a_foreign_port_reserves_the_failover_ip_first() -> None:
     rig = Rig()
 
-    def race(request: HttpRequest) -> Reply | None:
+    def race(request: HttpRequest) -> HttpReply | None:
         if request.method == "POST":
             rig.cloud.add_port(NET, VIP, "someone")
             return rig.cloud.carry_out(request)
@@ -550,7 +550,7 @@ def test_failover_ip_that_is_already_a_fixed_ip_of_a_node_is_reported_and_left_o
 def test_unknown_cloud_name_is_reported_as_a_settings_error() -> None:
     rig = Rig()
     for _ in range(50):
-        rig.cloud.inject(lambda _: Reply(fault=HttpFault.SETTINGS, detail="ConfigException: Cloud lab was not found."))
+        rig.cloud.inject(lambda _: HttpReply(fault=HttpFault.SETTINGS, detail="ConfigException: Cloud lab was not found."))
     rig.want(VIP)
     rig.run(40)
     (said,) = [report for report in rig.reports if report.code == "openstack.settings"]
@@ -563,7 +563,7 @@ def test_correcting_a_misspelt_cloud_name_logs_the_recovery() -> None:
     rig = Rig()
     for _ in range(3):
         rig.cloud.inject(
-            lambda _: Reply(fault=HttpFault.SETTINGS, detail="no cloud lba in /etc/openstack/clouds.yaml; it has lab")
+            lambda _: HttpReply(fault=HttpFault.SETTINGS, detail="no cloud lba in /etc/openstack/clouds.yaml; it has lab")
         )
     rig.want(VIP, cloud="lba")
     rig.run(4)

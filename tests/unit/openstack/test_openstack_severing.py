@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from standfast.base.ids import US_PER_S
-from standfast.openstack.openstack_effects import BlockedPorts, HttpFault, HttpRequest, Reply
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest, ReportBlockedPorts
 from standfast.openstack.port_reconciler import DesiredStateChanged
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredState
 from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
-DONE = BlockedPorts((("b", VIP),))
+DONE = ReportBlockedPorts((("b", VIP),))
 
 
 class FencedRig(Rig):
@@ -112,7 +112,7 @@ def test_fencing_disables_a_port_with_unknown_port_security_and_no_address_pair(
 def test_fencing_of_a_lost_nodes_port_is_not_reported_done_until_the_cloud_api_is_back() -> None:
     rig = FencedRig()
     works = rig.cloud.call
-    rig.cloud.call = lambda _request: Reply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
+    rig.cloud.call = lambda _request: HttpReply(fault=HttpFault.UNREACHABLE, detail="refused")  # type: ignore[method-assign, assignment]
     rig.lose()
     rig.run(60)
     assert not any(said.done for said in rig.closed)
@@ -125,11 +125,11 @@ def test_fencing_of_a_lost_nodes_port_is_not_reported_done_until_the_cloud_api_i
 def test_port_fencing_is_not_reported_done_until_reading_the_port_confirms_the_change() -> None:
     rig = FencedRig()
 
-    def lies(request: HttpRequest) -> Reply | None:
+    def lies(request: HttpRequest) -> HttpReply | None:
         if request.method != "PUT":
             return None
         port = dict(rig.cloud.ports[rig.nodes["b"]], allowed_address_pairs=[], description="[standfast fenced by a 9]")
-        return Reply(200, {"port": port})
+        return HttpReply(200, {"port": port})
 
     rig.cloud.inject(lies)
     rig.lose()
@@ -147,10 +147,10 @@ def test_delayed_api_write_cannot_give_a_fenced_node_its_address_pair_back() -> 
     rig.run(5)
     late: list[HttpRequest] = []
 
-    def delays(request: HttpRequest) -> Reply | None:
+    def delays(request: HttpRequest) -> HttpReply | None:
         if request.method == "PUT":
             late.append(request)
-            return Reply(fault=HttpFault.TIMEOUT)
+            return HttpReply(fault=HttpFault.TIMEOUT)
         return None
 
     rig.cloud.inject(delays)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.openstack.openstack_effects import AddressesInUseElsewhere, HttpRequest, Reply
+from standfast.openstack.openstack_effects import AddressesInUseElsewhere, HttpReply, HttpRequest
 from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress
 from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
@@ -18,7 +18,7 @@ def test_address_pair_is_added_once_port_security_is_switched_back_on() -> None:
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]
 
-    def switched_off_before(request: HttpRequest) -> Reply | None:
+    def switched_off_before(request: HttpRequest) -> HttpReply | None:
         if str(request) != f"PUT /v2.0/ports/{rig.nodes['a']}":
             return None
         port["port_security_enabled"] = False

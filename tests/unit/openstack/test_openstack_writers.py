@@ -15,7 +15,7 @@ import pytest
 
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpRequest, Nic, Reply
+from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpReply, HttpRequest, Nic
 from standfast.openstack.port_reconciler import RECONCILER_CALL_TAG, DesiredStateChanged, Event, Reconciler
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from tests.sim.world.simulated_neutron import FakeCloud
@@ -81,7 +81,7 @@ class Neutron:
         unchecked = replace(request, revision=None)
         self.later(lambda: self.answers(cluster, number, self.stores(unchecked)))
 
-    def stores(self, request: HttpRequest) -> Reply:
+    def stores(self, request: HttpRequest) -> HttpReply:
         held = {own: set(self.cloud.pairs(own)) & self.foreign[own] for own in self.foreign}
         reply = self.cloud.carry_out(request)
         self.conflicts += reply.status == 412
@@ -91,7 +91,7 @@ class Neutron:
             assert self.has_gap or not lost, f"{request} took {lost}, which somebody else had put there"
         return reply
 
-    def answers(self, cluster: str, number: int, reply: Reply) -> None:
+    def answers(self, cluster: str, number: int, reply: HttpReply) -> None:
         self.later(lambda: self.say(cluster, CloudApiReplied(RECONCILER_CALL_TAG, number, reply)))
 
     # ---- Terraform and the OpenStack CLI -----------------------------------------------------------------------------

@@ -11,9 +11,9 @@ from standfast.base.ids import NodeId
 from standfast.engine.quorum.votequorum import VoteQuorum
 from standfast.engine.quorum_settings import (
     LOST_NODE_STOP_WAIT_US_MAX,
-    Handover,
-    PeerVotes,
+    AnnouncedQuorumState,
     QuorumSettings,
+    ViewAndLostNodeHistory,
     read_peer_votes,
     write_peer_votes,
 )
@@ -148,10 +148,16 @@ def test_random_membership_changes_never_leave_two_quorate_partitions(
 
 
 def test_votes_message_is_accepted_only_if_its_wait_for_lost_nodes_is_within_the_limit() -> None:
-    told = PeerVotes(1, 3, is_quorate=True, handover=Handover(7, 9, 1_500_000))
+    told = AnnouncedQuorumState(1, 3, is_quorate=True, handover=ViewAndLostNodeHistory(7, 9, 1_500_000))
     assert read_peer_votes(Reader(write_peer_votes(told))) == told
     with pytest.raises(Malformed, match="stopping_us"):
-        read_peer_votes(Reader(write_peer_votes(PeerVotes(1, 3, handover=Handover(0, 0, LOST_NODE_STOP_WAIT_US_MAX + 1)))))
+        read_peer_votes(
+            Reader(
+                write_peer_votes(
+                    AnnouncedQuorumState(1, 3, handover=ViewAndLostNodeHistory(0, 0, LOST_NODE_STOP_WAIT_US_MAX + 1))
+                )
+            )
+        )
 
 
 def test_node_that_missed_an_agreed_membership_change_does_not_create_a_second_quorate_partition() -> None:
@@ -194,7 +200,7 @@ def test_new_node_that_is_quorate_on_its_own_reports_no_quorum_history() -> None
     quorum = VoteQuorum(TIE, NodeId(1), {NodeId(1): 3, NodeId(2): 1})
     assert quorum.current_quorum.quorate
 
-    assert quorum.on_view_promised(1, (NodeId(1),)) == Handover(0, 0)
+    assert quorum.on_view_promised(1, (NodeId(1),)) == ViewAndLostNodeHistory(0, 0)
 
 
 def test_vote_change_racing_with_last_man_standing_leaves_only_one_quorate_partition() -> None:

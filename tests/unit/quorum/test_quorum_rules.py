@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from standfast.base.byte_reader import Malformed, Reader
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused
-from standfast.engine.quorum.votequorum import VoteQuorum, mark_leaving
+from standfast.engine.quorum.votequorum import VoteQuorum, with_leaving_flag
 from standfast.engine.quorum_settings import (
-    PeerVotes,
+    AnnouncedQuorumState,
     QuorumSettings,
     StoredQuorum,
     decode_stored_quorum,
@@ -83,8 +83,8 @@ def test_expected_votes_rise_above_the_configured_value_when_more_nodes_join() -
 
 def test_quorum_threshold_does_not_drop_when_the_node_with_the_highest_expected_votes_leaves() -> None:
     quorum = VoteQuorum(QuorumSettings(), NodeId(1), {NodeId(1): 1, NodeId(2): 1, NodeId(3): 1})
-    more = PeerVotes(votes=1, expected_votes=5, is_quorate=True)
-    same = PeerVotes(votes=1, expected_votes=3, is_quorate=True)
+    more = AnnouncedQuorumState(votes=1, expected_votes=5, is_quorate=True)
+    same = AnnouncedQuorumState(votes=1, expected_votes=3, is_quorate=True)
     assert quorum.on_view(0, (NodeId(1), NodeId(2)), {NodeId(2): same}).votes_needed == 2
     assert quorum.on_view(0, (NodeId(1), NodeId(2), NodeId(3)), {NodeId(2): same, NodeId(3): more}).votes_needed == 3
     assert quorum.on_view(0, (NodeId(1), NodeId(2)), {NodeId(2): same}).votes_needed == 3
@@ -281,7 +281,7 @@ def test_clean_leave_never_lowers_expected_votes_below_the_configured_value() ->
     quorum = cluster.nodes[NodeId(1)]
     members = (NodeId(1), NodeId(2))
     told = {node: cluster.nodes[node].votes_to_announce() for node in members}
-    told[NodeId(3)] = mark_leaving(cluster.nodes[NodeId(3)].votes_to_announce())
+    told[NodeId(3)] = with_leaving_flag(cluster.nodes[NodeId(3)].votes_to_announce())
     after = quorum.on_view(0, members, told)
     assert (after.expected_votes, after.votes_needed, after.quorate) == (3, 2, True)
     quorum.check()
@@ -292,7 +292,7 @@ def test_clean_leave_with_allow_downscale_lowers_expected_votes_to_the_configure
     assert cluster.at(1).expected_votes == 5
     told = {node: cluster.nodes[node].votes_to_announce() for node in cluster.nodes}
     for node in (5, 4):
-        told[NodeId(node)] = mark_leaving(told[NodeId(node)])
+        told[NodeId(node)] = with_leaving_flag(told[NodeId(node)])
     after = cluster.nodes[NodeId(1)].on_view(0, (NodeId(1), NodeId(2), NodeId(3)), told)
     assert (after.expected_votes, after.votes_needed) == (3, 2)
 
@@ -429,8 +429,8 @@ def test_manually_lowered_expected_votes_are_reset_by_a_restart() -> None:
 _COUNTS = st.integers(0, 0xFFFF)
 
 
-@given(st.builds(PeerVotes, _COUNTS, _COUNTS, st.booleans(), st.booleans(), st.booleans()))
-def test_peer_votes_survive_an_encoding_round_trip(told: PeerVotes) -> None:
+@given(st.builds(AnnouncedQuorumState, _COUNTS, _COUNTS, st.booleans(), st.booleans(), st.booleans()))
+def test_peer_votes_survive_an_encoding_round_trip(told: AnnouncedQuorumState) -> None:
     assert read_peer_votes(Reader(write_peer_votes(told))) == told
 
 

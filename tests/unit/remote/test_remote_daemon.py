@@ -9,13 +9,22 @@ import pytest
 from lxml import etree
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import Agent, AgentClass, AgentExited, KillAgent, NativeOperationDone, OpStatus, Request, RunAgent
+from standfast.base.operations import (
+    Agent,
+    AgentClass,
+    AgentExited,
+    KillAgent,
+    NativeOperationDone,
+    OperationRequest,
+    OpStatus,
+    RunAgent,
+)
 from standfast.cib.cib_document import Cib
 from standfast.executor.agent_environment import Settings
 from standfast.remote.client_requests import (
     ClientConnected,
+    ClientConnectionClosed,
     ClientDataReceived,
-    ClientLeft,
     DisconnectClient,
     ExitDaemon,
     LocalCallerDisconnected,
@@ -35,7 +44,7 @@ from standfast.remote.remote_session import (
     ToolMessage,
     encode_as_tls_records,
 )
-from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions
+from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions
 
 DUMMY = Agent(AgentClass.OCF, "pacemaker", "Dummy")
 CIB = Cib.parse(
@@ -49,8 +58,8 @@ CIB = Cib.parse(
 CIB_TEXT = CIB.xml().decode()
 
 
-def request(action: str, resource: str = "web") -> Request:
-    return Request(
+def request(action: str, resource: str = "web") -> OperationRequest:
+    return OperationRequest(
         resource, DUMMY, action, 0, 20_000, (("state", "/run/x"),), (("on_node", "far"), ("timeout", "20000")), "1:0:0:x"
     )
 
@@ -173,7 +182,7 @@ def test_daemon_runs_operations_and_keeps_its_state_for_the_next_client() -> Non
         NativeOperationDone(7, 0, "", OpStatus.DONE),
         NativeOperationDone(8, 1, "it is gone", OpStatus.DONE),
     ]
-    host.step(ClientLeft(1, "its host is silent"))
+    host.step(ClientConnectionClosed(1, "its host is silent"))
     assert Member(host, 2).events == [RemoteHostReady(is_new=False)]
 
 
@@ -212,7 +221,7 @@ def test_monitors_continue_after_a_disconnect_only_if_the_client_requested_that(
     node = Pacemaker(host, 1)
     node.say("lrmd_rsc_register", INTRODUCED, options=options)
     node.say("lrmd_rsc_exec", MONITOR, options=4)
-    host.step(ClientLeft(1, "its host is silent"))
+    host.step(ClientConnectionClosed(1, "its host is silent"))
     after = Pacemaker(host, 2)
     assert bool(list(after.say("lrmd_get_recurring")[0].iter("lrmd_rsc_op"))) == goes_on
     assert after.say("lrmd_rsc_info", INTRODUCED)[0].get("lrmd_type") == "Dummy"
@@ -249,7 +258,7 @@ def test_daemon_told_to_stop_notifies_the_cluster_and_exits_once_it_is_disconnec
     assert [message.get("lrmd_ipc_op") for message in node.heard()] == ["shutdown_req"]
     assert host.take(StopAcceptingConnections)
     assert not host.take(ExitDaemon), "services may still run"
-    host.step(ClientLeft(1, "it has closed the connection"))
+    host.step(ClientConnectionClosed(1, "it has closed the connection"))
     assert host.take(ExitDaemon)
 
 
@@ -268,7 +277,7 @@ def type_command(host: Host, member: Member, **asked: Any) -> Any:
     host.step(LocalRequestReceived(3, {"id": 1, **asked}, "root"))
     while said := [event for event in member.talk() if isinstance(event, ToolMessage)]:
         answers = [answer for each in said for answer in tools.on_message(each.number, each)]
-        questions = [answer for answer in answers if isinstance(answer, AskManager)]
+        questions = [answer for answer in answers if isinstance(answer, ForwardToolRequestToManager)]
         host.others += [question.request for question in questions]
         replies = [
             each for question in questions for each in tools.on_manager_reply(question.number, {"ok": True, "xml": CIB_TEXT})
@@ -360,7 +369,7 @@ def test_pending_command_fails_when_the_cluster_node_disconnects() -> None:
     Member(host, 1)
     host.step(LocalRequestReceived(3, {"id": 1, "verb": "node.local"}, "root"))
     assert not host.take(ReplyToLocalCaller)
-    host.step(ClientLeft(1, "its host is silent"))
+    host.step(ClientConnectionClosed(1, "its host is silent"))
     assert host.take(ReplyToLocalCaller)[0].reply["exit_code"] == 102
 
 
@@ -390,7 +399,7 @@ def test_each_operation_gets_exactly_one_result_in_random_event_sequences(seed: 
                 host.step(LocalCallerDisconnected(draw.randrange(120)))
             case "other":
                 host.step(ClientConnected(number + 2, "192.0.2.9"))
-                host.step(ClientLeft(number + 2, "gone"))
+                host.step(ClientConnectionClosed(number + 2, "gone"))
         told += [key for key, *_ in results(node.heard())]
     host.answers_at_once = True
     host.answer()

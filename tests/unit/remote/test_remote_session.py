@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.operations import Agent, AgentClass, NativeOperationDone, OpStatus, Request
+from standfast.base.operations import Agent, AgentClass, NativeOperationDone, OperationRequest, OpStatus
 from standfast.remote import remote_session
 from standfast.remote.remote_session import (
     DaemonPingAnswered,
@@ -25,8 +25,8 @@ from tests.unit.remote.remote_frames import RECORDED, said_to
 DUMMY = Agent(AgentClass.OCF, "pacemaker", "Dummy")
 
 
-def request(action: str, resource: str = "d", agent: Agent = DUMMY) -> Request:
-    return Request(resource, agent, action, 0, 20_000, (("state", "/run/d.state"),), (("timeout", "20000"),), "1:0:0:x")
+def request(action: str, resource: str = "d", agent: Agent = DUMMY) -> OperationRequest:
+    return OperationRequest(resource, agent, action, 0, 20_000, (("state", "/run/d.state"),), (("timeout", "20000"),), "1:0:0:x")
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -65,7 +65,7 @@ def test_reconnecting_session_detects_that_the_daemon_has_not_restarted() -> Non
 
 
 def test_message_header_and_xml_are_sent_as_separate_tls_records() -> None:
-    header, xml = encode_as_tls_records(1, remote_session.build_register_request(1))
+    header, xml = encode_as_tls_records(1, remote_session.build_register_client_request(1))
     assert xml == (
         b'<lrmd_command t="lrmd" lrmd_op="register" lrmd_clientname="standfast" lrmd_protocol_version="1.1" '
         b'lrmd_is_ipc_provider="true" lrmd_remote_msg_id="1" lrmd_remote_msg_type="request"/>\0'

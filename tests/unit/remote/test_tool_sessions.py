@@ -7,7 +7,7 @@ from typing import Any
 from lxml import etree
 
 from standfast.remote.remote_session import RemoteSession, ToolMessage
-from standfast.remote.tool_sessions import AskManager, MessageToTool, ToolSessions, UnsupportedRequestReport
+from standfast.remote.tool_sessions import ForwardToolRequestToManager, MessageToTool, ToolSessions, UnsupportedRequestReport
 from tests.unit.remote.remote_frames import said_to
 
 NODES = '<nodes><node id="1" uname="n1"/><node id="far" type="remote" uname="far"/></nodes>'
@@ -31,7 +31,7 @@ def request(server: str, attributes: dict[str, str], wants_reply: bool = True) -
 def test_recorded_tool_messages_are_translated_into_manager_requests() -> None:
     sessions = ToolSessions("far")
     asked = [one for number, said in enumerate(recorded()) for one in sessions.on_message(number, said)]
-    assert [one.request for one in asked if isinstance(one, AskManager)] == [
+    assert [one.request for one in asked if isinstance(one, ForwardToolRequestToManager)] == [
         {"verb": "tool.call", "words": ["attrd_updater", "-n", "ping", "-N", "far", "-U", "1"], "client": "a command"},
         {"verb": "cib.query", "scope": "nodes", "client": "a command"},
     ]

@@ -30,8 +30,8 @@ ODD_TEXTS = [
 @pytest.fixture
 def send(monkeypatch, capsys):
     """Return a function that runs an agent, and returns its exit code and its error output."""
-    monkeypatch.setattr(alert_retries, "PAUSES_S", (0.0, 0.0))
-    monkeypatch.setattr(alert_mail, "_last_events", str)
+    monkeypatch.setattr(alert_retries, "RETRY_DELAYS_S", (0.0, 0.0))
+    monkeypatch.setattr(alert_mail, "_recent_history_text", str)
 
     def run(agent, recipient, text="lost", **attributes):
         event = {"CRM_alert_kind": "fencing", "CRM_alert_desc": text, "CRM_alert_recipient": recipient}

@@ -114,7 +114,7 @@ def test_crm_report_skips_a_damaged_pe_input_with_a_warning(folder, damage, monk
     monkeypatch.setattr(past_decisions, "STATE_DIR", str(folder))
     monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {})
     monkeypatch.setattr(crm_report, "_command_output", lambda _command: "")
-    monkeypatch.setattr(crm_report, "log_text", lambda _span, _now_s: "")
+    monkeypatch.setattr(crm_report, "read_cluster_log", lambda _span, _now_s: "")
     assert crm_report.main(["-S", "-d", "-t", str(int(time.time()) + 60), str(folder / "report")]) == 0
     assert "pe-input-0.bz2 is missing from the report" in capsys.readouterr().err
     assert [path.name for path in (folder / "report").glob("*/pengine/*")] == ["pe-input-1.bz2"]

@@ -18,7 +18,7 @@ from standfast.runtime.journal_file import JOURNAL_PREALLOCATED_BYTES, JournalFi
 def test_oversized_cib_overwritten_by_a_merge_is_not_saved_in_the_journal() -> None:
     large, small = OverwrittenDocument(2, b"", bytes(KEPT_MERGE_BASES_BYTES_MAX + 1)), OverwrittenDocument(3, b"", b"<cib/>")
 
-    assert LastSharedConfigurations((), (0, 1), EMPTY_STATE, b"", (large, small)).state_for_journal() == ((), (small,))
+    assert LastSharedConfigurations((), (0, 1), EMPTY_STATE, b"", (large, small)).merge_data_to_save() == ((), (small,))
 
 
 def test_journal_does_not_reserve_the_last_free_blocks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

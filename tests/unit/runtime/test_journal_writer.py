@@ -116,7 +116,7 @@ def test_node_continues_without_its_journal_until_the_disk_is_writable_again(
         await until(lambda: len(said) > 1)
         writer.close()
 
-    monkeypatch.setattr(manager_process, "FAILED_DISK_RETRY_S", 0.01)
+    monkeypatch.setattr(manager_process, "FAILED_DISK_RETRY_INTERVAL_S", 0.01)
     asyncio.run(play())
     assert (tmp_path / "journal").read_bytes() == b"all"
 

@@ -11,7 +11,7 @@ from typing import cast
 
 import pytest
 
-from standfast.agents.ip.ip_effects import Interface, NeighbourHeard
+from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, Interface
 from standfast.runtime.engine import own_address_conflicts
 from standfast.runtime.engine.own_address_conflicts import AddressWatch, HostAddressesAndMacs
 
@@ -26,10 +26,10 @@ class Wire:
         self.now_s = 100.0
         self.reads = self.announced = 0
         self.named: list[str] = []
-        self._ears: list[Callable[[NeighbourHeard], None]] = []
+        self._ears: list[Callable[[ArpOrNdpFrameReceived], None]] = []
         self._frames: deque[tuple[int, str]] = deque()
         monkeypatch.setattr(own_address_conflicts, "read_own_addresses_and_macs", self._read)
-        monkeypatch.setattr(own_address_conflicts, "Neighbours", self._neighbours)
+        monkeypatch.setattr(own_address_conflicts, "ArpNdpSockets", self._neighbours)
         loop = cast(AbstractEventLoop, SimpleNamespace(time=lambda: self.now_s))
         for _ in range(engines):
             AddressWatch(loop, lambda address, _: self.named.append(address), lambda _: None)
@@ -38,7 +38,7 @@ class Wire:
         self.reads += 1
         return HostAddressesAndMacs({IP: PLACE}, frozenset((PLACE.mac,)))
 
-    def _neighbours(self, *given: Callable[[NeighbourHeard], None]) -> SimpleNamespace:
+    def _neighbours(self, *given: Callable[[ArpOrNdpFrameReceived], None]) -> SimpleNamespace:
         self._ears.append(given[3])
         return SimpleNamespace(announce=partial(self._announce, len(self._ears) - 1))
 
@@ -55,7 +55,7 @@ class Wire:
             sender, what = self._frames.popleft()
             for number, ear in enumerate(self._ears):
                 if number != sender:
-                    ear(NeighbourHeard("eth0", IP, b"\x02\0\0\0\0\2", what))
+                    ear(ArpOrNdpFrameReceived("eth0", IP, b"\x02\0\0\0\0\2", what))
         return self.announced - before
 
 

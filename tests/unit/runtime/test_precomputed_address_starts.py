@@ -46,7 +46,7 @@ def precomputed(monkeypatch):
             <status>{node_state(1, 7)}{node_state(2, 0)}</status></cib>""".encode()
         )
         plans = PlanPrecomputer(planner, lambda _: 0)
-        plans.queue_expected_changes((LOSS,))
+        plans.queue_plans_for_anticipated_changes((LOSS,))
         finish_plan(plans)
         return plans
 
@@ -57,7 +57,7 @@ def finish_plan(plans):
     """Poll until a child has been forked and has answered. The test's timeout limits the wait."""
     for is_running in (True, False):
         while bool(plans.pipe_fds) != is_running:
-            plans.poll_or_start_child()
+            plans.advance_precomputation()
             time.sleep(0.001)
 
 

@@ -13,7 +13,7 @@ from standfast.engine.engine_contract import Delivered
 from standfast.host.secret_files import write_secret
 from standfast.runtime.api_server import Caller
 from standfast.runtime.manager import resource_log_requests
-from standfast.runtime.manager.resource_log_requests import ResourceLogRequests
+from standfast.runtime.manager.resource_log_requests import ResourceLogServer
 from tests.unit.controller.node_rig import Rig, options
 
 GROUP = """<resources><group id="shop"><primitive id="db" class="ocf" provider="heartbeat" type="Dummy">
@@ -40,7 +40,7 @@ def ask_first_node(rig, folder, caller=ROOT_USER, *, is_delivered=True, has_log_
                 each.on_engine_event(Delivered(rig.view[host.id][0].id, 1, host.id, request.payload))
 
         log_file = str(folder / f"{host.name}.log") if has_log_file else ""
-        return ResourceLogRequests(host.node.controller, broadcast, log_file, folder / "secrets")
+        return ResourceLogServer(host.node.controller, broadcast, log_file, folder / "secrets")
 
     async def run():
         reply = asyncio.get_running_loop().create_future()

@@ -19,7 +19,7 @@ from lxml import etree
 
 from standfast.base.report import Report
 from standfast.lab.lab_network import wait_until
-from standfast.runtime.manager.alert_delivery import AlertAgents, run_alert_agent
+from standfast.runtime.manager.alert_delivery import AlertAgentRunner, run_alert_agent
 from standfast.tools import alert_mail, alert_retries, alert_webhook
 
 EVENT = {"CRM_alert_kind": "node", "CRM_alert_node": "b", "CRM_alert_desc": "lost", "CRM_alert_recipient": "ops@example.com"}
@@ -27,7 +27,7 @@ EVENT = {"CRM_alert_kind": "node", "CRM_alert_node": "b", "CRM_alert_desc": "los
 
 @pytest.fixture(autouse=True)
 def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(alert_retries, "PAUSES_S", (0.0, 0.0))
+    monkeypatch.setattr(alert_retries, "RETRY_DELAYS_S", (0.0, 0.0))
 
 
 def script(folder: Path, text: str) -> str:
@@ -68,7 +68,7 @@ def test_alert_reaches_each_recipient_and_a_failed_delivery_is_logged(tmp_path: 
         <recipient id="2" value="no/such"/></alert></alerts></configuration><status/></cib>"""
     )
     log: list[Report] = []
-    alerts = AlertAgents("a", {"PATH": "/usr/bin:/bin"}, log.append)
+    alerts = AlertAgentRunner("a", {"PATH": "/usr/bin:/bin"}, log.append)
     alerts.on_event({"kind": "view", "members": ["a"], "joined": [], "left": ["b"]}, cib, is_first=True)
     end_s = time.monotonic() + 20
     while not (log and (tmp_path / "one").exists()) and time.monotonic() < end_s:
@@ -143,7 +143,7 @@ def test_alert_email_describes_the_event_in_its_subject(
     port = str(listener.getsockname()[1])
     for name, value in {**EVENT, "smtp_host": "127.0.0.1", "smtp_port": port, "email_sender": "ha@example.com"}.items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(alert_mail, "_last_events", lambda: "03:12:00  a took over vip")
+    monkeypatch.setattr(alert_mail, "_recent_history_text", lambda: "03:12:00  a took over vip")
     assert alert_mail.main([]) == 0
     thread.join(10)
     listener.close()
@@ -157,7 +157,7 @@ def test_alert_email_describes_the_event_in_its_subject(
 def test_queued_alerts_are_still_sent_when_the_manager_stops(tmp_path: Path) -> None:
     path = script(tmp_path, f"touch {tmp_path}/sent-$CRM_alert_node")
     cib = etree.fromstring(f'<cib><configuration><alerts><alert id="x" path="{path}"/></alerts></configuration></cib>')
-    alerts = AlertAgents("a", {"PATH": "/usr/bin:/bin"}, print)
+    alerts = AlertAgentRunner("a", {"PATH": "/usr/bin:/bin"}, print)
     alerts.on_event({"kind": "view", "members": [], "joined": [], "left": [f"n{n}" for n in range(30)]}, cib, is_first=True)
     alerts.close()
     wait_until("all alerts are sent", lambda: len(list(tmp_path.glob("sent-*"))) == 30, 10)

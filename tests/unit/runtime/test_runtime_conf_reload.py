@@ -12,15 +12,15 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Report
 from standfast.config.cluster_config import ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.engine.embedded.cluster_reload import NO_FILE_CHANGE, VERSION_FILE
+from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, NO_FILE_CHANGE
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.engine_effects import ChangeSettled, EngineInput, FileRead, ReadFile, ReloadAsked, ReloadEnded
 from standfast.engine.packet_format import FileChange, FileTransfer, FileVersion
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.processes.main import engine_nodes
+from standfast.processes.main import engine_nodes_from_config
 from standfast.runtime.engine.corosync_conf_reload import (
     ConfigReloader,
-    ConfigSource,
+    CorosyncConfFile,
     recover_interrupted_change,
     store_newer_config,
 )
@@ -50,7 +50,7 @@ class Host:
         self.path = folder / "corosync.conf"
         self.path.write_text(OLD)
         self.path.chmod(0o600)
-        self.source = ConfigSource(self.path, self.load, lambda _: ((), QuorumSettings()))
+        self.source = CorosyncConfFile(self.path, self.load, lambda _: ((), QuorumSettings()))
         self.events: list[EngineInput] = []
         self.told: list[Report] = []
         config = self.load("")
@@ -80,8 +80,8 @@ def host(tmp_path: Path) -> Host:
 def test_unnamed_nodelist_entry_does_not_get_the_local_host_name() -> None:
     """Otherwise each node would see a different nodelist, and one could refuse a change that another has applied."""
     config = parse_config(OLD.replace("nodeid: 1", "nodeid: 1\n    name: a").encode(), "corosync.conf")
-    assert [node.name for node in engine_nodes(config)] == ["a"]
-    assert [node.name for node in engine_nodes(parse_config(OLD.encode(), "corosync.conf"))] == [""]
+    assert [node.name for node in engine_nodes_from_config(config)] == ["a"]
+    assert [node.name for node in engine_nodes_from_config(parse_config(OLD.encode(), "corosync.conf"))] == [""]
 
 
 def names(host: Host) -> list[str]:
@@ -151,7 +151,7 @@ def test_newer_corosync_conf_from_a_peer_is_installed_and_the_old_one_is_backed_
     assert host.path.read_text() == NEW
     assert host.source.outdated_file_backup_path.read_text() == OLD
     assert [host.path.with_name(name).stat().st_mode & 0o777 for name in names(host)] == [0o600] * 3
-    assert host.path.with_name(VERSION_FILE).read_text().splitlines()[0] == "7 2 1 0 0 0"
+    assert host.path.with_name(COROSYNC_CONF_VERSION_FILE).read_text().splitlines()[0] == "7 2 1 0 0 0"
 
 
 def test_invalid_corosync_conf_from_a_peer_changes_no_file(host: Host) -> None:
@@ -241,12 +241,12 @@ def test_crash_while_installing_corosync_conf_from_a_peer_keeps_file_and_version
         with pytest.raises(PowerCutError):
             store_newer_config(host.source, FileTransfer(VERSION, True, NEW), host.path.parent)
     recover_interrupted_change(host.source, host.path.parent)
-    assert host.path.read_text() == (NEW if host.path.with_name(VERSION_FILE).exists() else OLD)
+    assert host.path.read_text() == (NEW if host.path.with_name(COROSYNC_CONF_VERSION_FILE).exists() else OLD)
     assert not host.source.staged_path.exists()
 
 
 def test_crash_recovery_keeps_the_old_corosync_conf_if_its_version_record_is_in_old_format(host: Host) -> None:
-    host.path.with_name(VERSION_FILE).write_text("7 2 1 0 0 0\n")
+    host.path.with_name(COROSYNC_CONF_VERSION_FILE).write_text("7 2 1 0 0 0\n")
     host.source.staged_path.write_text(NEW)
     recover_interrupted_change(host.source, host.path.parent)
     assert host.path.read_text() == OLD

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
-from standfast.runtime.remote_tls import Certificates, GnuTls, TlsCredentials, TlsFailed, TlsSession
+from standfast.runtime.remote_tls import CertificatePaths, GnuTls, TlsCredentials, TlsFailed, TlsSession
 
 KEY = bytes(range(256)) * 16  # 4,096 bytes, as in Pacemaker's documentation
 
@@ -20,7 +20,7 @@ KEY_WORDS = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 class Pair:
     """A server and a client. Use as a context manager."""
 
-    def __init__(self, servers: bytes | Certificates, clients: bytes | Certificates) -> None:
+    def __init__(self, servers: bytes | CertificatePaths, clients: bytes | CertificatePaths) -> None:
         library, self.ends = GnuTls(), socket.socketpair()
         for end in self.ends:
             end.settimeout(0)
@@ -67,7 +67,7 @@ def test_tls_handshake_fails_with_a_different_pre_shared_key() -> None:
 
 
 @pytest.fixture(scope="module")
-def issued(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Certificates]:
+def issued(tmp_path_factory: pytest.TempPathFactory) -> dict[str, CertificatePaths]:
     """Return server and client certificates from one CA, and a "stranger" certificate from another CA."""
     if shutil.which("openssl") is None:
         pytest.skip("certificates are made by openssl, which is not here")
@@ -84,7 +84,7 @@ def issued(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Certificates]:
                 folder,
                 f"x509 -req -days 9 -in {name}.csr -CA {authority}.pem -CAkey {authority}.key -CAcreateserial -out {name}.pem",
             )
-            found[name] = Certificates(*(str(folder / file) for file in (f"{authority}.pem", f"{name}.pem", f"{name}.key")))
+            found[name] = CertificatePaths(*(str(folder / file) for file in (f"{authority}.pem", f"{name}.pem", f"{name}.key")))
     return found
 
 
@@ -93,14 +93,14 @@ def make(folder: Path, words: str) -> None:
 
 
 @pytest.mark.slow
-def test_tls_handshake_succeeds_with_certificates_from_the_same_ca(issued: dict[str, Certificates]) -> None:
+def test_tls_handshake_succeeds_with_certificates_from_the_same_ca(issued: dict[str, CertificatePaths]) -> None:
     with Pair(issued["server"], issued["client"]) as pair:
         assert pair.shake_hands() == []
         pair.client.send(b"xml")
         assert pair.server.receive() == b"xml"
 
 
-def test_tls_handshake_with_mismatched_credentials_explains_the_mismatch(issued: dict[str, Certificates]) -> None:
+def test_tls_handshake_with_mismatched_credentials_explains_the_mismatch(issued: dict[str, CertificatePaths]) -> None:
     said = {}
     for name, servers, clients in (
         ("another authority", issued["server"], issued["stranger"]),
@@ -117,8 +117,8 @@ def test_tls_handshake_with_mismatched_credentials_explains_the_mismatch(issued:
     }
 
 
-def test_empty_or_missing_ca_file_is_refused(issued: dict[str, Certificates], tmp_path: Path) -> None:
+def test_empty_or_missing_ca_file_is_refused(issued: dict[str, CertificatePaths], tmp_path: Path) -> None:
     (tmp_path / "empty").touch()
     for wrong in (str(tmp_path / "empty"), str(tmp_path / "missing")):
         with pytest.raises(Refused, match="cannot be used"):
-            TlsCredentials(GnuTls(), Certificates(wrong, issued["client"].certificate, issued["client"].key))
+            TlsCredentials(GnuTls(), CertificatePaths(wrong, issued["client"].certificate, issued["client"].key))

@@ -12,7 +12,7 @@ import pytest
 
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import Report
-from standfast.history.history_entries import ENTRY_AGE_US_MAX, FACTS_BYTES_MAX, FILE, Entry, entry_from_row, entry_to_row
+from standfast.history.history_entries import ENTRY_AGE_US_MAX, ENTRY_FACTS_BYTES_MAX, FILE, Entry, entry_from_row, entry_to_row
 from standfast.runtime.manager.history_store import HistoryStore
 from standfast.runtime.manager.record_history import HistoryRecorder
 
@@ -27,7 +27,7 @@ def test_history_entries_survive_a_process_restart(tmp_path: Path) -> None:
     store.add(rows("b", 7), 7)
     again = HistoryStore(tmp_path)  # the first store is left open, as if its process was killed
     assert again.last_entry_number_by_node() == {"a": 3, "b": 7}
-    assert again.rows_after("a", 1, 10) == tuple(rows("a", 2, 3))
+    assert again.node_rows_after_number("a", 1, 10) == tuple(rows("a", 2, 3))
     assert [row[1] for row in again.rows_between(2, 8, 2)] == [3, 7]
     assert entry_from_row(again.rows_between(0, 2, 9)[0]).facts == {"text": "é 1"}
     store.close()
@@ -63,7 +63,7 @@ def test_corrupt_history_file_is_set_aside_but_one_from_a_newer_release_is_left_
 
 def test_oversized_history_entry_is_truncated_to_the_row_limit() -> None:
     row = entry_to_row(Entry("a", 1, 1, "failed", {"resource": "db", "output": "ü" * 9000, "reason": "x" * 3000}))
-    assert len(row[4].encode()) <= FACTS_BYTES_MAX
+    assert len(row[4].encode()) <= ENTRY_FACTS_BYTES_MAX
     assert entry_from_row(row).facts["resource"] == "db"
 
 
@@ -93,13 +93,13 @@ def test_write_ahead_log_is_not_world_readable(tmp_path: Path) -> None:
 def test_gap_in_the_history_of_the_local_node_is_remembered_across_a_restart(tmp_path: Path) -> None:
     store = HistoryStore(tmp_path)
     store.add(rows("a", 1), 1)
-    assert store.mark_own_entries_missing("a") == 1
+    assert store.mark_own_entries_possibly_lost("a") == 1
     store.add(rows("a", 9), 9)
     store.close()
     store = HistoryStore(tmp_path)
-    assert store.mark_own_entries_missing("a") == 1
+    assert store.mark_own_entries_possibly_lost("a") == 1
     store.mark_own_entries_recovered()
-    assert store.mark_own_entries_missing("a") == 9
+    assert store.mark_own_entries_possibly_lost("a") == 9
     store.close()
 
 
@@ -114,7 +114,7 @@ def test_history_store_accepts_new_entries_after_any_corruption_of_its_file(tmp_
     for data in [*garbled, *(intact[:at] for at in (0, 50, 4096, 5000, len(intact) - 1))]:
         store.path.write_bytes(data)
         store = HistoryStore(tmp_path)
-        store.mark_own_entries_missing("a")
+        store.mark_own_entries_possibly_lost("a")
         store.add(rows("b", 500), 500)
         assert [entry_from_row(row) for row in store.rows_between(0, 2**62, 999)][-1].number == 500
         store.close()

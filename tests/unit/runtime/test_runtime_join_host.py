@@ -11,7 +11,7 @@ from standfast.config.cluster_config import ClusterConfig
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.joining.join_token import parse_token
 from standfast.runtime.api_server import Caller
-from standfast.runtime.engine.corosync_conf_reload import ConfigSource
+from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile
 from standfast.runtime.engine.join_host import FILE, JoinServerIo
 
 ADDRESS = ("172.16.0.10", 5405)
@@ -28,7 +28,7 @@ def no_config(_text: str) -> ClusterConfig:
 def test_unreadable_invitations_file_is_reported_and_does_not_block_startup(tmp_path: Path, kept: bytes, said: str) -> None:
     (tmp_path / FILE).write_bytes(kept)
     told: list[Report] = []
-    source = ConfigSource(tmp_path / "corosync.conf", no_config, lambda _: ((), QuorumSettings()))
+    source = CorosyncConfFile(tmp_path / "corosync.conf", no_config, lambda _: ((), QuorumSettings()))
     host = JoinServerIo(tmp_path, source, None, lambda: (ADDRESS,), told.append)
     assert [report.code for report in told] == [said]
     answer = host.issue_join_token(Caller(1, 1, 0, 0), {})

@@ -8,16 +8,16 @@ import pytest
 
 from standfast.base.report import Refused
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
-from standfast.runtime.engine.join_host import KeyFiles
+from standfast.runtime.engine.join_host import AuthkeyFiles
 
 OLD = bytes(range(128))
 
 
-def files(folder: Path) -> KeyFiles:
+def files(folder: Path) -> AuthkeyFiles:
     path = folder / "authkey"
     path.write_bytes(OLD)
     path.chmod(0o400)
-    return KeyFiles(path)
+    return AuthkeyFiles(path)
 
 
 def test_key_rotation_creates_the_next_key_and_then_activates_it(tmp_path: Path) -> None:

@@ -117,7 +117,7 @@ def test_a_line_over_the_limit_is_refused_and_ends_the_connection(tmp_path: Path
 def test_client_that_never_reads_is_disconnected_without_affecting_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(api_server, "UNSENT_BYTES_MAX", 100_000)
+    monkeypatch.setattr(api_server, "UNREAD_REPLY_BYTES_MAX", 100_000)
 
     async def talk(path: Path) -> None:
         reader, writer = await asyncio.open_unix_connection(path, limit=1)

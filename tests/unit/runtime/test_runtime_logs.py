@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from standfast.base.report import Severity, error, notice, warning
 from standfast.config.cluster_config import LoggingConfig
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.runtime.logs import QUEUED_LINES_MAX, Log, LogOutput, _sanitize_log_text
+from standfast.runtime.logs import QUEUED_LINES_MAX, LogOutput, SubsystemLogger, _sanitize_log_text
 
 NOON_S = time.mktime((2026, 11, 2, 13, 52, 1, 0, 0, -1)) + 0.25
 FRAME = "totem {{\nversion: 2\n}}\nnodelist {{\nnode {{\nring0_addr: 10.0.0.1\n}}\n}}\nlogging {{\n{}\n}}\n"
@@ -43,7 +43,7 @@ class Rig:
         self.output = LogOutput(
             config, host="test-node-1", syslog_path=str(tmp_path / "log.sock"), stderr_fd=self.err_fd, clock=lambda: NOON_S
         )
-        self.log = Log(config, "MAIN", self.output)
+        self.log = SubsystemLogger(config, "MAIN", self.output)
 
     def done(self) -> str:
         """Close all log targets, and return the text that was written to stderr."""
@@ -92,7 +92,7 @@ def test_log_line_is_not_duplicated_in_the_systemd_journal(tmp_path: Path) -> No
         journal=f"{status.st_dev}:{status.st_ino}",
         clock=lambda: NOON_S,
     )
-    log = Log(output.config, "MAIN", output)
+    log = SubsystemLogger(output.config, "MAIN", output)
     log.report(notice("x.y", "once"))
     assert output.flush()
     assert rig.syslog.recv(1000).endswith(b"once")

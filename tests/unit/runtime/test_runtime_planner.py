@@ -138,7 +138,7 @@ def until(prepared_plans: PlanPrecomputer, done: Callable[[], bool]) -> None:
     end_s = time.monotonic() + 30
     while not done():
         assert time.monotonic() < end_s
-        prepared_plans.poll_or_start_child()
+        prepared_plans.advance_precomputation()
         time.sleep(0.001)
 
 
@@ -149,7 +149,7 @@ def change(node: int) -> bytes:
 def test_forked_process_precomputes_plans_without_changing_the_schedulers_cib(follower: IncrementalPlanner) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
     before = follower.xml()
-    prepared_plans.queue_expected_changes((change(2), change(3), b"nonsense"))
+    prepared_plans.queue_plans_for_anticipated_changes((change(2), change(3), b"nonsense"))
     until(prepared_plans, lambda: prepared_plans.poll_timeout_s() is None)
     assert follower.xml() == before
     assert follower.version is not None
@@ -163,7 +163,7 @@ def test_interrupting_precomputation_does_not_wait_for_the_child_process_to_exit
     follower: IncrementalPlanner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
-    prepared_plans.queue_expected_changes((change(3),))
+    prepared_plans.queue_plans_for_anticipated_changes((change(3),))
     until(prepared_plans, lambda: bool(prepared_plans.pipe_fds))
     child = prepared_plans._child
     assert child is not None
@@ -188,7 +188,7 @@ def test_interrupting_precomputation_does_not_wait_for_the_child_process_to_exit
 
 def test_cib_change_cancels_the_pending_precomputations(follower: IncrementalPlanner) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
-    prepared_plans.queue_expected_changes((change(2), change(3)))
+    prepared_plans.queue_plans_for_anticipated_changes((change(2), change(3)))
     until(prepared_plans, lambda: bool(prepared_plans.pipe_fds))
     prepared_plans.interrupt_precomputation()
     prepared_plans.drop_queued_changes()
@@ -198,7 +198,7 @@ def test_cib_change_cancels_the_pending_precomputations(follower: IncrementalPla
 
 def test_killing_the_precompute_child_process_discards_only_the_plan_it_was_computing(follower: IncrementalPlanner) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
-    prepared_plans.queue_expected_changes((change(3),))
+    prepared_plans.queue_plans_for_anticipated_changes((change(3),))
     until(prepared_plans, lambda: bool(prepared_plans.pipe_fds))
     assert prepared_plans._child is not None
     os.kill(prepared_plans._child, signal.SIGKILL)
@@ -210,7 +210,7 @@ def test_failed_fork_skips_precomputation_but_planning_still_works(
     follower: IncrementalPlanner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     prepared_plans = PlanPrecomputer(follower, lambda _: 0)
-    prepared_plans.queue_expected_changes((change(3),))
+    prepared_plans.queue_plans_for_anticipated_changes((change(3),))
     monkeypatch.setattr(os, "fork", Mock(side_effect=BlockingIOError))
     until(prepared_plans, lambda: not prepared_plans._waiting)
     assert prepared_plans.pipe_fds == ()

@@ -18,12 +18,12 @@ from standfast.controller.node_effects import Answer, FailureProofUpdated
 from standfast.runtime.manager import background_job, proof_process
 from standfast.runtime.manager.proof_process import (
     DAY_S,
-    FIRST_PROOF_DELAY_S,
-    QUIET_PERIOD_S,
+    FIRST_SIMULATION_DELAY_S,
+    JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S,
     BackgroundJobSchedule,
     FailureSimulationJob,
 )
-from standfast.runtime.manager.record_history import INTERNAL_CONNECTION_ID
+from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
 from standfast.tools.exporter import failure_forecast_metrics
 from standfast.web.cluster_html import sections
 from standfast.web.cluster_view import ViewApiReplies, build_cluster_view
@@ -40,7 +40,7 @@ HARMFUL = {
 
 def proved_at(now_s: float) -> BackgroundJobSchedule:
     schedule = BackgroundJobSchedule(0)
-    assert schedule.next_run_at_s == FIRST_PROOF_DELAY_S
+    assert schedule.next_run_at_s == FIRST_SIMULATION_DELAY_S
     schedule.on_job_started(now_s)
     schedule.on_job_ended(now_s, 1.0)
     return schedule
@@ -49,31 +49,31 @@ def proved_at(now_s: float) -> BackgroundJobSchedule:
 def test_failure_analysis_runs_once_a_day_in_a_quiet_cluster() -> None:
     schedule = proved_at(100)
     for event in ({"kind": "report"}, {"kind": "proof"}, {**COMPLETE, "actions": 0}):
-        assert not schedule.on_event(200, event)
+        assert not schedule.on_cluster_event(200, event)
     assert (schedule.next_run_at_s, schedule.is_current) == (100 + DAY_S, True)
 
 
 @pytest.mark.parametrize("end", [COMPLETE, {"kind": "view"}])
 def test_failure_analysis_is_not_scheduled_until_the_transition_ends(end: dict[str, object]) -> None:
     schedule = proved_at(100)
-    assert schedule.on_event(200, RUNNING)
+    assert schedule.on_cluster_event(200, RUNNING)
     assert (schedule.next_run_at_s, schedule.is_current) == (None, False)
-    schedule.on_event(900, end)
-    assert schedule.next_run_at_s == 900 + QUIET_PERIOD_S
+    schedule.on_cluster_event(900, end)
+    assert schedule.next_run_at_s == 900 + JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S
 
 
 def test_continual_attribute_changes_do_not_postpone_the_failure_analysis() -> None:
     schedule = proved_at(100)
     for now_s in range(200, 204):
-        assert not schedule.on_event(now_s, CHANGE)
-    assert schedule.next_run_at_s == 200 + QUIET_PERIOD_S
+        assert not schedule.on_cluster_event(now_s, CHANGE)
+    assert schedule.next_run_at_s == 200 + JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S
 
 
 @pytest.mark.parametrize("cost_s_max", [1, 30, 120])
 def test_failure_analyses_use_under_one_percent_cpu_during_a_day_of_changes(cost_s_max: int) -> None:
     chance, schedule, used_s, proofs = random.Random(1), BackgroundJobSchedule(0), 0.0, 0
     for now_s in range(0, int(DAY_S), 10):
-        schedule.on_event(now_s, CHANGE)
+        schedule.on_cluster_event(now_s, CHANGE)
         if (schedule.next_run_at_s or 0) <= now_s:
             cost_s = chance.uniform(cost_s_max / 2, cost_s_max)
             schedule.on_job_started(now_s)
@@ -88,15 +88,15 @@ def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path 
 
     The CIB changes after each current verdict. If `busy_at` is given, a transition runs as soon as that file exists.
     """
-    monkeypatch.setattr(proof_process, "FIRST_PROOF_DELAY_S", 0.0)
-    monkeypatch.setattr(proof_process, "QUIET_PERIOD_S", 0.0)
+    monkeypatch.setattr(proof_process, "FIRST_SIMULATION_DELAY_S", 0.0)
+    monkeypatch.setattr(proof_process, "JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S", 0.0)
 
     async def scenario() -> list[FailureProofUpdated]:
         told: asyncio.Queue[FailureProofUpdated] = asyncio.Queue()
         process = FailureSimulationJob(("sh", "-c", script), told.put_nowait, lambda _report: None)
 
         def publish(*events: dict[str, object]) -> None:
-            process.on_step([Answer(INTERNAL_CONNECTION_ID, {"event": event}) for event in events])
+            process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": event}) for event in events])
 
         publish({"kind": "hello"})
         if busy_at is not None:
@@ -142,16 +142,16 @@ def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analys
     doubt = {"text": "Unproven: /etc/db.conf differs between alpha and beta", "harms": [], "findings": [finding]}
     begun, changed = tmp_path / "begun", tmp_path / "changed"
     script = f": > {begun}; until [ -e {changed} ]; do sleep 0.01; done; echo '{json.dumps(doubt)}'"
-    monkeypatch.setattr(proof_process, "FIRST_PROOF_DELAY_S", 0.0)
-    monkeypatch.setattr(proof_process, "QUIET_PERIOD_S", 0.0)
+    monkeypatch.setattr(proof_process, "FIRST_SIMULATION_DELAY_S", 0.0)
+    monkeypatch.setattr(proof_process, "JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S", 0.0)
 
     async def scenario() -> list[FailureProofUpdated]:
         told: asyncio.Queue[FailureProofUpdated] = asyncio.Queue()
         process = FailureSimulationJob(("sh", "-c", script), told.put_nowait, lambda _report: None)
-        process.on_step([Answer(INTERNAL_CONNECTION_ID, {"event": {"kind": "hello"}})])
+        process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": {"kind": "hello"}})])
         while not begun.exists():  # noqa: ASYNC110 - another process makes it
             await asyncio.sleep(0.01)
-        process.on_step([Answer(INTERNAL_CONNECTION_ID, {"event": dict(CHANGE)})])
+        process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": dict(CHANGE)})])
         changed.touch()
         found = [await asyncio.wait_for(told.get(), 60) for _ in range(2)]
         process.stop()
@@ -162,7 +162,7 @@ def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analys
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can take a process out of SCHED_IDLE (sched(7))")
 def test_failure_analysis_starved_at_idle_cpu_priority_is_raised_to_normal_priority(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(background_job, "IDLE_PRIORITY_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(background_job, "RAISE_JOB_PRIORITY_AFTER_S", 0.5)
     script = f"chrt -i -p 0 $$; while chrt -p $$ | grep -q IDLE; do sleep 0.05; done; echo '{json.dumps(HARMFUL)}'"
     assert run(script, monkeypatch, 1)[0].proof["text"] == HARMFUL["text"]
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
-from standfast.runtime.call_with_deadline import BlockingCallRunner, CallTimedOut, Unreachable
+from standfast.runtime.call_with_deadline import BlockingCallRunner, CallTimedOut, DaemonCallFailed
 from standfast.runtime.other_engines.etcd_client import (
     EtcdClient,
     EtcdCredentials,
@@ -97,7 +97,7 @@ def test_etcd_client_reuses_its_connection_and_passes_on_etcd_error_codes() -> N
         with pytest.raises(EtcdError) as refused:
             await endpoint.call("/v3/x", {}, 5)
         assert refused.value.code == 5
-        with pytest.raises(Unreachable):
+        with pytest.raises(DaemonCallFailed):
             await endpoint.call("/v3/x", {}, 5)
 
     talk(serve, story)

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
-from standfast.agents.check.health_checks import SetAttribute
+from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.controller.node_effects import Answer
 from standfast.executor.agent_environment import Settings
 from standfast.runtime.manager import proof_process, readiness_process
 from standfast.runtime.manager.readiness_process import ReadinessTestJob
-from standfast.runtime.manager.record_history import INTERNAL_CONNECTION_ID
+from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 
 CIB = f"""<cib epoch="1"><status><node_state><transient_attributes><instance_attributes>
@@ -26,14 +26,14 @@ RUNNING = {"kind": "transition", "state": "running", "actions": 3}
 class Manager:
     def __init__(self, script: str) -> None:
         self.root = etree.fromstring(CIB)
-        self.published: asyncio.Queue[SetAttribute] = asyncio.Queue()
+        self.published: asyncio.Queue[SetNodeAttribute] = asyncio.Queue()
         self.logged: list = []
         settings = ReadinessSettings(Settings("alpha"), "", "", "")
         command = ("sh", "-c", script)
         self.process = ReadinessTestJob(settings, lambda: self.root, self.published.put_nowait, self.logged.append, command)
 
     def event(self, event: dict[str, object]) -> None:
-        self.process.on_step([Answer(INTERNAL_CONNECTION_ID, {"event": event})])
+        self.process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": event})])
 
     async def next_value(self) -> str:
         effect = await asyncio.wait_for(self.published.get(), 30)
@@ -43,8 +43,8 @@ class Manager:
 
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(readiness_process, "REQUEST_CHECK_DELAY_S", 0.0)
-    monkeypatch.setattr(proof_process, "QUIET_PERIOD_S", 0.0)
+    monkeypatch.setattr(readiness_process, "TEST_REQUEST_LOOKUP_DELAY_S", 0.0)
+    monkeypatch.setattr(proof_process, "JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S", 0.0)
 
 
 def test_cib_event_reruns_the_readiness_tests_only_if_the_configuration_changed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import socket
 from typing import cast
 
-from standfast.runtime.remote_tls import RECORD_BYTES_MAX, SocketWait, TlsConnection, TlsSession
+from standfast.runtime.remote_tls import RECORD_BYTES_MAX, AwaitedSocketCondition, TlsConnection, TlsSession
 
 
 class Tls:
@@ -19,8 +19,8 @@ class Tls:
     def handshake(self) -> None:
         return None
 
-    def receive(self) -> SocketWait:
-        return SocketWait.TO_READ
+    def receive(self) -> AwaitedSocketCondition:
+        return AwaitedSocketCondition.TO_READ
 
     def send(self, record: bytes) -> int:
         self.offered.append(len(record))

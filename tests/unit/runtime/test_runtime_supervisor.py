@@ -15,7 +15,7 @@ import pytest
 
 from standfast.engine.engine_contract import Attach
 from standfast.engine.engine_protocols import FrameBuffer, decode_request
-from standfast.runtime.manager.engine_connection import attach_while_manager_loads
+from standfast.runtime.manager.engine_connection import connect_to_engine_before_imports
 from standfast.runtime.supervisor import Child, Supervisor, has_restart_marker
 
 PROGRAM = """
@@ -225,11 +225,11 @@ def test_supervisor_leaves_a_restart_marker_file_only_if_it_is_ended_by_sigusr1(
 
 
 def test_manager_connects_to_a_running_engine_while_it_is_still_loading(tmp_path: Path) -> None:
-    assert attach_while_manager_loads(tmp_path) is None, "there is no engine"
+    assert connect_to_engine_before_imports(tmp_path) is None, "there is no engine"
     with socket.socket(socket.AF_UNIX) as engine:
         engine.bind(str(tmp_path / "ring.sock"))
         engine.listen()
-        place = attach_while_manager_loads(tmp_path)
+        place = connect_to_engine_before_imports(tmp_path)
         assert place is not None
         with place, engine.accept()[0] as line:
             (request,) = FrameBuffer().feed(line.recv(1024))

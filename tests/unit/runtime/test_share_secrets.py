@@ -9,7 +9,7 @@ from standfast.base.operations import KillAgent, RunAgent
 from standfast.controller.secret_exchange import SecretExchange
 from standfast.engine.engine_contract import Delivered, View, ViewId, ViewInstalled
 from standfast.host.secret_files import read_secret, write_secret
-from standfast.runtime.manager.share_secrets import SecretSharing
+from standfast.runtime.manager.share_secrets import SecretSynchronizer
 
 NODES = (NodeId(1), NodeId(2))
 VIEW = View(ViewId(1, NODES[0]), NODES, joined=NODES)
@@ -17,14 +17,14 @@ PROBE = RunAgent(1, ("/agent", "monitor"), (("OCF_RESKEY_password", "lrm://"),),
 
 
 def pair(top, log):
-    """Return the SecretSharing of two nodes that have just met."""
+    """Return the SecretSynchronizer of two nodes that have just met."""
 
     def member(node):
         def broadcast(request):
             for each in members:
                 asyncio.get_running_loop().call_soon(each.on_engine_event, Delivered(VIEW.id, 1, node, request.payload))
 
-        return SecretSharing(SecretExchange(node, is_encrypted=True), node, broadcast, str, log.append, top / str(node))
+        return SecretSynchronizer(SecretExchange(node, is_encrypted=True), node, broadcast, str, log.append, top / str(node))
 
     members = [member(node) for node in NODES]
     for each in members:
@@ -42,7 +42,7 @@ def test_probe_on_a_returning_node_waits_for_the_current_secret(tmp_path):
         two.run_agent_when_secrets_ready(PROBE, lambda: seen.append(read_secret(tmp_path / "2", "db", "password")))
         answered = asyncio.get_running_loop().create_future()
         two.reply_when_synced(answered.set_result)
-        tasks = [asyncio.create_task(each.serve()) for each in (one, two)]
+        tasks = [asyncio.create_task(each.sync_secrets_forever()) for each in (one, two)]
         state = await answered
         for task in tasks:
             task.cancel()
@@ -58,5 +58,5 @@ def test_agent_waits_for_secrets_only_if_it_needs_them_and_only_until_a_kill_req
     started = []
     two.run_agent_when_secrets_ready(PROBE, lambda: started.append("probe"))
     two.run_agent_when_secrets_ready(RunAgent(2, ("/agent",), ()), lambda: started.append("plain"))
-    two.start_agent_if_waiting(KillAgent(PROBE.run, force=False))
+    two.start_delayed_agent_before_kill(KillAgent(PROBE.run, force=False))
     assert started == ["plain", "probe"]

@@ -12,8 +12,8 @@ from standfast.runtime.tickle.client_tickler import split_cpus_among_threads
 from standfast.runtime.tickle.tickle_packets import (
     CHALLENGE_ACKS_PER_CLIENT_MAX,
     TickleKind,
-    tickle_packets,
-    tickle_packets_for_clients,
+    build_tickle_packets,
+    build_tickle_packets_for_clients,
 )
 
 
@@ -29,7 +29,7 @@ def word_sum(data):
 @given(noise=st.binary(min_size=36, max_size=36), kind=st.sampled_from(TickleKind))
 def test_tickle_packet_has_the_right_addresses_ports_flags_and_checksums(size, noise, kind):
     source, client, ports = noise[:size], noise[16 : 16 + size], noise[32:]
-    (packet,) = tickle_packets(source, client, [ports], kind)
+    (packet,) = build_tickle_packets(source, client, [ports], kind)
     header, segment = packet[:-20], packet[-20:]
     assert header.endswith(source + client)
     assert len(header) == 40 or word_sum(header) == 0xFFFF
@@ -40,7 +40,8 @@ def test_tickle_packet_has_the_right_addresses_ports_flags_and_checksums(size, n
 def test_syn_ack_tickles_are_limited_per_client_and_the_fallback_uses_the_opposite_kind():
     ports = [number.to_bytes(4) for number in range(CHALLENGE_ACKS_PER_CLIENT_MAX + 5)]
     first, fallback = (
-        [packet[33] for packet in tickle_packets_for_clients(bytes(4), {bytes(4): ports}, is_fallback=b)] for b in (False, True)
+        [packet[33] for packet in build_tickle_packets_for_clients(bytes(4), {bytes(4): ports}, is_fallback=b)]
+        for b in (False, True)
     )
     assert first == [TickleKind.SYN_ACK] * CHALLENGE_ACKS_PER_CLIENT_MAX + [TickleKind.ACK] * 5
     assert fallback == [TickleKind.ACK] * CHALLENGE_ACKS_PER_CLIENT_MAX + [TickleKind.SYN_ACK] * 5

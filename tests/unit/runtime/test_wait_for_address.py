@@ -14,12 +14,12 @@ import pytest
 
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.report import Refused, Report, error
-from standfast.config.nodelist import NO_ADDRESS_CODE
+from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
 from standfast.host.node_lock import hold_node_lock, is_node_running
 from standfast.runtime.engine.reachable_hosts import enable_freebind
-from standfast.runtime.node_start import wait_for_address
+from standfast.runtime.node_start import retry_until_host_has_address
 
-NOWHERE = error(NO_ADDRESS_CODE, "no address")
+NOWHERE = error(HOST_LACKS_ADDRESS_REPORT_CODE, "no address")
 HALF_WRITTEN = error("config.syntax", "a brace is missing")
 
 
@@ -38,13 +38,13 @@ def _attempts(*outcomes: Report | str) -> Callable[[], str]:
 def test_daemon_waits_for_its_address_and_reports_each_problem_once() -> None:
     told: list[Report] = []
     attempt = _attempts(NOWHERE, NOWHERE, HALF_WRITTEN, HALF_WRITTEN, NOWHERE, "started")
-    assert wait_for_address(attempt, told.append, retry_s=0) == "started"
+    assert retry_until_host_has_address(attempt, told.append, retry_s=0) == "started"
     assert told == [NOWHERE, HALF_WRITTEN, NOWHERE]
 
 
 def test_daemon_fails_at_once_on_a_configuration_error_other_than_a_missing_address() -> None:
     with pytest.raises(Refused, match="a brace is missing"):
-        wait_for_address(_attempts(HALF_WRITTEN, "started"), lambda _: None, retry_s=0)
+        retry_until_host_has_address(_attempts(HALF_WRITTEN, "started"), lambda _: None, retry_s=0)
 
 
 def test_sighup_does_not_kill_a_daemon_that_waits_for_its_address() -> None:
@@ -55,7 +55,7 @@ def test_sighup_does_not_kill_a_daemon_that_waits_for_its_address() -> None:
         os.kill(os.getpid(), signal.SIGHUP)
         return outcomes()
 
-    assert wait_for_address(attempt, lambda _: None, retry_s=0) == "started"
+    assert retry_until_host_has_address(attempt, lambda _: None, retry_s=0) == "started"
     assert signal.getsignal(signal.SIGHUP) == before
 
 

@@ -17,7 +17,7 @@ from standfast.sbd.disk_format import (
     is_same_node_name,
     parse_header,
     parse_mailbox,
-    parse_slot,
+    parse_slot_owner,
 )
 
 UUID = bytes.fromhex("0123456789abcdef0123456789abcdef")
@@ -50,8 +50,8 @@ def test_invalid_sbd_header_is_rejected_with_the_reason(at: int, byte: int, said
 
 def test_slot_and_mailbox_sectors_match_the_sbd_format() -> None:
     assert encode_slot_sector("node1", 512) == b"\1node1".ljust(512, b"\0")
-    assert parse_slot(encode_slot_sector("node1", 512)) == "node1"
-    assert parse_slot(encode_slot_sector("", 4096)) == ""
+    assert parse_slot_owner(encode_slot_sector("node1", 512)) == "node1"
+    assert parse_slot_owner(encode_slot_sector("", 4096)) == ""
     assert encode_mailbox_sector(Mailbox(Message.RESET, "node2"), 512) == b"\2node2".ljust(512, b"\0")
     assert parse_mailbox(b"\2node2".ljust(512, b"\0")) == Mailbox(Message.RESET, "node2")
     assert is_same_node_name("Node1", "nODE1")
@@ -59,7 +59,7 @@ def test_slot_and_mailbox_sectors_match_the_sbd_format() -> None:
 
 def test_slot_name_is_limited_to_63_bytes() -> None:
     longest = "n" * 63
-    assert parse_slot(encode_slot_sector(longest, 512)) == longest
+    assert parse_slot_owner(encode_slot_sector(longest, 512)) == longest
     with pytest.raises(Malformed, match="longer than the 63 bytes"):
         encode_slot_sector("n" * 64, 512)
 
@@ -75,7 +75,7 @@ def test_parsing_a_corrupted_sector_raises_only_the_malformed_exception() -> Non
         data = bytearray(encode_header_sector(Header(512, uuid=UUID)))
         for _ in range(chance.randrange(4)):
             data[chance.randrange(60)] = chance.randrange(256)
-        parse_slot(bytes(data)), parse_mailbox(bytes(data)).word
+        parse_slot_owner(bytes(data)), parse_mailbox(bytes(data)).word
         try:
             parse_header(bytes(data))
         except Malformed:

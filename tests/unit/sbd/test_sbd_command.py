@@ -154,10 +154,10 @@ def test_booting_host_waits_for_an_sbd_disk_that_appears_late(
     """
     late = disk.with_name("late")
     settings = SbdSettings(devices=(str(late),), disk_wait_s=0)
-    monkeypatch.setattr(sbd_watch, "BOOT_S", 0)
+    monkeypatch.setattr(sbd_watch, "BOOT_PHASE_UPTIME_S_MAX", 0)
     with pytest.raises(Refused, match="no disk could be read"):
         sbd_watch._wait_for_first_disk_header(settings)
-    monkeypatch.setattr(sbd_watch, "BOOT_S", float("inf"))
+    monkeypatch.setattr(sbd_watch, "BOOT_PHASE_UPTIME_S_MAX", float("inf"))
     monkeypatch.setattr(time, "sleep", lambda _: disk.rename(late))
     assert sbd_watch._wait_for_first_disk_header(settings).watchdog_s == 2
     assert "the cluster starts on this host when an SBD disk can be read" in capsys.readouterr().err

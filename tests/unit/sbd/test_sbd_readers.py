@@ -14,7 +14,7 @@ from standfast.client.daemon_connection import Connection
 from standfast.host.sbd_disk import SbdDisk
 from standfast.runtime.sbd_watcher_process import DiskReader, poll_for_fencing_of_this_host
 from standfast.sbd.disk_format import Header, Mailbox, Message
-from standfast.sbd.watcher import ClusterServicesMayRun, DiskRead, Event, ManagerAnswered, OwnFencingDetector
+from standfast.sbd.watcher import ClusterServicesMayRun, DiskReadSucceeded, Event, ManagerAnswered, ThisHostFencingDetector
 
 HEADER = Header(512, allocate_s=0, loop_s=0, uuid=bytes(16))
 
@@ -51,7 +51,7 @@ def messages(disk: SbdDisk, *, keeps: bool) -> list[int]:
     tell = Rounds(2)
     with pytest.raises(Enough):
         DiskReader(0, disk.path, "n1", HEADER, tell, lambda: keeps)._poll_mailbox(disk)
-    return [event.message for event in tell.told if isinstance(event, DiskRead)]
+    return [event.message for event in tell.told if isinstance(event, DiskReadSucceeded)]
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_watcher_learns_from_the_manager_that_this_host_is_being_fenced(tmp_path
     thread.start()
     tell = Rounds(6)
     with Connection("manager", str(tmp_path), 5) as manager, pytest.raises(Enough):
-        poll_for_fencing_of_this_host(manager, OwnFencingDetector(), tell, loop_s=0)
+        poll_for_fencing_of_this_host(manager, ThisHostFencingDetector(), tell, loop_s=0)
     thread.join()
     server.close()
     assert [event.is_fenced for event in tell.told if isinstance(event, ManagerAnswered)] == [False, True, True]

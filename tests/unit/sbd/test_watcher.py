@@ -13,7 +13,7 @@ from standfast.base.report import LogReport
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sbd import watcher
 from standfast.sbd.disk_format import Message
-from standfast.sbd.watcher import OwnFencingDetector, Watcher, WatcherSettings, WatcherState
+from standfast.sbd.watcher import ThisHostFencingDetector, Watcher, WatcherSettings, WatcherState
 
 S = 1_000_000
 CONFIRMATION_US = 1_750_000
@@ -70,7 +70,7 @@ class Host:
                 self.hear(watcher.ClusterServicesMayRun(self.is_running))
                 for disk, is_there in enumerate(self.disks):
                     self.hear(
-                        watcher.DiskRead(disk, self.now_us, self.mail[disk], "n2")
+                        watcher.DiskReadSucceeded(disk, self.now_us, self.mail[disk], "n2")
                         if is_there
                         else watcher.DiskFailed(disk, "gone")
                     )
@@ -267,7 +267,7 @@ def test_host_paused_longer_than_the_watchdog_timeout_is_reset() -> None:
     host = Host(ONE)
     host.run(20)
     host.now_us += 6 * S
-    host.hear(watcher.DiskRead(0, host.now_us))
+    host.hear(watcher.DiskReadSucceeded(0, host.now_us))
     assert host.reset is not None
 
 
@@ -295,7 +295,7 @@ def test_restarted_watcher_obeys_a_fencing_message_written_while_it_was_down() -
     assert 0 < host.run(5) <= 1
 
 
-@pytest.mark.parametrize("event", [watcher.ShutdownRequested(), watcher.DiskRead(0, 0, Message.EXIT, "n2")])
+@pytest.mark.parametrize("event", [watcher.ShutdownRequested(), watcher.DiskReadSucceeded(0, 0, Message.EXIT, "n2")])
 def test_clean_shutdown_disarms_the_watchdog(event: watcher.Event) -> None:
     host = Host(ONE)
     host.run(20)
@@ -354,7 +354,7 @@ def test_successful_fencing_of_this_host_counts_only_if_it_was_first_seen_pendin
     def record(ident: str, phase: str, action: str = "reboot") -> dict[str, str]:
         return {"id": ident, "phase": phase, "action": action}
 
-    fencing = OwnFencingDetector()
+    fencing = ThisHostFencingDetector()
     assert not fencing.is_this_host_being_fenced([record("1", "success"), record("2", "pending", "on")])
     assert fencing.is_this_host_being_fenced([record("3", "pending")])
     assert fencing.is_this_host_being_fenced([record("3", "success")]), "the others go on without this host"

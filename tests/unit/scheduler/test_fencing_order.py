@@ -4,7 +4,7 @@ from lxml import etree
 
 from standfast.scheduler.plan import schedule
 from standfast.scheduler.plan_result import ActionKind, Plan
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 
 NOW_S = 1_800_000_000
 NODES = ("n1", "n2", "n3")
@@ -32,7 +32,7 @@ def cluster(resources: str = "", constraints: str = "", more: str = "") -> etree
 
 
 def settled(root: etree._Element) -> etree._Element:
-    return execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+    return simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
 
 
 def state_of(root: etree._Element, node: str) -> etree._Element:

@@ -12,9 +12,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from lxml import etree
 
-from standfast.cib.element_lookup import attribute_value
+from standfast.cib.element_lookup import option_value_in_section
 from standfast.compat.setting_tables import CLUSTER_OPTIONS
-from standfast.controller.cib_queries import keeps_running_without_quorum
+from standfast.controller.cib_queries import may_keep_resources_without_quorum
 from standfast.crm_language.option_names import PROPERTIES
 from standfast.scheduler.cluster_model import Cluster
 from standfast.scheduler.cluster_options import CHOICES_BY_OPTION_TYPE, OPTIONS, canonical_option_value, interval_ms, option_value
@@ -53,11 +53,11 @@ def test_option_value_function_returns_the_same_values_as_the_scheduler_reads(se
     cluster = Cluster(root, 0)
     unpack_options_and_defaults(cluster)
 
-    assert {name: attribute_value(root, "crm_config", name) for name in NAMES} == {
+    assert {name: option_value_in_section(root, "crm_config", name) for name in NAMES} == {
         name: cluster.raw_options.get(name) for name in NAMES
     }
     assert {name: option_value(root, name) for name in OPTIONS} == cluster.options
-    assert keeps_running_without_quorum(root) == (cluster.policy in (QuorumPolicy.IGNORE, QuorumPolicy.FREEZE))
+    assert may_keep_resources_without_quorum(root) == (cluster.policy in (QuorumPolicy.IGNORE, QuorumPolicy.FREEZE))
 
 
 @pytest.mark.parametrize("tag", ["cib", "configuration"])

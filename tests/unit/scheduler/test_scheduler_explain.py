@@ -12,7 +12,7 @@ from standfast.base.report import Refused
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, explain, explain_from_scheduler_run, run_scheduler
 from standfast.diagnosis.explain.explanation import Explanation
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 
 NOW_S = 1_782_000_000
 SUITE = Path(__file__).resolve().parents[4] / "shared" / "scheduler-suite"
@@ -64,7 +64,7 @@ class World:
     def run(self) -> World:
         """Compute and execute three plans in a row, so that the cluster settles."""
         for _ in range(3):
-            self.root = execute(self.root, schedule(self.root, NOW_S).graph, NOW_S).cib
+            self.root = simulate_graph_execution(self.root, schedule(self.root, NOW_S).graph, NOW_S).cib
         return self
 
     def failed(self, name: str, node: str, count: str = "INFINITY", task: str = "start", rc: int = 1) -> World:

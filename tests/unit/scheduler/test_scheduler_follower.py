@@ -16,7 +16,7 @@ from standfast.scheduler import plan as planning
 from standfast.scheduler.cluster_model import Cluster as Memory
 from standfast.scheduler.incremental_planner import PREPARED_MAX, IncrementalPlanner, PrecomputedPlan
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from tests.repeats import repeats
 from tests.unit.scheduler.follower_rig import BY_HAND, NOW_S, SUITE, Cluster, lost, remove, scratch, wander, write
 
@@ -95,7 +95,7 @@ def test_incremental_plan_equals_full_plan_on_pacemakers_cases(part: int) -> Non
         made = cluster.follower.plan(NOW_S)
         assert made is not None
         assert made.plan == plan.without_explanations(), path.stem
-        cluster.become(execute(cluster.cib.root, plan.graph, NOW_S).cib)
+        cluster.become(simulate_graph_execution(cluster.cib.root, plan.graph, NOW_S).cib)
         assert cluster.is_right(), path.stem
         wander(cluster, random.Random(path.stem))
         assert cluster.is_right(), path.stem

@@ -208,7 +208,7 @@ def decided(root: etree._Element) -> tuple[object, ...]:
 @pytest.mark.parametrize("part", repeats(range(6), quick=1))
 def test_plan_is_the_same_with_and_without_cached_colocation_scores(part: int, monkeypatch: pytest.MonkeyPatch) -> None:
     used: list[bool] = []
-    kept = colocation_scores.scores_with_cached_chain_added
+    kept = colocation_scores.scores_plus_cached_colocation_scores
 
     def noted(*args: object) -> object:
         found = kept(*args)  # type: ignore[arg-type]
@@ -217,9 +217,9 @@ def test_plan_is_the_same_with_and_without_cached_colocation_scores(part: int, m
 
     for seed in range(part * 100, part * 100 + 100):
         root = network(Random(seed))
-        monkeypatch.setattr(colocation_scores, "scores_with_cached_chain_added", noted)
+        monkeypatch.setattr(colocation_scores, "scores_plus_cached_colocation_scores", noted)
         at_once = decided(root)
-        monkeypatch.setattr(colocation_scores, "scores_with_cached_chain_added", lambda *_: None)
+        monkeypatch.setattr(colocation_scores, "scores_plus_cached_colocation_scores", lambda *_: None)
         assert at_once == decided(root), f"seed {seed}"
     assert sum(used) > 300, "something is summed up at all"
     assert used.count(False) > 100, "and something must not be"

@@ -11,9 +11,9 @@ from lxml import etree
 
 from standfast.base.report import Refused
 from standfast.scheduler import injected_events as events
-from standfast.scheduler.injected_events import EventsToInject, OperationSpec, SimulatedEventNote, parse_operation
+from standfast.scheduler.injected_events import EventsToInject, OperationSpec, SimulatedEventNote, parse_operation_spec
 from standfast.scheduler.plan import unpack
-from standfast.scheduler.simulate import Scenario, Simulation, simulate
+from standfast.scheduler.simulate import Scenario, SimulationResult, simulate
 from tests.repeats import examples
 
 NOW_S = 1_782_000_000
@@ -48,11 +48,11 @@ def settled() -> etree._Element:
     return simulate(etree.fromstring(CIB), request, NOW_S).result
 
 
-def told(root: etree._Element, *, failing: tuple[str, ...] = (), **wanted: object) -> Simulation:
+def told(root: etree._Element, *, failing: tuple[str, ...] = (), **wanted: object) -> SimulationResult:
     return simulate(root, Scenario(EventsToInject(**wanted), failing), NOW_S)  # type: ignore[arg-type]
 
 
-def changes(found: Simulation) -> list[str]:
+def changes(found: SimulationResult) -> list[str]:
     assert found.plan is not None
     return [f"{change.verb} {change.subject} {change.detail}" for change in found.plan.changes]
 
@@ -203,10 +203,10 @@ def test_inject_does_not_modify_its_input_cib() -> None:
 
 
 def test_operation_spec_is_parsed_into_resource_task_interval_node_and_rc() -> None:
-    spec = parse_operation("memcached:0_monitor_20000@bart.example.com=7")
+    spec = parse_operation_spec("memcached:0_monitor_20000@bart.example.com=7")
     assert spec == OperationSpec("memcached:0", "monitor", 20_000, "bart.example.com", 7)
-    assert parse_operation("a_b_start_0@n=-1") == OperationSpec("a_b", "start", 0, "n", -1)
-    assert parse_operation("") == 0
+    assert parse_operation_spec("a_b_start_0@n=-1") == OperationSpec("a_b", "start", 0, "n", -1)
+    assert parse_operation_spec("") == 0
 
 
 @pytest.mark.thorough

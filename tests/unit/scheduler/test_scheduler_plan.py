@@ -19,7 +19,7 @@ from standfast.compat.simulation_text import simulate_and_format
 from standfast.scheduler.graph_xml_and_dot import transition_graph_xml
 from standfast.scheduler.plan import cluster_status_from_cib, compute_plan, schedule, unpack
 from standfast.scheduler.plan_result import ActionKind, Plan
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from tests.repeats import examples
 
 NOW_S = 1_782_000_000
@@ -59,7 +59,7 @@ def cib() -> etree._Element:
 def running() -> etree._Element:
     """Return the CIB after the first plan was executed, with ha-vip running on n1."""
     root = cib()
-    return execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+    return simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
 
 
 def add(root: etree._Element, path: str, xml: str) -> etree._Element:
@@ -356,7 +356,7 @@ def test_promotable_clone_promotes_the_instance_with_the_best_promotion_score() 
         '<primitive id="db" class="ocf" provider="heartbeat" type="pgsql"/></clone>'
     )
     root = add(running(), "configuration/resources", xml)
-    root = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+    root = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
     transient(root, "n2", **{"master-db": "10"})
     plan = schedule(root, NOW_S)
     assert told(plan) == ["Promote db:1 Unpromoted -> Promoted n2"]
@@ -512,7 +512,7 @@ def test_planning_again_after_executing_a_plan_gives_no_actions(events: set[str]
         else:
             score = "-INFINITY" if event == "ban" else "500"
             add(root, "configuration/constraints", f'<rsc_location id="{event}" rsc="ha-vip" node="n2" score="{score}"/>')
-    outcome = execute(root, schedule(root, NOW_S).graph, NOW_S)
+    outcome = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S)
     assert outcome.complete
     assert schedule(outcome.cib, NOW_S).graph.actions == ()
 

@@ -11,7 +11,7 @@ from standfast.compat.status_text_parts import CRM_STATUS_DISPLAY_OPTIONS
 from standfast.compat.status_text_resources import nodes_section, resources_section
 from standfast.scheduler.plan import schedule, unpack
 from standfast.scheduler.plan_result import Action, Plan
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 from tests.repeats import examples
 
@@ -61,7 +61,7 @@ def settle(root: etree._Element) -> etree._Element:
         plan = schedule(root, NOW_S)
         if not plan.graph.actions:
             return root
-        root = execute(root, plan.graph, NOW_S).cib
+        root = simulate_graph_execution(root, plan.graph, NOW_S).cib
     raise AssertionError("it never settles")
 
 

@@ -13,7 +13,7 @@ from lxml import etree
 
 from standfast.cib.change_format import Operation, OpKind
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from tests.repeats import repeats
 from tests.unit.scheduler.follower_rig import NOW_S, Cluster, lost, remove, wander, write
 
@@ -35,7 +35,7 @@ def settle(root: etree._Element) -> Cluster:
     cluster = Cluster(root)
     for _ in range(6):
         plan = schedule(cluster.cib.root, NOW_S)
-        cluster.become(execute(cluster.cib.root, plan.graph, NOW_S).cib)
+        cluster.become(simulate_graph_execution(cluster.cib.root, plan.graph, NOW_S).cib)
     assert cluster.is_right()
     return cluster
 
@@ -84,7 +84,7 @@ def test_monitor_failure_replans_only_the_failed_resource() -> None:
     assert planned(cluster, write("status", failed_monitor(NODES, 1))) == 2
     for _ in range(3):
         plan = schedule(cluster.cib.root, NOW_S)
-        cluster.become(execute(cluster.cib.root, plan.graph, NOW_S).cib)
+        cluster.become(simulate_graph_execution(cluster.cib.root, plan.graph, NOW_S).cib)
         assert cluster.is_right()
         assert TOPS - cluster.follower.skipped_count <= 2
     assert planned(cluster, *(write("status", failed_monitor(NODES, at)) for at in (2, 3))) == 4, "its fail count does not matter"
@@ -210,7 +210,7 @@ def heal(cluster: Cluster) -> None:
     cluster.become(root)
     for _ in range(3):
         plan = schedule(cluster.cib.root, NOW_S)
-        cluster.become(execute(cluster.cib.root, plan.graph, NOW_S).cib)
+        cluster.become(simulate_graph_execution(cluster.cib.root, plan.graph, NOW_S).cib)
         assert cluster.is_right()
 
 

@@ -6,7 +6,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.exit_reasons import address_suspended_reason
-from standfast.scheduler.duplicates_after_split_brain import plan_stopping_duplicates
+from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.plan_result import Plan
 
 NOW_S = 1_700_000_000
@@ -74,7 +74,7 @@ def plan(
         failure = {"id": entry.get("id").replace("last", "last_failure"), "rc-code": "1", "call-id": "0", "last-rc-change": "2"}
         entry.addprevious(etree.Element("lrm_rsc_op", {**entry.attrib, **failure}))
     before = etree.tostring(cib)
-    made = plan_stopping_duplicates(cib, NOW_S, 0, came_with or {}, clock_offsets_s or {})
+    made = plan_to_stop_duplicates(cib, NOW_S, 0, came_with or {}, clock_offsets_s or {})
     assert etree.tostring(cib) == before
     return made
 

@@ -25,7 +25,7 @@ from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.shell import agent_lookup
-from standfast.shell.command_context import Options
+from standfast.shell.command_context import GlobalOptions
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
@@ -285,7 +285,7 @@ class Shell:
         self.questions: list[str] = []
         self.answers = list(answers)
         self.output = Output(self.out, self.err, is_interactive=bool(answers), environment={}, read=self.reply)
-        self.session = Session(self.output, RunningCluster(self.manager.connect), Options(**options), now_s=lambda: NOW_S)
+        self.session = Session(self.output, RunningCluster(self.manager.connect), GlobalOptions(**options), now_s=lambda: NOW_S)
 
     def reply(self, question: str) -> str:
         self.questions.append(question)

@@ -14,26 +14,26 @@ from lxml import etree
 from standfast.base.report import Refused
 from standfast.crm_language.move_constraints import MoveOrBanRequest
 from standfast.diagnosis import failover_drill as drills
-from standfast.diagnosis.cluster_findings import Finding, findings
+from standfast.diagnosis.cluster_findings import Finding, find_cluster_problems
 from standfast.diagnosis.evidence import TakeoverEvidence
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.explain.what_if import simulate_until_settled
 from standfast.diagnosis.failover_drill import (
-    CleanUpFailures,
     ClusterSnapshot,
     Drill,
     DrillFinished,
     DrillInterrupted,
     ManagerRequestFailed,
     MoveFinished,
-    ProbeTimes,
+    NetworkProbeTimes,
     ReplaceDrillConstraints,
+    ResourceCleanupRequest,
 )
 from standfast.history.history_text import describe_drill_result
 from standfast.scheduler import injected_events
 from standfast.scheduler.plan import compute_plan
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 from standfast.shell import drill_command
 from tests.unit.shell.shell_rig import NOW_S, Shell
@@ -78,7 +78,9 @@ class World:
         self.wrong: list[Finding] = []
         self.moves: list[dict[str, Any]] = []
         self.changes: list[ReplaceDrillConstraints] = []
-        self.trips, self.left_out = drills.plan_round_trips(self.question(), observed_cluster_state(self.question().unpack()))
+        self.trips, self.left_out = drills.plan_service_round_trips(
+            self.question(), observed_cluster_state(self.question().unpack())
+        )
         self.drill = Drill(self.trips, self.root, "abc")
 
     def question(self) -> SchedulerInput:
@@ -89,7 +91,9 @@ class World:
 
     def settle(self) -> None:
         for _ in self.failing:
-            self.root = execute(self.root, compute_plan(self.question().unpack()).graph, NOW_S, failing=self.failing).cib
+            self.root = simulate_graph_execution(
+                self.root, compute_plan(self.question().unpack()).graph, NOW_S, failing=self.failing
+            ).cib
         self.root = simulate_until_settled(self.question(), self.root)[1]
         self.is_busy = False
 
@@ -104,15 +108,15 @@ class World:
             self.settle()
         answers = self.places()["ip"] == before and before in self.reached
         situation = observed_cluster_state(self.question().unpack())
-        wrong = [*findings({"quorate": True}, situation), *self.wrong]
-        asked = [ProbeTimes(PING, self.now_s, self.now_s if answers else None)]
+        wrong = [*find_cluster_problems({"quorate": True}, situation), *self.wrong]
+        asked = [NetworkProbeTimes(PING, self.now_s, self.now_s if answers else None)]
         for effect in self.drill.step(self.now_s, ClusterSnapshot(self.question(), situation, wrong, not was_busy, asked)):
             if isinstance(effect, DrillFinished):
                 return effect
             if isinstance(effect, MoveFinished):
                 self.moves.append(effect.facts)
                 continue
-            if isinstance(effect, CleanUpFailures):
+            if isinstance(effect, ResourceCleanupRequest):
                 for resource in effect.resources:
                     suggested_changes.clean_up_resource(resource, effect.node)(self.root)
                 self.is_busy = True

@@ -11,7 +11,7 @@ from lxml import etree
 
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.shell import past_decisions
 from standfast.shell.running_cluster import RunningCluster
 from tests.unit.shell.shell_rig import NOW_S, SESSION, FakeManager, Shell
@@ -54,7 +54,7 @@ def on_file() -> Shell:
 
 def settled(root: etree._Element) -> etree._Element:
     for _ in range(3):
-        root = execute(root, schedule(root, NOW_S).graph, NOW_S).cib
+        root = simulate_graph_execution(root, schedule(root, NOW_S).graph, NOW_S).cib
     return root
 
 

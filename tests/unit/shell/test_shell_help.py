@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
-from standfast.crm_language.lexer import statements
+from standfast.crm_language.lexer import split_into_statements
 from standfast.crm_language.statement_parser import KEYWORDS, parse
 from standfast.shell.crm_command import main
 from standfast.shell.help_topics import HELP_TOPICS
@@ -53,7 +53,7 @@ def test_examples_in_keyword_help_pages_parse(example: str) -> None:
     words = example.split()
     if words[0] in ("property", "rsc_defaults", "op_defaults") and "=" not in example:
         return  # this example queries a value instead of defining one
-    (statement,) = statements(example, "example")
+    (statement,) = split_into_statements(example, "example")
     assert parse(statement, lambda _: ("heartbeat",))
 
 
@@ -72,7 +72,7 @@ def test_every_crmsh_help_topic_has_a_page(topic: str, capsys: pytest.CaptureFix
 
 @pytest.mark.parametrize("example", [example for page in HELP_TOPICS.values() for example in page.examples])
 def test_examples_in_help_topics_are_valid_syntax(example: str) -> None:
-    (statement,) = statements(example, "example")
+    (statement,) = split_into_statements(example, "example")
     assert parse(statement, lambda _: ("heartbeat",))
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from standfast.base.report import Refused, error
 from standfast.client import history_source
-from standfast.history.history_entries import FILE, SCHEMA, Entry, entry_to_row
+from standfast.history.history_entries import FILE, SCHEMA_SQL_STATEMENTS, Entry, entry_to_row
 from standfast.shell.prompt import run_line
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
@@ -155,7 +155,7 @@ def test_history_is_read_from_its_file_if_the_manager_is_down(tmp_path: Path, mo
     manager.refusals["history"] = Refused(error("client.not-running", "the cluster is not running"), exit_code=102)
     assert "the cluster is not running" in typed("history", manager)[2]
     database = sqlite3.connect(tmp_path / FILE)
-    for statement in (*SCHEMA, "PRAGMA user_version=1"):
+    for statement in (*SCHEMA_SQL_STATEMENTS, "PRAGMA user_version=1"):
         database.execute(statement)
     database.executemany("INSERT INTO entry VALUES (?, ?, ?, ?, ?)", [entry_to_row(entry) for entry in ENTRIES])
     database.commit()

@@ -19,7 +19,7 @@ from standfast.crm_language import move_constraints
 from standfast.host import installed_agents
 from standfast.shell import agent_lookup
 from standfast.shell.completion import Completer
-from standfast.shell.crm_command import main, read_options
+from standfast.shell.crm_command import main, parse_global_options
 from standfast.shell.shell_output import Output, coloured_configuration, coloured_status
 from standfast.shell.shell_session import LEVELS
 from tests.unit.shell.shell_rig import SESSION, FakeManager, Shell, serve
@@ -143,11 +143,11 @@ def test_random_input_never_crashes_the_prompt_or_completion(text: str) -> None:
 
 
 def test_global_options_are_parsed_and_invalid_ones_refused() -> None:
-    assert read_options(["-Dplain", "-f-", "-H", "live", "-X", "profile", "node"]) == (
+    assert parse_global_options(["-Dplain", "-f-", "-H", "live", "-X", "profile", "node"]) == (
         {"display": "plain", "file": "-", "history": "live", "profile": "profile"},
         ["node"],
     )
-    given_, words = read_options(["-F", "-w", "-o", "json", "-D", "plain", "-dR", "--file=x", "resource", "-w"])
+    given_, words = parse_global_options(["-F", "-w", "-o", "json", "-D", "plain", "-dR", "--file=x", "resource", "-w"])
     assert given_ == {
         "force": "yes",
         "wait": "yes",
@@ -160,7 +160,7 @@ def test_global_options_are_parsed_and_invalid_ones_refused() -> None:
     assert words == ["resource", "-w"]
     for bad in (["-x"], ["-f"], ["-o", "yaml"], ["-D", "pink"], ["-c"], ["--forc"], ["-H", "/tmp/report"]):
         with pytest.raises(Refused):
-            read_options(bad)
+            parse_global_options(bad)
 
 
 @pytest.mark.parametrize(

@@ -47,7 +47,7 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CommandContext:
     """Return the command context of a host without a cluster. Its configuration, key and state are in a temporary directory."""
     for module in (level_corosync, cluster_members):
         monkeypatch.setattr(module, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
-    monkeypatch.setattr(cluster_members, "KEYFILE", str(tmp_path / "authkey"))
+    monkeypatch.setattr(cluster_members, "DEFAULT_AUTHKEY_PATH", str(tmp_path / "authkey"))
     monkeypatch.setattr(cluster_members, "STATE_DIR", str(tmp_path / "state"))
     return CommandContext(Output(is_interactive=False, environment={}), RunningCluster(nobody))  # type: ignore[arg-type]
 
@@ -98,7 +98,7 @@ def test_cluster_init_creates_one_link_per_given_interface(session: CommandConte
     made: list[str] = []
     monkeypatch.setattr(own_networks, "own_networks", lambda: own)
     monkeypatch.setattr(cluster_members, "write_config_and_start", lambda _session, text, _key: made.append(text))
-    monkeypatch.setattr(create_cluster, "_configure", lambda *_: None)
+    monkeypatch.setattr(create_cluster, "_commit_initial_configuration", lambda *_: None)
     assert create_cluster.create(session, InitialFailoverIp(), ("198.51.100.7", "192.0.2.7"), "c", is_agreed=True)
     assert "ring0_addr: 198.51.100.7\n    ring1_addr: 192.0.2.7\n" in made[0]
     with pytest.raises(Refused, match=r"192\.0\.2\.7 and 192\.0\.2\.8 are not separate links: they are in one network"):
@@ -193,7 +193,7 @@ def test_cluster_add_passes_each_host_its_token_on_standard_input(
         asked.append((*call, typed))
         return [NodeResult("b", 0, b"", "")] if typed == b"one\n" else [NodeResult("c", 1, b"", "ERROR: it belongs to a cluster")]
 
-    monkeypatch.setattr(cluster_members, "require_cluster_host", lambda: None)
+    monkeypatch.setattr(cluster_members, "require_host_in_a_cluster", lambda: None)
     monkeypatch.setattr(cluster_members, "Connection", lambda _name: Engine())
     monkeypatch.setattr(cluster_members, "run_command_on_nodes", run)
     assert not cluster_members.add_hosts(session, ("b", cluster_members.host_name(), "c", "b"))
@@ -254,7 +254,7 @@ def test_daemon_started_in_the_background_is_found_by_its_pid_file_and_not_start
     monkeypatch.setattr("sys.argv", [str(tmp_path / "sbin" / "crm")])
     with pytest.raises(Refused, match="no node runs in the background here"):
         node_services.stop_background_node()
-    monkeypatch.setattr(node_services, "START_S_MAX", 0.3)
+    monkeypatch.setattr(node_services, "NODE_START_TIMEOUT_S", 0.3)
     node_services.start_background_node()
     pid = int((tmp_path / "run" / "node.pid").read_text())
     node_services.start_background_node()
@@ -277,7 +277,7 @@ def test_daemon_exit_reason_is_the_logged_error_rather_than_the_last_log_line(
     )
     (tmp_path / "node.log").write_text("".join(f"Dec 23 08:22:09 {line}\n" for line in lines))
     said = "the key file /etc/corosync/authkey is accessible to other users (chmod 0400 /etc/corosync/authkey)"
-    assert node_services.exit_reason() == said
+    assert node_services.background_node_exit_reason() == said
 
 
 def test_background_start_reports_why_the_node_exited_immediately(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

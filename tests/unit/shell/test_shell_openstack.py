@@ -10,8 +10,8 @@ import pytest
 from lxml import etree
 
 from standfast.base.report import Refused, error
-from standfast.openstack.openstack_effects import HttpFault, HttpRequest, Reply
-from standfast.shell.hosts.openstack_commands import set_property_operations
+from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest
+from standfast.shell.hosts.openstack_commands import cib_operations_to_set_property
 from standfast.shell.levels.openstack import OpenStackLevel
 from tests.sim.world.simulated_neutron import FakeCloud
 from tests.unit.shell.shell_rig import SESSION, FakeManager, Shell
@@ -35,7 +35,7 @@ class Worker:
         self.cloud = cloud
         self.calls = 0
 
-    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
         self.calls += len(batch)
         return tuple(self.cloud.call(request) for request in batch)
 
@@ -235,15 +235,15 @@ def test_each_kind_of_cloud_connection_error_is_reported_with_its_own_remedy(rig
         ("IP address mismatch, certificate is not valid for '10.0.0.1'", "auth_url"),
         ("unable to get local issuer certificate", "cacert: FILE"),
     ):
-        rig.cloud.inject(lambda _request, detail=detail: Reply(fault=HttpFault.TLS, detail=detail))  # type: ignore[misc]
+        rig.cloud.inject(lambda _request, detail=detail: HttpReply(fault=HttpFault.TLS, detail=detail))  # type: ignore[misc]
         good, _, err = rig.run("allow ha-vip")
         assert not good
         assert detail in err
         assert remedy in err
     for _ in ("compute", "network"):
-        rig.cloud.inject(lambda _request: Reply(fault=HttpFault.NO_ENDPOINT, detail="the catalogue has no endpoint"))
+        rig.cloud.inject(lambda _request: HttpReply(fault=HttpFault.NO_ENDPOINT, detail="the catalogue has no endpoint"))
     assert "region_name" in rig.run("status")[2]
-    rig.cloud.inject(lambda _request: Reply(fault=HttpFault.CREDENTIALS, detail="Unauthorized"))
+    rig.cloud.inject(lambda _request: HttpReply(fault=HttpFault.CREDENTIALS, detail="Unauthorized"))
     good, _, err = rig.run("status")
     assert not good
     assert "does not accept the credentials" in err
@@ -393,11 +393,11 @@ def test_doctor_finds_and_fixes_a_security_group_that_blocks_cluster_traffic(rig
     made: list[HttpRequest] = []
     original = rig.cloud.carry_out
 
-    def rules(request: HttpRequest) -> Reply:
+    def rules(request: HttpRequest) -> HttpReply:
         if request.path.endswith("security-group-rules"):
             made.append(request)
             rig.cloud.others["security-groups"] = [GROUP]
-            return Reply(201, {"security_group_rule": {}})
+            return HttpReply(201, {"security_group_rule": {}})
         return original(request)
 
     rig.cloud.carry_out = rules  # type: ignore[method-assign]
@@ -527,18 +527,18 @@ def test_status_fails_if_a_port_of_another_project_has_the_failover_ip(rig: Rig)
 @pytest.mark.parametrize(
     ("answer", "helps"),
     [
-        (Reply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"), "fix: openstack server list, with the same credentials"),
-        (Reply(fault=HttpFault.NO_ENDPOINT, detail="no compute endpoint"), "region_name"),
-        (Reply(fault=HttpFault.TLS, detail="unable to get local issuer certificate"), "cacert: FILE"),
-        (Reply(401, {"error": {"message": "not you"}}), "with access rules"),
-        (Reply(403, {"forbidden": {"message": "not you"}}), "with access rules"),
+        (HttpReply(fault=HttpFault.TIMEOUT, detail="ReadTimeout"), "fix: openstack server list, with the same credentials"),
+        (HttpReply(fault=HttpFault.NO_ENDPOINT, detail="no compute endpoint"), "region_name"),
+        (HttpReply(fault=HttpFault.TLS, detail="unable to get local issuer certificate"), "cacert: FILE"),
+        (HttpReply(401, {"error": {"message": "not you"}}), "with access rules"),
+        (HttpReply(403, {"forbidden": {"message": "not you"}}), "with access rules"),
     ],
 )
-def test_failed_nova_queries_are_reported_once_with_a_remedy(rig: Rig, answer: Reply, helps: str) -> None:
+def test_failed_nova_queries_are_reported_once_with_a_remedy(rig: Rig, answer: HttpReply, helps: str) -> None:
     rig.run("allow ha-vip")
     original = rig.cloud.carry_out
 
-    def silent(request: HttpRequest) -> Reply:
+    def silent(request: HttpRequest) -> HttpReply:
         if not request.path.startswith(("/servers/", "/os-server-groups")):
             return original(request)
         return replace(answer, detail=f"{answer.detail} for {request.path}")
@@ -556,7 +556,7 @@ def test_doctor_warns_of_missing_anti_affinity_and_a_shared_hypervisor(rig: Rig)
     assert codes(rig) == ["openstack.anti-affinity"]
     original = rig.cloud.carry_out
 
-    def together(request: HttpRequest) -> Reply:
+    def together(request: HttpRequest) -> HttpReply:
         reply = original(request)
         if request.path.startswith("/servers/"):
             assert reply.body is not None
@@ -577,9 +577,9 @@ def test_doctor_fix_sets_openstack_dvr_for_a_distributed_router(rig: Rig) -> Non
 
 def test_cib_operations_for_a_property_escape_quotes_and_skip_a_needless_deletion(rig: Rig) -> None:
     root = rig.shell.manager.tree()
-    (change,) = set_property_operations(root, "openstack-cloud", 'a"b')
+    (change,) = cib_operations_to_set_property(root, "openstack-cloud", 'a"b')
     assert 'value="a&quot;b"' in str(change["xml"]) or "value='a\"b'" in str(change["xml"])
-    assert set_property_operations(root, "openstack-allow", "") == []
+    assert cib_operations_to_set_property(root, "openstack-allow", "") == []
 
 
 def test_a_property_that_is_set_twice_is_changed_in_both_places() -> None:
@@ -588,7 +588,8 @@ def test_a_property_that_is_set_twice_is_changed_in_both_places() -> None:
     sets = "".join(f'<cluster_property_set id="{name}">{pair.format(name)}</cluster_property_set>' for name in "ab")
     root = etree.fromstring(f"<cib><configuration><crm_config>{sets}</crm_config></configuration></cib>")
     assert [
-        etree.fromstring(str(change["xml"]))[0].get("id") for change in set_property_operations(root, "openstack-dvr", "true")
+        etree.fromstring(str(change["xml"]))[0].get("id")
+        for change in cib_operations_to_set_property(root, "openstack-dvr", "true")
     ] == [
         "a1",
         "b1",

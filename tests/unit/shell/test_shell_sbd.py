@@ -11,7 +11,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.report import Refused, error
-from standfast.compat.sbd_times import SbdDiskTimeouts, SbdFault, check_sbd_timeouts
+from standfast.compat.sbd_times import SbdDiskTimeouts, UnsafeSbdSetting, check_sbd_timeouts
 from standfast.config.service_defaults import parse_environment_file, parse_sbd_settings
 from standfast.crm_language.configuration import Configuration
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
@@ -44,11 +44,11 @@ class World:
         self.other_file.write_text("SBD_WATCHDOG_DEV=/dev/watchdog1\n")
         monkeypatch.setattr("standfast.host.sbd_host.SBD_SETTINGS_FILES", (str(self.file),))
         monkeypatch.setattr(sbd_command, "read_header", self.read_header)
-        monkeypatch.setattr(sbd_command, "create_disk", self.create)
+        monkeypatch.setattr(sbd_command, "initialize_sbd_disk", self.create)
         self.mailboxes: set[str] = set()
-        monkeypatch.setattr(sbd_command, "mailbox_owners", lambda _path: self.mailboxes)
+        monkeypatch.setattr(sbd_command, "nodes_with_sbd_slot", lambda _path: self.mailboxes)
         monkeypatch.setattr(sbd_setup, "STATE_DIR", str(folder))
-        monkeypatch.setattr(sbd_setup, "check_disks", lambda _disks: None)
+        monkeypatch.setattr(sbd_setup, "require_valid_sbd_disks", lambda _disks: None)
         monkeypatch.setattr(sbd_setup, "run_command_on_nodes", self.run)
         monkeypatch.setitem(INSTALLED, SBD, AgentMetadata("fence_sbd", parameters=(Parameter("pcmk_delay_base"),)))
 
@@ -156,7 +156,7 @@ def test_init_sbd_formats_no_disk_without_confirmation(world: World) -> None:
 
 
 def test_init_sbd_does_not_format_a_mounted_or_unresponsive_disk(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sbd_setup, "is_in_use", lambda path: path == A)
+    monkeypatch.setattr(sbd_setup, "is_disk_in_use", lambda path: path == A)
     good, _, err = world.shell.run("cluster", "init", "sbd", "-s", A, "-y")
     assert (good, "/dev/a is in use" in err) == (False, True)
 
@@ -285,10 +285,10 @@ def test_health_sbd_fix_repairs_inconsistent_timeouts(guarded: World, monkeypatc
     assert (guarded.disks[A]["watchdog"], guarded.disks[A]["msgwait"], guarded.option("stonith-timeout")) == (60, 120, "144")
 
 
-def faults_of(world: World) -> Callable[..., tuple[SbdFault, ...]]:
+def faults_of(world: World) -> Callable[..., tuple[UnsafeSbdSetting, ...]]:
     """Return a replacement for `sbd_faults_with_fixes` that checks the timeouts of the fake disks."""
 
-    def found(root: etree._Element, *, has_third_vote: bool) -> tuple[SbdFault, ...]:
+    def found(root: etree._Element, *, has_third_vote: bool) -> tuple[UnsafeSbdSetting, ...]:
         disks = [SbdDiskTimeouts(path, times["watchdog"], times["msgwait"]) for path, times in world.disks.items()]
         return check_sbd_timeouts(root, read_settings(), disks, has_third_vote=has_third_vote)
 
@@ -445,8 +445,8 @@ def test_diskless_sbd_is_refused_for_two_nodes(world: World) -> None:
 
 
 def test_diskless_sbd_is_enabled_only_when_all_nodes_report_a_watchdog(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sbd_setup, "has_third_vote", lambda: True)
-    monkeypatch.setattr(sbd_setup, "WATCHDOG_REPORT_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(sbd_setup, "has_tie_breaking_quorum_device", lambda: True)
+    monkeypatch.setattr(sbd_setup, "WATCHDOG_ACTIVATION_TIMEOUT_S", 0.0)
     good, _, err = world.shell.run("cluster", "init", "sbd", "-S")
     assert not good
     assert "stonith-watchdog-timeout does not fence test-node-1, test-node-2" in err
@@ -462,7 +462,7 @@ def test_diskless_sbd_is_enabled_only_when_all_nodes_report_a_watchdog(world: Wo
 
 def test_switching_to_diskless_sbd_deletes_the_disk_fence_device(guarded: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """A leftover fence device without a disk would be tried first, and fail, at every fencing."""
-    monkeypatch.setattr(sbd_setup, "has_third_vote", lambda: True)
+    monkeypatch.setattr(sbd_setup, "has_tie_breaking_quorum_device", lambda: True)
     monkeypatch.setattr(sbd_setup, "watchdog_fencing_errors", lambda *_, **__: ())
     good, _, err = guarded.shell.run("cluster", "init", "sbd", "-S")
     assert good, err

@@ -77,9 +77,11 @@ def test_history_transition_without_arguments_lists_transitions() -> None:
 
 
 def test_transition_log_ends_where_the_next_transition_begins(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_services, "log_lines", lambda since_s, _now_s: [f"since {since_s - NOW_S}", "more", "next"])
     monkeypatch.setattr(
-        node_services, "log_lines_since", lambda lines, since_s, _now_s: lines[2:] if since_s == NOW_S - 180 else []
+        node_services, "read_cluster_log_since", lambda since_s, _now_s: [f"since {since_s - NOW_S}", "more", "next"]
+    )
+    monkeypatch.setattr(
+        node_services, "filter_log_lines_since", lambda lines, since_s, _now_s: lines[2:] if since_s == NOW_S - 180 else []
     )
     assert Shell().run("history", "transition", "log", "10")[1] == "since -240\nmore\n"
     assert Shell().run("history", "transition", "log")[1] == "since -180\nmore\nnext\n"

@@ -18,7 +18,7 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Path, Path]:
     """Redirect the options file and the certificate to a temporary directory, and return both paths."""
     made = tmp_path / "options", tmp_path / "standfast" / "web.pem"
     monkeypatch.setattr(level_web, "OPTIONS_FILE", made[0])
-    monkeypatch.setattr(level_web, "CERTIFICATE", made[1])
+    monkeypatch.setattr(level_web, "CERTIFICATE_FILE", made[1])
     return made
 
 
@@ -30,7 +30,7 @@ def test_web_open_prints_a_login_link(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_web_status_lists_the_logged_in_users(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(web_page, "query_status", lambda: ANSWER)
+    monkeypatch.setattr(web_page, "query_web_service_status", lambda: ANSWER)
     assert "Logged in: root" in Shell().run("web", "status")[1]
 
 

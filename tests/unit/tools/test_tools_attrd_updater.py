@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.cli.manager_client import Manager
+from standfast.cli.manager_client import ManagerClient
 from standfast.client.cib_file import CibFile
 from standfast.tools.pacemaker.attrd_updater import main
 from standfast.tools.pacemaker.attribute_dampening import attribute_values_by_node, dampening_delay_s
@@ -17,12 +17,12 @@ PINGD = ["-n", "pingd", "-B", "0", "-d", "5s", "-N"]
 
 
 @pytest.fixture
-def cib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Manager:
+def cib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ManagerClient:
     """Return a manager client for a CIB file with two nodes. The first node has pingd=100."""
     path = tmp_path / "cib.xml"
     path.write_text((Path(__file__).parent / "two_nodes.xml").read_text())
     monkeypatch.setenv("CIB_file", str(path))
-    return Manager("test")
+    return ManagerClient("test")
 
 
 def meanwhile(monkeypatch: pytest.MonkeyPatch, happens: Callable[[float], None]) -> None:
@@ -30,12 +30,12 @@ def meanwhile(monkeypatch: pytest.MonkeyPatch, happens: Callable[[float], None])
     monkeypatch.setattr(time, "sleep", happens)
 
 
-def in_force(cib: Manager) -> dict[str, str]:
+def in_force(cib: ManagerClient) -> dict[str, str]:
     """Return the effective value of pingd on each node."""
     return {node: value for node, value, _ in attribute_values_by_node(cib, "pingd")}
 
 
-def test_dampened_attribute_takes_effect_only_after_its_delay(cib: Manager, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dampened_attribute_takes_effect_only_after_its_delay(cib: ManagerClient, monkeypatch: pytest.MonkeyPatch) -> None:
     waited: list[tuple[float, dict[str, str]]] = []
     meanwhile(monkeypatch, lambda seconds: waited.append((seconds, in_force(cib))))
     assert main([*PINGD, "node1"]) == 0
@@ -47,25 +47,27 @@ def test_dampened_attribute_takes_effect_only_after_its_delay(cib: Manager, monk
 
 
 @pytest.mark.parametrize("delay", ["0", "0s", "0ms", "0min", "PT0S"])
-def test_attribute_with_a_delay_of_zero_takes_effect_at_once(cib: Manager, monkeypatch: pytest.MonkeyPatch, delay: str) -> None:
+def test_attribute_with_a_delay_of_zero_takes_effect_at_once(
+    cib: ManagerClient, monkeypatch: pytest.MonkeyPatch, delay: str
+) -> None:
     meanwhile(monkeypatch, lambda seconds: pytest.fail(f"waited {seconds} s"))
     assert main(["-n", "pingd", "-B", "0", "-d", delay, "-N", "node1"]) == 0
     assert in_force(cib) == {"node1": "0"}
 
 
 @pytest.mark.parametrize("delay", ["soon", "0days", "P", "Px", "PT-5S", "-5s"])
-def test_attribute_with_an_invalid_delay_is_refused(cib: Manager, delay: str) -> None:
+def test_attribute_with_an_invalid_delay_is_refused(cib: ManagerClient, delay: str) -> None:
     assert main(["-n", "pingd", "-B", "0", f"--delay={delay}", "-N", "node1"]) == 64
     assert in_force(cib) == {"node1": "100"}
 
 
-def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: Manager) -> None:
+def test_empty_node_name_is_refused_instead_of_meaning_the_local_node(cib: ManagerClient) -> None:
     assert main(["-n", "pingd", "-U", "5", "-N", ""]) == 105
     assert in_force(cib) == {"node1": "100"}
 
 
 def test_dampened_values_of_all_nodes_take_effect_together_when_the_last_delay_ends(
-    cib: Manager, monkeypatch: pytest.MonkeyPatch
+    cib: ManagerClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     seen: list[dict[str, str]] = []
 
@@ -81,7 +83,7 @@ def test_dampened_values_of_all_nodes_take_effect_together_when_the_last_delay_e
 
 
 def test_dampened_update_is_held_back_by_a_later_pending_update_from_another_node(
-    cib: Manager, monkeypatch: pytest.MonkeyPatch
+    cib: ManagerClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def announced(seconds: float) -> None:
         xml = '<nvpair id="status-2-w" name="#waiting-pingd" value="0"/>'

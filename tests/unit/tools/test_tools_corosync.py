@@ -77,7 +77,7 @@ def test_corosync_blackbox_prints_the_engines_counters_and_log(
     engine: Any, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     engine.reply("engine.status", status=STATUS)
-    monkeypatch.setattr(corosync_blackbox, "log_text", lambda *_: "Dec 21 10:00:00 engine: a view of 2\n")
+    monkeypatch.setattr(corosync_blackbox, "read_cluster_log", lambda *_: "Dec 21 10:00:00 engine: a view of 2\n")
     assert corosync_blackbox.main([]) == 0
     said = capsys.readouterr().out
     assert "stats.views (u64) = 2\n" in said

@@ -43,7 +43,7 @@ def test_crm_report_creates_an_archive_without_a_cluster_but_never_overwrites_on
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {"members.txt": ("echo", "password=x")})
-    monkeypatch.setattr(crm_report, "log_text", lambda _span, _now_s: "03:12 error everywhere \n")
+    monkeypatch.setattr(crm_report, "read_cluster_log", lambda _span, _now_s: "03:12 error everywhere \n")
     target = tmp_path / "night"
     assert crm_report.main(["-S", "-f", "2h", str(target)]) == 0
     with tarfile.open(f"{target}.tar.bz2") as archive:
@@ -60,7 +60,9 @@ def test_crm_report_creates_an_archive_without_a_cluster_but_never_overwrites_on
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make reports fast by collecting only one command's output and a three-line log."""
     monkeypatch.setattr(crm_report, "COMMANDS_BY_FILE", {"members.txt": ("echo", "user=x pin=1 ip=2")})
-    monkeypatch.setattr(crm_report, "log_text", lambda _span, _now_s: "03:12 error everywhere\n03:13 disk full\n03:14 fine\n")
+    monkeypatch.setattr(
+        crm_report, "read_cluster_log", lambda _span, _now_s: "03:12 error everywhere\n03:13 disk full\n03:14 fine\n"
+    )
 
 
 @pytest.mark.usefixtures("quick")
@@ -86,7 +88,7 @@ def test_report_passes_its_options_on_to_the_other_nodes(tmp_path: Path, monkeyp
         return [NodeResult(node, 255, b"", "no route") for node in nodes]
 
     monkeypatch.setattr(other_nodes, "run_command_on_nodes", run)
-    monkeypatch.setattr(other_nodes, "chosen_nodes", lambda _cluster, names: (tuple(names), "a"))
+    monkeypatch.setattr(other_nodes, "selected_nodes_and_local_name", lambda _cluster, names: (tuple(names), "a"))
     words = ["-n", "a b", "-n", "c", "-p", "pin[0-9]", "-p", "user", "-E", "/nosuch.log", "-f", "1795000000", "-t", "1795000060"]
     assert crm_report.main([*words, str(tmp_path / "report")]) == 1
     assert asked == [(["b", "c"], "crm_report -S -f 1795000000 -t 1795000060 -p 'pin[0-9]|user' -E /nosuch.log -")]

@@ -128,7 +128,9 @@ def test_status_xml_has_the_fencing_option_names_only_if_the_installed_schema_ne
     cib_file: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], is_installed: bool
 ) -> None:
     cib_file.write_text(cib("stonith-enabled=false"))
-    monkeypatch.setattr(crm_mon, "SCHEMA_WITH_NEW_NAMES", str(cib_file if is_installed else cib_file.with_name("absent")))
+    monkeypatch.setattr(
+        crm_mon, "SCHEMA_PATH_WITH_NEW_OPTION_NAMES", str(cib_file if is_installed else cib_file.with_name("absent"))
+    )
     assert crm_mon.main(["--output-as=xml"]) == 0
     options = etree.fromstring(capsys.readouterr().out.encode()).find("summary/cluster_options")
     expected = ("false", "60000") if is_installed else (None, None)

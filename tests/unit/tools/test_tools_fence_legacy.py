@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.base.agent_names import effective_fence_agent, parameters_for_agent
+from standfast.base.agent_names import effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.operations import Agent, AgentClass
 from standfast.base.report import Refused
 from standfast.fencing.device_actions import agent_stdin, parse_capabilities
@@ -29,13 +29,13 @@ def stonith(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path = tmp_path / "stonith"
     path.write_text(STONITH)
     path.chmod(0o755)
-    monkeypatch.setattr(fence_legacy, "STONITH", str(path))
+    monkeypatch.setattr(fence_legacy, "STONITH_PROGRAM_PATH", str(path))
     return path
 
 
 def run_device(monkeypatch: pytest.MonkeyPatch, plugin: str, action: str, **parameters: str) -> int:
     """Run the agent with the input that the cluster gives it for a device of this type."""
-    given = parameters_for_agent(plugin, (("tag", "shop"), ("pcmk_delay_max", "15"), *parameters.items()))
+    given = translate_glue_plugin_parameters(plugin, (("tag", "shop"), ("pcmk_delay_max", "15"), *parameters.items()))
     monkeypatch.setattr("sys.stdin", io.StringIO(agent_stdin(given, action, (("nodename", "node2"),)).decode()))
     return fence_legacy.main([])
 

@@ -48,7 +48,7 @@ def test_show_metadata_of_a_fence_agent_is_the_same_with_and_without_the_fast_pa
 def test_hung_fence_agent_is_killed_during_a_metadata_query(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert crm_resource_fence_agents._read_fence_agent_metadata(str(folder / "fence_asks")) == "<a -o metadata/>\n"
     (folder / "fence_good").write_text("#!/bin/sh\necho '<a/>'; exec sleep 60\n")
-    monkeypatch.setattr(crm_resource_fence_agents, "DEADLINE_S", 1)
+    monkeypatch.setattr(crm_resource_fence_agents, "METADATA_TIMEOUT_S", 1)
     begun_s = time.monotonic()
     assert crm_resource_fence_agents._read_fence_agent_metadata(str(folder / "fence_good")) == ""
     assert time.monotonic() - begun_s < 30

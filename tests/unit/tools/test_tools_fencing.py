@@ -77,7 +77,7 @@ class Daemon:
 
 
 def run(monkeypatch: pytest.MonkeyPatch, daemon: Daemon, *argv: str) -> int:
-    monkeypatch.setattr(stonith_admin, "Manager", daemon)
+    monkeypatch.setattr(stonith_admin, "ManagerClient", daemon)
     return stonith_admin.main(list(argv))
 
 
@@ -159,7 +159,7 @@ echo "$read"
 case $read in *ip=*) ;; *) echo "no address" >&2; exit 1;; esac
 """)
     agent.chmod(0o755)
-    monkeypatch.setattr(fence_agents, "SBIN", str(tmp_path))
+    monkeypatch.setattr(fence_agents, "FENCE_AGENT_DIR", str(tmp_path))
     assert run(monkeypatch, Daemon(), "--validate", "-a", "fence_x", *words) == code
     said = capsys.readouterr().out.removeprefix("Validation of fence_x ")
     assert [line for line in said.splitlines() if line] == says

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Refused
-from standfast.crm_language.keepalived_import import Host, convert_to_crm, read
+from standfast.crm_language.keepalived_import import HostConfiguration, convert_to_crm, read
 from standfast.crm_language.statement_parser import parse_text
 
 CONF = """
@@ -45,7 +45,7 @@ SEEN_WITH_KEEPALIVED = {
 
 
 def imported(value: str) -> str:
-    return convert_to_crm([Host("lily", read(CONF.format(value)))])
+    return convert_to_crm([HostConfiguration("lily", read(CONF.format(value)))])
 
 
 def shell_commands(value: str) -> list[str]:

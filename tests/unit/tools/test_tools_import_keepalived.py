@@ -9,7 +9,7 @@ from lxml import etree
 
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.report import Refused
-from standfast.crm_language.keepalived_import import Host, convert_to_crm, read
+from standfast.crm_language.keepalived_import import HostConfiguration, convert_to_crm, read
 from standfast.crm_language.statement_parser import parse_text
 from standfast.tools import alert_notify, import_keepalived
 from standfast.tools.alert_notify import (
@@ -44,7 +44,9 @@ vrrp_instance WEB
 
 def pair(weight: int) -> str:
     first = read(WEB.format(name="lily", weight=weight, priority=101))
-    return convert_to_crm([Host("lily", first), Host("rose", read(WEB.format(name="rose", weight=weight, priority=90)))])
+    return convert_to_crm(
+        [HostConfiguration("lily", first), HostConfiguration("rose", read(WEB.format(name="rose", weight=weight, priority=90)))]
+    )
 
 
 def statements(text: str) -> list[str]:
@@ -53,7 +55,7 @@ def statements(text: str) -> list[str]:
 
 def test_keepalived_import_preserves_a_32_bit_netmask_and_fractional_check_times() -> None:
     conf = WEB.format(name="lily", weight=0, priority=100).replace("192.0.2.100/24", "203.0.113.5/32")
-    text = convert_to_crm([Host("lily", read(conf.replace("interval 2", "interval 7.5\ntimeout 4.5")))])
+    text = convert_to_crm([HostConfiguration("lily", read(conf.replace("interval 2", "interval 7.5\ntimeout 4.5")))])
     assert "ip=203.0.113.5 cidr_netmask=32 nic=eth1" in text
     assert "timeout=4500ms op monitor interval=7500ms" in text
 
@@ -77,7 +79,7 @@ def test_import_notes_a_track_script_weight_too_small_to_cause_a_failover() -> N
 
 def test_import_notes_that_nopreempt_prevents_failover_by_a_weighted_track_script() -> None:
     first, second = (WEB.format(name=name, weight=20, priority=100) for name in ("lily", "rose"))
-    hosts = [Host("lily", read(first)), Host("rose", read(second.replace("state MASTER", "nopreempt")))]
+    hosts = [HostConfiguration("lily", read(first)), HostConfiguration("rose", read(second.replace("state MASTER", "nopreempt")))]
     text = convert_to_crm(hosts)
     assert "with keepalived lives could not move WEB: with nopreempt rose takes nothing from a host that is alive" in text
 
@@ -85,8 +87,8 @@ def test_import_notes_that_nopreempt_prevents_failover_by_a_weighted_track_scrip
 def test_import_pairs_vrrp_instances_across_hosts_by_virtual_ip_not_by_name() -> None:
     first, second = (read(WEB.format(name=name, weight=2, priority=priority)) for name, priority in (("lily", 90), ("rose", 100)))
     renamed = read(WEB.format(name="rose", weight=2, priority=100).replace("vrrp_instance WEB", "vrrp_instance WEB_2"))
-    assert convert_to_crm([Host("lily", first), Host("rose", renamed)]) == convert_to_crm(
-        [Host("lily", first), Host("rose", second)]
+    assert convert_to_crm([HostConfiguration("lily", first), HostConfiguration("rose", renamed)]) == convert_to_crm(
+        [HostConfiguration("lily", first), HostConfiguration("rose", second)]
     )
 
 
@@ -107,7 +109,7 @@ def test_keepalived_import_notes_where_converted_health_checks_differ_from_keepa
         vrrp_instance A { virtual_ipaddress { 10.0.0.1/24 label eth0:web }
             track_script { answers } }
     """
-    text = convert_to_crm([Host("lily", read(conf))])
+    text = convert_to_crm([HostConfiguration("lily", read(conf))])
     assert 'check="127.0.0.1:80"' in text, "a redirection that only bash knows"
     assert "ip=10.0.0.1 cidr_netmask=24 iflabel=web" in text
     assert "user nobody: checks run as root here" in text
@@ -117,7 +119,7 @@ def test_keepalived_import_notes_where_converted_health_checks_differ_from_keepa
 
 
 def test_keepalived_import_converts_sync_groups_and_notes_unsupported_settings() -> None:
-    text = convert_to_crm([Host("lily", read("""
+    text = convert_to_crm([HostConfiguration("lily", read("""
         vrrp_sync_group both { group { 1-in OUT }
             notify /bin/tell-both }
         vrrp_instance 1-in { virtual_ipaddress { 10.0.0.1
@@ -153,7 +155,7 @@ def test_keepalived_import_converts_sync_groups_and_notes_unsupported_settings()
 
 def test_keepalived_instance_name_with_a_space_is_quoted() -> None:
     conf = read('vrrp_instance "VI 1" { virtual_ipaddress { 10.0.0.1 } notify_master /bin/up }')
-    text = convert_to_crm([Host("lily", conf)])
+    text = convert_to_crm([HostConfiguration("lily", conf)])
     assert 'attributes resource=VI-1 instance="VI 1" notify_master="/bin/up"' in text
     assert parse_text(text, "import")
 
@@ -300,7 +302,7 @@ global_defs { notification_email { root } }
 
 
 def test_repeated_keepalived_blocks_of_the_same_name_are_merged() -> None:
-    text = convert_to_crm([Host("lily", read(SEVERAL_BLOCKS))])
+    text = convert_to_crm([HostConfiguration("lily", read(SEVERAL_BLOCKS))])
     assert [line.split()[4] for line in statements(text) if "IPaddr2" in line] == ["ip=192.0.2.10", "ip=192.0.2.11"]
     assert [line.partition(" rule ")[2] for line in statements(text) if " rule " in line] == [
         "100000: first eq 1",

@@ -13,9 +13,9 @@ from standfast.base.report import Refused, Severity
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.config.service_defaults import SbdSettings
 from standfast.diagnosis import migration_state as state
-from standfast.diagnosis.migration_check import NodeFacts, check_migration_to_pacemaker, check_migration_to_standfast
+from standfast.diagnosis.migration_check import MigrationCheckInput, check_migration_to_pacemaker, check_migration_to_standfast
 from standfast.tools.migrate import command, move
-from standfast.tools.migrate.stacks import Stack
+from standfast.tools.migrate.stacks import ClusterStack
 
 NOW_S = 1_787_480_000
 NODES = "".join(f"node {{\nname: node{n}\nnodeid: {n}\nring0_addr: 192.0.2.{n}\n}}\n" for n in (1, 2))
@@ -42,12 +42,12 @@ admin_epoch="0" have-quorum="1" dc-uuid="1"><configuration><crm_config><cluster_
 <node_state id="2" uname="node2" crmd="{second}" {member}>{PROBE.format(2, 7)}</node_state></status></cib>""")
 
 
-def facts(cib: etree._Element, totem: str = "token: 10000", more: str = "") -> NodeFacts:
+def facts(cib: etree._Element, totem: str = "token: 10000", more: str = "") -> MigrationCheckInput:
     conf = f"totem {{\nversion: 2\ncrypto_hash: sha256\n{totem}\n}}\nnodelist {{\n{NODES}}}\n{more}"
-    return NodeFacts(cib, parse_config(conf.encode(), "corosync.conf"), NOW_S, lambda *agent: agent[2] == "Dummy")
+    return MigrationCheckInput(cib, parse_config(conf.encode(), "corosync.conf"), NOW_S, lambda *agent: agent[2] == "Dummy")
 
 
-def codes(found: NodeFacts, severity: Severity) -> list[str]:
+def codes(found: MigrationCheckInput, severity: Severity) -> list[str]:
     return [report.code for report in check_migration_to_standfast(found) if report.severity is severity]
 
 
@@ -126,7 +126,7 @@ def test_health_check_resource_blocks_the_migration_back_to_pacemaker() -> None:
 
 
 def test_migration_loads_the_cib_from_the_node_with_the_newest_version() -> None:
-    assert state.node_that_loads_cib({"a": (0, 9), "b": (0, 10), "c": (0, 10)}) == "b"
+    assert state.node_with_newest_saved_cib({"a": (0, 9), "b": (0, 10), "c": (0, 10)}) == "b"
 
 
 @pytest.mark.parametrize(
@@ -139,7 +139,7 @@ def test_bad_arguments_are_refused_before_the_host_is_examined(words: list[str],
 # ---- migration steps -----------------------------------------------------------------------------------------------------
 
 
-class CibStack(Stack):
+class CibStack(ClusterStack):
     """A fake cluster stack on node1 that consists only of a CIB.
 
     In the `target` fixture, node2 has already published the version of its saved CIB.
@@ -191,11 +191,11 @@ class CibStack(Stack):
 
 @pytest.fixture
 def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CibStack:
-    for name in ("SAVED_CIB", "LAST_CIB", "SAVED_STATUS"):
+    for name in ("UNFINISHED_MIGRATION_CIB_PATH", "FINISHED_MIGRATION_CIB_PATH", "SAVED_CIB_STATUS_PATH"):
         monkeypatch.setattr(move, name, tmp_path / f"{name}.xml")
     monkeypatch.setattr(move, "stored_pacemaker_cib", lambda: None)
-    monkeypatch.setattr(move, "POLL_S", 0)
-    monkeypatch.setattr(move, "SETTLE_S", 0)
+    monkeypatch.setattr(move, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(move, "NON_DISRUPTIVE_PLAN_TIMEOUT_S", 0)
     empty = running_cib(constraints="")
     etree.strip_elements(empty, "primitive", "transient_attributes")
     for node_state in empty.iterfind("status/node_state"):
@@ -211,26 +211,26 @@ def test_migration_can_be_rerun_to_completion_after_package_installation_fails(t
 
     source = CibStack(running_cib(), is_up=True)
     with pytest.raises(OSError, match="no space"):
-        move.Move(source, target, fail, 5).run()
+        move.NodeMigration(source, target, fail, 5).run()
     assert source.options_at_stop == ("true", "freeze")
 
-    move.Move(source, target, lambda: None, 5).run()
+    move.NodeMigration(source, target, lambda: None, 5).run()
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.QUORUM_POLICY_OPTION)) == ("false", "stop")
     assert state.transient_attributes_to_migrate(target.root, "node1") == {"pingd": "1"}
     assert b"standfast-migration" not in etree.tostring(target.root)
-    move.Move(source, target, fail, 5).run()  # Repeating a finished migration installs nothing.
+    move.NodeMigration(source, target, fail, 5).run()  # Repeating a finished migration installs nothing.
 
 
 def test_migration_leaves_the_cluster_in_maintenance_mode_if_it_was_before(target: CibStack) -> None:
     source = CibStack(running_cib(), is_up=True)
     source.set_option(state.MAINTENANCE_MODE_OPTION, "true")
-    move.Move(source, target, lambda: None, 5).run()
+    move.NodeMigration(source, target, lambda: None, 5).run()
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.MIGRATION_MARKER_OPTION)) == ("true", None)
 
 
 def test_migration_keeps_maintenance_mode_on_if_ending_it_would_stop_a_resource(target: CibStack) -> None:
-    reboot = move.SAVED_STATUS.unlink  # A reboot loses pingd, and web cannot run on a node without pingd.
+    reboot = move.SAVED_CIB_STATUS_PATH.unlink  # A reboot loses pingd, and web cannot run on a node without pingd.
     with pytest.raises(Refused, match="would Stop web") as refused:
-        move.Move(CibStack(running_cib(), is_up=True), target, reboot, 5).run()
+        move.NodeMigration(CibStack(running_cib(), is_up=True), target, reboot, 5).run()
     assert refused.value.exit_code == 107
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.QUORUM_POLICY_OPTION)) == ("true", "stop")

@@ -8,10 +8,10 @@ import pytest
 
 from standfast.compat.corosync_text import (
     MemberTableOptions,
-    members_text,
     qdevice_status_text,
     qdevice_summary_line,
     quorum_text,
+    quorumtool_members_text,
 )
 from standfast.tools.corosync import corosync_qdevice_tool
 
@@ -68,7 +68,7 @@ def test_qdevice_status_text_matches_corosyncs_format() -> None:
 
 
 def test_quorumtool_member_table_includes_the_qdevice() -> None:
-    assert members_text(status(), MemberTableOptions()) == (
+    assert quorumtool_members_text(status(), MemberTableOptions()) == (
         "\nMembership information\n----------------------\n"
         "    Nodeid      Votes    Qdevice Name\n"
         "         1          1    A,V,NMW n1 (local)\n"
@@ -79,10 +79,10 @@ def test_quorumtool_member_table_includes_the_qdevice() -> None:
 
 
 def test_quorumtool_shows_the_qdevice_vote_only_while_it_counts_towards_quorum() -> None:
-    waiting = members_text(status((1,), votes=1), MemberTableOptions())
+    waiting = quorumtool_members_text(status((1,), votes=1), MemberTableOptions())
     assert "A,NV,NMW n1" in waiting
     assert waiting.endswith("         0          0            Qdevice (votes 1)\n")
-    assert "A,V,NMW n1" in members_text(status((1,), votes=2), MemberTableOptions())
+    assert "A,V,NMW n1" in quorumtool_members_text(status((1,), votes=2), MemberTableOptions())
     assert "Total votes:      2\n" in quorum_text(status((1,), votes=2), "D", MemberTableOptions())
 
 

@@ -9,7 +9,7 @@ from lxml import etree
 
 from standfast.cib.cib_document import Cib
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.tools.pacemaker.crm_resource import main
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ def test_crm_resource_restart_stops_and_starts_the_resource(cluster: CibManager,
     stopped: list[bool] = []
 
     def settle(_: Any) -> dict[str, Any]:
-        root = execute(cluster.cib.root, schedule(cluster.cib.root, NOW_S).graph, NOW_S).cib
+        root = simulate_graph_execution(cluster.cib.root, schedule(cluster.cib.root, NOW_S).graph, NOW_S).cib
         cluster.cib = Cib.parse(etree.tostring(root), "test")
         stopped.append("target-role" in etree.tostring(root, encoding="unicode"))
         return {"stable": True}

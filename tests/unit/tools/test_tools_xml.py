@@ -90,7 +90,7 @@ def test_crm_verify_summarises_errors_and_warnings_like_pacemaker(capsys: pytest
 
 
 def test_crm_verify_upgrades_an_old_schema_before_checking(capsys: pytest.CaptureFixture[str]) -> None:
-    old = CIB.replace("pacemaker-3.9", "pacemaker-1.2").replace('type="Dummy"/>\n</res', 'type="Dummy"/>\n</res')
+    old = CIB.replace("pacemaker-3.9", "pacemaker-1.2")
     assert said(crm_verify.main, capsys, "-X", old)[0] == 0
     off = CIB.replace("pacemaker-3.9", "none")
     assert "Schema validation of configuration is disabled" in said(crm_verify.main, capsys, "-VX", off)[2]

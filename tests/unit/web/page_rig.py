@@ -20,7 +20,7 @@ from standfast.base.report import Refused, Report, error
 from standfast.client import web_page
 from standfast.runtime.api_server import Caller, JsonLineServer, failure, success
 from standfast.scheduler.plan import schedule
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 from standfast.web.crm_commands import InMemoryCib
 
 Json = dict[str, Any]
@@ -115,7 +115,7 @@ class StoredCluster:
         """Apply the scheduler's plan to the CIB, and notify the event subscribers."""
         root = self.draft.root()
         for _ in range(3):
-            root = execute(root, schedule(root, int(time.time())).graph, int(time.time())).cib
+            root = simulate_graph_execution(root, schedule(root, int(time.time())).graph, int(time.time())).cib
         root.set("num_updates", str(int(self.draft.root().get("num_updates", "0")) + 1))
         self.draft.replace(etree.tostring(root))
         self.tell("cib")

@@ -95,7 +95,7 @@ def test_undo_keeps_changes_that_others_committed_concurrently() -> None:
     committed, said = crm_commands.configure(link, TYPED)
     assert committed, said
     assert b"theirs" in link._read_xml_bytes()
-    crm_commands.undo(link, committed)
+    crm_commands.undo_commit(link, committed)
     assert b"vip2" not in link._read_xml_bytes()
     assert b"theirs" in link._read_xml_bytes()
 

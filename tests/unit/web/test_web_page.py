@@ -301,10 +301,10 @@ def test_form_without_a_csrf_token_or_from_another_origin_is_rejected(page: Page
 
 def test_logout_ends_the_session(page: PageRig) -> None:
     token = field(page.ask("GET", "/")[2], "token")
-    assert web_page.query_status()["users"] == [USER]
+    assert web_page.query_web_service_status()["users"] == [USER]
     assert page.ask("POST", "/logout", token=token)[0] == 303
     assert "Ticket" in page.ask("GET", "/")[2]
-    assert web_page.query_status()["users"] == []
+    assert web_page.query_web_service_status()["users"] == []
 
 
 @pytest.mark.slow

@@ -23,8 +23,8 @@ from standfast.base.operations import (
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
+    OperationRequest,
     Rc,
-    Request,
     RunAgent,
     RunNativeOperation,
 )
@@ -32,7 +32,7 @@ from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text
 
 DEFAULT_CHECK_TIMEOUT_MS = 1_500
-FALL_AND_RISE_MAX = 1_000
+FALL_OR_RISE_COUNT_MAX = 1_000
 _ATTRIBUTE_NAME_PATTERN = re.compile(r"[\w.#-]{1,255}", re.ASCII)
 _HOST_PORT_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+):(\d{1,5})")
 
@@ -110,7 +110,7 @@ def parse_check_target(text: str) -> str | TcpCheckTarget:
 
 def _parse_count_parameter(parameters: dict[str, str], name: str) -> int:
     text = parameters.get(name) or "1"
-    if not text.isdecimal() or not 1 <= int(text) <= FALL_AND_RISE_MAX:
+    if not text.isdecimal() or not 1 <= int(text) <= FALL_OR_RISE_COUNT_MAX:
         raise Refused(error("check.count", f"{name}={text} is not a valid count", "", f"{name}=2"))
     return int(text)
 
@@ -145,7 +145,7 @@ class ProbeTcpService:
 
 
 @dataclass(frozen=True, slots=True)
-class SetAttribute:
+class SetNodeAttribute:
     """Set an attribute of this node. An empty value deletes it."""
 
     name: str
@@ -153,7 +153,7 @@ class SetAttribute:
 
 
 CheckInput = RunNativeOperation | CancelNativeOperation | CheckResult | AgentExited
-CheckEffect = RunAgent | ProbeTcpService | NativeOperationDone | SetAttribute
+CheckEffect = RunAgent | ProbeTcpService | NativeOperationDone | SetNodeAttribute
 
 
 @dataclass(slots=True)
@@ -209,7 +209,7 @@ class HealthChecks:
         for each in self._checks.values():
             assert each.contrary_results < max(each.parameters.fall, each.parameters.rise)
 
-    def _run_check(self, run_id: int, request: Request) -> tuple[CheckEffect, ...]:
+    def _run_check(self, run_id: int, request: OperationRequest) -> tuple[CheckEffect, ...]:
         try:
             asked = parse(request.resource, request.parameters)
         except Refused as refused:
@@ -243,7 +243,7 @@ class HealthChecks:
 
         # Set the node attribute even if its value has not changed.
         # A node loses its attributes while it is cut off from the cluster, and this restores the value.
-        attribute = SetAttribute(found.parameters.attribute, "1" if found.is_good else "0")
+        attribute = SetNodeAttribute(found.parameters.attribute, "1" if found.is_good else "0")
         if found.is_good or action == "start" or not found.detail:
             return (attribute, NativeOperationDone(check_result.run, Rc.OK))
         return (
@@ -256,7 +256,7 @@ class HealthChecks:
     def _stop(self, run: int, resource: str) -> tuple[CheckEffect, ...]:
         found = self._checks.pop(resource, None)
         self._runs = {number: asked for number, asked in self._runs.items() if asked[0] != resource}
-        gone = (SetAttribute(found.parameters.attribute, ""),) if found is not None else ()
+        gone = (SetNodeAttribute(found.parameters.attribute, ""),) if found is not None else ()
         return (*gone, NativeOperationDone(run, Rc.OK))
 
     def _monitor_result(self, run_id: int, resource: str) -> NativeOperationDone:

@@ -43,7 +43,7 @@ class AddressStepContext:
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class StartOperation:
     """A request to start a failover IP.
 
     `early_probes` are the ARP probes that were sent in advance, while the previous holder was unresponsive but not yet
@@ -57,7 +57,7 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
-class PreparedStart:
+class AddAddressAheadOfStart:
     """Tells a failover IP to add its address early, because the cluster's start operation is about to follow.
 
     There are two cases. After the previous holder has failed (controller/prepared_takeover.py), the ARP probes in
@@ -85,7 +85,7 @@ class Stop:
 
 
 @dataclass(frozen=True, slots=True)
-class Monitor:
+class MonitorOperation:
     """A recurring monitor operation, or a probe."""
 
     operation: RunIpOperation

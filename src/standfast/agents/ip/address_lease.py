@@ -11,7 +11,7 @@ KERNEL_EARLY_EXPIRY_MARGIN_US = 50 * US_PER_MS
 The kernel may end a lifetime up to 20 ms early (ADDRCONF_TIMER_FUZZ_MINUS in include/net/addrconf.h).
 """
 
-STALL_THRESHOLD_US = 300 * US_PER_MS
+EXPIRY_LATENESS_IMPLYING_STALL_US = 300 * US_PER_MS
 """If the expiry of a failover IP's lease is noticed more than this late, the process or the host must have been paused."""
 
 
@@ -50,6 +50,6 @@ class Lease:
         if late_us < 0:
             return ""
         since_s = (now_us - self.renewed_us) / US_PER_S
-        if late_us > STALL_THRESHOLD_US:
+        if late_us > EXPIRY_LATENESS_IMPLYING_STALL_US:
             return f"lease ran out: this node was paused for about {since_s:.1f} s"
         return f"the cluster layer has not confirmed this node's membership (last renewal {since_s:.1f} s ago)"

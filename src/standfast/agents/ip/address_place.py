@@ -96,7 +96,7 @@ def has_route_to_network(placement: AddressPlacement, parameters: Parameters, ne
     """
     if parameters.nic is not None:
         return True
-    own = (a for a in network.addresses if a.ip != placement.ip and is_hosts_own_address(a) and a.prefix == placement.prefix)
+    own = (a for a in network.addresses if a.ip != placement.ip and is_unleased_host_address(a) and a.prefix == placement.prefix)
     homes = {a.interface for a in own if parameters.ip in ip_network(f"{a.ip}/{a.prefix}", strict=False)}
     if homes and placement.interface not in homes:
         return False
@@ -113,7 +113,7 @@ def is_ethernet(interface: Interface | None) -> bool:
     return interface is not None and len(interface.mac) == 6 and any(interface.mac)
 
 
-def address_copies_on_host(ip: str, network: NetworkState) -> tuple[InterfaceAddress, ...]:
+def interface_addresses_with_ip(ip: str, network: NetworkState) -> tuple[InterfaceAddress, ...]:
     """Return every assignment of `ip` to an interface of this host, whatever its prefix length and label."""
     return tuple(seen for seen in network.addresses if seen.ip == ip)
 
@@ -123,7 +123,7 @@ def address_on_chosen_interface(placement: AddressPlacement, network: NetworkSta
     return next(
         (
             c
-            for c in address_copies_on_host(placement.ip, network)
+            for c in interface_addresses_with_ip(placement.ip, network)
             if (c.interface, c.prefix) == (placement.interface, placement.prefix)
         ),
         None,
@@ -142,12 +142,12 @@ def is_host_address_secondary(placement: AddressPlacement, network: NetworkState
     connected = IPv4Interface(f"{placement.ip}/{placement.prefix}").network
     for seen in network.addresses:
         is_behind = (seen.interface, seen.prefix) == (placement.interface, placement.prefix) and "secondary" in seen.flags
-        if is_behind and is_hosts_own_address(seen) and IPv4Interface(f"{seen.ip}/{seen.prefix}").network == connected:
+        if is_behind and is_unleased_host_address(seen) and IPv4Interface(f"{seen.ip}/{seen.prefix}").network == connected:
             return True
     return False
 
 
-def is_hosts_own_address(address: InterfaceAddress) -> bool:
+def is_unleased_host_address(address: InterfaceAddress) -> bool:
     """Return True if the address is one of the host's own, rather than a failover IP with a short lifetime (a lease)."""
     return "leased" not in address.flags and (address.valid_s is None or address.valid_s > LEASE_S_MAX)
 
@@ -156,16 +156,16 @@ def same_address_placed_elsewhere(placement: AddressPlacement, network: NetworkS
     """Return the kernel's entries for the failover IP that have another interface or prefix length than `placement`."""
     return tuple(
         c
-        for c in address_copies_on_host(placement.ip, network)
+        for c in interface_addresses_with_ip(placement.ip, network)
         if (c.interface, c.prefix) != (placement.interface, placement.prefix)
     )
 
 
-def remove_address_effect(address: AddressPlacement | InterfaceAddress) -> DropAddress:
+def effect_to_remove_address(address: AddressPlacement | InterfaceAddress) -> DropAddress:
     return DropAddress(address.interface, address.ip, address.prefix)
 
 
-def add_address_effects(
+def effects_to_add_address(
     placement: AddressPlacement, parameters: Parameters, network: NetworkState, lifetime_s: int, before_us: int
 ) -> Iterator[DropAddress | PutAddress]:
     """Yield the effects that add or renew the address. A `lifetime_s` of 0 makes it permanent."""
@@ -177,7 +177,7 @@ def add_address_effects(
     # Adding an IPv6 address that the interface already has would only renew it, and keep the old prefix.
     if parameters.is_v6:
         yield from (
-            remove_address_effect(copy)
+            effect_to_remove_address(copy)
             for copy in same_address_placed_elsewhere(placement, network)
             if copy.interface == placement.interface
         )
@@ -214,7 +214,9 @@ def routes_to_restore(
         elif route.is_hosts_own and not route.is_connected:
             yield replace(route, source="")
         elif route.is_hosts_own:
-            own = (IPv4Interface(f"{a.ip}/{a.prefix}") for a in network.addresses if ":" not in a.ip and is_hosts_own_address(a))
+            own = (
+                IPv4Interface(f"{a.ip}/{a.prefix}") for a in network.addresses if ":" not in a.ip and is_unleased_host_address(a)
+            )
             if source := next((str(each.ip) for each in own if str(each.network) == route.network), ""):
                 yield replace(route, source=source)
 

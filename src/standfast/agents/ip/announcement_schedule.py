@@ -7,7 +7,7 @@ from dataclasses import replace
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
-FIRST_BURST_OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
+INITIAL_ANNOUNCEMENT_OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
 """When the first gratuitous ARPs are sent, counted from the moment that the address is added.
 
 The last one comes after 11 s, because OVN may ignore a new claim to an address for up to 10 s (its back-off).
@@ -45,14 +45,14 @@ class AnnouncementSchedule:
     @classmethod
     def begin(cls, now_us: int, count: int, interval_ms: int) -> AnnouncementSchedule:
         """Return a new schedule whose first burst has at least `count` announcements (the parameter arp_count)."""
-        return cls(now_us, max(count, len(FIRST_BURST_OFFSETS_US)), interval_ms * US_PER_MS)
+        return cls(now_us, max(count, len(INITIAL_ANNOUNCEMENT_OFFSETS_US)), interval_ms * US_PER_MS)
 
     @property
     def due_us(self) -> int:
         if self.last_us is None:
             return self.begun_us
-        if self.sent < len(FIRST_BURST_OFFSETS_US):
-            due_us = self.begun_us + FIRST_BURST_OFFSETS_US[self.sent]
+        if self.sent < len(INITIAL_ANNOUNCEMENT_OFFSETS_US):
+            due_us = self.begun_us + INITIAL_ANNOUNCEMENT_OFFSETS_US[self.sent]
         elif self.sent < self.burst:
             due_us = self.last_us + self.interval_us
         else:

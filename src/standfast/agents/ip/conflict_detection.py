@@ -42,7 +42,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 REPLY, ECHO, PROXY = "reply", "echo", "proxy"
 
 ADDRESS_CLAIM_FRAME_KINDS = (REPLY, "request", "announcement", "advertisement")
-"""The kinds of ARP or neighbour discovery frame (see NeighbourHeard) which show that their sender has the address."""
+"""The kinds of ARP or neighbour discovery frame (see ArpOrNdpFrameReceived) which show that their sender has the address."""
 
 ANNOUNCEMENT_FRAME_KINDS = ("announcement", "advertisement")
 """The kinds of ARP or neighbour discovery frame that announce an address, such as a gratuitous ARP.
@@ -87,7 +87,7 @@ always late would never take the address.
 PROXY_ARP_MACS_MAX = 4
 """How many ARP proxies are remembered, so that their replies can be ignored. A network usually has one or two."""
 
-ADDRESS_EXPIRY_MARGIN_US = 1_500 * US_PER_MS
+PEER_LEASE_EXPIRY_MARGIN_US = 1_500 * US_PER_MS
 """The extra time to wait for another host's address to expire. Linux removes an address up to 1.25 s after its lifetime ends."""
 
 ADDRESS_DEFENCE_INTERVAL_US_MIN = 10 * US_PER_S
@@ -95,7 +95,7 @@ ADDRESS_DEFENCE_INTERVAL_US_MIN = 10 * US_PER_S
 hosts would answer each other forever (RFC 5227 2.4).
 """
 
-CONFLICT_EXPIRY_US = 60 * US_PER_S
+CONFLICT_FORGOTTEN_AFTER_US = 60 * US_PER_S
 """If no other host has claimed the address for this long, the next claim counts as a new conflict. A lasting conflict is
 logged once in this time.
 """
@@ -145,7 +145,7 @@ class ProbeRound:
         until the address's lifetime ends. The timeout covers two lifetimes, in case the daemon died while it was renewing the
         address.
         """
-        return 2 * self.lease_us + ADDRESS_EXPIRY_MARGIN_US
+        return 2 * self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
 
     @property
     def is_claim_confirmed(self) -> bool:
@@ -208,7 +208,7 @@ class ProbeRound:
 
     def _is_ping_reply_overdue(self, now_us: int) -> bool:
         """Return True if the host that replies to ARP has not answered a ping for a whole lifetime of the address."""
-        return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + ADDRESS_EXPIRY_MARGIN_US
+        return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
 
     def _restart_probing_ignoring_mac(self, now_us: int, mac: bytes) -> ProbeRound:
         """Return a state that goes back to broadcast probes and ignores replies from `mac`."""
@@ -232,7 +232,7 @@ class ProbeRound:
         )
 
 
-def prevents_takeover(kind: str, mac: bytes, own_mac: bytes) -> bool:
+def does_frame_prevent_takeover(kind: str, mac: bytes, own_mac: bytes) -> bool:
     """Return True if a received ARP or neighbour discovery frame forbids this node to take the address for now.
 
     If two hosts probe for the address at the same time, the one with the lower MAC goes first.
@@ -299,9 +299,9 @@ class AddressConflictHistory:
 
         Return the updated history, and how this node should respond.
         """
-        is_new = self.claimed_us is None or now_us - self.claimed_us >= CONFLICT_EXPIRY_US
+        is_new = self.claimed_us is None or now_us - self.claimed_us >= CONFLICT_FORGOTTEN_AFTER_US
         should_defend = is_new or self.defended_us is None or now_us - self.defended_us >= ADDRESS_DEFENCE_INTERVAL_US_MIN
-        should_report = not is_new and (self.reported_us is None or now_us - self.reported_us >= CONFLICT_EXPIRY_US)
+        should_report = not is_new and (self.reported_us is None or now_us - self.reported_us >= CONFLICT_FORGOTTEN_AFTER_US)
         after = AddressConflictHistory(
             defended_us=now_us if should_defend else self.defended_us,
             reported_us=now_us if should_report else self.reported_us,
@@ -312,7 +312,7 @@ class AddressConflictHistory:
 
     def recent_claimant(self, now_us: int) -> bytes:
         """Return the MAC that claimed the address within the last minute, or b"" if none did."""
-        if self.claimed_us is not None and now_us - self.claimed_us < CONFLICT_EXPIRY_US:
+        if self.claimed_us is not None and now_us - self.claimed_us < CONFLICT_FORGOTTEN_AFTER_US:
             return self.mac
         return b""
 

@@ -18,12 +18,12 @@ from __future__ import annotations
 
 import hashlib
 
-from standfast.agents.ip.address_inputs import PreparedStart
+from standfast.agents.ip.address_inputs import AddAddressAheadOfStart
 from standfast.agents.ip.ip_effects import HANDOVER_SIGNAL_BYTES, RunIpOperation, SendHandoverSignal
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
 
-HANDOVER_WAIT_US = 100 * US_PER_MS
+HANDOVER_SIGNAL_TIMEOUT_US = 100 * US_PER_MS
 """How long the old and the new holder of a failover IP wait for each other's signal in a planned move.
 
 The old holder keeps serving meanwhile, so a lost signal delays the move but does not interrupt the clients.
@@ -31,21 +31,21 @@ The old holder keeps serving meanwhile, so a lost signal delays the move but doe
 
 READY_SIGNAL_INTERVAL_US = 5 * US_PER_MS
 
-READY_SIGNAL_DELAY_US_MAX = 20 * US_PER_MS
+READY_SIGNAL_LATENESS_US_MAX = 20 * US_PER_MS
 """How late a node may be in repeating its READY signal before it abandons the direct takeover of a failover IP.
 
 A node that stalls for longer might add the address after a third node has taken it. The limit is far below the 80 ms for which
 a third node must probe first.
 """
 
-HANDOVERS_MAX = 16
+CONCURRENT_HANDOVERS_MAX = 16
 """The maximum number of failover IPs that a node hands over directly at one time. The same limit applies to receiving.
 
 Further addresses move by an ordinary stop and start.
 """
 
 
-def handover_signal(signal_name: str, handover_key: str) -> bytes:
+def derive_handover_signal(signal_name: str, handover_key: str) -> bytes:
     return hashlib.sha256(f"{signal_name} {handover_key}".encode()).digest()[:HANDOVER_SIGNAL_BYTES]
 
 
@@ -72,7 +72,7 @@ class _IncomingHandover:
     answers with `released` once it has removed the address. This node stops waiting at `until_us`.
     """
 
-    start: PreparedStart
+    start: AddAddressAheadOfStart
     ready: bytes
     released: bytes
     due_us: int
@@ -84,7 +84,8 @@ class DirectHandovers:
 
     Call `drop_expired_incoming_handovers` before handling any event, so that a handover that has timed out is not completed.
 
-    Invariant (`check`): there are at most HANDOVERS_MAX moves in each direction, and none lasts longer than HANDOVER_WAIT_US.
+    Invariant (`check`): there are at most CONCURRENT_HANDOVERS_MAX moves in each direction, and none lasts longer than
+    HANDOVER_SIGNAL_TIMEOUT_US.
     """
 
     def __init__(self) -> None:
@@ -99,9 +100,9 @@ class DirectHandovers:
         return min(times_us, default=None)
 
     def check(self, now_us: int) -> None:
-        assert max(len(self._stops), len(self._expected)) <= HANDOVERS_MAX
-        assert all(now_us < stop.until_us <= now_us + HANDOVER_WAIT_US for stop in self._stops.values())
-        assert all(now_us < each.until_us <= now_us + HANDOVER_WAIT_US for each in self._expected.values())
+        assert max(len(self._stops), len(self._expected)) <= CONCURRENT_HANDOVERS_MAX
+        assert all(now_us < stop.until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US for stop in self._stops.values())
+        assert all(now_us < each.until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US for each in self._expected.values())
 
     # ---- The holder ----
 
@@ -109,10 +110,13 @@ class DirectHandovers:
         """Delay the stop until the node that is to receive the address signals READY. Return False if the stop must run at
         once, because too many handovers are under way.
         """
-        if len(self._stops) >= HANDOVERS_MAX:
+        if len(self._stops) >= CONCURRENT_HANDOVERS_MAX:
             return False
-        ready, released = handover_signal("ready", operation.handover_key), handover_signal("released", operation.handover_key)
-        self._stops[operation.resource] = DelayedStop(operation, ip, ready, released, now_us + HANDOVER_WAIT_US)
+        ready, released = (
+            derive_handover_signal("ready", operation.handover_key),
+            derive_handover_signal("released", operation.handover_key),
+        )
+        self._stops[operation.resource] = DelayedStop(operation, ip, ready, released, now_us + HANDOVER_SIGNAL_TIMEOUT_US)
         return True
 
     def pop_stop_waiting_for_signal(self, signal: bytes) -> DelayedStop | None:
@@ -128,17 +132,19 @@ class DirectHandovers:
 
     # ---- The successor ----
 
-    def begin_incoming_handover(self, now_us: int, operation: RunIpOperation, start: PreparedStart) -> None:
-        if len(self._expected) < HANDOVERS_MAX:
-            ready, released = (handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
-            self._expected[operation.resource] = _IncomingHandover(start, ready, released, now_us, now_us + HANDOVER_WAIT_US)
+    def begin_incoming_handover(self, now_us: int, operation: RunIpOperation, start: AddAddressAheadOfStart) -> None:
+        if len(self._expected) < CONCURRENT_HANDOVERS_MAX:
+            ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
+            self._expected[operation.resource] = _IncomingHandover(
+                start, ready, released, now_us, now_us + HANDOVER_SIGNAL_TIMEOUT_US
+            )
 
     def cancel_incoming_handover(self, resource: str) -> None:
         self._expected.pop(resource, None)
 
     def drop_expired_incoming_handovers(self, now_us: int) -> None:
         for resource, each in tuple(self._expected.items()):
-            if now_us >= each.until_us or now_us - each.due_us > READY_SIGNAL_DELAY_US_MAX:
+            if now_us >= each.until_us or now_us - each.due_us > READY_SIGNAL_LATENESS_US_MAX:
                 del self._expected[resource]
 
     def take_due_ready_signals(self, now_us: int) -> list[SendHandoverSignal]:
@@ -147,7 +153,7 @@ class DirectHandovers:
             each.due_us = now_us + READY_SIGNAL_INTERVAL_US
         return [SendHandoverSignal(each.start.place.interface, each.start.place.ip, each.ready) for each in due]
 
-    def pop_start_waiting_for_signal(self, signal: bytes) -> tuple[str, PreparedStart] | None:
+    def pop_start_waiting_for_signal(self, signal: bytes) -> tuple[str, AddAddressAheadOfStart] | None:
         """Remove and return (resource id, start) for the failover IP that its previous holder has released with `signal`.
 
         Return None if this node is not waiting for that signal.

@@ -37,7 +37,7 @@ RELEASE_DELAY_IF_ISOLATED_US = 100 * US_PER_MS
 RELEASE_DELAY_IF_NOT_ISOLATED_US = 200 * US_PER_MS
 RELEASE_DELAY_IN_SAME_PARTITION_US = 400 * US_PER_MS
 
-ADDRESS_CONFLICT_DURATION_US_MAX = 2 * US_PER_S
+SAME_ADDRESS_CONFLICT_WINDOW_US = 2 * US_PER_S
 """How long two hosts' claims to one failover IP count as the same conflict.
 
 A later claim begins a new conflict, and the delay before this node gives up the address starts again.
@@ -49,7 +49,7 @@ DUPLICATE_SEARCH_AFTER_SPLIT_US = 20 * US_PER_S
 The time covers the first burst of gratuitous ARP, which takes 11 s, and leaves time to resolve a conflict that it reveals.
 """
 
-LONG_PROBE_SERIES_US_MIN = US_PER_S
+PERSISTENT_PEER_PROBING_US_MIN = US_PER_S
 """How long a peer must keep sending ARP probes for this node's failover IP, to show that it doubts this node's health.
 
 A peer that gets no reply stops probing after a tenth of this time. It goes on despite replies only if it doubts that the
@@ -100,13 +100,17 @@ class PeerArpProbeSeries:
             return PeerArpProbeSeries(self.since_us, now_us)
         return PeerArpProbeSeries(now_us, now_us)
 
-    def is_long_and_recent(self, now_us: int) -> bool:
-        """Return True if a peer has been probing this node's failover IP for LONG_PROBE_SERIES_US_MIN or more, until just now.
+    def is_peer_probing_persistently(self, now_us: int) -> bool:
+        """Return True if a peer has been probing this node's failover IP for PERSISTENT_PEER_PROBING_US_MIN or more, until
+        just now.
 
         A peer probes that long only if this node answers ARP but not pings. The peer then concludes that this node cannot
         serve clients.
         """
-        return self.last_us - self.since_us >= LONG_PROBE_SERIES_US_MIN and now_us - self.last_us < PEER_PROBE_SERIES_GAP_US_MAX
+        return (
+            self.last_us - self.since_us >= PERSISTENT_PEER_PROBING_US_MIN
+            and now_us - self.last_us < PEER_PROBE_SERIES_GAP_US_MAX
+        )
 
 
 def duplicate_address_release_delay_us(

@@ -18,7 +18,7 @@ from standfast.agents.ip.conflict_detection import (
     PROBES_PER_ROUND,
     ProbeRound,
 )
-from standfast.agents.ip.ip_effects import NeighbourHeard, SendAddressProbe, WatchAddressFrames
+from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, SendAddressProbe, SetArpAndNdpListening
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
@@ -82,7 +82,7 @@ class PreTakeoverArpProbes:
 
     def start_probing(
         self, now_us: int, addresses: Iterable[tuple[AddressPlacement, int]], suspicion_us: int = 0
-    ) -> list[WatchAddressFrames | SendAddressProbe]:
+    ) -> list[SetArpAndNdpListening | SendAddressProbe]:
         """Begin sending ARP probes for the failover IPs of a silent peer, and discard all earlier probes.
 
         Each item of `addresses` is an address with its interface, and the lifetime in seconds that it would get in the kernel.
@@ -90,13 +90,13 @@ class PreTakeoverArpProbes:
         """
         fitting_us = suspicion_us // PROBE_INTERVALS_BEFORE_PEER_DOWN_MIN or PROBE_INTERVAL_US
         interval_us = min(max(fitting_us, PROBE_INTERVAL_US_MIN), PROBE_INTERVAL_US)
-        effects: list[WatchAddressFrames | SendAddressProbe] = [*self._discard_all()]
+        effects: list[SetArpAndNdpListening | SendAddressProbe] = [*self._discard_all()]
         self._probing_until_us = now_us + PROBING_DURATION_US_MAX
         for place, lease_s in addresses:
             self._rounds[place.ip] = _PreTakeoverProbeRound(
                 place, replace(ProbeRound.begin(now_us, lease_s), interval_us=interval_us)
             )
-            effects.append(WatchAddressFrames(place.interface, place.ip, on=True))
+            effects.append(SetArpAndNdpListening(place.interface, place.ip, on=True))
         return effects + self.on_timer(now_us)
 
     def end(self, now_us: int) -> None:
@@ -107,17 +107,17 @@ class PreTakeoverArpProbes:
         """
         self._probing_until_us = min(self._probing_until_us, now_us)
 
-    def on_timer(self, now_us: int) -> list[WatchAddressFrames | SendAddressProbe]:
+    def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
         if now_us >= self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX:
             return [*self._discard_all()]
-        effects: list[WatchAddressFrames | SendAddressProbe] = []
+        effects: list[SetArpAndNdpListening | SendAddressProbe] = []
         for early in self._rounds.values():
             if early.probes.due_us <= min(now_us, self._probing_until_us - 1):
                 early.probes = early.probes.with_probe_sent(now_us)
                 effects.append(SendAddressProbe(early.place.interface, early.place.ip))
         return effects
 
-    def on_frame(self, frame: NeighbourHeard) -> list[WatchAddressFrames]:
+    def on_frame(self, frame: ArpOrNdpFrameReceived) -> list[SetArpAndNdpListening]:
         """Handle an ARP or neighbour discovery frame about an address that this node is probing for.
 
         If the frame is a probe, remember that another node wants the address too. Any other frame shows that the address is in
@@ -149,9 +149,9 @@ class PreTakeoverArpProbes:
         """
         self._rounds.pop(ip, None)
 
-    def discard(self, ip: str) -> list[WatchAddressFrames]:
+    def discard(self, ip: str) -> list[SetArpAndNdpListening]:
         early = self._rounds.pop(ip, None)
-        return [] if early is None else [WatchAddressFrames(early.place.interface, ip, on=False)]
+        return [] if early is None else [SetArpAndNdpListening(early.place.interface, ip, on=False)]
 
-    def _discard_all(self) -> list[WatchAddressFrames]:
+    def _discard_all(self) -> list[SetArpAndNdpListening]:
         return [effect for ip in tuple(self._rounds) for effect in self.discard(ip)]

@@ -24,18 +24,18 @@ from typing import Any
 
 from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import (
+    AddAddressAheadOfStart,
     AddressStepContext,
     CheckLeaseExpiry,
-    Monitor,
-    PreparedStart,
+    MonitorOperation,
     RawParameters,
     Recover,
-    Start,
+    StartOperation,
     Stop,
     ValidateAllOperation,
 )
 from standfast.agents.ip.address_lease import Lease
-from standfast.agents.ip.address_place import AddressPlacement, remove_address_effect
+from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US, AnnouncementSchedule
 from standfast.agents.ip.conflict_detection import (
     ANNOUNCEMENT_FRAME_KINDS,
@@ -45,53 +45,53 @@ from standfast.agents.ip.conflict_detection import (
     ProbeRound,
     ProbeVerdict,
     check_for_second_holder,
+    does_frame_prevent_takeover,
     mac_text,
-    prevents_takeover,
 )
 from standfast.agents.ip.duplicate_holders import (
-    ADDRESS_CONFLICT_DURATION_US_MAX,
     RELEASE_DELAY_IF_NOT_ISOLATED_US,
+    SAME_ADDRESS_CONFLICT_WINDOW_US,
     DuplicateAddressConflict,
     HolderPrecedence,
     PeerArpProbeSeries,
     duplicate_address_release_delay_us,
 )
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
-    SURVEY_REPLY_TIME_MS,
+    EXPECTED_ARP_REPLY_TIME_MS,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     AddressesRevoked,
-    Announce,
-    AnnounceAgain,
+    AnnounceAddress,
+    ArpOrNdpFrameReceived,
     DropAddress,
     EnablePromoteSecondaries,
     Interface,
     InterfaceAddress,
     IpEffect,
-    KernelRefused,
+    KernelRequestRefused,
     LeaveAddressesUp,
     MajorityChanged,
     ManagerConnected,
     MayHoldAddressesUntil,
-    NeighbourHeard,
     NetworkChanged,
     PersistHeldAddress,
     PutAddress,
     ReachabilitySurveyDone,
     ReadNetworkState,
     ResetTcpConnections,
+    RestartAddressAnnouncements,
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
+    SetArpAndNdpListening,
     SurveyReachability,
     UnmanagedResourcesChanged,
-    WatchAddressFrames,
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import ReachabilityResult
 from standfast.base import exit_reasons
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceChanged, Rc
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Refused, Report, error, notice, warning
 
@@ -142,19 +142,19 @@ ORPHAN_TIMEOUT_AFTER_RENAME_US = 10 * US_PER_S
 The cluster probes a new resource within milliseconds.
 """
 
-SUSPENDED_ADDRESS_GRACE_US = 5 * US_PER_S
+SUSPENDED_IP_WAIT_AFTER_SPLIT_US = 5 * US_PER_S
 """How long a failover IP that this node removed during a network split waits for a cluster operation after the split ends.
 
 If no operation arrives in this time, the address is reported as not running.
 """
 
-EARLY_ADDRESS_START_TIMEOUT_US = US_PER_S
+EARLY_ADDED_IP_WAIT_FOR_START_US = US_PER_S
 """How long a failover IP that was added early, to speed up a takeover, may stay up without the cluster's start operation."""
 
-SUSPENDED_ARP_PROBE_PAUSE_US = US_PER_S
+ARP_PROBE_PAUSE_WHILE_SUSPENDED_US = US_PER_S
 """How long this node waits before it checks again, by ARP, whether another host still holds a suspended failover IP."""
 
-ANNOUNCING_PEER_ALIVE_TIMEOUT_US = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
+PEER_ALIVE_AFTER_GRATUITOUS_ARP_US = 2 * ANNOUNCEMENT_PERIOD_US + US_PER_S
 """How long another node counts as alive after its gratuitous ARP for the failover IP, even if it answers no ping.
 
 The time covers two periods of these announcements, because one may be lost.
@@ -188,13 +188,14 @@ PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
 
 
 class FailoverIp:
-    """One IPaddr2 resource. Only `handle` and `transfer_to_renamed_resource` change its state, and both return their effects.
+    """One IPaddr2 resource. Only `handle_event` and `transfer_to_renamed_resource` change its state, and both return their
+    effects.
 
     Invariants (`check`):
 
     * A managed address is added or renewed only while this node's membership is confirmed, and never outlives its lease.
     * A lost address comes back only through a new start. A suspended address comes back only after unanswered probes.
-    * An address is up without a start for at most EARLY_ADDRESS_START_TIMEOUT_US, and never becomes permanent meanwhile.
+    * An address is up without a start for at most EARLY_ADDED_IP_WAIT_FOR_START_US, and never becomes permanent meanwhile.
     * An operation is remembered exactly until it is answered or cancelled.
     * Every change of phase is listed in TRANSITIONS.
     """
@@ -247,7 +248,7 @@ class FailoverIp:
         self._removals = 0
         self._stop_remark = ""
 
-    def handle(self, context: AddressStepContext, event: object) -> list[IpEffect]:
+    def handle_event(self, context: AddressStepContext, event: object) -> list[IpEffect]:
         """Apply one event and return its effects. An event without a row in TRANSITIONS is ignored."""
         before = self._phase
         transition = _HANDLER_BY_PHASE_AND_EVENT.get((before, type(event)))
@@ -298,7 +299,7 @@ class FailoverIp:
         """Return True if this state machine holds no state any more, so that it can be discarded."""
         return self._phase is STOPPED and not self._down_reason and self._run is None
 
-    def is_renewal_late(self, now_us: int) -> bool:
+    def is_lease_renewal_late(self, now_us: int) -> bool:
         return self._phase is HELD and self._lease is not None and self._lease.is_past_half_lifetime(now_us)
 
     def next_timer_us(self, member_until_us: int) -> int | None:
@@ -353,7 +354,7 @@ class FailoverIp:
 
     # ---- Operations ----
 
-    def _on_start(self, context: AddressStepContext, start: Start) -> None:
+    def _on_start(self, context: AddressStepContext, start: StartOperation) -> None:
         operation, place = start.operation, start.place
         self._begin_operation(operation.run, "superseded by another start")
         was_prepared = self._start_awaited_until_us is not None
@@ -373,7 +374,7 @@ class FailoverIp:
 
         # Find out whether this host already has the failover IP with an unlimited lifetime.
         # Only then can the check for other holders be skipped, because a limited lifetime may end at any moment.
-        is_permanent = any(copy.valid_s is None for copy in places.address_copies_on_host(place.ip, context.network))
+        is_permanent = any(copy.valid_s is None for copy in places.interface_addresses_with_ip(place.ip, context.network))
         self._was_configured = self._phase is STOPPED and is_permanent
         if self._phase in PHASES_WITH_ADDRESS_LEASE | UNMANAGED:
             # The start places the address on another interface or prefix, so remove the old copy first.
@@ -393,7 +394,7 @@ class FailoverIp:
         self._deadline_us = context.now_us + max(START_TIMEOUT_MARGIN_US, wait_us)
         self._continue_start(context)
 
-    def _on_prepared_start(self, context: AddressStepContext, start: PreparedStart) -> None:
+    def _on_prepared_start(self, context: AddressStepContext, start: AddAddressAheadOfStart) -> None:
         """Add the failover IP early, before the cluster's start operation arrives, to shorten the outage.
 
         Do nothing if an ordinary start would have to wait before it adds the address.
@@ -403,10 +404,10 @@ class FailoverIp:
         self._enter_phase_on_interface(ADDING, start.raw_parameters, start.parameters, start.place)
         self._is_handover = start.early_probes is None
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
-        self._start_awaited_until_us = context.now_us + EARLY_ADDRESS_START_TIMEOUT_US
+        self._start_awaited_until_us = context.now_us + EARLY_ADDED_IP_WAIT_FOR_START_US
         self._add_address(context)
 
-    def _may_add_ahead_of_start(self, context: AddressStepContext, start: PreparedStart) -> bool:
+    def _may_add_ahead_of_start(self, context: AddressStepContext, start: AddAddressAheadOfStart) -> bool:
         isolation, interface, probes = context.isolation, start.place.interface, start.early_probes
         if not context.is_member or self._resource in context.unmanaged:
             return False
@@ -416,14 +417,14 @@ class FailoverIp:
             return False
         if probes is None:
             return True
-        may_be_cut_off = isolation.lacks_answer_since(context.now_us, interface, probes.silent_since_us)
+        may_be_cut_off = isolation.is_arp_reply_missing_since(context.now_us, interface, probes.silent_since_us)
         return probes.verdict(context.now_us) is ProbeVerdict.FREE and not may_be_cut_off
 
     def _remove_address_added_early(self, context: AddressStepContext) -> None:
         what = f"{self.ip} was added for a move that the cluster did not carry out, and is removed"
         self._log(notice("ip.takeover-undone", what, where=self._resource))
         self._remove_from_all_interfaces(context)
-        self._await_removal(context)
+        self._enter_removing_phase(context)
 
     def _on_stop(self, context: AddressStepContext, stop: Stop) -> None:
         """Remove the failover IP from every interface. The stop operation completes when the kernel reports the address gone.
@@ -432,7 +433,7 @@ class FailoverIp:
         """
         self._begin_operation(stop.operation.run, "the resource was stopped")
         ips = sorted({self.ip, stop.ip} - {""})
-        was_up = self._lease is not None or any(places.address_copies_on_host(ip, context.network) for ip in ips)
+        was_up = self._lease is not None or any(places.interface_addresses_with_ip(ip, context.network) for ip in ips)
         if was_up and not stop.operation.is_restart:
             self._emit(*map(ResetTcpConnections, ips))
         self._stop_remark = "" if was_up else f"{stop.ip or 'the address'} was not on this node"
@@ -441,7 +442,7 @@ class FailoverIp:
         self._remove_from_all_interfaces(context, stop.ip)
         if stop.released_signal and held_at is not None:
             self._emit(SendHandoverSignal(held_at.interface, held_at.ip, stop.released_signal))
-        self._await_removal(context)
+        self._enter_removing_phase(context)
 
     def _on_cancel(self, context: AddressStepContext, cancel: CancelNativeOperation) -> None:
         if self._run != cancel.run:
@@ -462,14 +463,14 @@ class FailoverIp:
             self._enter_phase_on_interface(VALIDATING, self._raw_parameters, validate.parameters, place)
             self._continue_validation(context)
 
-    def _on_monitor_while_stopped(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_stopped(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         """Answer a monitor operation while the resource is stopped on this node.
 
         The address may be up anyway, left by the IPaddr2 shell agent or by a stop during maintenance. This state machine then
         takes charge of the address.
         """
         operation = monitor.operation
-        found = places.address_copies_on_host(str(monitor.parameters.ip), context.network)
+        found = places.interface_addresses_with_ip(str(monitor.parameters.ip), context.network)
         is_unmanaged = self._resource in context.unmanaged
         if not found or operation.probe or self._down_reason or not (context.is_member or is_unmanaged):
             self._on_monitor(context, monitor)
@@ -483,17 +484,17 @@ class FailoverIp:
         self._add_address(context)
         self._emit(NativeOperationDone(operation.run, Rc.OK, "the address was already up; it is now leased and monitored"))
 
-    def _on_monitor(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = None
         run, ip = monitor.operation.run, str(monitor.parameters.ip)
-        if places.address_copies_on_host(ip, context.network) and (
+        if places.interface_addresses_with_ip(ip, context.network) and (
             monitor.operation.probe or self._phase in ADOPTING | UNMANAGED
         ):
             self._emit(NativeOperationDone(run, Rc.OK, ""))
         else:
             self._emit(NativeOperationDone(run, Rc.NOT_RUNNING, self._down_reason or f"{ip} is not on this node"))
 
-    def _on_monitor_while_held(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_held(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = self._start_awaited_until_us = None
         if monitor.operation.probe:
             self._emit(NativeOperationDone(monitor.operation.run, Rc.OK, ""))
@@ -510,7 +511,7 @@ class FailoverIp:
             ReadNetworkState(), NativeOperationDone(monitor.operation.run, Rc.OK, remark)
         )  # Read the network state again, in case netlink missed a change.
 
-    def _on_monitor_while_suspended(self, context: AddressStepContext, monitor: Monitor) -> None:
+    def _on_monitor_while_suspended(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = None
         run = monitor.operation.run
         if self._may_retake_address(context) and not monitor.operation.probe:
@@ -525,7 +526,7 @@ class FailoverIp:
 
     # ---- Events that apply in several phases ----
 
-    def _on_check_expiry(self, context: AddressStepContext, _event: CheckLeaseExpiry) -> None:
+    def _on_check_lease_expiry(self, context: AddressStepContext, _event: CheckLeaseExpiry) -> None:
         reason = "" if self._lease is None else self._lease.expiry_reason(context.now_us, context.member_until_us)
         if reason:
             self._suspend_or_give_up_address(context, reason)
@@ -545,11 +546,11 @@ class FailoverIp:
     def _on_manager_connected(self, context: AddressStepContext, event: ManagerConnected) -> None:
         self._orphan_us = context.now_us + ORPHANED_ADDRESS_TIMEOUT_US if event.is_new else None
 
-    def _on_kernel_refusal(self, context: AddressStepContext, refusal: KernelRefused) -> None:
+    def _on_kernel_refusal(self, context: AddressStepContext, refusal: KernelRequestRefused) -> None:
         """Fail the operation if the kernel refused to add the address or to send an ARP probe. A missing reply to a probe that
         was never sent does not show that the address is free.
         """
-        if isinstance(refusal.effect, PutAddress | SendAddressProbe | WatchAddressFrames):
+        if isinstance(refusal.effect, PutAddress | SendAddressProbe | SetArpAndNdpListening):
             self._give_up_address(context, refusal.reason, Rc.INSUFFICIENT_PRIV if refusal.is_permission else Rc.UNKNOWN_ERROR)
 
     def _on_reachability_result(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
@@ -560,7 +561,7 @@ class FailoverIp:
         if context.isolation.is_cut_off(interface, is_announced=is_announced):
             self._suspend_address(context, context.isolation.cut_off_reason(interface))
 
-    def _on_split_changed(self, _context: AddressStepContext, split: MajorityChanged) -> None:
+    def _on_majority_changed(self, _context: AddressStepContext, split: MajorityChanged) -> None:
         if split.is_alone:
             self._seniority = HolderPrecedence.INCUMBENT
 
@@ -574,13 +575,15 @@ class FailoverIp:
         elif self._send_probe_if_due(context) is ProbeVerdict.FREE:
             self._fail_operation("", Rc.OK)
 
-    def _on_frame_while_validating(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+    def _on_frame_while_validating(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         self._on_frame_while_probing(context, frame)
         self._continue_validation(context)
 
     def _continue_start(self, context: AddressStepContext, _event: object = None) -> None:
         interface = self.placement.interface
-        is_still_configured = self._was_configured and bool(places.address_copies_on_host(self.placement.ip, context.network))
+        is_still_configured = self._was_configured and bool(
+            places.interface_addresses_with_ip(self.placement.ip, context.network)
+        )
         if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
         elif context.isolation.is_cut_off(interface, is_announced=False):
@@ -637,8 +640,8 @@ class FailoverIp:
             self._probes = ProbeRound.begin(now_us, self._parameters.lease_s, is_patient=self._has_yielded)
         verdict = self._probes.verdict(now_us)
         is_taking = verdict is ProbeVerdict.FREE and self._phase is not VALIDATING
-        if is_taking and context.isolation.lacks_answer_since(now_us, interface, self._probes.silent_since_us):
-            context.isolation.survey_now(now_us, interface)
+        if is_taking and context.isolation.is_arp_reply_missing_since(now_us, interface, self._probes.silent_since_us):
+            context.isolation.make_survey_due_now(now_us, interface)
             verdict = ProbeVerdict.PROBE
         if verdict is ProbeVerdict.PROBE:
             is_exempt = self._has_yielded and now_us < self._echo_exempt_until_us
@@ -647,17 +650,17 @@ class FailoverIp:
             self._emit(SendAddressProbe(interface, self.placement.ip, self._probes.examined))
         return verdict
 
-    def _on_frame_while_probing(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+    def _on_frame_while_probing(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         link = self._find_chosen_interface(context)
         # If another host probes for the same address, the two MAC addresses decide which host yields.
         # validate-all never adds the address, so it passes an empty MAC and never yields.
         own_mac = b"" if link is None or self._phase is VALIDATING else link.mac
-        if not prevents_takeover(frame.kind, frame.mac, own_mac):
+        if not does_frame_prevent_takeover(frame.kind, frame.mac, own_mac):
             return
         if frame.kind == ECHO:
             self._echo_exempt_until_us = 0
         elif frame.kind in ANNOUNCEMENT_FRAME_KINDS:
-            self._echo_exempt_until_us = context.now_us + ANNOUNCING_PEER_ALIVE_TIMEOUT_US
+            self._echo_exempt_until_us = context.now_us + PEER_ALIVE_AFTER_GRATUITOUS_ARP_US
         if self._probes is None:
             return
         was_examining = bool(self._probes.examined)
@@ -672,7 +675,11 @@ class FailoverIp:
         """
         if not context.isolation.is_split_possible:
             self._emit(
-                SurveyReachability(self.placement.interface, context.isolation.peers[:NEIGHBOURS_MAX], SURVEY_REPLY_TIME_MS)
+                SurveyReachability(
+                    self.placement.interface,
+                    context.isolation.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX],
+                    EXPECTED_ARP_REPLY_TIME_MS,
+                )
             )
 
     # ---- ADDING and ADOPTING ----
@@ -692,7 +699,7 @@ class FailoverIp:
         if self._parameters.address_label is not None:
             self._emit(SetAddressLabel(self.placement.ip, self._parameters.address_label, on=True))
         self._renew_address_lifetime(context)
-        self._emit(*map(remove_address_effect, places.same_address_placed_elsewhere(self.placement, context.network)))
+        self._emit(*map(effect_to_remove_address, places.same_address_placed_elsewhere(self.placement, context.network)))
 
     def _renew_address_lifetime(self, context: AddressStepContext) -> None:
         """Add the address, or renew its lifetime."""
@@ -701,7 +708,7 @@ class FailoverIp:
         assert context.now_us < before_us, f"{self._resource}: renewal after the lease has expired"
         lifetime_s = self._parameters.lease_s + context.grace_s if self._parameters.lease_s else 0
         self._lease = Lease(lifetime_s, context.now_us)
-        self._emit(*places.add_address_effects(self.placement, self._parameters, context.network, lifetime_s, before_us))
+        self._emit(*places.effects_to_add_address(self.placement, self._parameters, context.network, lifetime_s, before_us))
 
     def _on_network_change_while_adding(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if fault := self._interface_unusable_reason(context):
@@ -726,7 +733,7 @@ class FailoverIp:
                     where=self._resource,
                 )
             )
-            self._emit(NativeResourceChanged(self._resource, Rc.OK, ""))
+            self._emit(NativeResourceStateChanged(self._resource, Rc.OK, ""))
         self._down_reason = ""
         if self._is_handover and places.is_ethernet(self._find_chosen_interface(context)):
             self._emit(
@@ -755,7 +762,8 @@ class FailoverIp:
             self._report_address_expired()
             return
         copy = next(
-            (each for each in places.address_copies_on_host(place.ip, context.network) if each.interface == place.interface), None
+            (each for each in places.interface_addresses_with_ip(place.ip, context.network) if each.interface == place.interface),
+            None,
         )
         if copy is None:
             self._report_address_expired()
@@ -770,7 +778,7 @@ class FailoverIp:
 
     def _report_address_expired(self) -> None:
         reason = "the kernel removed it before it could be renewed"
-        self._emit(PersistHeldAddress(self._resource, None), NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+        self._emit(PersistHeldAddress(self._resource, None), NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
 
     def _on_membership_while_adopting(self, context: AddressStepContext, _event: object = None) -> None:
         """Read the kernel's addresses again once this node is confirmed as a member, before adopting the failover IP.
@@ -823,7 +831,7 @@ class FailoverIp:
             places.is_host_address_secondary(self.placement, context.network)
             and self._record_restore_and_count_recent(context.now_us) <= DELETED_ADDRESS_RESTORES_MAX
         ):
-            self._emit(remove_address_effect(self.placement))
+            self._emit(effect_to_remove_address(self.placement))
             # The kernel has made the host's own address secondary to the failover IP.
             # Removing the failover IP and adding it again makes the host's address primary again.
             self._renew_address_lifetime(context)
@@ -850,11 +858,11 @@ class FailoverIp:
             self._restores_us = (*recent_us, now_us)
         return len(recent_us) + 1
 
-    def _on_kernel_refusal_while_held(self, context: AddressStepContext, refusal: KernelRefused) -> None:
+    def _on_kernel_refusal_while_held(self, context: AddressStepContext, refusal: KernelRequestRefused) -> None:
         if isinstance(refusal.effect, PutAddress):
             self._give_up_address(context, refusal.reason)
 
-    def _on_timer_held(self, context: AddressStepContext, _event: TimerFired) -> None:
+    def _on_timer_while_held(self, context: AddressStepContext, _event: TimerFired) -> None:
         now_us, dispute = context.now_us, self._dispute
         if self._announcements is not None and now_us >= self._announcements.due_us:
             self._announcements = self._announcements.with_announcement_sent(now_us)
@@ -868,7 +876,7 @@ class FailoverIp:
                 # Also send a gratuitous ARP. A node that holds the same IP answers it even if its firewall drops pings.
                 self._send_gratuitous_arp(context)
 
-    def _on_announce_again(self, context: AddressStepContext, _event: AnnounceAgain) -> None:
+    def _on_announce_again(self, context: AddressStepContext, _event: RestartAddressAnnouncements) -> None:
         """Restart the series of gratuitous ARP announcements for the failover IP.
 
         If this node was cut off from the network until a moment ago, the first announcement is skipped. That leaves time to
@@ -891,7 +899,7 @@ class FailoverIp:
         link = self._find_chosen_interface(context)
         self._announced_mac = b"" if link is None else link.mac
         if places.is_ethernet(link) and not context.isolation.may_be_cut_off(context.now_us, self.placement.interface):
-            self._emit(Announce(self.placement.interface, self.placement.ip, self._announced_mac))
+            self._emit(AnnounceAddress(self.placement.interface, self.placement.ip, self._announced_mac))
 
     # ---- HELD: conflicts with other hosts ----
 
@@ -908,20 +916,20 @@ class FailoverIp:
     def _probe_for_duplicate_after_survey(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         if survey.interface != self.placement.interface or not survey.answered:
             return
-        if self._was_isolated(context) or context.isolation.includes_peer_address(survey.answered):
+        if self._was_isolated(context) or context.isolation.is_any_peer_ip_among(survey.answered):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
-    def _on_split_change_while_held(self, context: AddressStepContext, split: MajorityChanged) -> None:
+    def _on_majority_change_while_held(self, context: AddressStepContext, split: MajorityChanged) -> None:
         """Handle the start or end of a suspected network split while this node holds the failover IP.
 
         If the split has ended and this node was cut off, send an ARP probe to check whether another node has the address too.
         That is rare, so the address stays up during the check.
         """
-        self._on_split_changed(context, split)
+        self._on_majority_changed(context, split)
         if not split.is_alone and self._was_isolated(context):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
-    def _on_frame_while_held(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+    def _on_frame_while_held(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         if frame.kind in PROBE_FRAME_KINDS and context.isolation.is_split_possible and context.is_group_cut_off(self._resource):
             self._yield_address_to_peer(
                 context, "another address of its group has lost its network here, and another node is taking over"
@@ -929,7 +937,7 @@ class FailoverIp:
             return
         self._check_frame_for_conflict(context, frame)
 
-    def _check_frame_for_conflict(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+    def _check_frame_for_conflict(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         is_peer = context.isolation.is_peer_mac(frame.mac)
         if is_peer and frame.kind in PROBE_FRAME_KINDS:
             self._peer_probes = self._peer_probes.with_probe_received(context.now_us)
@@ -941,7 +949,7 @@ class FailoverIp:
         elif verdict is ProbeVerdict.IN_USE and not self._resolve_duplicate_holder(context, frame):
             self._defend_address(context, frame)
 
-    def _resolve_duplicate_holder(self, context: AddressStepContext, claim: NeighbourHeard) -> bool:
+    def _resolve_duplicate_holder(self, context: AddressStepContext, claim: ArpOrNdpFrameReceived) -> bool:
         """Decide which node keeps the address after another host has claimed it, by the rules in duplicate_holders.py.
 
         Return True if this node gives the address up, now or after a delay.
@@ -949,7 +957,7 @@ class FailoverIp:
         now_us, isolation, link = context.now_us, context.isolation, self._find_chosen_interface(context)
         if link is None:
             return False
-        is_new = self._dispute is None or now_us - self._dispute.since_us >= ADDRESS_CONFLICT_DURATION_US_MAX
+        is_new = self._dispute is None or now_us - self._dispute.since_us >= SAME_ADDRESS_CONFLICT_WINDOW_US
         dispute = DuplicateAddressConflict(now_us, claim.mac) if is_new or self._dispute is None else self._dispute
         is_announcement = claim.kind in ANNOUNCEMENT_FRAME_KINDS
         dispute = replace(dispute, mac=claim.mac, announcer=claim.mac if is_announcement else dispute.announcer)
@@ -961,7 +969,7 @@ class FailoverIp:
             return False
 
         peer = f"another node of this cluster ({mac_text(claim.mac)})"
-        if isolation.is_split_possible and is_announcement and self._peer_probes.is_long_and_recent(now_us):
+        if isolation.is_split_possible and is_announcement and self._peer_probes.is_peer_probing_persistently(now_us):
             self._yield_address_to_peer(
                 context, f"{peer} has taken it over, because this node answers neither heartbeats nor ping"
             )
@@ -988,7 +996,7 @@ class FailoverIp:
         self._yield_address_to_peer(context, f"{peer} holds {self.placement.ip} too and takes precedence")
         return True
 
-    def _defend_address(self, context: AddressStepContext, claim: NeighbourHeard) -> None:
+    def _defend_address(self, context: AddressStepContext, claim: ArpOrNdpFrameReceived) -> None:
         self._claims, response = self._claims.record_claim_and_decide_response(context.now_us, claim.mac)
         if response.should_defend or (context.isolation.is_peer_mac(claim.mac) and claim.kind in ANNOUNCEMENT_FRAME_KINDS):
             self._send_gratuitous_arp(context)
@@ -1013,7 +1021,7 @@ class FailoverIp:
         assert self._lease is not None
         before_us = self._lease.valid_until_us(context.member_until_us)
         self._emit(
-            *places.add_address_effects(self.placement, replace(self._parameters, lease_s=0), context.network, 0, before_us)
+            *places.effects_to_add_address(self.placement, replace(self._parameters, lease_s=0), context.network, 0, before_us)
         )
         # Delete the file that lists this failover IP as held, because the address is now permanent.
         # Otherwise a restarted daemon would adopt the address and give it a limited lifetime again.
@@ -1026,16 +1034,16 @@ class FailoverIp:
 
     def _on_timer_unmanaged(self, context: AddressStepContext, event: TimerFired) -> None:
         if context.is_split_recent:
-            self._on_timer_held(context, event)
+            self._on_timer_while_held(context, event)
         else:
             self._clear_held_state()
 
-    def _on_frame_while_unmanaged(self, context: AddressStepContext, frame: NeighbourHeard) -> None:
+    def _on_frame_while_unmanaged(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         """Resolve a conflict that a split may have caused. Any other conflict in maintenance is left to the administrator."""
         if context.is_split_recent:
             self._check_frame_for_conflict(context, frame)
 
-    def _on_managed_change_while_unmanaged(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
+    def _adopt_address_if_managed_again(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
         """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
 
         The address gets a limited lifetime once this node is confirmed as a cluster member. If no confirmation comes, the
@@ -1050,9 +1058,9 @@ class FailoverIp:
         self._on_membership_while_adopting(context)
 
     def _on_network_change_while_unmanaged(self, context: AddressStepContext, _event: NetworkChanged) -> None:
-        if not places.address_copies_on_host(self.placement.ip, context.network):
+        if not places.interface_addresses_with_ip(self.placement.ip, context.network):
             reason = f"{self.placement.ip} was deleted while it was not managed"
-            self._emit(NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
             self._reset_to_stopped()
 
     def _on_leave_addresses_up(self, context: AddressStepContext, leave: LeaveAddressesUp) -> None:
@@ -1087,13 +1095,13 @@ class FailoverIp:
         if self._run is not None:
             self._report_operation_result(Rc.DEGRADED, f"{what}: {reason}")
         else:
-            self._emit(NativeResourceChanged(self._resource, Rc.DEGRADED, f"{what}: {reason}"))
+            self._emit(NativeResourceStateChanged(self._resource, Rc.DEGRADED, f"{what}: {reason}"))
 
     def _yield_address_to_peer(self, context: AddressStepContext, reason: str) -> None:
         """Remove the failover IP so that another node can have it. This node adds it again if it later becomes free."""
         self._suspend_address(context, reason)
         self._has_yielded = True
-        self._echo_exempt_until_us = context.now_us + ANNOUNCING_PEER_ALIVE_TIMEOUT_US
+        self._echo_exempt_until_us = context.now_us + PEER_ALIVE_AFTER_GRATUITOUS_ARP_US
 
     def _may_retake_address(self, context: AddressStepContext) -> bool:
         """Return True if this node may bring its suspended failover IP up again on its own, without a new start operation.
@@ -1108,7 +1116,7 @@ class FailoverIp:
             if self._deadline_us and not is_pausing:
                 reason = self._down_reason
                 self._reset_to_stopped()
-                self._emit(NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+                self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
             return
         if is_pausing:
             return
@@ -1129,10 +1137,10 @@ class FailoverIp:
         reason = self._address_in_use_reason()
         if self._resource in context.unmanaged and not context.isolation.is_split_possible:
             self._reset_to_stopped()
-            self._emit(NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
             return
         self._down_reason = reason
-        self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
+        self._pause_probing(context.now_us + ARP_PROBE_PAUSE_WHILE_SUSPENDED_US)
 
     def _is_network_usable(self, context: AddressStepContext) -> bool:
         """Return True if the interface can serve the address and is not known to be cut off."""
@@ -1162,24 +1170,24 @@ class FailoverIp:
 
         If the kernel still has the address, repeat the removal, up to REMOVAL_ATTEMPTS_MAX times.
         """
-        remaining = places.address_copies_on_host(self.placement.ip, context.network)
+        remaining = places.interface_addresses_with_ip(self.placement.ip, context.network)
         if not remaining:
             self._removals = 1
             self._try_retake_address(context, event)
             return
         self._removals += 1
         if self._removals <= REMOVAL_ATTEMPTS_MAX:
-            self._emit(*map(remove_address_effect, remaining), ReadNetworkState())
+            self._emit(*map(effect_to_remove_address, remaining), ReadNetworkState())
         elif self._removals == REMOVAL_ATTEMPTS_MAX + 1:
             self._log(error("ip.stuck", "the address cannot be removed", _format_address_list(remaining), where=self._resource))
 
-    def _on_kernel_refusal_while_suspended(self, context: AddressStepContext, refusal: KernelRefused) -> None:
+    def _on_kernel_refusal_while_suspended(self, context: AddressStepContext, refusal: KernelRequestRefused) -> None:
         if isinstance(refusal.effect, SendAddressProbe):  # A probe that was never sent cannot show that the address is free.
-            self._pause_probing(context.now_us + SUSPENDED_ARP_PROBE_PAUSE_US)
+            self._pause_probing(context.now_us + ARP_PROBE_PAUSE_WHILE_SUSPENDED_US)
 
-    def _on_split_change_while_suspended(self, context: AddressStepContext, split: MajorityChanged) -> None:
-        self._on_split_changed(context, split)
-        self._pause_probing(0 if self._may_retake_address(context) else context.now_us + SUSPENDED_ADDRESS_GRACE_US)
+    def _on_majority_change_while_suspended(self, context: AddressStepContext, split: MajorityChanged) -> None:
+        self._on_majority_changed(context, split)
+        self._pause_probing(0 if self._may_retake_address(context) else context.now_us + SUSPENDED_IP_WAIT_AFTER_SPLIT_US)
 
     # ---- Failing and REMOVING ----
 
@@ -1189,7 +1197,7 @@ class FailoverIp:
         If the address is being removed, the phase stays REMOVING.
         """
         if self._phase is not REMOVING:
-            self._release_placement()
+            self._stop_listening_and_forget_interface()
             self._phase = STOPPED
         self._down_reason = reason
         if self._run is not None:
@@ -1205,13 +1213,13 @@ class FailoverIp:
         if self._run is not None:
             self._report_operation_result(rc, reason)
         else:
-            self._emit(NativeResourceChanged(self._resource, Rc.NOT_RUNNING, reason))
+            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
         self._log(error("ip.lost", "this node lost the failover IP", reason, where=self._resource))
-        self._await_removal(context)
+        self._enter_removing_phase(context)
 
     def _reset_to_stopped(self) -> None:
         """Go to STOPPED without changing any address in the kernel."""
-        self._release_placement()
+        self._stop_listening_and_forget_interface()
         self._emit(PersistHeldAddress(self._resource, None))
         self._phase = STOPPED
         self._down_reason = ""
@@ -1223,16 +1231,18 @@ class FailoverIp:
         if self._placement is not None and self._parameters.address_label is not None:
             removals.append(SetAddressLabel(self.ip, self._parameters.address_label, on=False))
         self._emit(*removals)
-        self._release_placement()
+        self._stop_listening_and_forget_interface()
 
     def _address_removal_effects(self, context: AddressStepContext, ips: tuple[str, ...]) -> list[DropAddress]:
         """Return the effects that remove all copies of `ips`, including a copy that the kernel has not reported yet."""
-        removals = [remove_address_effect(copy) for ip in ips for copy in places.address_copies_on_host(ip, context.network)]
-        if self._lease is not None and remove_address_effect(self.placement) not in removals:
-            removals.append(remove_address_effect(self.placement))
+        removals = [
+            effect_to_remove_address(copy) for ip in ips for copy in places.interface_addresses_with_ip(ip, context.network)
+        ]
+        if self._lease is not None and effect_to_remove_address(self.placement) not in removals:
+            removals.append(effect_to_remove_address(self.placement))
         return removals
 
-    def _await_removal(self, context: AddressStepContext) -> None:
+    def _enter_removing_phase(self, context: AddressStepContext) -> None:
         self._phase = REMOVING
         self._removals = 1
         self._deadline_us = context.now_us + ADDRESS_REMOVAL_RETRY_INTERVAL_US
@@ -1294,11 +1304,11 @@ class FailoverIp:
         self._removing = ()
         self._is_handover = False
         self._has_yielded = False
-        self._emit(WatchAddressFrames(placement.interface, placement.ip, on=True))
+        self._emit(SetArpAndNdpListening(placement.interface, placement.ip, on=True))
 
-    def _release_placement(self) -> None:
+    def _stop_listening_and_forget_interface(self) -> None:
         if self._placement is not None:
-            self._emit(WatchAddressFrames(self.placement.interface, self.placement.ip, on=False))
+            self._emit(SetArpAndNdpListening(self.placement.interface, self.placement.ip, on=False))
         self._clear_held_state()
         self._placement = None
         self._orphan_us = self._start_awaited_until_us = None
@@ -1340,79 +1350,79 @@ _Ip = FailoverIp
 # fmt: off
 TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     # Columns: the phases in which the row applies, the event, its handler, and the phases that may follow.
-    (ANY_PHASE, Start,                 _Ip._on_start,    PROBING | ADDING | SUSPENDED | STOPPED),
+    (ANY_PHASE, StartOperation,                 _Ip._on_start,    PROBING | ADDING | SUSPENDED | STOPPED),
     (ANY_PHASE, Stop,                  _Ip._on_stop,     REMOVING),
     (ANY_PHASE, ValidateAllOperation,  _Ip._on_validate, VALIDATING),
     (ANY_PHASE, CancelNativeOperation, _Ip._on_cancel,   STOPPED | REMOVING),
 
     (PHASES_WITH_INTERFACE,                AddressesRevoked, _Ip._on_addresses_revoked, STOPPED | REMOVING),
-    (PHASES_WITH_INTERFACE,                CheckLeaseExpiry, _Ip._on_check_expiry,      SUSPENDED | REMOVING),
+    (PHASES_WITH_INTERFACE,                CheckLeaseExpiry, _Ip._on_check_lease_expiry,      SUSPENDED | REMOVING),
     (PHASES_WITH_ADDRESS_LEASE | ADOPTING, ManagerConnected, _Ip._on_manager_connected, PHASE_UNCHANGED),
 
-    (STOPPED,    PreparedStart,             _Ip._on_prepared_start,                 ADDING),
-    (STOPPED,    Monitor,                   _Ip._on_monitor_while_stopped,          ADDING | UNMANAGED),
+    (STOPPED,    AddAddressAheadOfStart,             _Ip._on_prepared_start,                 ADDING),
+    (STOPPED,    MonitorOperation,                   _Ip._on_monitor_while_stopped,          ADDING | UNMANAGED),
     (STOPPED,    Recover,                   _Ip._on_recover_after_restart,          ADOPTING),
 
-    (VALIDATING, Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (VALIDATING, MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (VALIDATING, TimerFired,                _Ip._continue_validation,               STOPPED),
     (VALIDATING, NetworkChanged,            _Ip._continue_validation,               STOPPED),
-    (VALIDATING, NeighbourHeard,            _Ip._on_frame_while_validating,         STOPPED),
-    (VALIDATING, KernelRefused,             _Ip._on_kernel_refusal,                 STOPPED),
+    (VALIDATING, ArpOrNdpFrameReceived,            _Ip._on_frame_while_validating,         STOPPED),
+    (VALIDATING, KernelRequestRefused,             _Ip._on_kernel_refusal,                 STOPPED),
 
-    (PROBING,    Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (PROBING,    MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (PROBING,    TimerFired,                _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
     (PROBING,    MayHoldAddressesUntil,     _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
     (PROBING,    NetworkChanged,            _Ip._continue_start,                    ADDING | SUSPENDED | STOPPED),
-    (PROBING,    NeighbourHeard,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
+    (PROBING,    ArpOrNdpFrameReceived,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
     (PROBING,    ReachabilitySurveyDone,    _Ip._on_reachability_while_probing,     SUSPENDED),
-    (PROBING,    MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
-    (PROBING,    KernelRefused,             _Ip._on_kernel_refusal,                 STOPPED),
+    (PROBING,    MajorityChanged,           _Ip._on_majority_changed,                  PHASE_UNCHANGED),
+    (PROBING,    KernelRequestRefused,             _Ip._on_kernel_refusal,                 STOPPED),
 
-    (ADDING,     Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (ADDING,     MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (ADDING,     TimerFired,                _Ip._on_timer_while_adding,             REMOVING),
     (ADDING,     NetworkChanged,            _Ip._on_network_change_while_adding,    HELD | SUSPENDED | REMOVING),
     (ADDING,     ReachabilitySurveyDone,    _Ip._on_reachability_result,            SUSPENDED),
-    (ADDING,     MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
-    (ADDING,     KernelRefused,             _Ip._on_kernel_refusal,                 REMOVING),
+    (ADDING,     MajorityChanged,           _Ip._on_majority_changed,                  PHASE_UNCHANGED),
+    (ADDING,     KernelRequestRefused,             _Ip._on_kernel_refusal,                 REMOVING),
 
-    (HELD,       Monitor,                   _Ip._on_monitor_while_held,             PHASE_UNCHANGED),
-    (HELD,       TimerFired,                _Ip._on_timer_held,                     PHASE_UNCHANGED),
+    (HELD,       MonitorOperation,                   _Ip._on_monitor_while_held,             PHASE_UNCHANGED),
+    (HELD,       TimerFired,                _Ip._on_timer_while_held,                     PHASE_UNCHANGED),
     (HELD,       MayHoldAddressesUntil,     _Ip._on_membership_while_held,          UNMANAGED | SUSPENDED | REMOVING),
     (HELD,       NetworkChanged,            _Ip._on_network_change_while_held,      SUSPENDED | REMOVING),
-    (HELD,       NeighbourHeard,            _Ip._on_frame_while_held,               SUSPENDED),
+    (HELD,       ArpOrNdpFrameReceived,            _Ip._on_frame_while_held,               SUSPENDED),
     (HELD,       ReachabilitySurveyDone,    _Ip._on_reachability_while_held,        SUSPENDED),
-    (HELD,       MajorityChanged,           _Ip._on_split_change_while_held,        PHASE_UNCHANGED),
-    (HELD,       KernelRefused,             _Ip._on_kernel_refusal_while_held,      REMOVING),
-    (HELD,       AnnounceAgain,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
+    (HELD,       MajorityChanged,           _Ip._on_majority_change_while_held,        PHASE_UNCHANGED),
+    (HELD,       KernelRequestRefused,             _Ip._on_kernel_refusal_while_held,      REMOVING),
+    (HELD,       RestartAddressAnnouncements,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
     (HELD,       LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
-    (UNMANAGED,  Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (UNMANAGED,  MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (UNMANAGED,  NetworkChanged,            _Ip._on_network_change_while_unmanaged, STOPPED),
     (UNMANAGED,  TimerFired,                _Ip._on_timer_unmanaged,                PHASE_UNCHANGED),
-    (UNMANAGED,  NeighbourHeard,            _Ip._on_frame_while_unmanaged,          SUSPENDED),
+    (UNMANAGED,  ArpOrNdpFrameReceived,            _Ip._on_frame_while_unmanaged,          SUSPENDED),
     (UNMANAGED,  ReachabilitySurveyDone,    _Ip._probe_for_duplicate_after_survey,  PHASE_UNCHANGED),
-    (UNMANAGED,  MajorityChanged,           _Ip._on_split_change_while_held,        PHASE_UNCHANGED),
-    (UNMANAGED,  AnnounceAgain,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
-    (UNMANAGED,  UnmanagedResourcesChanged, _Ip._on_managed_change_while_unmanaged, ADOPTING),
+    (UNMANAGED,  MajorityChanged,           _Ip._on_majority_change_while_held,        PHASE_UNCHANGED),
+    (UNMANAGED,  RestartAddressAnnouncements,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
+    (UNMANAGED,  UnmanagedResourcesChanged, _Ip._adopt_address_if_managed_again, ADOPTING),
     (UNMANAGED,  LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
-    (ADOPTING,   Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (ADOPTING,   MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (ADOPTING,   MayHoldAddressesUntil,     _Ip._on_membership_while_adopting,      PHASE_UNCHANGED),
     (ADOPTING,   NetworkChanged,            _Ip._on_network_change_while_adopting,  HELD | SUSPENDED | REMOVING),
     (ADOPTING,   ReachabilitySurveyDone,    _Ip._on_reachability_result,            SUSPENDED),
-    (ADOPTING,   MajorityChanged,           _Ip._on_split_changed,                  PHASE_UNCHANGED),
+    (ADOPTING,   MajorityChanged,           _Ip._on_majority_changed,                  PHASE_UNCHANGED),
 
-    (SUSPENDED,  Monitor,                   _Ip._on_monitor_while_suspended,        STOPPED),
+    (SUSPENDED,  MonitorOperation,                   _Ip._on_monitor_while_suspended,        STOPPED),
     (SUSPENDED,  TimerFired,                _Ip._try_retake_address,                ADDING | STOPPED),
     (SUSPENDED,  MayHoldAddressesUntil,     _Ip._try_retake_address,                ADDING | STOPPED),
     (SUSPENDED,  NetworkChanged,            _Ip._on_network_change_while_suspended, ADDING | STOPPED),
-    (SUSPENDED,  NeighbourHeard,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
+    (SUSPENDED,  ArpOrNdpFrameReceived,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
     (SUSPENDED,  ReachabilitySurveyDone,    _Ip._on_reachability_while_suspended,   ADDING | STOPPED),
-    (SUSPENDED,  MajorityChanged,           _Ip._on_split_change_while_suspended,   PHASE_UNCHANGED),
-    (SUSPENDED,  KernelRefused,             _Ip._on_kernel_refusal_while_suspended, PHASE_UNCHANGED),
+    (SUSPENDED,  MajorityChanged,           _Ip._on_majority_change_while_suspended,   PHASE_UNCHANGED),
+    (SUSPENDED,  KernelRequestRefused,             _Ip._on_kernel_refusal_while_suspended, PHASE_UNCHANGED),
     (SUSPENDED,  ManagerConnected,          _Ip._on_manager_connected,              PHASE_UNCHANGED),
 
-    (REMOVING,   Monitor,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
+    (REMOVING,   MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
     (REMOVING,   TimerFired,                _Ip._on_timer_while_removing,           STOPPED),
     (REMOVING,   NetworkChanged,            _Ip._on_network_change_while_removing,  STOPPED),
 )

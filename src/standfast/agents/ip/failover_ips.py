@@ -12,12 +12,12 @@ from itertools import islice
 
 from standfast.agents.ip import address_place as places
 from standfast.agents.ip.address_inputs import (
+    AddAddressAheadOfStart,
     AddressStepContext,
     CheckLeaseExpiry,
-    Monitor,
-    PreparedStart,
+    MonitorOperation,
     Recover,
-    Start,
+    StartOperation,
     Stop,
     ValidateAllOperation,
 )
@@ -37,30 +37,30 @@ from standfast.agents.ip.failover_ip import (
 )
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
-    AddressGroupsChanged,
+    AddressReadyForTakeover,
     AdoptAddress,
-    Announce,
-    AnnounceAgain,
+    AnnounceAddress,
+    ArpOrNdpFrameReceived,
+    ColocatedAddressGroupsChanged,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
     InterfaceAddress,
     IpEffect,
     IpInput,
-    KernelRefused,
+    KernelRequestRefused,
     MajorityChanged,
     MayHoldAddressesUntil,
-    NeighbourHeard,
-    NeighboursRead,
+    NeighbourTableReceived,
     NetworkChanged,
     NetworkState,
     PeerDeclaredDown,
     PeersChanged,
     PeerSuspected,
     PersistHeldAddress,
-    PreparedAddress,
     ReachabilitySurveyDone,
-    ReadNeighbours,
+    ReadNeighbourTable,
     ReadNetworkState,
+    RestartAddressAnnouncements,
     RestoreRoute,
     RunIpOperation,
     ShareWitnesses,
@@ -74,10 +74,10 @@ from standfast.base import exit_reasons
 from standfast.base.bounded_queue import BoundedQueue
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_S
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged, Rc
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.report import LogReport, Refused, warning
 
-RESOURCES_MAX = 1024
+REMEMBERED_IP_RESOURCES_MAX = 1024
 
 DEFERRED_REQUESTS_MAX = 256
 """The most requests that are queued at startup, until the kernel has listed this host's interfaces and addresses."""
@@ -130,10 +130,11 @@ class FailoverIps:
         if isinstance(event, MayHoldAddressesUntil):
             self._member_until_us = max(self._member_until_us, event.until_us)
             self._grace_s = math.ceil(event.grace_us / US_PER_S)
-        # A node in the majority never suspects a split. It learns of one from AnnounceAgain, when the other nodes rejoin.
-        if isinstance(event, AnnounceAgain | MajorityChanged):
+        # A node in the majority never suspects a split. It learns of one from RestartAddressAnnouncements, when the other
+        # nodes rejoin.
+        if isinstance(event, RestartAddressAnnouncements | MajorityChanged):
             self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
-        self._deliver_to_all(CheckLeaseExpiry())
+        self._deliver_to_matching_state_machines(CheckLeaseExpiry())
         self._handovers.drop_expired_incoming_handovers(now_us)
         for stop in self._handovers.pop_overdue_stops(now_us):
             self._run_delayed_stop(stop)
@@ -141,11 +142,11 @@ class FailoverIps:
         self._effects += self._handovers.take_due_ready_signals(now_us)
         self._effects += self._early_probes.on_timer(now_us)
         self._report_stray_addresses()
-        for interface in {effect.interface: None for effect in self._effects if isinstance(effect, Announce)}:
+        for interface in {effect.interface: None for effect in self._effects if isinstance(effect, AnnounceAddress)}:
             self._effects += self._isolation.begin_witness_list_update(now_us, interface)
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
-        self._effects += self._isolation.take_due_surveys(now_us, interfaces, self._network, self._own_ips())
+        self._effects += self._isolation.start_due_surveys(now_us, interfaces, self._network, self._own_ips())
         self._set_timer(interfaces)
         effects, self._effects = tuple(self._effects), []
         return effects
@@ -170,7 +171,7 @@ class FailoverIps:
         """Assert that the state of all failover IPs is consistent at the time `now_us`. Call this after `step`."""
         ips = self._own_ips()
         assert len(ips) == len(set(ips)), ips
-        assert len(self._configured) <= RESOURCES_MAX, len(self._configured)
+        assert len(self._configured) <= REMEMBERED_IP_RESOURCES_MAX, len(self._configured)
         self._isolation.check()
         self._handovers.check(now_us)
         for machine in self._machines.values():
@@ -185,29 +186,29 @@ class FailoverIps:
             case RunIpOperation() | AdoptAddress():
                 self._defer_until_network_known(event)
             case MayHoldAddressesUntil():
-                self.late_renewals += sum(machine.is_renewal_late(self._now_us) for machine in self._machines.values())
-                self._deliver_to_all(event)
+                self.late_renewals += sum(machine.is_lease_renewal_late(self._now_us) for machine in self._machines.values())
+                self._deliver_to_matching_state_machines(event)
             case AddressesRevoked():
                 self._member_until_us = 0
-                self._deliver_to_all(event)
+                self._deliver_to_matching_state_machines(event)
             case UnmanagedResourcesChanged(resources):
                 self._unmanaged = frozenset(resources)
-                self._deliver_to_all(event)
-            case AddressGroupsChanged(groups):
+                self._deliver_to_matching_state_machines(event)
+            case ColocatedAddressGroupsChanged(groups):
                 self._groups = groups
             case NetworkChanged():
                 self._on_network_changed(event)
-            case NeighbourHeard():
+            case ArpOrNdpFrameReceived():
                 self._effects += self._early_probes.on_frame(event)
-                self._deliver_to_all(event, event.ip)
+                self._deliver_to_matching_state_machines(event, event.ip)
             case PeerSuspected() | PeerDeclaredDown() | HandoverSignalHeard():
                 self._on_peer_or_handover_event(event)
-            case PeersChanged() | MajorityChanged() | ReachabilitySurveyDone() | NeighboursRead() | WitnessesShared():
+            case PeersChanged() | MajorityChanged() | ReachabilitySurveyDone() | NeighbourTableReceived() | WitnessesShared():
                 self._on_isolation_event(event)
-            case KernelRefused():
+            case KernelRequestRefused():
                 self._on_kernel_refusal(event)
             case _:
-                self._deliver_to_all(event)
+                self._deliver_to_matching_state_machines(event)
 
     def _on_peer_or_handover_event(self, event: PeerSuspected | PeerDeclaredDown | HandoverSignalHeard) -> None:
         match event:
@@ -220,31 +221,31 @@ class FailoverIps:
                 self._on_handover_signal(signal)
 
     def _on_isolation_event(
-        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | NeighboursRead | WitnessesShared
+        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | NeighbourTableReceived | WitnessesShared
     ) -> None:
         match event:
             case PeersChanged(addresses):
                 self._isolation.on_peers_changed(addresses)
             case MajorityChanged(is_alone):
                 self._isolation.on_split_possibility_changed(self._now_us, is_alone=is_alone)
-                self._deliver_to_all(event)
+                self._deliver_to_matching_state_machines(event)
             case ReachabilitySurveyDone():
                 trusted = self._isolation.on_reachability_result(self._now_us, event, self._own_ips())
                 if self._isolation.is_split_possible:
-                    self._deliver_to_all(trusted)
-            case NeighboursRead():
+                    self._deliver_to_matching_state_machines(trusted)
+            case NeighbourTableReceived():
                 self._effects += self._isolation.on_neighbours_read(self._now_us, event, self._network, self._configured)
             case WitnessesShared():
                 self._isolation.on_witnesses_shared(self._now_us, event, self._network)
 
-    def _on_kernel_refusal(self, event: KernelRefused) -> None:
+    def _on_kernel_refusal(self, event: KernelRequestRefused) -> None:
         if isinstance(event.effect, SurveyReachability):
             self._isolation.on_survey_send_failed(self._now_us, event.effect.interface)
         elif not isinstance(
-            event.effect, ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbours | ShareWitnesses
+            event.effect, ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbourTable | ShareWitnesses
         ):
             self._effects += self._early_probes.discard(event.effect.ip)
-            self._deliver_to_all(event, event.effect.ip)
+            self._deliver_to_matching_state_machines(event, event.effect.ip)
 
     def _on_peer_suspected(self, event: PeerSuspected) -> None:
         if not event.is_suspect:
@@ -253,9 +254,9 @@ class FailoverIps:
         addresses = list(islice(self._takeover_candidate_addresses(), EARLY_PROBED_ADDRESSES_MAX))
         self._effects += self._early_probes.start_probing(self._now_us, addresses, event.suspicion_us)
         for interface in dict.fromkeys(place.interface for place, _ in addresses):
-            self._effects += self._isolation.survey_while_peer_suspect(interface)
+            self._effects += self._isolation.request_survey_ahead_of_takeover(interface)
 
-    def _take_over_address_early(self, address: PreparedAddress) -> None:
+    def _take_over_address_early(self, address: AddressReadyForTakeover) -> None:
         """Take over a failover IP from a peer that was just declared down, without waiting for the cluster's start operation.
 
         This needs the ARP probes that were sent while the peer was only suspected of being down, which show that the address
@@ -272,7 +273,7 @@ class FailoverIps:
             self._now_us, place, is_split_possible=self._isolation.is_split_possible
         )
         if probes is not None:
-            self._deliver_to_resource(address.resource, PreparedStart(address.parameters, parameters, place, probes))
+            self._deliver_to_resource(address.resource, AddAddressAheadOfStart(address.parameters, parameters, place, probes))
         if place.ip in self._own_ips():
             self._early_probes.forget_probes_but_keep_listening(place.ip)
 
@@ -294,7 +295,7 @@ class FailoverIps:
         self._isolation.on_network_changed(self._now_us, self._network, event.state)
         self._network = event.state
         self._is_network_known = True
-        self._deliver_to_all(event)
+        self._deliver_to_matching_state_machines(event)
         while self._early_requests:
             self._on_request(self._early_requests.pop())
 
@@ -303,7 +304,7 @@ class FailoverIps:
         self._effects += map(RestoreRoute, places.routes_to_restore(lost, held_ips, event.state))
         self._stray_ips = tuple(copy.ip for copy in self._externally_added_addresses())
 
-    def _deliver_to_all(self, event: object, ip: str | None = None) -> None:
+    def _deliver_to_matching_state_machines(self, event: object, ip: str | None = None) -> None:
         """Deliver the event to every state machine or, if `ip` is given, to the one that has this address."""
         if not self._machines:
             return
@@ -319,7 +320,7 @@ class FailoverIps:
         self._deliver_to_state_machine(self._step_context(), self._machines[resource], event)
 
     def _deliver_to_state_machine(self, context: AddressStepContext, machine: FailoverIp, event: object) -> None:
-        self._effects += machine.handle(context, event)
+        self._effects += machine.handle_event(context, event)
         if machine.is_idle:
             del self._machines[machine.resource]
 
@@ -390,7 +391,7 @@ class FailoverIps:
         not_held = self._configured.keys() - self._own_ips()
         links = {link.name for link in self._network.interfaces if places.is_ethernet(link)}
         found = (seen for seen in self._network.addresses if seen.ip in not_held and seen.interface in links)
-        return [seen for seen in found if places.is_hosts_own_address(seen)]
+        return [seen for seen in found if places.is_unleased_host_address(seen)]
 
     def _report_stray_addresses(self) -> None:
         """Tell the manager about failover IPs that another program has added to this host. They are not removed here, because
@@ -401,14 +402,16 @@ class FailoverIps:
         self._strays_reported_us = self._now_us
         for ip in self._stray_ips:
             if ip in self._configured and ip not in self._own_ips():
-                self._effects.append(NativeResourceChanged(self._configured[ip][0], Rc.OK, exit_reasons.stray_address_reason(ip)))
+                self._effects.append(
+                    NativeResourceStateChanged(self._configured[ip][0], Rc.OK, exit_reasons.stray_address_reason(ip))
+                )
 
     def _remove_stray_addresses(self, operation: RunIpOperation, ip: str) -> None:
         for copy in [copy for copy in self._externally_added_addresses() if copy.ip == ip]:
             what = f"{ip} was added to {copy.interface} by another program while another node holds it, and was removed"
             remedy = "delete it from this host's network configuration (netplan, interfaces, NetworkManager)"
             report = warning("ip.copy", what, "", remedy, operation.resource)
-            self._effects += (EnablePromoteSecondaries(copy.interface), places.remove_address_effect(copy), LogReport(report))
+            self._effects += (EnablePromoteSecondaries(copy.interface), places.effect_to_remove_address(copy), LogReport(report))
         self._report_operation_result(operation, Rc.OK, "")
 
     # ---- Direct handovers ----
@@ -421,7 +424,7 @@ class FailoverIps:
         place = self._find_address_placement(parameters)
         if place is not None and places.is_ethernet(places.find_interface(place.interface, self._network)):
             self._handovers.begin_incoming_handover(
-                self._now_us, operation, PreparedStart(operation.parameters, parameters, place, None)
+                self._now_us, operation, AddAddressAheadOfStart(operation.parameters, parameters, place, None)
             )
 
     def _delay_stop_for_handover(self, operation: RunIpOperation, ip: str) -> bool:
@@ -477,7 +480,7 @@ class FailoverIps:
         ip = str(parameters.ip)
         self._configured.pop(ip, None)
         self._configured[ip] = (resource, parameters)
-        if len(self._configured) > RESOURCES_MAX:
+        if len(self._configured) > REMEMBERED_IP_RESOURCES_MAX:
             del self._configured[next(iter(self._configured))]
 
     def _on_operation(self, operation: RunIpOperation, parameters: Parameters) -> None:
@@ -514,8 +517,10 @@ class FailoverIps:
         if owner is not None:
             reason = f"{parameters.ip} is already managed here by {owner.resource}: each address belongs to one resource"
             self._report_operation_result(operation, Rc.NOT_CONFIGURED, reason)
-        elif operation.resource not in self._machines and len(self._machines) >= RESOURCES_MAX:
-            self._report_operation_result(operation, Rc.UNKNOWN_ERROR, f"this node manages {RESOURCES_MAX} addresses already")
+        elif operation.resource not in self._machines and len(self._machines) >= REMEMBERED_IP_RESOURCES_MAX:
+            self._report_operation_result(
+                operation, Rc.UNKNOWN_ERROR, f"this node manages {REMEMBERED_IP_RESOURCES_MAX} addresses already"
+            )
         else:
             place = places.choose_address_placement(parameters, self._network)
             probes = self._early_probes.probe_round_to_continue(
@@ -524,13 +529,13 @@ class FailoverIps:
             if probes is not None:
                 self._early_probes.forget_probes_but_keep_listening(place.ip)
             self._effects += self._early_probes.discard(place.ip)
-            self._deliver_to_resource(operation.resource, Start(operation, parameters, place, probes))
+            self._deliver_to_resource(operation.resource, StartOperation(operation, parameters, place, probes))
 
     def _stop(self, operation: RunIpOperation, ip: str, released_signal: bytes = b"") -> None:
         """Stop the resource. If its address now belongs to another resource, the address stays up."""
         machine = self._machines.get(operation.resource)
         if ip and operation.heir and machine is not None and machine.ip == ip:
-            self._transfer_to_resource(machine, operation.heir, is_requested=False)
+            self._transfer_address_to_resource(machine, operation.heir, is_requested=False)
         if ip and self._resolve_other_owner(operation, ip) is not None:
             ip = ""
         self._deliver_to_resource(operation.resource, Stop(operation, ip, released_signal))
@@ -538,7 +543,7 @@ class FailoverIps:
     def _monitor(self, operation: RunIpOperation, parameters: Parameters) -> None:
         owner = self._resolve_other_owner(operation, str(parameters.ip))
         if owner is None:
-            self._deliver_to_resource(operation.resource, Monitor(operation, parameters))
+            self._deliver_to_resource(operation.resource, MonitorOperation(operation, parameters))
         elif owner.phase in HELD | UNMANAGED:
             self._report_operation_result(operation, Rc.OK, f"{parameters.ip} is here, for {owner.resource}")
         else:
@@ -565,14 +570,14 @@ class FailoverIps:
             return owner
         requester = self._machines.get(operation.resource)
         if requester is None or requester.phase is STOPPED:
-            self._transfer_to_resource(owner, operation.resource, is_requested=True)
+            self._transfer_address_to_resource(owner, operation.resource, is_requested=True)
         # The resource in `operation` still holds a different address, and a resource can hold only one.
         # So `ip` cannot be transferred to it, and is taken down instead.
         else:
             self._deliver_to_resource(owner.resource, AddressesRevoked(f"{ip} now belongs to {operation.resource}"))
         return None
 
-    def _transfer_to_resource(self, machine: FailoverIp, resource: str, *, is_requested: bool) -> None:
+    def _transfer_address_to_resource(self, machine: FailoverIp, resource: str, *, is_requested: bool) -> None:
         del self._machines[machine.resource]
         self._effects += machine.transfer_to_renamed_resource(self._now_us, resource, is_requested=is_requested)
         self._machines[resource] = machine

@@ -10,19 +10,19 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
     CancelNativeOperation,
     NativeOperationDone,
-    NativeResourceChanged,
+    NativeResourceStateChanged,
 )
 from standfast.base.report import LogReport
 
-NEIGHBOURS_MAX = 16
+PROBED_NEIGHBOURS_PER_INTERFACE_MAX = 16
 """The maximum number of hosts per interface that this node remembers and probes to find out whether it is cut off."""
 
 HANDOVER_SIGNAL_BYTES = 16
 
-SURVEY_REPLY_TIME_MS = 100
+EXPECTED_ARP_REPLY_TIME_MS = 100
 """The time within which a reachable host is expected to answer an ARP request that tests this node's network."""
 
-SHARED_NEIGHBOURS_MAX = NEIGHBOURS_MAX // 2
+NEIGHBOURS_SHARED_WITH_PEERS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
 """The maximum number of neighbouring hosts that a failover IP's holder tells the other nodes about.
 
 Those nodes send ARP requests to these hosts to test their own network. The limit leaves room for each node's own neighbours.
@@ -149,7 +149,7 @@ class NetworkChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class NeighbourHeard:
+class ArpOrNdpFrameReceived:
     """Another host sent an ARP or neighbour discovery frame about the watched address `ip`. `kind` is one of:
 
     * reply, request, announcement, advertisement: the host has the address.
@@ -196,7 +196,7 @@ class PeerSuspected:
 
 
 @dataclass(frozen=True, slots=True)
-class PreparedAddress:
+class AddressReadyForTakeover:
     """A failover IP that this node can start the moment its peer is declared down, with no other action needed first."""
 
     resource: str
@@ -210,7 +210,7 @@ class PeerDeclaredDown:
     This node is about to start the failover IPs in `addresses`.
     """
 
-    addresses: tuple[PreparedAddress, ...]
+    addresses: tuple[AddressReadyForTakeover, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,7 +230,7 @@ class ReachabilitySurveyDone:
 
     * `known`: the kernel's neighbour table for the interface, and the hosts that answered.
     * `answered`: the addresses that answered, each listed once.
-    * `was_silent`: one of them answered only after SURVEY_REPLY_TIME_MS or more.
+    * `was_silent`: one of them answered only after EXPECTED_ARP_REPLY_TIME_MS or more.
     * `mirrored`: the addresses for which our own request came back as the reply, which is how Open vSwitch answers for a port.
     """
 
@@ -262,15 +262,15 @@ class UnmanagedResourcesChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class AddressGroupsChanged:
+class ColocatedAddressGroupsChanged:
     """From now on, the failover IPs in each of `groups` must run on the same node."""
 
     groups: tuple[tuple[str, ...], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class NeighboursRead:
-    """The kernel's neighbour table for one interface, as requested by the ReadNeighbours effect."""
+class NeighbourTableReceived:
+    """The kernel's neighbour table for one interface, as requested by the ReadNeighbourTable effect."""
 
     interface: str
     known: tuple[Neighbour, ...]
@@ -296,7 +296,7 @@ class HandoverSignalHeard:
 
 
 @dataclass(frozen=True, slots=True)
-class AnnounceAgain:
+class RestartAddressAnnouncements:
     """Restart the gratuitous ARP announcements, because a partition has healed or a node has joined."""
 
 
@@ -309,7 +309,7 @@ class ManagerConnected:
 
     The other fields say which messages the manager understands, because earlier releases lack them:
 
-    - `wants_reports`: LateLeaseRenewals and Reported.
+    - `wants_reports`: LateLeaseRenewalCount and Reported.
     - `prepares_takeovers`: TakeoverExpected.
     - `wants_link_state`: ClusterLinkState.
     """
@@ -329,7 +329,7 @@ class AdoptAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class KernelRefused:
+class KernelRequestRefused:
     """Event: `effect` was not performed, because the kernel refused it or its deadline had passed (see PutAddress).
 
     `reason` is a sentence. `is_permission` is True if root or a capability is missing. Deleting an address that is already
@@ -418,7 +418,8 @@ class SurveyReachability:
     """Effect: test this node's network by finding out whether any other host answers on the interface.
 
     ReachabilitySurveyDone follows the first answer, or the timeout. Requests go to `ips`, to the kernel's neighbours and to
-    hosts that are heard meanwhile, up to NEIGHBOURS_MAX in all. A new survey replaces the running one on the same interface.
+    hosts that are heard meanwhile, up to PROBED_NEIGHBOURS_PER_INTERFACE_MAX in all. A new survey replaces the running one
+    on the same interface.
 
     A virtual switch may answer ARP on behalf of a host that is unreachable. `is_strict` guards against that:
 
@@ -441,13 +442,13 @@ class SurveyReachability:
     def request_round_count(self) -> int:
         """Return how many times each neighbouring host is sent an ARP request.
 
-        Requests go out at least four times, and at least once every SURVEY_REPLY_TIME_MS.
+        Requests go out at least four times, and at least once every EXPECTED_ARP_REPLY_TIME_MS.
         """
-        return max(4, self.window_ms // SURVEY_REPLY_TIME_MS)
+        return max(4, self.window_ms // EXPECTED_ARP_REPLY_TIME_MS)
 
 
 @dataclass(frozen=True, slots=True)
-class Announce:
+class AnnounceAddress:
     """Send gratuitous ARP as both a request and a reply or, for IPv6, an unsolicited neighbour advertisement."""
 
     interface: str
@@ -456,11 +457,11 @@ class Announce:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadNeighbours:
-    """Effect: read the kernel's neighbour table for the interface. A NeighboursRead event follows.
+class ReadNeighbourTable:
+    """Effect: read the kernel's neighbour table for the interface. A NeighbourTableReceived event follows.
 
     The hosts in the table are then sent to the other nodes (ShareWitnesses), which use them to test their own network. While
-    there is room for more hosts, another NeighboursRead follows as soon as the kernel learns of a new one.
+    there is room for more hosts, another NeighbourTableReceived follows as soon as the kernel learns of a new one.
     """
 
     interface: str
@@ -504,7 +505,7 @@ class SetAddressLabel:
 
 
 @dataclass(frozen=True, slots=True)
-class WatchAddressFrames:
+class SetArpAndNdpListening:
     """Effect: start (`on` is True) or stop reporting other hosts' ARP and neighbour discovery frames about `ip`."""
 
     interface: str
@@ -545,25 +546,25 @@ KernelEffect = (
     | ResetTcpConnections
     | SendAddressProbe
     | SurveyReachability
-    | Announce
-    | WatchAddressFrames
+    | AnnounceAddress
+    | SetArpAndNdpListening
     | EnablePromoteSecondaries
     | ReadNetworkState
-    | ReadNeighbours
+    | ReadNeighbourTable
     | ShareWitnesses
     | SendHandoverSignal
     | SetAddressLabel
 )
 """The effects that `Network` in runtime/keeper/netlink.py performs."""
 
-IpEffect = KernelEffect | PersistHeldAddress | NativeOperationDone | NativeResourceChanged | SetTimer | LogReport
+IpEffect = KernelEffect | PersistHeldAddress | NativeOperationDone | NativeResourceStateChanged | SetTimer | LogReport
 
 IpInput = (
     RunIpOperation
     | CancelNativeOperation
     | LeaveAddressesUp
     | NetworkChanged
-    | NeighbourHeard
+    | ArpOrNdpFrameReceived
     | MayHoldAddressesUntil
     | PeersChanged
     | PeerSuspected
@@ -571,15 +572,15 @@ IpInput = (
     | HandoverSignalHeard
     | MajorityChanged
     | ReachabilitySurveyDone
-    | NeighboursRead
+    | NeighbourTableReceived
     | WitnessesShared
     | UnmanagedResourcesChanged
-    | AddressGroupsChanged
+    | ColocatedAddressGroupsChanged
     | AddressesRevoked
-    | AnnounceAgain
+    | RestartAddressAnnouncements
     | ManagerConnected
     | AdoptAddress
-    | KernelRefused
+    | KernelRequestRefused
     | TimerFired
 )
 
@@ -623,7 +624,7 @@ class PrepareTakeover:
     """
 
     suspicion: int
-    addresses: tuple[PreparedAddress, ...]
+    addresses: tuple[AddressReadyForTakeover, ...]
 
 
 KeeperRequest = (
@@ -633,14 +634,14 @@ KeeperRequest = (
     | CancelNativeOperation
     | LeaveAddressesUp
     | AddressesRevoked
-    | AnnounceAgain
+    | RestartAddressAnnouncements
     | PrepareTakeover
 )
 """The messages from the manager to the address keeper."""
 
 
 @dataclass(frozen=True, slots=True)
-class LateLeaseRenewals:
+class LateLeaseRenewalCount:
     """Tells the manager how often a failover IP's lifetime in the kernel was renewed late.
 
     A renewal is late if more than half of the lifetime had passed. The address keeper sends this message when the manager
@@ -660,5 +661,5 @@ class ClusterLinkState:
     is_forwarding: bool
 
 
-KeeperAnswer = NativeOperationDone | NativeResourceChanged | TakeoverExpected | ClusterLinkState
+KeeperAnswer = NativeOperationDone | NativeResourceStateChanged | TakeoverExpected | ClusterLinkState
 """The messages from the address keeper to the manager."""

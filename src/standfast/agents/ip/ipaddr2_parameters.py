@@ -16,11 +16,11 @@ from standfast.base.exit_codes import EXIT_NOT_CONFIGURED
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import did_you_mean
 
-VALUE_CHARS_MAX = 256
+PARAMETER_VALUE_CHARS_MAX = 256
 LABEL_CHARS_MAX = 15  # Linux's limit on the length of `interface:label` (IFNAMSIZ - 1).
 LEASE_S_DEFAULT = 2
 LEASE_S_MAX = 60
-ADDRESS_LABEL_DEFAULT = 99
+LVS_IPV6_ADDRLABEL_DEFAULT = 99
 
 _TRUE_SPELLINGS = ("1", "yes", "true", "on", "ja", "y", "t")
 _FALSE_SPELLINGS = ("0", "no", "false", "off", "n", "f")
@@ -80,12 +80,14 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
             return None
 
     for name, value in given.items():
-        if len(value) > VALUE_CHARS_MAX:
-            faults.append(_parameter_error(name, f"{len(value)} characters", f"at most {VALUE_CHARS_MAX}"))
+        if len(value) > PARAMETER_VALUE_CHARS_MAX:
+            faults.append(_parameter_error(name, f"{len(value)} characters", f"at most {PARAMETER_VALUE_CHARS_MAX}"))
         elif name not in _PARSERS:
             remedy = did_you_mean(name, _PARSERS, "crm ra info IPaddr2 lists them all")
             faults.append(_parameter_error(name[:64], "is not a parameter of IPaddr2", remedy))
-    values = {name: read(name, parser) for name, parser in _PARSERS.items() if len(given.get(name, "")) <= VALUE_CHARS_MAX}
+    values = {
+        name: read(name, parser) for name, parser in _PARSERS.items() if len(given.get(name, "")) <= PARAMETER_VALUE_CHARS_MAX
+    }
     if "ip" not in given:
         faults.append(_parameter_error("ip", "is missing", "give the address, such as ip=192.168.1.1"))
     if not faults:
@@ -136,7 +138,7 @@ def _build_parameters(values: dict[str, object | None]) -> Parameters:
 
     address_label = None
     if ip.version == 6 and values["lvs_ipv6_addrlabel"] is not False:
-        address_label = _int_or_default(values["lvs_ipv6_addrlabel_value"], ADDRESS_LABEL_DEFAULT)
+        address_label = _int_or_default(values["lvs_ipv6_addrlabel_value"], LVS_IPV6_ADDRLABEL_DEFAULT)
 
     return Parameters(
         ip=ip,
@@ -179,7 +181,7 @@ def _parse_address(name: str, text: str) -> Address:
     return address
 
 
-def _parse_prefix(name: str, text: str) -> int:
+def _parse_prefix_length(name: str, text: str) -> int:
     """Parse a prefix length such as `24`, or a netmask such as `255.255.255.0`."""
     if text.isascii() and text.isdigit() and len(text) <= 3 and int(text) <= 128:
         return int(text)
@@ -243,7 +245,7 @@ def _choice_parser(*words: str, remedy: str) -> Callable[[str, str], str]:
     return parser
 
 
-def _false_only_parser(remedy: str) -> Callable[[str, str], bool]:
+def _parser_rejecting_true(remedy: str) -> Callable[[str, str], bool]:
     def parser(name: str, text: str) -> bool:
         if _parse_boolean(name, text):
             raise _parameter_error(name, "is true, which this agent does not support", remedy)
@@ -264,12 +266,12 @@ _REJECT_CLUSTERIP_PARAMETER = _rejecting_parser("one node holds the address at a
 _PARSERS: dict[str, Callable[[str, str], object]] = {
     "ip": _parse_address,
     "nic": _parse_nic,
-    "cidr_netmask": _parse_prefix,
-    "netmask": _parse_prefix,
+    "cidr_netmask": _parse_prefix_length,
+    "netmask": _parse_prefix_length,
     "broadcast": _parse_broadcast,
     "proto": _choice_parser("kernel", remedy="omit it or use kernel: only connected routes are searched"),
     "iflabel": _parse_label,
-    "lvs_support": _false_only_parser("configure the address on lo in the host itself"),
+    "lvs_support": _parser_rejecting_true("configure the address on lo in the host itself"),
     "lvs_ipv6_addrlabel": _parse_boolean,
     "lvs_ipv6_addrlabel_value": _int_range_parser(0, 2**31 - 1),
     "mac": _REJECT_CLUSTERIP_PARAMETER,
@@ -279,7 +281,7 @@ _PARSERS: dict[str, Callable[[str, str], object]] = {
     "clusterip_table": _REJECT_CLUSTERIP_PARAMETER,
     "clusterip_chain": _REJECT_CLUSTERIP_PARAMETER,
     "clusterip_mac_mangle": _REJECT_CLUSTERIP_PARAMETER,
-    "unique_clone_address": _false_only_parser("write one primitive for each address"),
+    "unique_clone_address": _parser_rejecting_true("write one primitive for each address"),
     "arp_interval": _int_range_parser(10, 10_000),
     "arp_count": _int_range_parser(1, 100),
     "arp_count_refresh": _int_range_parser(0, 100),

@@ -33,14 +33,14 @@ from ipaddress import ip_address, ip_network
 from standfast.agents.ip.address_place import find_interface, is_ethernet
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
-    SHARED_NEIGHBOURS_MAX,
-    SURVEY_REPLY_TIME_MS,
+    EXPECTED_ARP_REPLY_TIME_MS,
+    NEIGHBOURS_SHARED_WITH_PEERS_MAX,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     Neighbour,
-    NeighboursRead,
+    NeighbourTableReceived,
     NetworkState,
     ReachabilitySurveyDone,
-    ReadNeighbours,
+    ReadNeighbourTable,
     ShareWitnesses,
     SurveyReachability,
     WitnessesShared,
@@ -54,7 +54,7 @@ SURVEY_TIMEOUT_MS = 1_000
 requests, and for a busy neighbour to answer one.
 """
 
-CUT_OFF_SURVEY_TIMEOUT_MS = 300
+SURVEY_TIMEOUT_WHILE_CUT_OFF_MS = 300
 """How long each reachability check waits for a neighbouring host to answer while the interface is cut off from the network.
 
 The checks then follow each other without a pause.
@@ -67,7 +67,7 @@ There a node cannot tell that it is cut off, so during a split two nodes may hol
 that the duplicate address is noticed soon after the split ends.
 """
 
-CONNECTED_SURVEY_INTERVAL_US = 2 * US_PER_S
+SURVEY_INTERVAL_WHILE_CONNECTED_US = 2 * US_PER_S
 """The pause between two tests of this node's network (ARP requests to neighbouring hosts) after a test has succeeded.
 
 The tests continue after a success, because this node can lose its network later too, while its peer is still missing.
@@ -101,13 +101,13 @@ If no witness answers, this node concludes that it is cut off from the network. 
 left the network. It then stays wrong until a new host asks for the failover IP.
 """
 
-WITNESS_REFRESH_AGE_S = WITNESS_AGE_S_MAX // 2
+WITNESS_SILENCE_BEFORE_ARP_PROBE_S = WITNESS_AGE_S_MAX // 2
 """How long all neighbouring hosts may be silent before the holder of a failover IP sends them ARP requests.
 
 Nodes use recently heard hosts to test whether they are cut off. Without these requests, idle clients would drop off that list.
 """
 
-WITNESS_SHARING_DURATION_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
+WITNESS_SHARING_AFTER_ANNOUNCEMENT_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
 """How long after announcing a failover IP (by gratuitous ARP) a node keeps telling its peers about new neighbouring hosts.
 
 Only the holder of a failover IP should do so. A holder announces periodically, so a node that has not announced for this long
@@ -121,7 +121,7 @@ The limit applies however many failover IPs are announced on the interface.
 """
 
 MACS_PER_PEER_MAX = 8
-WITNESSES_SHOWN_MAX = 4
+WITNESS_IPS_IN_MESSAGE_MAX = 4
 
 
 class ReachabilityResult(Enum):
@@ -135,12 +135,12 @@ class ReachabilityResult(Enum):
 
 _SURVEY_TIMEOUT_MS_BY_RESULT = {
     ReachabilityResult.EMPTY: EMPTY_NETWORK_SURVEY_TIMEOUT_MS,
-    ReachabilityResult.CUT_OFF: CUT_OFF_SURVEY_TIMEOUT_MS,
+    ReachabilityResult.CUT_OFF: SURVEY_TIMEOUT_WHILE_CUT_OFF_MS,
 }
 
 
 @dataclass(slots=True)
-class _InterfaceSurvey:
+class _ReachabilitySurveyState:
     """The state of the reachability surveys (ARP requests to neighbouring hosts) on one interface. The next survey is due at
     `due_us`.
     """
@@ -168,7 +168,7 @@ class _PeriodicPingCheck:
 
 
 @dataclass(frozen=True, slots=True)
-class _SharedWitnesses:
+class _WitnessIpsFromHolder:
     """The neighbouring hosts that the holder of a failover IP has recently heard on one interface.
 
     The holder (possibly this node) sent the list at `shared_us`, so that every node can test its own network with these hosts.
@@ -192,10 +192,10 @@ class IsolationCheck:
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
         self.peers = peers
         self.is_split_possible = False
-        self._surveys: dict[str, _InterfaceSurvey] = {}
+        self._surveys: dict[str, _ReachabilitySurveyState] = {}
         self._censuses: dict[str, _PeriodicPingCheck] = {}
         self._are_censuses_current = False
-        self._shared: dict[str, _SharedWitnesses] = {}
+        self._shared: dict[str, _WitnessIpsFromHolder] = {}
         self._neighbours_read_us: dict[str, int] = {}
         self._peer_macs: dict[bytes, str] = {}
         """Maps each MAC address seen for another cluster node to that node's IP address. The most recently seen is last."""
@@ -213,11 +213,11 @@ class IsolationCheck:
         assert self.is_split_possible or self._surveys.keys() <= self._settling_since_us.keys(), self._surveys
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
-            assert len(census.witnesses) <= (NEIGHBOURS_MAX if census.is_virtual else 0), census
+            assert len(census.witnesses) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
         for shared in self._shared.values():
-            assert len(shared.ips) + len(shared.former_ips) <= SHARED_NEIGHBOURS_MAX, shared
+            assert len(shared.ips) + len(shared.former_ips) <= NEIGHBOURS_SHARED_WITH_PEERS_MAX, shared
         for survey in self._surveys.values():
-            assert len(survey.witnesses) <= NEIGHBOURS_MAX, survey
+            assert len(survey.witnesses) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
             assert not set(survey.witnesses) & set(self.peers), survey
             assert survey.result is not ReachabilityResult.CUT_OFF or survey.witnesses, survey
 
@@ -242,7 +242,9 @@ class IsolationCheck:
 
     def cut_off_reason(self, interface: str) -> str:
         witnesses = self._surveys[interface].witnesses
-        names = ", ".join(witnesses[:WITNESSES_SHOWN_MAX]) + (", ..." if len(witnesses) > WITNESSES_SHOWN_MAX else "")
+        names = ", ".join(witnesses[:WITNESS_IPS_IN_MESSAGE_MAX]) + (
+            ", ..." if len(witnesses) > WITNESS_IPS_IN_MESSAGE_MAX else ""
+        )
         return f"this node is cut off on {interface}: neither {names} nor any other node answers there"
 
     def may_be_cut_off(self, now_us: int, interface: str) -> bool:
@@ -257,17 +259,17 @@ class IsolationCheck:
         if interface not in self._shared and not self.has_witnesses(interface):
             return False
         if self.result(interface) is ReachabilityResult.UNKNOWN:
-            return not self._has_answer_since(interface, now_us - EARLY_SURVEY_ANSWER_VALIDITY_US)
+            return not self._has_arp_reply_since(interface, now_us - EARLY_SURVEY_ANSWER_VALIDITY_US)
         return self.result(interface) is not ReachabilityResult.CONNECTED
 
-    def lacks_answer_since(self, now_us: int, interface: str, since_us: int) -> bool:
+    def is_arp_reply_missing_since(self, now_us: int, interface: str, since_us: int) -> bool:
         """Return True if a neighbouring host is expected to answer ARP requests on `interface`, but none has since `since_us`."""
-        return self._expects_answer(now_us, interface) and not self._has_answer_since(interface, since_us)
+        return self._expects_arp_reply(now_us, interface) and not self._has_arp_reply_since(interface, since_us)
 
-    def _has_answer_since(self, interface: str, since_us: int) -> bool:
+    def _has_arp_reply_since(self, interface: str, since_us: int) -> bool:
         return interface in self._answered_us and self._answered_us[interface] >= since_us
 
-    def _expects_answer(self, now_us: int, interface: str) -> bool:
+    def _expects_arp_reply(self, now_us: int, interface: str) -> bool:
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
         return self.has_witnesses(interface) or bool(self._unexpired_shared_witnesses(now_us, interface))
@@ -296,7 +298,7 @@ class IsolationCheck:
 
         The evidence is an ARP reply from any host on that link.
         """
-        return any(self._peers_on(name, network) for name in self._settled_by_answer)
+        return any(self._peer_ips_on_interface(name, network) for name in self._settled_by_answer)
 
     def is_behind_virtual_switch(self, interface: str) -> bool:
         """Return True if ARP requests on `interface` are answered by the hypervisor's virtual switch instead of the hosts
@@ -307,7 +309,7 @@ class IsolationCheck:
     def is_peer_mac(self, mac: bytes) -> bool:
         return mac in self._peer_macs
 
-    def includes_peer_address(self, ips: tuple[str, ...]) -> bool:
+    def is_any_peer_ip_among(self, ips: tuple[str, ...]) -> bool:
         return any(ip in self.peers for ip in ips)
 
     def has_witnesses(self, interface: str) -> bool:
@@ -340,7 +342,7 @@ class IsolationCheck:
         self._censuses.clear()
         self._are_censuses_current = False
         for name, shared in self._shared.items():
-            self._shared[name] = _SharedWitnesses(tuple(ip for ip in shared.ips if ip not in peers), shared.shared_us)
+            self._shared[name] = _WitnessIpsFromHolder(tuple(ip for ip in shared.ips if ip not in peers), shared.shared_us)
         for survey in self._surveys.values():
             survey.witnesses = tuple(ip for ip in survey.witnesses if ip not in peers)
             if not survey.witnesses and survey.result is ReachabilityResult.CUT_OFF:
@@ -362,7 +364,7 @@ class IsolationCheck:
             if old is not None and link.is_up and link.carrier:
                 self._settling_since_us[link.name] = now_us
             if link.name in self._surveys:
-                self._surveys[link.name] = _InterfaceSurvey(now_us, witnesses=self._surveys[link.name].witnesses)
+                self._surveys[link.name] = _ReachabilitySurveyState(now_us, witnesses=self._surveys[link.name].witnesses)
         for name in {link.name for link in before.interfaces} - {link.name for link in after.interfaces}:
             self._end_link_settling(name)
             self._settled_by_answer.discard(name)
@@ -378,7 +380,7 @@ class IsolationCheck:
 
     # ---- Sharing witnesses between nodes ----
 
-    def begin_witness_list_update(self, now_us: int, interface: str) -> tuple[ReadNeighbours, ...]:
+    def begin_witness_list_update(self, now_us: int, interface: str) -> tuple[ReadNeighbourTable, ...]:
         """Return a request to read the kernel's neighbour table, so that the hosts in it can be reported to the other nodes.
 
         Return nothing if there are no other nodes, or if the table has just been read.
@@ -387,10 +389,10 @@ class IsolationCheck:
         if not self.peers or (last_us is not None and now_us - last_us < WITNESS_SHARE_INTERVAL_US_MIN):
             return ()
         self._neighbours_read_us[interface] = now_us
-        return (ReadNeighbours(interface),)
+        return (ReadNeighbourTable(interface),)
 
     def on_neighbours_read(
-        self, now_us: int, event: NeighboursRead, network: NetworkState, failover_ips: Container[str]
+        self, now_us: int, event: NeighbourTableReceived, network: NetworkState, failover_ips: Container[str]
     ) -> tuple[ShareWitnesses | SurveyReachability, ...]:
         """Return a request to send the most recently seen hosts in the kernel's neighbour table to the other nodes.
 
@@ -399,22 +401,32 @@ class IsolationCheck:
         """
         name = event.interface
         announced_us = self._neighbours_read_us.get(name)
-        if find_interface(name, network) is None or announced_us is None or now_us - announced_us > WITNESS_SHARING_DURATION_US:
+        if (
+            find_interface(name, network) is None
+            or announced_us is None
+            or now_us - announced_us > WITNESS_SHARING_AFTER_ANNOUNCEMENT_US
+        ):
             return ()
         self._record_peer_macs(event.known)
-        ips = tuple(ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)[:SHARED_NEIGHBOURS_MAX]
+        ips = tuple(ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)[
+            :NEIGHBOURS_SHARED_WITH_PEERS_MAX
+        ]
         self._store_shared_witnesses(now_us, name, ips)
-        return (ShareWitnesses(name, self.peers[:NEIGHBOURS_MAX], ips), *self._survey_of_idle_neighbours(event))
+        return (
+            ShareWitnesses(name, self.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX], ips),
+            *self._request_survey_if_neighbours_idle(event),
+        )
 
-    def _survey_of_idle_neighbours(self, event: NeighboursRead) -> tuple[SurveyReachability, ...]:
-        """Return a request to probe the neighbouring hosts by ARP, if all of them have been silent for WITNESS_REFRESH_AGE_S.
+    def _request_survey_if_neighbours_idle(self, event: NeighbourTableReceived) -> tuple[SurveyReachability, ...]:
+        """Return a request to probe the neighbouring hosts by ARP, if all of them have been silent for
+        WITNESS_SILENCE_BEFORE_ARP_PROBE_S.
 
         Only recently heard hosts are used to test a node's network. A reply makes an idle host count as recently heard again.
         """
         ages_s = [seen.age_s for seen in event.known if seen.ip not in self.peers and not self.is_peer_mac(seen.mac)]
-        if not ages_s or min(ages_s) < WITNESS_REFRESH_AGE_S or not self._may_run_extra_survey(event.interface):
+        if not ages_s or min(ages_s) < WITNESS_SILENCE_BEFORE_ARP_PROBE_S or not self._may_run_extra_survey(event.interface):
             return ()
-        return (SurveyReachability(event.interface, (), SURVEY_REPLY_TIME_MS),)
+        return (SurveyReachability(event.interface, (), EXPECTED_ARP_REPLY_TIME_MS),)
 
     def _may_run_extra_survey(self, interface: str) -> bool:
         return interface not in self._surveys and not self.is_behind_virtual_switch(interface)
@@ -427,7 +439,7 @@ class IsolationCheck:
         if own_ips.isdisjoint(event.recipients) or find_interface(event.interface, network) is None:
             return
         ips = tuple(ip for ip in event.witnesses if ip not in own_ips and ip not in self.peers)
-        self._store_shared_witnesses(now_us, event.interface, ips[:SHARED_NEIGHBOURS_MAX])
+        self._store_shared_witnesses(now_us, event.interface, ips[:NEIGHBOURS_SHARED_WITH_PEERS_MAX])
 
     def _store_shared_witnesses(self, now_us: int, interface: str, ips: tuple[str, ...]) -> None:
         """Store the neighbouring hosts `ips` that a failover IP's holder has reported as reachable on `interface`.
@@ -435,10 +447,10 @@ class IsolationCheck:
         Hosts from earlier reports are kept as far as there is room, because a holder that has only just taken over does not
         know the previous holder's clients yet.
         """
-        former_ips = tuple(ip for ip in self._all_shared_host_ips(interface) if ip not in ips)
-        self._shared[interface] = _SharedWitnesses(ips, now_us, former_ips[: SHARED_NEIGHBOURS_MAX - len(ips)])
+        former_ips = tuple(ip for ip in self._current_and_former_witness_ips(interface) if ip not in ips)
+        self._shared[interface] = _WitnessIpsFromHolder(ips, now_us, former_ips[: NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(ips)])
 
-    def _all_shared_host_ips(self, interface: str) -> tuple[str, ...]:
+    def _current_and_former_witness_ips(self, interface: str) -> tuple[str, ...]:
         shared = self._shared.get(interface)
         return () if shared is None else (*shared.ips, *shared.former_ips)
 
@@ -455,12 +467,12 @@ class IsolationCheck:
 
     # ---- Starting surveys ----
 
-    def survey_now(self, now_us: int, interface: str) -> None:
+    def make_survey_due_now(self, now_us: int, interface: str) -> None:
         """Make the next reachability check on `interface` due at once. Do nothing if no checks are running there."""
         if interface in self._surveys:
             self._surveys[interface].due_us = now_us
 
-    def survey_while_peer_suspect(self, interface: str) -> tuple[SurveyReachability, ...]:
+    def request_survey_ahead_of_takeover(self, interface: str) -> tuple[SurveyReachability, ...]:
         """Return a request to test this node's network while a peer is unresponsive but not yet declared down.
 
         Testing this early means that a takeover need not wait for the result. The ARP requests go to the hosts that the holder
@@ -469,10 +481,12 @@ class IsolationCheck:
         if interface not in self._shared or not self._may_run_extra_survey(interface):
             return ()
         return (
-            SurveyReachability(interface, self._all_shared_host_ips(interface), SURVEY_REPLY_TIME_MS, ends_at_first_answer=True),
+            SurveyReachability(
+                interface, self._current_and_former_witness_ips(interface), EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True
+            ),
         )
 
-    def take_due_surveys(
+    def start_due_surveys(
         self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: tuple[str, ...] = ()
     ) -> tuple[SurveyReachability, ...]:
         """Return requests for the network tests (ARP or ping to neighbouring hosts) that are due, and mark them as started.
@@ -482,12 +496,12 @@ class IsolationCheck:
         for name, since_us in tuple(self._settling_since_us.items()):
             if now_us - since_us >= SWITCH_PORT_SETTLING_US:
                 self._end_link_settling(name)
-        due = list(self._take_due_ping_checks(now_us, network))
+        due = list(self._start_due_ping_checks(now_us, network))
         for name in self._interfaces_to_survey(interfaces, network):
-            survey = self._surveys.setdefault(name, _InterfaceSurvey(now_us))
+            survey = self._surveys.setdefault(name, _ReachabilitySurveyState(now_us))
             if not survey.is_running and now_us >= survey.due_us:
                 survey.is_running = True
-                due.append(self._survey_effect(name, network, failover_ips))
+                due.append(self._build_survey_request(name, network, failover_ips))
         return tuple(due)
 
     def next_survey_us(self, interfaces: tuple[str, ...], network: NetworkState) -> int | None:
@@ -496,25 +510,27 @@ class IsolationCheck:
         waiting = (survey for name, survey in self._surveys.items() if name in wanted and not survey.is_running)
         return min((*(survey.due_us for survey in waiting), *self._ping_check_due_times().values()), default=None)
 
-    def _survey_effect(self, interface: str, network: NetworkState, failover_ips: tuple[str, ...]) -> SurveyReachability:
+    def _build_survey_request(self, interface: str, network: NetworkState, failover_ips: tuple[str, ...]) -> SurveyReachability:
         survey = self._surveys[interface]
         # Also send ARP requests for the peers' IPv4 addresses in other subnets, to learn the peers' MAC addresses here.
         # That works because Linux answers ARP for any of its addresses on every interface (arp_ignore=0).
-        peers = (*self._peers_on(interface, network), *(ip for ip in self.peers if ":" not in ip))
+        peers = (*self._peer_ips_on_interface(interface, network), *(ip for ip in self.peers if ":" not in ip))
         if self.is_split_possible and self.is_behind_virtual_switch(interface):
-            window_ms = CUT_OFF_SURVEY_TIMEOUT_MS if survey.result is ReachabilityResult.CUT_OFF else SURVEY_TIMEOUT_MS
-            ips = _limited_unique_addresses(*self._censuses[interface].witnesses, *peers)
+            window_ms = SURVEY_TIMEOUT_WHILE_CUT_OFF_MS if survey.result is ReachabilityResult.CUT_OFF else SURVEY_TIMEOUT_MS
+            ips = _unique_ips_up_to_neighbour_limit(*self._censuses[interface].witnesses, *peers)
             return SurveyReachability(interface, ips, window_ms, is_strict=True, served=failover_ips)
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
-            interface, _limited_unique_addresses(*survey.witnesses, *peers, *self._all_shared_host_ips(interface)), window_ms
+            interface,
+            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._current_and_former_witness_ips(interface)),
+            window_ms,
         )
 
-    def _take_due_ping_checks(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
+    def _start_due_ping_checks(self, now_us: int, network: NetworkState) -> Iterator[SurveyReachability]:
         if not self._are_censuses_current:
             self._are_censuses_current = True
             names = [link.name for link in network.interfaces if is_ethernet(link) and link.is_up and link.carrier]
-            with_peers = [name for name in names if any(":" not in ip for ip in self._peers_on(name, network))]
+            with_peers = [name for name in names if any(":" not in ip for ip in self._peer_ips_on_interface(name, network))]
             self._censuses = {name: self._censuses.get(name) or _PeriodicPingCheck(now_us) for name in with_peers}
         for name, due_us in self._ping_check_due_times().items():
             if now_us >= due_us:
@@ -522,7 +538,7 @@ class IsolationCheck:
                 census.due_us = now_us + NEIGHBOUR_PING_INTERVAL_US if census.is_virtual else None
                 yield SurveyReachability(
                     name,
-                    _limited_unique_addresses(*self._peers_on(name, network), *census.witnesses),
+                    _unique_ips_up_to_neighbour_limit(*self._peer_ips_on_interface(name, network), *census.witnesses),
                     SURVEY_TIMEOUT_MS,
                     is_strict=True,
                 )
@@ -549,7 +565,7 @@ class IsolationCheck:
         settling = (name for name in self._settling_since_us if _is_ethernet_with_routable_address(name, network))
         return tuple(dict.fromkeys((*(interfaces if self.is_split_possible else ()), *settling)))
 
-    def _peers_on(self, interface: str, network: NetworkState) -> tuple[str, ...]:
+    def _peer_ips_on_interface(self, interface: str, network: NetworkState) -> tuple[str, ...]:
         """Return the peers that share a network with this host on the interface."""
         networks = [ip_network(route.network) for route in network.routes if route.interface == interface]
         return tuple(ip for ip in self.peers if any(ip_address(ip) in connected for connected in networks))
@@ -586,7 +602,9 @@ class IsolationCheck:
                 *self._recent_non_cluster_hosts(event.known),
                 *self._unexpired_shared_witnesses(now_us, name),
             )
-            survey.witnesses = _limited_unique_addresses(*(ip for ip in seen if ip not in self.peers and ip not in failover_ips))
+            survey.witnesses = _unique_ips_up_to_neighbour_limit(
+                *(ip for ip in seen if ip not in self.peers and ip not in failover_ips)
+            )
         else:
             survey.witnesses = census.witnesses
         if event.was_silent or not event.answered:
@@ -594,7 +612,7 @@ class IsolationCheck:
 
         if event.answered:
             survey.result = ReachabilityResult.CONNECTED
-            survey.due_us = now_us + CONNECTED_SURVEY_INTERVAL_US
+            survey.due_us = now_us + SURVEY_INTERVAL_WHILE_CONNECTED_US
         else:
             survey.result = ReachabilityResult.CUT_OFF if survey.witnesses else ReachabilityResult.EMPTY
             survey.due_us = now_us
@@ -619,7 +637,7 @@ class IsolationCheck:
         interface.
         """
         census = self._censuses.get(event.interface)
-        if census is None or not (census.is_virtual or self.includes_peer_address(event.mirrored)):
+        if census is None or not (census.is_virtual or self.is_any_peer_ip_among(event.mirrored)):
             return None
         census.is_virtual = True
         census.due_us = census.due_us or now_us + NEIGHBOUR_PING_INTERVAL_US
@@ -627,7 +645,7 @@ class IsolationCheck:
             return census
         if event.answered or (census.was_empty and not self.is_split_possible):
             cluster_ips = (*self.peers, *failover_ips, *(seen.ip for seen in event.known if self.is_peer_mac(seen.mac)))
-            census.witnesses = _limited_unique_addresses(*(ip for ip in event.answered if ip not in cluster_ips))
+            census.witnesses = _unique_ips_up_to_neighbour_limit(*(ip for ip in event.answered if ip not in cluster_ips))
         census.was_empty = not event.answered
         return census
 
@@ -643,8 +661,8 @@ class IsolationCheck:
             del self._peer_macs[next(iter(self._peer_macs))]
 
 
-def _limited_unique_addresses(*ips: str) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(ips))[:NEIGHBOURS_MAX]
+def _unique_ips_up_to_neighbour_limit(*ips: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(ips))[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX]
 
 
 def _is_ethernet_with_routable_address(interface: str, network: NetworkState) -> bool:

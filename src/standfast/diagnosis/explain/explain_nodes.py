@@ -19,15 +19,15 @@ from standfast.diagnosis.explain.explanation import (
     CommandWithPrecondition,
     ExplainContext,
     NodeEvaluation,
-    ScorePart,
+    ScoreContribution,
     failure_text,
     format_fail_count,
-    quoted_failure,
+    short_failure_reason,
     short_failure_text,
 )
 from standfast.scheduler.actions.current_locations import assigned_node, resource_nodes
 from standfast.scheduler.cluster_model import Colocation, Node, Resource, primitives, self_and_ancestors
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int_or
+from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int_or_default
 from standfast.scheduler.placement.choose_node import is_failback_to_node_delayed
 from standfast.scheduler.placement.colocation_scores import colocations_as_dependent
 from standfast.scheduler.placement.promotion import promotion_score
@@ -79,7 +79,7 @@ def evaluate_node(context: ExplainContext, rsc: Resource, node: Node) -> NodeEva
     is_usable = node.is_available() and score >= 0
     if is_usable and is_failback_to_node_delayed(rsc, node) and rsc.assigned is not node and score >= rsc.assigned_score:
         is_usable, causes = False, [_failback_delay_cause(context, rsc, node)]
-    shown = tuple(ScorePart(r.points, r.source, r.sentence) for r in ledger)
+    shown = tuple(ScoreContribution(r.points, r.source, r.sentence) for r in ledger)
     return NodeEvaluation(node.name, score, is_usable, _node_score_phrase(score, causes, ledger), tuple(causes), shown)
 
 
@@ -215,7 +215,7 @@ def _negative_score_causes(
         )
         if source not in _CLUSTER_WIDE_SCORE_SOURCES and not is_said:
             points = next(r for r in against if r.source == source)
-            causes.append(_cause_of_score_reason(context, rsc, node, points))
+            causes.append(_score_reason_to_cause(context, rsc, node, points))
     return causes
 
 
@@ -229,7 +229,7 @@ def _opt_in_cluster_ban_cause(rsc: Resource, node: Node) -> Cause:
     )
 
 
-def _cause_of_score_reason(context: ExplainContext, rsc: Resource, node: Node, reason: ScoreReason) -> Cause:
+def _score_reason_to_cause(context: ExplainContext, rsc: Resource, node: Node, reason: ScoreReason) -> Cause:
     source = reason.source
     if source in _FAILURE_SCORE_SOURCES:
         return _failure_cause(context, rsc, node, source)
@@ -271,7 +271,7 @@ def _failure_cause(context: ExplainContext, rsc: Resource, node: Node, source: s
     last = max(failures, key=lambda entry: (entry.last_change_s, entry.call), default=None)
     said = f": {failure_text(last, context.clock)}" if last is not None else ""
     brief = short_failure_text(last, rsc.xml_id) if last is not None else ""
-    failure = quoted_failure(last, rsc.xml_id) if last is not None else None
+    failure = short_failure_reason(last, rsc.xml_id) if last is not None else None
     count = fail_count(context.cluster, node, rsc).count
     if source == "__fail_limit__":
         limit = rsc.ban_after_failures
@@ -345,9 +345,9 @@ def _colocation_cause(rsc: Resource, node: Node, colocation: Colocation) -> Caus
 
 def _utilization_cause(rsc: Resource, node: Node) -> Cause:
     short = [
-        f"{name} {parse_int_or(need, 0)} needed, {parse_int_or(node.utilization.get(name), 0)} left"
+        f"{name} {parse_int_or_default(need, 0)} needed, {parse_int_or_default(node.utilization.get(name), 0)} left"
         for name, need in rsc.utilization.items()
-        if parse_int_or(need, 0) > parse_int_or(node.utilization.get(name), 0)
+        if parse_int_or_default(need, 0) > parse_int_or_default(node.utilization.get(name), 0)
     ]
     lacking = ", ".join(short) or "with all that has to be with it"
     what = f"has too little capacity for {rsc.id} ({lacking})"
@@ -364,7 +364,7 @@ def _node_health_cause(context: ExplainContext, node: Node, reason: ScoreReason)
 
 
 def _is_health_value_bad(value: str) -> bool:
-    return value.lower() in ("red", "yellow") or parse_int_or(value, 0) < 0
+    return value.lower() in ("red", "yellow") or parse_int_or_default(value, 0) < 0
 
 
 def _location_constraint_cause(context: ExplainContext, rsc: Resource, node: Node, reason: ScoreReason) -> Cause:

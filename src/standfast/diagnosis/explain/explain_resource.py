@@ -28,15 +28,15 @@ from standfast.diagnosis.explain.explanation import (
     ExplainContext,
     Explanation,
     NodeEvaluation,
-    PredictedRemedy,
+    RemedyWithPrediction,
     failure_text,
-    quoted_failure,
+    short_failure_reason,
     short_failure_text,
 )
 from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.cluster_model import Cluster, Op, Resource, Variant, primitives, self_and_ancestors, walk_resources
 from standfast.scheduler.cluster_options import Role, is_true
-from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE, MultipleActive, Order, QuorumPolicy
+from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE, MultipleActivePolicy, Order, QuorumPolicy
 from standfast.scheduler.iso8601_dates import datetime_from_epoch
 from standfast.scheduler.no_quorum_policy import NO_QUORUM_REASON, QUORUM_FREEZE_REASON
 from standfast.scheduler.plan import compute_plan, unpack
@@ -134,14 +134,14 @@ def _target_role_cause(_context: ExplainContext, rsc: Resource) -> list[Cause]:
     return [Cause("why.target-role", what, remedy=f"crm resource start {rsc.xml_id}", edit=edit)]
 
 
-def _blocked_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
+def _blocked_recovery_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """Return a cause if a failure or a policy keeps the cluster from recovering the resource.
 
     Examples are a failed stop, on-fail=block, on-fail=stop, multiple-active and a lost ticket with loss-policy=freeze.
     """
     active = [node.name for node in rsc.active_nodes]
-    if len(active) > 1 and rsc.multiple_active in (MultipleActive.BLOCK, MultipleActive.STOP_ONLY):
-        policy = "block" if rsc.multiple_active == MultipleActive.BLOCK else "stop_only"
+    if len(active) > 1 and rsc.multiple_active in (MultipleActivePolicy.BLOCK, MultipleActivePolicy.STOP_ONLY):
+        policy = "block" if rsc.multiple_active == MultipleActivePolicy.BLOCK else "stop_only"
         what = f"{rsc.id} is active on {english_list(active)} at once (multiple-active={policy})"
         remedy = f"stop it by hand on all but one, then: crm resource refresh {rsc.xml_id}"
         return [Cause("why.multiple-active", what, remedy=remedy)]
@@ -153,7 +153,7 @@ def _blocked_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
         said = f"{failure_text(last.entry, context.clock)} on {last.node.name}" if last is not None else ""
         what = join_causes_and_effect([said], f"{rsc.id} is blocked until somebody looks after it")
         brief = short_failure_text(last.entry, rsc.xml_id, last.node.name) if last is not None else ""
-        failure = quoted_failure(last.entry, rsc.xml_id) if last is not None else None
+        failure = short_failure_reason(last.entry, rsc.xml_id) if last is not None else None
         remedy = f"see to it{f' on {english_list(active)}' if active else ''}, then: crm resource cleanup {rsc.xml_id}"
         return [
             Cause(
@@ -180,7 +180,7 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """Return a cause if the lack of quorum affects this resource."""
     if context.cluster.quorate or context.cluster.policy == QuorumPolicy.IGNORE:
         return []
-    start = _first_action(rsc, "start")
+    start = _find_action_on_assigned_node(rsc, "start")
     kept = start is not None and start.reason in (NO_QUORUM_REASON, QUORUM_FREEZE_REASON)
     kept = kept or (context.cluster.policy == QuorumPolicy.FREEZE and rsc.next_role != Role.STARTED)
     if not kept and not (context.cluster.policy == QuorumPolicy.STOP and rsc.assigned is None):
@@ -191,14 +191,14 @@ def _no_quorum_cause(context: ExplainContext, rsc: Resource) -> list[Cause]:
     return [Cause("why.no-quorum", what, remedy="bring nodes back: crm corosync status shows votes")]
 
 
-def _first_action(rsc: Resource, task: str) -> Op | None:
+def _find_action_on_assigned_node(rsc: Resource, task: str) -> Op | None:
     found = find_actions(rsc, task, rsc.assigned)
     return found[0] if found else None
 
 
 def _blocked_start_causes(context: ExplainContext, rsc: Resource) -> list[Cause]:
     """If the resource's start is scheduled but cannot run, return the actions of other resources that block it."""
-    start = _first_action(rsc, "start")
+    start = _find_action_on_assigned_node(rsc, "start")
     if start is None or start.flags & (RUNNABLE | OPTIONAL):
         return []
     found: dict[str, Cause] = {}
@@ -252,18 +252,18 @@ _CAUSE_FINDERS: tuple[Callable[[ExplainContext, Resource], list[Cause]], ...] = 
     _missing_fencing_cause,
     _stop_all_resources_cause,
     _target_role_cause,
-    _blocked_cause,
+    _blocked_recovery_cause,
     _no_quorum_cause,
     _blocked_start_causes,
 )
 
 
 REMEDY_SIMULATIONS_MAX = 10
-LARGE_CIB_SIMULATIONS_MAX = 3
-LARGE_CLUSTER_SIZE_THRESHOLD = 5000
+LARGE_CLUSTER_REMEDY_SIMULATIONS_MAX = 3
+LARGE_CLUSTER_NODES_TIMES_RESOURCES = 5000
 """The cluster size (nodes times resources) above which fewer remedies are simulated, because each scheduler run is slow."""
 EXPLAINED_BLOCKING_RESOURCES_MAX = 4
-_PENDING_CHANGE_TEXT = {
+_PENDING_CHANGE_TEXT_BY_VERB = {
     "Move": "is about to move",
     "Migrate": "is about to migrate",
     "Recover": "is about to be recovered",
@@ -320,8 +320,8 @@ def explain_from_scheduler_run(
 
     At most `trials_max` remedies are simulated for each primitive of the resource.
     """
-    if len(context.cluster.nodes) * len(context.cluster.resources) > LARGE_CLUSTER_SIZE_THRESHOLD:
-        trials_max = min(trials_max, LARGE_CIB_SIMULATIONS_MAX)
+    if len(context.cluster.nodes) * len(context.cluster.resources) > LARGE_CLUSTER_NODES_TIMES_RESOURCES:
+        trials_max = min(trials_max, LARGE_CLUSTER_REMEDY_SIMULATIONS_MAX)
     return tuple(
         _explain_primitive(scheduler_input, context, leaf, trials_max)
         for leaf in _primitives_to_explain(context.cluster, resource_id)
@@ -372,7 +372,7 @@ def _explain_primitive(scheduler_input: SchedulerInput, context: ExplainContext,
     causes += _causes_from_dependencies(context, causes, rsc)
 
     if not target and not causes:
-        causes += _fallback_causes(cluster, rsc, places)
+        causes += _clone_limit_or_no_nodes_causes(cluster, rsc, places)
 
     active = tuple(node.name for node in rsc.active_nodes)
     shown = tuple(
@@ -400,7 +400,7 @@ def _omit_irrelevant_node_text(evaluation: NodeEvaluation, *, is_placed: bool, i
     return replace(evaluation, clause="") if is_decided and not is_placed and evaluation.usable else evaluation
 
 
-def _fallback_causes(cluster: Cluster, rsc: Resource, evaluations: list[NodeEvaluation]) -> list[Cause]:
+def _clone_limit_or_no_nodes_causes(cluster: Cluster, rsc: Resource, evaluations: list[NodeEvaluation]) -> list[Cause]:
     """Return a fallback cause if no other was found: the clone has reached its instance limit, or the cluster has no nodes."""
     limits = [r.source for r in cluster.reasons if r.resource == rsc.id and r.source in ("collective_limit_reached", "no-place")]
     if limits and rsc.outermost_parent().clone is not None and any(leaf.assigned for leaf in primitives(rsc.outermost_parent())):
@@ -450,7 +450,7 @@ def _describe_state_and_change(rsc: Resource, change: Change | None) -> str:
     if change.verb == "Stop":
         return f"{runs} and is about to stop"
     to = f" to {target}" if change.verb in ("Move", "Migrate") else ""
-    return f"{runs} and {_PENDING_CHANGE_TEXT.get(change.verb, change.verb.lower())}{to}"
+    return f"{runs} and {_PENDING_CHANGE_TEXT_BY_VERB.get(change.verb, change.verb.lower())}{to}"
 
 
 def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc: Resource) -> list[Cause]:
@@ -477,7 +477,7 @@ def _causes_from_dependencies(context: ExplainContext, causes: list[Cause], rsc:
     return list(found.values())
 
 
-FAILURES = ("why.failed", BLOCKED_CAUSE_CODE, "why.on-fail")
+FAILED_OPERATION_CAUSE_CODES = ("why.failed", BLOCKED_CAUSE_CODE, "why.on-fail")
 """The codes of the causes that report a failed operation. Their remedy, a cleanup, repairs nothing, so the failure may recur."""
 
 
@@ -506,11 +506,11 @@ class _RemedySimulator:
         self._question, self._name, self._left = scheduler_input, name, left
         self._lacks_promoted = False
 
-    def predicted_remedies(self, explanation: Explanation) -> tuple[PredictedRemedy, ...]:
+    def predicted_remedies(self, explanation: Explanation) -> tuple[RemedyWithPrediction, ...]:
         """Return the remedies for the explanation's causes, each with its predicted result."""
         if _is_active_and_blocked(explanation.nodes, explanation.causes):
             commands = dict.fromkeys(cause.remedy for cause in explanation.causes if cause.code == BLOCKED_CAUSE_CODE)
-            return tuple(PredictedRemedy(command, "the cluster manages it again") for command in commands)
+            return tuple(RemedyWithPrediction(command, "the cluster manages it again") for command in commands)
         causes = [*explanation.causes, *(cause for place in explanation.places for cause in place.causes)]
         by_command: dict[str, list[Cause]] = {}
         for cause in causes:
@@ -519,7 +519,7 @@ class _RemedySimulator:
 
         is_placed = bool(explanation.nodes or explanation.target)
         self._lacks_promoted = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in explanation.causes)
-        cures: list[PredictedRemedy] = []
+        cures: list[RemedyWithPrediction] = []
         every: list[Edit] = []
         is_enough = False
         for command, group in by_command.items():
@@ -533,18 +533,18 @@ class _RemedySimulator:
                 result.effect is not _RemedyEffect.UNKNOWN
                 and result != self._prediction_for_target_node(explanation, explanation.target)
             ):
-                is_retry = any(cause.code in FAILURES for cause in group)
+                is_retry = any(cause.code in FAILED_OPERATION_CAUSE_CODES for cause in group)
                 text = result.text
                 # Warn that the cleanup would move the resource from a node where it works to one where it has failed.
                 if is_retry and result.effect is _RemedyEffect.MOVES:
                     text += ", and be down if it fails there again: repair it there first"
                 elif is_retry and result.effect is _RemedyEffect.STARTS:
                     text += ", unless it fails again"
-                cures.append(PredictedRemedy(command, text))
+                cures.append(RemedyWithPrediction(command, text))
 
         if len([cure for cure in cures if cure.result]) > 1 and not is_enough and not explanation.nodes:
             cures.append(
-                PredictedRemedy(
+                RemedyWithPrediction(
                     "all of these", self._simulate_cib_edit(suggested_changes.combine_edits(*every), explanation).text
                 )
             )
@@ -552,7 +552,7 @@ class _RemedySimulator:
             node = explanation.target
             result = self._simulate_cib_edit(suggested_changes.set_node_attribute(node, "standby", "on"), explanation)
             if result != self._prediction_for_target_node(explanation, node):
-                cures.append(PredictedRemedy(f"crm node standby {quoted(node)}", result.text))
+                cures.append(RemedyWithPrediction(f"crm node standby {quoted(node)}", result.text))
 
         return tuple(cures)
 

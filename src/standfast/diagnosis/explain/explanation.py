@@ -65,7 +65,7 @@ class CommandWithPrecondition(NamedTuple):
         return f"if {self.condition}: {self.command}"
 
 
-class Clause(NamedTuple):
+class ExplanationClause(NamedTuple):
     """One part of an explanation's text.
 
     With `nodes`, `predicate` is what is said about those nodes, such as "is offline". Without, it is a whole sentence.
@@ -82,7 +82,7 @@ class Clause(NamedTuple):
         return f"{english_list(self.nodes)} {plural_predicate(self.predicate)}"
 
 
-class QuotedFailure(NamedTuple):
+class ShortFailureReason(NamedTuple):
     """A failure that the one-line summary of an outage mentions: the failed resource, and the agent's shortened exit reason."""
 
     resource: str
@@ -93,10 +93,10 @@ class OutageHeadline(NamedTuple):
     """The one-line summary of why a resource is down: a few short phrases, and the failed operations that they mention."""
 
     clauses: tuple[str, ...] = ()
-    failures: frozenset[QuotedFailure] = frozenset()
+    failures: frozenset[ShortFailureReason] = frozenset()
 
     @classmethod
-    def of(cls, clause: str, failure: QuotedFailure | None) -> OutageHeadline:
+    def of(cls, clause: str, failure: ShortFailureReason | None) -> OutageHeadline:
         return cls((clause,), frozenset(() if failure is None else (failure,)))
 
     def text(self) -> str:
@@ -126,12 +126,12 @@ class Cause:
     brief: str = ""
     deletes_constraint: bool = False
     guarded_command: CommandWithPrecondition | None = None
-    failure: QuotedFailure | None = None
+    failure: ShortFailureReason | None = None
     without_details: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class ScorePart:
+class ScoreContribution:
     """One contribution to a resource's score on a node, with its source."""
 
     points: int
@@ -152,11 +152,11 @@ class NodeEvaluation:
     usable: bool
     clause: str
     causes: tuple[Cause, ...] = ()
-    ledger: tuple[ScorePart, ...] = ()
+    ledger: tuple[ScoreContribution, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class PredictedRemedy:
+class RemedyWithPrediction:
     """A command that remedies a cause, and the result that the scheduler predicts for it."""
 
     command: str
@@ -218,7 +218,7 @@ class Explanation:
     target: str
     causes: tuple[Cause, ...]
     places: tuple[NodeEvaluation, ...]
-    cures: tuple[PredictedRemedy, ...]
+    cures: tuple[RemedyWithPrediction, ...]
 
     def sentence(self) -> str:
         """Return the full explanation as text. If the resource is down, the text begins with the root causes."""
@@ -230,7 +230,7 @@ class Explanation:
         ] + _node_clause_texts(self.places)
         return f"{wrong}. " * bool(wrong) + (f"{self.verdict}: {'; '.join(clauses)}." if clauses else f"{self.verdict}.")
 
-    def outage_cause(self) -> str:
+    def outage_causes_text(self) -> str:
         """Return the causes that keep the resource down, as one text. Return "" if the resource runs or is about to start."""
         return "" if self.nodes or self.target else "; ".join(filter(None, self._outage_clauses()))
 
@@ -244,12 +244,12 @@ class Explanation:
 
         If all online nodes have the same reason, the summary gives only that reason and leaves out the offline nodes.
         """
-        shared: dict[tuple[str, str, QuotedFailure | None], list[str]] = {}
+        shared: dict[tuple[str, str, ShortFailureReason | None], list[str]] = {}
         for place in self.places:
             if cause := next((cause for cause in place.causes if cause.node), None):
                 shared.setdefault((cause.brief, "" if cause.brief else cause.what, cause.failure), []).append(place.node)
         online = [place.node for place in self.places if all(cause.code != "why.offline" for cause in place.causes)]
-        found: list[tuple[str, QuotedFailure | None]] = []
+        found: list[tuple[str, ShortFailureReason | None]] = []
         for (brief, predicate, failure), nodes in sorted(shared.items(), key=lambda item: not item[0][0]):
             if nodes == online and len(nodes) > 1:
                 everywhere = "every node" if len(nodes) == len(self.places) else "every online node"
@@ -257,40 +257,44 @@ class Explanation:
                     brief.replace(NODE_NAMES_PLACEHOLDER, everywhere) or f"{everywhere} {predicate}", failure
                 )
             found.append(
-                (brief.replace(NODE_NAMES_PLACEHOLDER, english_list(nodes)) or Clause(predicate, tuple(nodes)).text(), failure)
+                (
+                    brief.replace(NODE_NAMES_PLACEHOLDER, english_list(nodes))
+                    or ExplanationClause(predicate, tuple(nodes)).text(),
+                    failure,
+                )
             )
         shown = found[:SHORT_EXPLANATION_ITEMS_MAX]
         return OutageHeadline(tuple(clause for clause, _ in shown), frozenset(failure for _, failure in shown if failure))
 
-    def main_outage_reasons(self) -> list[Clause]:
+    def main_outage_reasons(self) -> list[ExplanationClause]:
         """Return the main reasons why the resource is down.
 
         If the resource is waiting for another resource, return the reasons why that other resource is down.
         """
         if self.target:
-            return [Clause(f"it is about to start on {self.target}")]
+            return [ExplanationClause(f"it is about to start on {self.target}")]
         origins = [cause for cause in self.causes if not cause.blames] or [*self.causes]
         return [
-            *(Clause(cause.what) for cause in origins),
-            *_node_clauses(map(_evaluation_without_failure_details, self.places)),
+            *(ExplanationClause(cause.what) for cause in origins),
+            *_group_nodes_into_clauses(map(_evaluation_without_failure_details, self.places)),
         ][:SHORT_EXPLANATION_ITEMS_MAX]
 
 
-def join_clauses(clauses: Iterable[Clause]) -> str:
+def join_clauses(clauses: Iterable[ExplanationClause]) -> str:
     return "; ".join(clause.text() for clause in clauses)
 
 
 def _node_clause_texts(evaluations: Iterable[NodeEvaluation]) -> list[str]:
-    return [clause.text() for clause in _node_clauses(evaluations)]
+    return [clause.text() for clause in _group_nodes_into_clauses(evaluations)]
 
 
-def _node_clauses(evaluations: Iterable[NodeEvaluation]) -> list[Clause]:
+def _group_nodes_into_clauses(evaluations: Iterable[NodeEvaluation]) -> list[ExplanationClause]:
     """Group the nodes by what is said about them (such as "is offline"), and return one clause for each group."""
     shared: dict[str, list[str]] = {}
     for place in evaluations:
         if place.clause:
             shared.setdefault(place.clause, []).append(place.node)
-    return [Clause(predicate, tuple(nodes)) for predicate, nodes in shared.items()]
+    return [ExplanationClause(predicate, tuple(nodes)) for predicate, nodes in shared.items()]
 
 
 def _evaluation_without_failure_details(evaluation: NodeEvaluation) -> NodeEvaluation:
@@ -303,7 +307,7 @@ def _evaluation_without_failure_details(evaluation: NodeEvaluation) -> NodeEvalu
 
 AGENT_EXIT_CODE_DESCRIPTIONS = {**OCF_CODE_DESCRIPTIONS, 9: "failed (promoted)", 190: "degraded", 191: "degraded (promoted)"}
 _EXEC_STATUS_DESCRIPTIONS = {2: "timed out", 6: "ended by a fatal error", 7: "agent not installed", 8: "node not connected"}
-_STATUSES_WORDED_AS_VERBS = (2, 6)
+_EXEC_STATUSES_WITH_OWN_VERB = (2, 6)
 
 
 def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
@@ -313,13 +317,13 @@ def failure_text(entry: HistoryEntry, clock: Callable[[int], str]) -> str:
         _EXEC_STATUS_DESCRIPTIONS.get(entry.status or 0)
         or f"'{AGENT_EXIT_CODE_DESCRIPTIONS.get(entry.rc or 0, f'code {entry.rc}')}'"
     )
-    verb = "" if entry.status in _STATUSES_WORDED_AS_VERBS else "failed with "
+    verb = "" if entry.status in _EXEC_STATUSES_WITH_OWN_VERB else "failed with "
     reason = f" ({entry.exit_reason})" if entry.exit_reason else ""
     when = f" at {clock(entry.last_change_s)}" if entry.last_change_s > 0 else ""
     return f"the {task} {verb}{result}{reason}{when}"
 
 
-def quoted_failure(entry: HistoryEntry, resource: str) -> QuotedFailure:
+def short_failure_reason(entry: HistoryEntry, resource: str) -> ShortFailureReason:
     """Return the resource and exit reason of a failed operation, with the reason shortened to fit a one-line summary."""
     agent_text = first_sentence(entry.exit_reason or "")
     reason = (
@@ -327,13 +331,15 @@ def quoted_failure(entry: HistoryEntry, resource: str) -> QuotedFailure:
         or _EXEC_STATUS_DESCRIPTIONS.get(entry.status or 0)
         or AGENT_EXIT_CODE_DESCRIPTIONS.get(entry.rc or 0, f"code {entry.rc}")
     )
-    return QuotedFailure(resource, reason if len(reason) <= EXIT_REASON_CHARS_MAX else f"{reason[:EXIT_REASON_CHARS_MAX]}...")
+    return ShortFailureReason(
+        resource, reason if len(reason) <= EXIT_REASON_CHARS_MAX else f"{reason[:EXIT_REASON_CHARS_MAX]}..."
+    )
 
 
 def short_failure_text(entry: HistoryEntry, resource: str, nodes: str = NODE_NAMES_PLACEHOLDER) -> str:
     """Describe a failed operation briefly: `the start of db failed on n1 (no such device)`."""
     task = "probe" if entry.is_probe else entry.task
-    return f"the {task} of {resource} failed on {nodes} ({quoted_failure(entry, resource).reason})"
+    return f"the {task} of {resource} failed on {nodes} ({short_failure_reason(entry, resource).reason})"
 
 
 def format_fail_count(count: int) -> str:

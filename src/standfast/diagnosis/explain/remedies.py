@@ -22,7 +22,7 @@ from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explain_resource import (
-    FAILURES,
+    FAILED_OPERATION_CAUSE_CODES,
     SchedulerInput,
     configured_resource_ids,
     explain_from_scheduler_run,
@@ -34,23 +34,23 @@ from standfast.diagnosis.explain.explanation import (
     UNPROMOTED_CAUSE_CODE,
     Advice,
     Cause,
-    Clause,
     Edit,
     Explanation,
+    ExplanationClause,
     OutageHeadline,
     join_clauses,
 )
-from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast
+from standfast.diagnosis.explain.what_if import HypotheticalEvent, ResourceForecast, forecast_cluster_reaction
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import FailedOperation, Resource, primitives, walk_resources
 from standfast.scheduler.unpack.history_entries import NOT_INSTALLED, RC_NOT_INSTALLED, TIMEOUT
 
-FORECASTS_PER_STATUS_MAX = 16
+REMEDY_SIMULATIONS_PER_STATUS_MAX = 16
 """The maximum number of remedies that are simulated for one status report. It is low because the web interface asks for the
 status after every change.
 """
-FORECAST_COST_BUDGET = 800
+SIMULATION_COST_PER_STATUS_MAX = 800
 """The upper limit for (simulated remedies x nodes x primitives) in one status report.
 
 Simulating a remedy costs more in a larger cluster, so a larger cluster gets fewer simulations.
@@ -85,8 +85,9 @@ class _RemedyStep(NamedTuple):
 class Advisor:
     """Finds causes and remedies for the problems in one CIB.
 
-    The result of a remedy is predicted by simulating it with the scheduler. At most FORECASTS_PER_STATUS_MAX remedies are
-    simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no `outcome`.
+    The result of a remedy is predicted by simulating it with the scheduler. At most REMEDY_SIMULATIONS_PER_STATUS_MAX
+    remedies are simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no
+    `outcome`.
     """
 
     def __init__(self, scheduler_input: SchedulerInput) -> None:
@@ -95,10 +96,10 @@ class Advisor:
         self._cluster = self._ask.cluster
         self._names = frozenset(configured_resource_ids(self._cluster))
         size = len(self._cluster.nodes) * sum(not rsc.children for rsc in walk_resources(self._cluster.resources))
-        self._trials = min(FORECASTS_PER_STATUS_MAX, FORECAST_COST_BUDGET // max(1, size))
+        self._trials = min(REMEDY_SIMULATIONS_PER_STATUS_MAX, SIMULATION_COST_PER_STATUS_MAX // max(1, size))
         self._tried: dict[tuple[Advice, ...], tuple[Advice, Sequence[ResourceForecast]]] = {}
 
-    def why_unavailable(self, resource_id: str) -> list[Clause]:
+    def why_unavailable(self, resource_id: str) -> list[ExplanationClause]:
         """Return why the resource is not running or not promoted."""
         part = self._explain_unavailable_primitive(resource_id)
         is_unled = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in part.causes)
@@ -140,15 +141,15 @@ class Advisor:
     def advise_on_lost_nodes(self) -> tuple[str, Advice]:
         """Return why lost nodes have not been fenced, and advice on how to proceed without fencing them."""
         if self._cluster.have_fencing:
-            return "", self._simulate_remedy_steps([self._confirm_nodes_off_remedy(None)])[0]
+            return "", self._simulate_remedy_steps([self._remedy_by_confirming_power_off(None)])[0]
         why = "fencing is on (stonith-enabled=true) and no fencing device is configured"
         return why, self._simulate_remedy_steps(
-            [self._confirm_nodes_off_remedy(suggested_changes.set_option("stonith-enabled", "false"))]
+            [self._remedy_by_confirming_power_off(suggested_changes.set_option("stonith-enabled", "false"))]
         )[0]
 
     def services_interrupted_by_failback(self, node_names: Sequence[str]) -> tuple[str, ...]:
         """Return the services that would be interrupted by failing back when these nodes rejoin."""
-        steps = [self._start_node_remedy(name) for name in node_names if self._cluster.find_node(name) is not None]
+        steps = [self._remedy_by_starting_node(name) for name in node_names if self._cluster.find_node(name) is not None]
         return self._simulate_remedy_steps(steps)[0].interrupts if steps else ()
 
     def was_manager_restarted(self, node: str) -> bool:
@@ -201,17 +202,17 @@ class Advisor:
             if cause.blames and cause.blames not in visited:
                 visited.add(cause.blames)
                 yield from self._remedy_steps(self._explain_unavailable_primitive(cause.blames), visited)
-            if cause.code in FAILURES and is_failed:
+            if cause.code in FAILED_OPERATION_CAUSE_CODES and is_failed:
                 yield self._remedy_after_failure(rsc)
-            elif cause.remedy and cause.code not in FAILURES:
+            elif cause.remedy and cause.code not in FAILED_OPERATION_CAUSE_CODES:
                 yield from self._remedy_for_cause(cause)
 
     def _remedy_for_cause(self, cause: Cause) -> Iterator[_RemedyStep]:
         node = self._cluster.find_node(cause.node) if cause.node else None
         if cause.code in ("why.no-fence-device", "why.unclean"):
-            yield self._confirm_nodes_off_remedy(cause.edit)
+            yield self._remedy_by_confirming_power_off(cause.edit)
         elif cause.code == "why.offline" and node is not None and not node.is_remote:
-            yield self._start_node_remedy(node.name)
+            yield self._remedy_by_starting_node(node.name)
         # Do not suggest deleting a constraint that tests a node attribute: it keeps the service off unhealthy nodes.
         elif attributes := self._node_attributes_in_constraint(cause.source):
             first = f"repair what sets the node attribute {english_list(attributes)}; the service then starts by itself"
@@ -231,7 +232,7 @@ class Advisor:
         elif cause.code != "why.offline" or node is not None:
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(cause.remedy), cause.edit)
 
-    def _confirm_nodes_off_remedy(self, disable_fencing: Edit | None) -> _RemedyStep:
+    def _remedy_by_confirming_power_off(self, disable_fencing: Edit | None) -> _RemedyStep:
         """Return the remedy in which an administrator confirms that the lost nodes are powered off.
 
         If `disable_fencing` is given, the remedy also advises turning fencing off. That argument is the CIB edit that does so.
@@ -254,7 +255,7 @@ class Advisor:
         names = [] if element is None else [each.get("attribute") or "#" for each in element.iter("expression")]
         return sorted({name for name in names if not name.startswith("#")})
 
-    def _start_node_remedy(self, node_name: str) -> _RemedyStep:
+    def _remedy_by_starting_node(self, node_name: str) -> _RemedyStep:
         advice = Advice(f"make sure that {node_name} is up", (f"crm cluster start {quoted(node_name)}",))
         return _RemedyStep(RemedyInvasiveness.ANOTHER_HOST, advice, lambda root: self._mark_node_online(root, node_name))
 
@@ -361,7 +362,7 @@ class Advisor:
         self._trials -= 1
         copy = deepcopy(self._question.root)
         suggested_changes.combine_edits(*(step.edit for step in steps if step.edit is not None))(copy)
-        changes = forecast(self._question, HypotheticalEvent((), copy)).steps
+        changes = forecast_cluster_reaction(self._question, HypotheticalEvent((), copy)).steps
         known = [name for each in key for name in each.interrupts]
         lost = {node.name for node in self._cluster.nodes if not node.online}
         serving = [change for change in changes if not lost.issuperset(change.before)]

@@ -8,7 +8,7 @@ from lxml import etree
 
 from standfast.base.renamed_options import names_of_option
 from standfast.diagnosis.explain.explanation import Edit
-from standfast.scheduler.injected_events import get_or_create_child, inject_node_shutdown, ticket_state
+from standfast.scheduler.injected_events import get_or_create_child, get_or_create_ticket_state, inject_node_shutdown
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
 
 
@@ -160,7 +160,7 @@ def confirm_node_down(node_name: str) -> Edit:
 def grant_ticket(name: str) -> Edit:
     """Return an edit that grants and activates a ticket, like `crm_ticket --grant` and `--activate`."""
 
-    return lambda root: ticket_state(root, name).attrib.update({"granted": "true", "standby": "false"})
+    return lambda root: get_or_create_ticket_state(root, name).attrib.update({"granted": "true", "standby": "false"})
 
 
 def _all_elements(root: etree._Element) -> Iterator[etree._Element]:

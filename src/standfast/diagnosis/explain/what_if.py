@@ -29,7 +29,7 @@ from standfast.scheduler.cluster_model import Cluster, Resource, op_key, walk_re
 from standfast.scheduler.cluster_options import ROLE_TEXT, Role, interval_ms
 from standfast.scheduler.plan import compute_plan
 from standfast.scheduler.plan_result import Change, Plan
-from standfast.scheduler.simulate import execute
+from standfast.scheduler.simulate import simulate_graph_execution
 
 SIMULATED_TRANSITIONS_MAX = 6
 NODE_EVENTS = ("down", "leaves", "standby", "online", "maintenance", "ready")
@@ -69,7 +69,7 @@ class ResourceForecast:
 
 
 @dataclass(frozen=True, slots=True)
-class Forecast:
+class ClusterForecast:
     """The predicted reaction of the cluster to a hypothetical event.
 
     - `nodes` has a sentence for each node that would be fenced.
@@ -242,7 +242,7 @@ def simulate_configuration_change(
 # ---- forecasts ----------------------------------------------------------------------------------------------------------
 
 
-def forecast(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> Forecast:
+def forecast_cluster_reaction(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> ClusterForecast:
     """Predict how the cluster would change from its current state if the supposed event happened."""
     plans, end, complete = simulate_until_settled(scheduler_input, event.root)
     was, becomes = scheduler_input.unpack(), scheduler_input.unpack(end)
@@ -251,7 +251,7 @@ def forecast(scheduler_input: SchedulerInput, event: HypotheticalEvent) -> Forec
     steps = [step for name in {**before, **after} if (step := _resource_forecast(name, before, after, changes)) is not None]
     steps += _forecast_newly_blocked_resources(was, becomes, after, [step.resource for step in steps])
     fenced = [f"{c.subject} is fenced ({c.fencing_action}): {c.reason}" for c in changes if c.fencing_action]
-    return Forecast(
+    return ClusterForecast(
         event.words,
         tuple(dict.fromkeys(fenced)),
         tuple(steps),
@@ -271,7 +271,7 @@ def simulate_until_settled(scheduler_input: SchedulerInput, root: etree._Element
         if not plan.graph.actions:
             return plans, root, True
         plans.append(plan)
-        outcome = execute(root, plan.graph, scheduler_input.now_s)
+        outcome = simulate_graph_execution(root, plan.graph, scheduler_input.now_s)
         before, root = root, outcome.cib
         if len(plans) > 1 and _roles_by_resource_and_node(scheduler_input.unpack(before)) == _roles_by_resource_and_node(
             scheduler_input.unpack(root)

@@ -42,7 +42,7 @@ RingId = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class MembersChanged:
+class CpgMembersChanged:
     """Event: the CPG group changed. Lists the current processes, and those that left with their reasons."""
 
     members: tuple[Process, ...]
@@ -102,11 +102,11 @@ class RingStatsReported:
     counts: tuple[int, int] | None
 
 
-CorosyncInput = MembersChanged | RingChanged | MessageReceived | QuorumReported | RingStatsReported | CorosyncDisconnected
+CorosyncInput = CpgMembersChanged | RingChanged | MessageReceived | QuorumReported | RingStatsReported | CorosyncDisconnected
 
 
 @dataclass(frozen=True, slots=True)
-class MulticastFrame:
+class SendFrameToGroup:
     """Effect: multicast a frame to the CPG group. This node's frames are delivered in the order in which they were sent."""
 
     data: bytes
@@ -124,17 +124,17 @@ class LeaveGroup:
 
 @dataclass(frozen=True, slots=True)
 class RejoinGroup:
-    """Effect: disconnect and rejoin after REJOIN_DELAY_MS, because the other members have excluded this process."""
+    """Effect: disconnect and rejoin after CPG_REJOIN_DELAY_MS, because the other members have excluded this process."""
 
 
-REJOIN_DELAY_MS = 500
+CPG_REJOIN_DELAY_MS = 500
 """How long a process that was excluded from the CPG group waits before it joins again.
 
 The process rejoins with the same node id and process id, so messages from before and after the rejoin would look alike. The
 wait lets Corosync deliver all the old messages first.
 """
 
-CorosyncEffect = MulticastFrame | QueryRingStats | LeaveGroup | RejoinGroup
+CorosyncEffect = SendFrameToGroup | QueryRingStats | LeaveGroup | RejoinGroup
 
 
 LEASE_MS_MAX = 10_000
@@ -145,17 +145,17 @@ The lease is how long a node may keep its failover IPs without hearing from the 
 as the token timeout. A margin is needed, because the last renewal can be two heartbeats old when the pause begins. After the
 pause, the next renewal also takes a round trip.
 """
-DEFAULT_IP_PAUSE_TOLERANCE_MS = 1000
+DEFAULT_HOST_FREEZE_BEFORE_IP_LOSS_MS = 1000
 """How long a host can freeze before the kernel removes its failover IPs, given their default lifetime.
 
 If Corosync's token timeout tolerates a longer freeze, the difference is added to that lifetime (`address_grace_ms`).
 """
-RING_FORMATION_MS = 2000
+RING_FORMATION_ALLOWANCE_MS = 2000
 """How long a busy host needs to form a new ring after its members have reached consensus."""
 
 
 @dataclass(frozen=True, slots=True)
-class CorosyncTimes:
+class CorosyncEngineTimeouts:
     """The timeouts of the Corosync engine, in milliseconds.
 
     - `lease_ms`: how long a node may act as a member after the other members last confirmed it.
@@ -183,7 +183,9 @@ class CorosyncTimes:
         return min(400 * US_PER_MS, self.lease_ms * US_PER_MS // 6)
 
 
-def derive_corosync_times(token_ms: int, consensus_ms: int, given_lease_ms: int | None, default_lease_ms: int) -> CorosyncTimes:
+def derive_corosync_engine_timeouts(
+    token_ms: int, consensus_ms: int, given_lease_ms: int | None, default_lease_ms: int
+) -> CorosyncEngineTimeouts:
     """Calculate Standfast's timeouts from Corosync's token and consensus timeouts.
 
     The aim is that a host can freeze for less than the token timeout without any service being interrupted.
@@ -194,11 +196,11 @@ def derive_corosync_times(token_ms: int, consensus_ms: int, given_lease_ms: int 
     """
     longest_ms = max(LEASE_MS_MAX, token_ms + LEASE_MARGIN_OVER_TOKEN_MS)
     lease_ms = given_lease_ms or min(max(default_lease_ms, consensus_ms * 9 // 10), longest_ms)
-    return CorosyncTimes(
+    return CorosyncEngineTimeouts(
         lease_ms=lease_ms,
-        silence_ms=max(CorosyncTimes().silence_ms, token_ms),
-        gather_ms=token_ms + consensus_ms + RING_FORMATION_MS,
-        address_grace_ms=min(max(0, token_ms - DEFAULT_IP_PAUSE_TOLERANCE_MS), lease_ms),
+        silence_ms=max(CorosyncEngineTimeouts().silence_ms, token_ms),
+        gather_ms=token_ms + consensus_ms + RING_FORMATION_ALLOWANCE_MS,
+        address_grace_ms=min(max(0, token_ms - DEFAULT_HOST_FREEZE_BEFORE_IP_LOSS_MS), lease_ms),
     )
 
 
@@ -304,7 +306,7 @@ def encode(frame: Frame) -> bytes:
     return bytes([_CONTROL_FRAME_TYPE]) + _ENCODER.encode(frame)
 
 
-def decode(data: bytes) -> Frame:
+def decode_cpg_frame(data: bytes) -> Frame:
     """Decode a frame. Raise Malformed if it is invalid."""
     if not data or len(data) > FRAME_BYTES_MAX:
         raise Malformed("frame.length", f"{len(data)} is outside 1..{FRAME_BYTES_MAX}")

@@ -42,18 +42,17 @@ from standfast.engine.corosync.corosync_effects import (
     Ack,
     CorosyncDisconnected,
     CorosyncEffect,
+    CorosyncEngineTimeouts,
     CorosyncInput,
-    CorosyncTimes,
     CpgChangeReason,
+    CpgMembersChanged,
     Data,
     Exclude,
     Frame,
     Heartbeat,
     LeaveGroup,
     ManagerMissing,
-    MembersChanged,
     MessageReceived,
-    MulticastFrame,
     Process,
     QueryRingStats,
     QuorumReported,
@@ -61,17 +60,18 @@ from standfast.engine.corosync.corosync_effects import (
     RingChanged,
     RingId,
     RingStatsReported,
+    SendFrameToGroup,
     State,
     ViewKey,
-    decode,
+    decode_cpg_frame,
     encode,
 )
 from standfast.engine.corosync.corosync_members import (
     LeaseExtensionDuringRingChange,
     MembershipRound,
     MembershipRoundResult,
-    NoQuorumWarning,
-    QuorumReports,
+    NoQuorumWarningTimer,
+    QuorumReportTracker,
     ViewMembers,
     quorum_from_report,
 )
@@ -92,15 +92,15 @@ from standfast.engine.engine_contract import (
 )
 from standfast.engine.engine_effects import Requested
 from standfast.engine.layer_outage import ExternalEngine, SharedEffect
-from standfast.engine.outbox import Outbox
+from standfast.engine.outbox import SegmentingOutbox
 
-STALL_THRESHOLD_US = 250 * US_PER_MS
+PROCESS_STALL_THRESHOLD_US = 250 * US_PER_MS
 PARTITION_TAKEOVER_DELAY_US = 400 * US_PER_MS
 """How long the quorate side of a partition waits before it takes over, so that the other side can stop its resources.
 
 Without this delay the other side would have no head start, because Corosync reports the partition to both sides at once.
 """
-SHUTDOWN_GRACE_US = US_PER_S
+PEER_SHUTDOWN_GRACE_US = US_PER_S
 """How long to wait for another node to stop its resources after that node's Corosync was shut down.
 
 Corosync leaves the cluster before the manager on its host notices the shutdown, so the resources may still be running.
@@ -115,13 +115,13 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
     View numbers only grow.
     """
 
-    _outbox: Outbox
+    _outbox: SegmentingOutbox
 
     def __init__(
         self,
         me: Process,
         votes: Mapping[NodeId, int],
-        times: CorosyncTimes,
+        times: CorosyncEngineTimeouts,
         stored_file: bytes | None = None,
         names: Mapping[NodeId, str] | None = None,
     ) -> None:
@@ -135,7 +135,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._processes: tuple[Process, ...] = ()
         self._ring: RingId = (0, 0)
         self._ring_nodes: tuple[NodeId, ...] = ()
-        self._reports = QuorumReports()
+        self._reports = QuorumReportTracker()
         self._round: MembershipRound | None = None
         self._round_until_us = 0
         self._state_sent_for = b""
@@ -145,7 +145,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._history_digest = b""
         self._members = ViewMembers(self._local, (), self._votes)
         self.quorum: Quorum | None = None
-        self.lack = NoQuorumWarning(self._votes, self._names)
+        self.lack = NoQuorumWarningTimer(self._votes, self._names)
         self._count = 0
         self._stable = 0
         self._parts: dict[NodeId, list[bytes]] = {}
@@ -157,10 +157,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._beat_at_us = 0
         self.confirmed_until_us = 0
         self._is_delay_logged = False
-        self._outbox = Outbox(FRAME_PAYLOAD_BYTES_MAX)
+        self._outbox = SegmentingOutbox(FRAME_PAYLOAD_BYTES_MAX)
 
     def step(self, now_us: int, event: CorosyncInput | Requested | TimerFired) -> tuple[CorosyncEffect | SharedEffect, ...]:
-        if self._timer_us is not None and now_us - self._timer_us > STALL_THRESHOLD_US:
+        if self._timer_us is not None and now_us - self._timer_us > PROCESS_STALL_THRESHOLD_US:
             # The timer is late because this process was not running. The peers must not be timed out for that delay.
             late_us = now_us - self._timer_us
             self._round_until_us += late_us
@@ -174,7 +174,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         match event:
             case MessageReceived(process, data):
                 self._on_frame(now_us, process, data)
-            case MembersChanged():
+            case CpgMembersChanged():
                 self._on_members_changed(now_us, event)
             case RingChanged(ring, nodes):
                 self._ring = ring
@@ -182,7 +182,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 self._reports.on_ring_changed(ring)
                 self._gathering.reset()
                 if any(node not in nodes for node in self._members.members_without_manager):
-                    self._stopping_until_us = now_us + SHUTDOWN_GRACE_US
+                    self._stopping_until_us = now_us + PEER_SHUTDOWN_GRACE_US
                 self._members.mark_lost_if_host_left_ring(nodes)
                 self._begin_membership_round(now_us)
             case QuorumReported():
@@ -212,7 +212,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             waits.append(self._partition_delay_until_us)
         if self.view is not None and self._round is None:
             waits.append(self._beat_at_us)
-            waits.extend(self._members.absence_deadlines())
+            waits.extend(self._members.manager_absence_deadlines())
             if self.lack.log_at_us is not None:
                 waits.append(self.lack.log_at_us)
         return waits
@@ -261,7 +261,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
 
     # ---- the group changes ------------------------------------------------------------------------------------------
 
-    def _on_members_changed(self, now_us: int, event: MembersChanged) -> None:
+    def _on_members_changed(self, now_us: int, event: CpgMembersChanged) -> None:
         self._processes = tuple(sorted(event.members))
         if self._me not in self._processes:
             if not self._is_leaving:
@@ -278,8 +278,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                         self._partition_delay_until_us = now_us + PARTITION_TAKEOVER_DELAY_US
                     # A node that was heard this recently cannot have timed out, so its Corosync must have been shut down.
                     # Its manager may still be running, and needs time to stop its resources.
-                    if reason == CpgChangeReason.NODE_DOWN and self.last_heard.was_heard_since(node, now_us - SHUTDOWN_GRACE_US):
-                        self._stopping_until_us = now_us + SHUTDOWN_GRACE_US
+                    if reason == CpgChangeReason.NODE_DOWN and self.last_heard.was_heard_since(
+                        node, now_us - PEER_SHUTDOWN_GRACE_US
+                    ):
+                        self._stopping_until_us = now_us + PEER_SHUTDOWN_GRACE_US
         self._begin_membership_round(now_us)
 
     def _begin_membership_round(self, now_us: int) -> None:
@@ -442,7 +444,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         if process not in self._processes:
             return
         try:
-            frame = decode(data)
+            frame = decode_cpg_frame(data)
         except Malformed as bad:
             self._report_malformed_message("corosync.malformed", f"messages that do not parse, now from node {process[0]}", bad)
             return
@@ -558,4 +560,4 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._report_congestion()
 
     def _multicast(self, frame: Frame) -> None:
-        self._out.append(MulticastFrame(encode(frame)))
+        self._out.append(SendFrameToGroup(encode(frame)))

@@ -16,7 +16,7 @@ from standfast.engine.corosync.corosync_effects import NO_VIEW, Process, QuorumR
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.quorum.votequorum import downgrade_if_quorum_ignored
 
-ABSENCE_NOTICE_STAGGER_US = 200 * US_PER_MS
+MANAGER_ABSENT_NOTICE_STAGGER_US = 200 * US_PER_MS
 """How long each member waits, after the previous member's turn, before it announces that a node's manager process is gone.
 
 One announcement is enough, so the members take turns in the order of their node ids. A member stays silent if another has
@@ -115,7 +115,7 @@ class MembershipRound:
         """Compute the next view from the collected State messages. `ring` lists the nodes of the Totem ring."""
         states = {process: state for process, state in sorted(self._states.items()) if process not in self._excluded}
         nodes = {process[0]: state for process, state in states.items()}
-        common = self._state_of_continuable_view(nodes, dict.fromkeys(ring))
+        common = self._member_state_if_view_can_be_kept(nodes, dict.fromkeys(ring))
         ways = tuple((node, state.view, state.history_digest) for node, state in nodes.items())
         highest, lowest = max((state.highest, -node) for node, state in nodes.items())
         coordinator = NodeId(-lowest)
@@ -127,7 +127,7 @@ class MembershipRound:
         return MembershipRoundResult(common.view, members, away, absent, common.count, highest, coordinator, tuple(states), ways)
 
     @staticmethod
-    def _state_of_continuable_view(state_by_node: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
+    def _member_state_if_view_can_be_kept(state_by_node: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
         """Return a current member's State message if the existing view can be kept, or None if a new view is needed.
 
         This is decided whenever a process joins or leaves the CPG group. `state_by_node` holds each node's State message.
@@ -192,12 +192,12 @@ class ViewMembers:
         """Record that the manager process of `node` has exited while its host stayed up.
 
         If that manager is not back by `until_us`, the other members announce it as absent and stop waiting for it. The members
-        take turns to announce that, so this node waits up to `process_count` times ABSENCE_NOTICE_STAGGER_US longer.
+        take turns to announce that, so this node waits up to `process_count` times MANAGER_ABSENT_NOTICE_STAGGER_US longer.
 
         Do nothing if the host has left the ring since this view began, because its next manager will not belong to this view.
         """
         if node in self._acked and node not in self._gone:
-            self._away[node] = until_us + min(self._rank, process_count) * ABSENCE_NOTICE_STAGGER_US
+            self._away[node] = until_us + min(self._rank, process_count) * MANAGER_ABSENT_NOTICE_STAGGER_US
             for book in (self._heard_us, self._sent_us, self._acknowledged_us):
                 book.pop(node, None)
 
@@ -240,7 +240,7 @@ class ViewMembers:
         """Return the sorted members whose manager process is running and is in the CPG group."""
         return tuple(node for node in self.members if node not in self._away and node not in self._gone)
 
-    def absence_deadlines(self) -> Iterator[int]:
+    def manager_absence_deadlines(self) -> Iterator[int]:
         """Return, for each member whose manager has exited, the time at which that manager must be announced absent."""
         return (until_us for node, until_us in self._away.items() if node not in self.absent)
 
@@ -255,7 +255,7 @@ class ViewMembers:
             self._away[node] = now_us + silence_us
         for node, heard_us in self._heard_us.items():
             quiet_us = now_us - max(heard_us, self._asked_us.get(node, 0))
-            if node not in (*self.absent, self._local) and quiet_us >= silence_us + self._rank * ABSENCE_NOTICE_STAGGER_US:
+            if node not in (*self.absent, self._local) and quiet_us >= silence_us + self._rank * MANAGER_ABSENT_NOTICE_STAGGER_US:
                 self._asked_us[node] = now_us
                 found.append(node)
         return sorted(found)
@@ -365,7 +365,7 @@ def _why_no_quorum(report: QuorumReported) -> str:
     return NO_QUORUM_TEXT
 
 
-class QuorumReports:
+class QuorumReportTracker:
     """Matches the quorum reports of Corosync's votequorum service to the current Totem ring.
 
     A report may arrive before or after the ring change that it describes. For example, a stalled manager may still be
@@ -413,7 +413,7 @@ class QuorumReports:
         assert self._effective is None or not self._effective.quorate or self._effective.ring == self._ring
 
 
-class NoQuorumWarning:
+class NoQuorumWarningTimer:
     """Decides when to log the warning that this node has no quorum.
 
     The warning is logged once quorum has been missing for NO_QUORUM_LOG_DELAY_US, and again when no-quorum-policy changes.
@@ -453,7 +453,7 @@ class NoQuorumWarning:
         return downgrade_if_quorum_ignored(self.report, ignores_quorum=self._ignores_quorum)
 
 
-BUSY_RING_THRESHOLD_US = 1_000 * US_PER_MS
+BUSY_RING_LEASE_EXTENSION_US_MAX = 1_000 * US_PER_MS
 """How long this node's membership lease is extended while its messages stay undelivered although the Totem token circulates.
 
 The lease may be extended only while Corosync forms a new ring. A short delay may mean that it does. After a longer delay, the
@@ -502,5 +502,5 @@ class LeaseExtensionDuringRingChange:
         if before is None:
             before, self._began_us = ring_stats, asked_us
         waited_us = asked_us - self._began_us
-        is_same = ring_stats == before or (ring_stats[0] == before[0] and waited_us <= BUSY_RING_THRESHOLD_US)
+        is_same = ring_stats == before or (ring_stats[0] == before[0] and waited_us <= BUSY_RING_LEASE_EXTENSION_US_MAX)
         return asked_us + self._lease_us if is_same and waited_us <= self._limit_us else 0

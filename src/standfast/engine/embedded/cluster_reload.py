@@ -444,13 +444,13 @@ def _node_display_name(node: NodeConfig) -> str:
     return node.name or f"node {node.id}"
 
 
-VERSION_FILE = "file-version"
-FILE_REQUEST_RETRY_US = 500 * US_PER_MS
+COROSYNC_CONF_VERSION_FILE = "file-version"
+COROSYNC_CONF_REQUEST_RETRY_US = 500 * US_PER_MS
 NO_FILE_CHANGE = FileChange(NO_VIEW, 0)
 INITIAL_FILE_VERSION = FileVersion(NO_FILE_CHANGE, NO_FILE_CHANGE)
 
 
-class CorosyncConfVersions:
+class CorosyncConfSynchronizer:
     """Decides which corosync.conf wins if a node was offline while the other nodes changed the file.
 
     1. Every node sends its file's version with its heartbeats (FileVersionNotice), until the peer is known to have the same.
@@ -470,7 +470,7 @@ class CorosyncConfVersions:
     """
 
     def __init__(self, config: EngineConfig, quorum: VoteQuorum, output: StepOutput, stored_file: bytes | None) -> None:
-        """Restore the version of the local corosync.conf from `stored_file`, the content of VERSION_FILE."""
+        """Restore the version of the local corosync.conf from `stored_file`, the content of COROSYNC_CONF_VERSION_FILE."""
         self.config = config
         self.local_version = _parse_conf_version_file(stored_file)
         self._committed_text = config.text
@@ -524,7 +524,7 @@ class CorosyncConfVersions:
         self.local_version = version
         self._committed_text = self.config.text
         self._matching_peers = dict.fromkeys(matching_peers, True)
-        self._output.persist_before_other_effects(VERSION_FILE, encode_conf_version_file(version, self.config.text))
+        self._output.persist_before_other_effects(COROSYNC_CONF_VERSION_FILE, encode_conf_version_file(version, self.config.text))
 
     # ---- peers ----------------------------------------------------------------------------------------------------
 
@@ -604,7 +604,7 @@ class CorosyncConfVersions:
 
     def _request_file(self, now_us: int, sender: NodeId) -> None:
         if now_us >= self._ask_us:
-            self._ask_us = now_us + FILE_REQUEST_RETRY_US
+            self._ask_us = now_us + COROSYNC_CONF_REQUEST_RETRY_US
             self._send_version(sender, wants_file=True)
 
     def _send_version(self, node: NodeId, *, asks: bool = False, wants_file: bool = False) -> None:
@@ -630,14 +630,16 @@ class CorosyncConfVersions:
 
 
 def encode_conf_version_file(version: FileVersion, text: str) -> bytes:
-    """Return the content of VERSION_FILE: a line with `version`, and a line with the SHA-256 of `text`, the corosync.conf."""
+    """Return the content of COROSYNC_CONF_VERSION_FILE: a line with `version`, and a line with the SHA-256 of
+    `text`, the corosync.conf."""
     changes = (version.agreed, version.apart)
     numbers = " ".join(f"{each.view.seq} {each.view.coordinator} {each.number}" for each in changes)
     return f"{numbers}\n{sha256(text.encode()).hexdigest()}\n".encode()
 
 
 def is_version_file_for_conf(stored_file: bytes, content: bytes) -> bool:
-    """Return True if `content` is the corosync.conf that `stored_file`, the content of VERSION_FILE, was written for.
+    """Return True if `content` is the corosync.conf that `stored_file`, the content of COROSYNC_CONF_VERSION_FILE, was
+    written for.
 
     The check compares digests. Earlier releases stored no digest, and the result is then False.
     """
@@ -645,7 +647,7 @@ def is_version_file_for_conf(stored_file: bytes, content: bytes) -> bool:
 
 
 def _parse_conf_version_file(stored_file: bytes | None) -> FileVersion:
-    """Return the version of corosync.conf that is recorded in `stored_file`, the content of VERSION_FILE.
+    """Return the version of corosync.conf that is recorded in `stored_file`, the content of COROSYNC_CONF_VERSION_FILE.
 
     If that file is missing or damaged, return the lowest version, so that corosync.conf is fetched from a peer again.
     """

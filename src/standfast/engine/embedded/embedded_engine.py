@@ -12,23 +12,28 @@ from typing import Any
 
 from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, Entropy, NodeId
 from standfast.base.report import error, node_name_or_id, notice, warning
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, ClusterProtocolLevel
-from standfast.engine.embedded.cluster_reload import VERSION_FILE, CorosyncConfVersions
-from standfast.engine.embedded.engine_settings import STRICT_TOKEN_PROTOCOL_LEVEL, EngineConfig, EngineTimeouts, NodelistIndex
+from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, CorosyncConfSynchronizer
+from standfast.engine.embedded.engine_settings import (
+    FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL,
+    EngineConfig,
+    EngineTimeouts,
+    NodelistIndex,
+)
 from standfast.engine.embedded.engine_status import build_engine_status, peer_display_names
 from standfast.engine.embedded.failure_detector import FailureDetector, PeerState
 from standfast.engine.embedded.graceful_leave import GracefulLeave
 from standfast.engine.embedded.impossible_claims import InvalidPacketFilter
 from standfast.engine.embedded.links.links import Links, Message
-from standfast.engine.embedded.lost_nodes import LostNodeWatch
-from standfast.engine.embedded.manager_liveness import IdleConfirmationFilter, ManagerEvent, ManagerLiveness
+from standfast.engine.embedded.lost_nodes import LostNodeTracker
+from standfast.engine.embedded.manager_liveness import IdleManagerConfirmationThrottle, ManagerEvent, ManagerLiveness
 from standfast.engine.embedded.membership import AgreedView, Membership
 from standfast.engine.embedded.membership_lease import HeartbeatAckTracker, StallRecovery
 from standfast.engine.embedded.network_faults import KernelEvent, NetworkFaultMonitor
-from standfast.engine.embedded.operator_requests import OperatorRequests
+from standfast.engine.embedded.operator_requests import OperatorRequestHandler
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.embedded.step_down import StepDownTimer
 from standfast.engine.embedded.total_order import TotalOrderBroadcast
@@ -77,12 +82,12 @@ from standfast.engine.packet_format import (
     Submit,
     read_packet,
 )
-from standfast.engine.quorum.third_vote import QuorumDeviceVote
-from standfast.engine.quorum.votequorum import VoteQuorum, mark_leaving
+from standfast.engine.quorum.third_vote import QuorumDeviceVoteRequester
+from standfast.engine.quorum.votequorum import VoteQuorum, with_leaving_flag
 from standfast.engine.quorum_settings import (
     LOST_NODE_STOP_WAIT_US_MAX,
-    QUORUM_FILE,
-    PeerVotes,
+    QUORUM_STATE_FILE,
+    AnnouncedQuorumState,
     encode_stored_quorum,
     load_stored_quorum_file,
 )
@@ -109,7 +114,9 @@ class Engine:
         """
         self._config = config
         self._old_peers: set[NodeId] = set()
-        self._times = config.times.adjusted_for_peer_releases(has_old_peers=config.newest_level < STRICT_TOKEN_PROTOCOL_LEVEL)
+        self._times = config.times.adjusted_for_peer_releases(
+            has_old_peers=config.newest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
+        )
         self._listed = NodelistIndex(config)
         me = Incarnation(config.local, int.from_bytes(entropy(8), "big") or 1)
         self._me = me
@@ -125,29 +132,29 @@ class Engine:
         )
         self._ordering = TotalOrderBroadcast(me.node, max(256, config.mtu_bytes - LINK_OVERHEAD_BYTES - ENTRY_OVERHEAD_BYTES))
 
-        kept = load_stored_quorum_file(state_files.get(QUORUM_FILE))
+        kept = load_stored_quorum_file(state_files.get(QUORUM_STATE_FILE))
         self._quorum = VoteQuorum(config.quorum, me.node, self._listed.votes, kept, self._listed.names)
-        self._files = CorosyncConfVersions(config, self._quorum, self._output, state_files.get(VERSION_FILE))
-        self._third_vote = QuorumDeviceVote(self._quorum, self._output, self._times.lease_us)
+        self._files = CorosyncConfSynchronizer(config, self._quorum, self._output, state_files.get(COROSYNC_CONF_VERSION_FILE))
+        self._third_vote = QuorumDeviceVoteRequester(self._quorum, self._output, self._times.lease_us)
         self._stored_quorum = self._quorum.persistent_state()
         self._votes_needed = self._quorum.current_quorum.votes_needed
 
-        self._announced_votes: dict[NodeId, PeerVotes] = {}
-        self._left_gracefully: dict[NodeId, PeerVotes] = {}
+        self._announced_votes: dict[NodeId, AnnouncedQuorumState] = {}
+        self._left_gracefully: dict[NodeId, AnnouncedQuorumState] = {}
         self._view: View | None = None
         self._acknowledgements = HeartbeatAckTracker(me.node, (me.node,))
 
         self._client = ManagerLiveness(config.times)
-        self._confirmation_filter = IdleConfirmationFilter(is_enabled=False)
+        self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=False)
         self._graceful_leave = GracefulLeave()
-        self._lost = LostNodeWatch()
+        self._lost = LostNodeTracker()
         self._stall = StallRecovery(self._times)
         self._step_down = StepDownTimer(me.node)
         self._ignores_quorum = False
         self._timer_us: int | None = None
         self._faults = NetworkFaultMonitor(self._output, self._links)
         self._claims = InvalidPacketFilter(self._output.log, self._listed.names)
-        self._operator = OperatorRequests(config, me, self._quorum, self._ordering, self._output, self._files, self)
+        self._operator = OperatorRequestHandler(config, me, self._quorum, self._ordering, self._output, self._files, self)
         self._record_handlers = self._build_record_handlers()
 
     # ---- events and effects ---------------------------------------------------------------------------------------
@@ -166,19 +173,19 @@ class Engine:
     def step(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
         """Process one event and return its effects. `now_us` must never decrease."""
         if self._stall.quarantine:
-            return self._step_in_quarantine(now_us, event)
+            return self._step_after_snapshot_restore(now_us, event)
         self._detect_stall(now_us)
         if isinstance(event, DatagramReceived):
             self._on_datagram(now_us, event)
             if self._stall.quarantine:
-                return self._step_in_quarantine(now_us, event)
+                return self._step_after_snapshot_restore(now_us, event)
         elif isinstance(event, TimerFired):
             self._timer_us = None
         elif isinstance(event, Requested):
             self._on_request(now_us, event.request)
         elif isinstance(event, KernelEvent):
             self._faults.on_kernel_event(now_us, event, self._listed, self._detector)
-        elif isinstance(event, ThirdVoteAnswer):
+        elif isinstance(event, QuorumDeviceAnswer):
             self.on_quorum_changed(self._third_vote.on_answer(now_us, event))
             self._renew_membership_lease(now_us)
         elif isinstance(event, ConfirmedMembership):
@@ -203,7 +210,7 @@ class Engine:
 
         return self._collect_effects(now_us, next_us)
 
-    def _step_in_quarantine(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
+    def _step_after_snapshot_restore(self, now_us: int, event: EngineInput) -> tuple[EngineEffect, ...]:
         """Handle an event while the engine is quarantined because its virtual machine was restored from a snapshot.
 
         A quarantined engine sends nothing. It exits when the quarantine ends or when it is asked to leave the cluster.
@@ -351,7 +358,7 @@ class Engine:
         beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest)
         self._output.send_on_all_links(node, beat)
         self._output.send_datagrams(self._links.due_mtu_probes(now_us, node))
-        m.gossip_if_unreachable(now_us, self._output, node)
+        m.gossip_to_node_if_unreachable(now_us, self._output, node)
         progress = self._ordering.progress_record_for_heartbeat(now_us)
         if progress is not None and self._view is not None and node in self._view.members:
             self._output.send(node, progress)
@@ -414,7 +421,7 @@ class Engine:
 
     def _on_ack(self, now_us: int, sender: Incarnation, ack: Ack) -> None:
         if ack.view == self._membership.view:
-            self._membership.mark_view_installed_on(sender.node)
+            self._membership.record_peer_installed_view(sender.node)
         self._ordering.on_ack(now_us, self._output, sender.node, ack)
 
     def _on_view_proposal(self, now_us: int, sender: Incarnation, propose: Propose) -> None:
@@ -462,7 +469,7 @@ class Engine:
         hears = self._detector.hears
         here = {life.node for life in hears}
         self._old_peers = (self._old_peers - here) | {
-            node for node in here if self._links.peer_protocol_level(node) < STRICT_TOKEN_PROTOCOL_LEVEL
+            node for node in here if self._links.peer_protocol_level(node) < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
         }
         self._update_timeouts(now_us)
         gone = [node for node in self._listed.peers if node not in here]
@@ -491,12 +498,12 @@ class Engine:
     def fetch_missing_entries(self, now_us: int, output: StepOutput, last_seq: int, source_node: NodeId) -> bool:
         return self._ordering.fetch_missing_entries(now_us, output, last_seq, source_node)
 
-    def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> PeerVotes:
+    def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> AnnouncedQuorumState:
         nodes = tuple(life.node for life in members)
         restarted = {life.node for life in set(self._membership.members) - set(members)}.intersection(nodes)
         handover = self._quorum.on_view_promised(view.seq, nodes, restarted)
         levels = [self._links.peer_protocol_level(node) for node in nodes if node != self._me.node]
-        if min([self.level.newest, *levels]) < STRICT_TOKEN_PROTOCOL_LEVEL:
+        if min([self.level.newest, *levels]) < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL:
             return self._quorum.votes_to_announce()
         stopping_us = max(0, self._lost.missing_nodes_stop_deadline_us(self._detector.peers, nodes) - now_us)
         return replace(
@@ -579,7 +586,7 @@ class Engine:
 
         since_us = evidence.lease_start_us(now_us, self._listed.votes, self._votes_needed)
         until_us = since_us + lease_us
-        third_us = self._third_vote.confirmation_limit_us(now_us)
+        third_us = self._third_vote.latest_membership_lease_end_us(now_us)
         if third_us is not None:
             until_us = min(until_us, third_us)
         if evidence.is_lease_extension_worth_sending(now_us, until_us, lease_us, is_last=is_last):
@@ -600,7 +607,7 @@ class Engine:
     def _on_request(self, now_us: int, request: ClientRequest) -> None:
         match request:
             case Attach(_, wants_lost, accepts_fewer_confirmations):
-                self._confirmation_filter = IdleConfirmationFilter(is_enabled=accepts_fewer_confirmations)
+                self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=accepts_fewer_confirmations)
                 self._client.on_event(now_us, ManagerEvent.ATTACHED)
                 self._output.set_manager_absent(absent=False)
                 self._output.has_client = True
@@ -651,7 +658,7 @@ class Engine:
         self._claims.names = self._listed.names
         self._table.set_nodelist(self._listed.votes)
         self._membership.configured = tuple(self._listed.votes)
-        self._output.set_peers(tuple(host for _, (host, _) in self._listed.owners))
+        self._output.set_peer_addresses(tuple(host for _, (host, _) in self._listed.owners))
         self.on_quorum_changed(self._quorum.apply_nodelist(config.quorum, self._listed.votes, self._listed.names))
         self._third_vote.on_nodelist_changed(now_us, self._view)
 
@@ -660,7 +667,7 @@ class Engine:
 
         The timeouts depend on corosync.conf and on whether any peer runs an old Standfast release.
         """
-        has_old_peers = bool(self._old_peers) or self._config.newest_level < STRICT_TOKEN_PROTOCOL_LEVEL
+        has_old_peers = bool(self._old_peers) or self._config.newest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
         times = self._config.times.adjusted_for_peer_releases(has_old_peers=has_old_peers)
         if times == self._times:
             return
@@ -686,7 +693,7 @@ class Engine:
         remember = self._quorum.persistent_state()
         if remember != self._stored_quorum:
             self._stored_quorum = remember
-            self._output.persist_file(QUORUM_FILE, encode_stored_quorum(remember))
+            self._output.persist_file(QUORUM_STATE_FILE, encode_stored_quorum(remember))
 
     # ---- leaving --------------------------------------------------------------------------------------------------
 
@@ -717,7 +724,7 @@ class Engine:
             return
         self._output.send_on_all_links(sender.node, Leaving(is_answer=True))
         if self._config.quorum.allow_downscale and sender.node in self._announced_votes:
-            self._left_gracefully[sender.node] = mark_leaving(self._announced_votes[sender.node])
+            self._left_gracefully[sender.node] = with_leaving_flag(self._announced_votes[sender.node])
         self._detector.on_peer_left(now_us, sender.node)
         self._lost.on_peer_left(sender.node)
         self._sync_reachable_peers(now_us)

@@ -13,7 +13,12 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused, error
-from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS, DEFAULT_TOKEN_MS, LEASE_MS, ClusterConfig
+from standfast.config.cluster_config import (
+    DEFAULT_FAILURE_TIMEOUT_FLOOR_MS,
+    DEFAULT_MEMBERSHIP_LEASE_MS,
+    DEFAULT_TOKEN_MS,
+    ClusterConfig,
+)
 from standfast.engine.embedded.links.encryption import KeyRing
 from standfast.engine.embedded.links.links import LinksConfig
 from standfast.engine.engine_effects import Address, NodeConfig
@@ -21,7 +26,7 @@ from standfast.engine.quorum_settings import QuorumSettings
 
 CONFIGURED_TIMEOUT_MS_MAX = 3_600_000
 
-STRICT_TOKEN_PROTOCOL_LEVEL = 4
+FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL = 4
 """The first version of the cluster protocol in which a silent peer is tolerated for at least the configured `token` timeout.
 
 From this version on, members also tell each other in each view change how long to wait for lost nodes (the Handover record).
@@ -39,13 +44,13 @@ STEP_DOWN_MARGIN_HEARTBEATS = 5
 It is added to the shortest timeout for a silent peer, so that the failure detector normally acts first.
 """
 
-FENCING_SILENCE_US_MIN = 3_500 * US_PER_MS
+SILENCE_BEFORE_FENCING_US_MIN = 3_500 * US_PER_MS
 """The minimum time that a node must be silent before it is fenced.
 
 Fencing sooner would hit healthy nodes, because most nodes that are silent for one second are back a second later.
 """
 
-REJOIN_FENCING_DELAY_US_MAX = 11_500 * US_PER_MS
+FENCING_DELAY_WHILE_REJOINING_US_MAX = 11_500 * US_PER_MS
 """The longest extra delay of fencing for a lost node whose packets arrive again, but which has not rejoined yet.
 
 The delay gives the node time to rejoin, which takes at most 10 s if it can rejoin at all.
@@ -57,7 +62,7 @@ SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS
 With the default timeouts, one ping is sent for every two of the engine's own probe packets.
 """
 
-STALL_THRESHOLD_US = 20 * US_PER_MS
+PROCESS_STALL_THRESHOLD_US = 20 * US_PER_MS
 """If a timer fires at least this late, the engine concludes that its own process was stalled.
 
 The threshold in use (`compensated_stall_us_min`) is lower if corosync.conf sets a short `token` timeout.
@@ -66,7 +71,7 @@ The threshold in use (`compensated_stall_us_min`) is lower if corosync.conf sets
 TIMER_JITTER_US_MAX = 2 * US_PER_MS
 """How late a timer can fire in a process that is not stalled. The event loop rounds each wait up to a whole millisecond."""
 
-ACK_AGE_HEARTBEATS_MAX = 2
+HEALTHY_ACK_AGE_HEARTBEATS_MAX = 2
 """On a healthy network, the last heartbeat that a peer has acknowledged was sent at most this many heartbeat intervals ago."""
 
 RENEWALS_PER_LEASE = 5
@@ -96,8 +101,8 @@ class EngineTimeouts:
     keeper holds the failover IPs. The last limit is generous, because a manager on a busy host may need many seconds for a
     large change. A hung manager is rare, and its services keep running.
 
-    `has_old_peers` is True during a rolling upgrade from a release before STRICT_TOKEN_PROTOCOL_LEVEL. Such a peer treats
-    `token` as an upper limit only and fences after FENCING_SILENCE_US_MIN, so this node must not count on more patience.
+    `has_old_peers` is True during a rolling upgrade from a release before FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL. Such a peer treats
+    `token` as an upper limit only and fences after SILENCE_BEFORE_FENCING_US_MIN, so this node must not count on more patience.
 
     Invariants (`check`): a node that loses contact has stopped its services before any other node starts them. A node keeps
     its lease for as long as it tolerates a silent peer. A watchdog is not fed on credit after fencing may have begun.
@@ -108,7 +113,7 @@ class EngineTimeouts:
     probe_ms: int = 25
     floor_ms: int = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
     token_ms: int = DEFAULT_TOKEN_MS
-    lease_ms: int = LEASE_MS
+    lease_ms: int = DEFAULT_MEMBERSHIP_LEASE_MS
     restart_ms: int = 1000
     manager_start_ms: int = 5000
     manager_restart_ms: int = 5000
@@ -253,7 +258,7 @@ class EngineTimeouts:
             heartbeat_us=heartbeat_us,
             probe_us=probe_us,
             ping_interval_us=min(SUSPECT_PING_INTERVAL_US_MAX, probe_us * 9 // 5),
-            compensated_stall_us_min=min(STALL_THRESHOLD_US, max(probe_us, TIMER_JITTER_US_MAX)),
+            compensated_stall_us_min=min(PROCESS_STALL_THRESHOLD_US, max(probe_us, TIMER_JITTER_US_MAX)),
         )
 
     def _derive_lease(self) -> None:
@@ -268,7 +273,7 @@ class EngineTimeouts:
         configured_us = self.lease_ms * US_PER_MS
         lease_us = max(configured_us, self.bound_us_min + self.healthy_ack_age_us_max)
         if grace_us:
-            lease_us = max(lease_us, LEASE_MS * US_PER_MS + grace_us)
+            lease_us = max(lease_us, DEFAULT_MEMBERSHIP_LEASE_MS * US_PER_MS + grace_us)
         answered_us = lease_us - self.healthy_ack_age_us_max
         last_confirmation_us = answered_us - min(lease_us // RENEWALS_PER_LEASE, US_PER_S)
         frozen_us = max(self.bound_us_max, min(self.bound_us_max * 3 // 2, configured_us - self.healthy_ack_age_us_max))
@@ -284,20 +289,20 @@ class EngineTimeouts:
         step_down_us = max(self.bound_us_max, self.bound_us_min + STEP_DOWN_MARGIN_HEARTBEATS * self.heartbeat_us)
         frozen_step_down_us = max(step_down_us, self.frozen_us_max + self.healthy_ack_age_us_max)
         frozen_takeover_us = with_drift_margin_us(frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US
-        fencing_us = max(FENCING_SILENCE_US_MIN, frozen_takeover_us)
+        fencing_us = max(SILENCE_BEFORE_FENCING_US_MIN, frozen_takeover_us)
         self._store_derived_timeouts(
             step_down_us=step_down_us,
             frozen_step_down_us=frozen_step_down_us,
             takeover_us=with_drift_margin_us(step_down_us) + SERVICE_STOP_ALLOWANCE_US,
             frozen_takeover_us=frozen_takeover_us,
             fencing_us=fencing_us,
-            fencing_us_max=fencing_us + REJOIN_FENCING_DELAY_US_MAX,
+            fencing_us_max=fencing_us + FENCING_DELAY_WHILE_REJOINING_US_MAX,
         )
 
     @property
     def healthy_ack_age_us_max(self) -> int:
         """Return the longest time since this node sent its last acknowledged heartbeat that is normal on a healthy network."""
-        return ACK_AGE_HEARTBEATS_MAX * self.heartbeat_us
+        return HEALTHY_ACK_AGE_HEARTBEATS_MAX * self.heartbeat_us
 
     def adjusted_for_peer_releases(self, *, has_old_peers: bool) -> EngineTimeouts:
         """Return a copy of the timeouts that is safe with the releases that the peers run.

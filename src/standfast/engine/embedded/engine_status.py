@@ -14,7 +14,7 @@ from standfast.engine.engine_effects import (
     NodeConfig,
 )
 
-LINK_CONNECTED_TIMEOUT_US = US_PER_S
+SILENCE_BEFORE_LINK_SHOWN_DOWN_US = US_PER_S
 """A link is shown as disconnected after this much silence. Heartbeats use every link, so a working link is never idle."""
 
 
@@ -82,7 +82,7 @@ def _peer_status(
 ) -> PeerStatus:
     p = detector.peers[node.id]
     shown = tuple(
-        (h.address[0], h.last_heard_us is not None and now_us - h.last_heard_us < LINK_CONNECTED_TIMEOUT_US)
+        (h.address[0], h.last_heard_us is not None and now_us - h.last_heard_us < SILENCE_BEFORE_LINK_SHOWN_DOWN_US)
         for h in links.health(node.id)
     )
     silent_ms = 0

@@ -44,19 +44,19 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import format_duration
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, node_name_or_id, notice, warning
-from standfast.engine.embedded.engine_settings import ACK_AGE_HEARTBEATS_MAX, EngineTimeouts
+from standfast.engine.embedded.engine_settings import HEALTHY_ACK_AGE_HEARTBEATS_MAX, EngineTimeouts
 from standfast.engine.packet_format import Heartbeat, Incarnation
 
-DOWN_PEER_HEARTBEAT_DIVISOR = 2
+DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR = 2
 """A peer that is down gets only every second heartbeat, which detects a healed partition soon enough."""
 
-HEARTBEAT_SYNC_SLACK_DIVISOR = 5
+HEARTBEAT_INTERVAL_TO_MAX_DELAY_RATIO = 5
 """The heartbeat interval divided by this number is the longest time by which a node delays a heartbeat.
 
 A node waits for a peer's heartbeat before it sends its own, so that one wakeup of the process handles both.
 """
 
-LOGGED_HOLD_DOWN_US_MIN = 4 * US_PER_S
+HOLD_DOWN_LOG_THRESHOLD_US = 4 * US_PER_S
 """A returning peer must stay reachable for a while (the hold-down period) before it may rejoin. That wait is logged only if it
 is at least this long.
 """
@@ -89,7 +89,7 @@ FLAPPING_WINDOW_US = 60 * US_PER_S
 """A peer that is lost again within this time of rejoining is flapping. Staying up this long resets its count of losses."""
 
 
-EARLY_ARP_PROBE_ROUND_TRIPS_MIN = 4
+EARLY_ARP_PROBE_WINDOW_ROUND_TRIPS_MIN = 4
 """How many network round trips must fit between suspecting a silent peer and declaring it down, to allow early ARP probes.
 
 Early probes check in that time whether the peer's failover IPs are still in use, which shortens the takeover. With fewer round
@@ -110,7 +110,7 @@ FLAPS_BEFORE_BACKOFF = 5
 
 A flap is the loss of a peer soon after its return. Up to this number, the peer must stay reachable for HOLD_DOWN_US.
 """
-REJOIN_DELAY_US_MAX = 9_500 * US_PER_MS
+FLAPPING_PEER_REJOIN_DELAY_US_MAX = 9_500 * US_PER_MS
 """The limit on how long a flapping peer is kept from rejoining, counted from its return.
 
 After this time it may rejoin as soon as it has been steadily reachable for BRIEF_HOLD_DOWN_US.
@@ -177,7 +177,7 @@ class FailureDetector:
         self._update_reachable_peers()
         if (
             p.state is not PeerState.HELD
-            or p.hold_down.needed_us < LOGGED_HOLD_DOWN_US_MIN
+            or p.hold_down.needed_us < HOLD_DOWN_LOG_THRESHOLD_US
             or now_us < self._next_log_us.get(node, now_us)
         ):
             return
@@ -192,7 +192,7 @@ class FailureDetector:
         """Measure the round-trip time from a peer's heartbeat, and save its timestamp, which our next heartbeat echoes back."""
         p = self.peers[node]
         silence = p.ended_silence
-        if silence is not None and silence.measure_stall(now_us, heartbeat):
+        if silence is not None and silence.update_stall_estimate(now_us, heartbeat):
             p.ended_silence = None
             self._log_silence_cause(now_us, node, silence)
         if heartbeat.sent_us > p.echo_us:
@@ -239,7 +239,7 @@ class FailureDetector:
         if not node == lowest < self._local:
             return
         pause_us = self._times.heartbeat_us
-        self._slack_us = pause_us // HEARTBEAT_SYNC_SLACK_DIVISOR
+        self._slack_us = pause_us // HEARTBEAT_INTERVAL_TO_MAX_DELAY_RATIO
         if now_us - self._last_heartbeat_us >= pause_us // 2:
             self._next_beat_us = now_us
         else:
@@ -334,7 +334,7 @@ class FailureDetector:
         """
         window_us = self._times.bound_us_min - self._times.suspect_us
         rtt_us = max((p.rtt_us for p in self.peers.values() if p.is_reachable), default=0)
-        return window_us if window_us >= EARLY_ARP_PROBE_ROUND_TRIPS_MIN * rtt_us else 0
+        return window_us if window_us >= EARLY_ARP_PROBE_WINDOW_ROUND_TRIPS_MIN * rtt_us else 0
 
     @property
     def next_deadline_us(self) -> int:
@@ -365,7 +365,7 @@ class FailureDetector:
                 continue
             is_any_peer_late = True
             was_counted = p.is_reachable
-            p.check_timeout(now_us)
+            p.update_state_from_silence(now_us)
             if was_counted and p.state is PeerState.ABSENT and p.expired_timeout_us:
                 silent = f"silent for {_format_duration(now_us - p.heard_us)} (limit: {_format_duration(p.expired_timeout_us)})"
                 self._log(notice("engine.silent", f"{node_name_or_id(p.node, self._names)} is lost", silent))
@@ -375,7 +375,7 @@ class FailureDetector:
                     p.probe_us = now_us + self._times.probe_us
                 else:
                     p.probe_us = None
-            elif is_beat and (p.state is not PeerState.ABSENT or self._ticks % DOWN_PEER_HEARTBEAT_DIVISOR == 1):
+            elif is_beat and (p.state is not PeerState.ABSENT or self._ticks % DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR == 1):
                 out.append((p.node, False))
         if is_any_peer_late:
             self._update_reachable_peers()
@@ -455,7 +455,7 @@ class _SilenceMeasurement:
         """
         return self.stalled_us < min(self.lasted_us - self.timeout_us, ARP_QUEUE_DELAY_US_MAX)
 
-    def measure_stall(self, now_us: int, heartbeat: Heartbeat) -> bool:
+    def update_stall_estimate(self, now_us: int, heartbeat: Heartbeat) -> bool:
         """Update the estimate of how long the peer had stalled from one of its heartbeats. Return True once it is final.
 
         The estimate needs the offset between the two hosts' clocks. That offset is known once the peer acknowledges a
@@ -478,12 +478,12 @@ class HoldDownPeriod:
     HOLD_DOWN_US. The period grows with repeated losses, up to HOLD_DOWN_US_MAX. Stable means that two of five heartbeats
     arrive, because a few packets get through even a very lossy link.
 
-    A peer that keeps flapping still rejoins after REJOIN_DELAY_US_MAX, at its first stable half second. Otherwise it could
-    neither receive stop requests nor confirm them (ADR 0017).
+    A peer that keeps flapping still rejoins after FLAPPING_PEER_REJOIN_DELAY_US_MAX, at its first stable half second.
+    Otherwise it could neither receive stop requests nor confirm them (ADR 0017).
 
     `returned_us` is when the peer was first heard after being declared down, or after a silence of at least
-    REJOIN_DELAY_US_MAX. It is None if the peer has rejoined or has not returned. Invariant: `needed_us` is 0, or between
-    BRIEF_HOLD_DOWN_US and HOLD_DOWN_US_MAX.
+    FLAPPING_PEER_REJOIN_DELAY_US_MAX. It is None if the peer has rejoined or has not returned. Invariant: `needed_us` is 0,
+    or between BRIEF_HOLD_DOWN_US and HOLD_DOWN_US_MAX.
     """
 
     needed_us: int = 0
@@ -507,10 +507,10 @@ class HoldDownPeriod:
             self.beats += 1
 
     @property
-    def ends_us(self) -> int:
+    def end_time_us(self) -> int:
         """Return the time at which the returning peer may rejoin, provided that it stays reachable."""
         assert self.returned_us is not None
-        left_us = max(BRIEF_HOLD_DOWN_US, self.returned_us + REJOIN_DELAY_US_MAX - self.since_us)
+        left_us = max(BRIEF_HOLD_DOWN_US, self.returned_us + FLAPPING_PEER_REJOIN_DELAY_US_MAX - self.since_us)
         return self.since_us + min(self.needed_us, left_us)
 
     def is_over(self, now_us: int, heartbeat_us: int) -> bool:
@@ -518,7 +518,7 @@ class HoldDownPeriod:
 
         If too few of its heartbeats have arrived in that time, restart the waiting period and return False.
         """
-        if now_us < self.ends_us:
+        if now_us < self.end_time_us:
             return False
         if self.beats * heartbeat_us * HOLD_DOWN_HEARTBEAT_WINDOW >= (now_us - self.since_us) * HOLD_DOWN_HEARTBEATS_NEEDED:
             return True
@@ -606,7 +606,7 @@ class Peer:
         """Return how much longer the peer must stay reachable before it may rejoin, or 0 if it is not waiting to rejoin."""
         if self.state is not PeerState.HELD:
             return 0
-        return max(0, self.hold_down.ends_us - now_us)
+        return max(0, self.hold_down.end_time_us - now_us)
 
     def should_ping(self, now_us: int) -> bool:
         """Return True if the peer is suspect and a ping to its host is due. In that case, record the ping as sent."""
@@ -683,7 +683,7 @@ class Peer:
             self.ended_silence = _SilenceMeasurement(silent_us, self.expired_timeout_us, now_us)
         else:
             self.ended_silence = None
-        if self.hold_down.returned_us is None or silent_us >= REJOIN_DELAY_US_MAX:
+        if self.hold_down.returned_us is None or silent_us >= FLAPPING_PEER_REJOIN_DELAY_US_MAX:
             self.hold_down.returned_us = now_us
         self.heard_us = now_us
         self.probe_us = None
@@ -722,7 +722,7 @@ class Peer:
         self.refused_us = now_us
         self.on_event(now_us, PeerEvent.LATE)
 
-    def check_timeout(self, now_us: int) -> None:
+    def update_state_from_silence(self, now_us: int) -> None:
         silent_us = now_us - self.heard_us
         borne_us = self.silence_timeout_us
         if silent_us >= borne_us:
@@ -778,7 +778,7 @@ class Peer:
     def check(self) -> None:
         times = self.times
         assert times.bound_us_min <= self.timeout_us <= times.bound_us_max
-        assert self.timeout_us <= max(times.bound_us_min, times.lease_us - ACK_AGE_HEARTBEATS_MAX * times.heartbeat_us)
+        assert self.timeout_us <= max(times.bound_us_min, times.lease_us - HEALTHY_ACK_AGE_HEARTBEATS_MAX * times.heartbeat_us)
         assert self.peak_us >= 0
         self.hold_down.check()
         assert self.state is not PeerState.HELD or (self.hold_down.needed_us and self.hold_down.returned_us is not None)

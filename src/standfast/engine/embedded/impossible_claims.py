@@ -39,17 +39,17 @@ CONTROL_RECORDS_PER_PACKET_MAX = 64
 SEGMENT_BYTES_MAX = 65_507
 """The largest valid piece (segment) of a broadcast message. A piece must fit into one UDP datagram, whatever the MTU."""
 
-VIEW_NUMBER_ALWAYS_ACCEPTED_MAX = 1 << 40
+ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX = 1 << 40
 VIEW_NUMBER_JUMP_MAX = 1 << 16
 """How far a peer's membership view number may exceed the highest one that this node knows.
 
 Without a limit, a faulty peer could use up all view numbers in one step.
 
 A new node knows no view number yet, but must be able to join any real cluster. The limit therefore counts from
-VIEW_NUMBER_ALWAYS_ACCEPTED_MAX at least. To reach that number, a cluster would need one view per second for 35,000 years.
+ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX at least. To reach that number, a cluster would need one view per second for 35,000 years.
 """
 
-LOG_INTERVAL_US = 60 * US_PER_S
+INVALID_PACKET_LOG_INTERVAL_US = 60 * US_PER_S
 TRACKED_ERROR_KINDS_MAX = 16 * NODES_MAX
 
 
@@ -95,7 +95,7 @@ class InvalidPacketFilter:
     def _log_rate_limited(self, now_us: int, sender: NodeId, report: Report) -> None:
         key = (sender, report.code)
         said_us = self._reported_us.get(key)
-        if said_us is not None and now_us - said_us < LOG_INTERVAL_US:
+        if said_us is not None and now_us - said_us < INVALID_PACKET_LOG_INTERVAL_US:
             self._unreported[key] = self._unreported.get(key, 0) + 1
             return
         self._reported_us[key] = now_us
@@ -162,7 +162,7 @@ def _why_record_is_invalid(sender: Incarnation, record: Record, membership: Memb
 
 
 def _view_number_error(seq: int, membership: Membership) -> str:
-    limit = max(membership.seq, VIEW_NUMBER_ALWAYS_ACCEPTED_MAX) + VIEW_NUMBER_JUMP_MAX
+    limit = max(membership.seq, ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX) + VIEW_NUMBER_JUMP_MAX
     if seq > limit:
         return f"view number {seq}, and {membership.seq} is the highest known"
     return ""

@@ -31,7 +31,7 @@ LINK_CHECK_INTERVAL_US = US_PER_S
 _NOTHING_LOST = LostNodes((), "")
 
 
-class LostNodeWatch:
+class LostNodeTracker:
     """Tracks the nodes that are missing from the membership, and tells the manager when they may be fenced.
 
     A missing node is called lost once it has been gone long enough to be fenced.

@@ -14,7 +14,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Report, notice
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 
-IDLE_CONFIRMATION_INTERVAL_US = 1_400 * US_PER_MS
+IDLE_MANAGER_CONFIRMATION_INTERVAL_US = 1_400 * US_PER_MS
 """The minimum time between two MembershipConfirmed events to an idle manager, so that it is woken less often.
 
 With the default timeouts, an idle manager gets every fourth of these events.
@@ -28,7 +28,7 @@ holds the failover IPs. Its reply to the second tells the engine the new no-quor
 """
 
 
-class Presence(Enum):
+class ManagerPresence(Enum):
     """The state of the local manager, as the engine sees it.
 
     NEVER: it has not attached since the engine started, and is still expected. HERE: it is attached. AWAY: it has
@@ -63,18 +63,18 @@ class ManagerLiveness:
 
     def __init__(self, times: EngineTimeouts) -> None:
         self.times = times
-        self.presence = Presence.NEVER
+        self.presence = ManagerPresence.NEVER
         self.deadline_us: int | None = None
 
     @property
     def is_attached(self) -> bool:
         """Return True if the manager is connected to the engine, even if it is hung."""
-        return self.presence in (Presence.HERE, Presence.HUNG)
+        return self.presence in (ManagerPresence.HERE, ManagerPresence.HUNG)
 
     @property
     def is_absent(self) -> bool:
         """Return True if the manager has been announced to the other nodes as absent."""
-        return self.presence in (Presence.HUNG, Presence.ABSENT)
+        return self.presence in (ManagerPresence.HUNG, ManagerPresence.ABSENT)
 
     def on_event(self, now_us: int, sign: ManagerEvent) -> bool:
         """Update the manager's state and deadline for one event.
@@ -84,21 +84,21 @@ class ManagerLiveness:
         was_absent = self.is_absent
         times = self.times
         match self.presence, sign:
-            case (_, ManagerEvent.ATTACHED) | (Presence.HERE | Presence.HUNG, ManagerEvent.ANSWERED):
-                self._set_presence(Presence.HERE)
-            case Presence.HERE, ManagerEvent.CONFIRMATION_SENT if self.deadline_us is None:
-                self._set_presence(Presence.HERE, now_us + times.manager_silence_ms * US_PER_MS)
-            case Presence.HERE, ManagerEvent.LOST:
-                self._set_presence(Presence.AWAY, now_us + times.manager_restart_ms * US_PER_MS)
-            case Presence.HERE, ManagerEvent.RESTARTED:
-                self._set_presence(Presence.AWAY, now_us + times.manager_silence_ms * US_PER_MS)
-            case Presence.HERE, ManagerEvent.EXPIRED:
-                self._set_presence(Presence.HUNG)
-            case (Presence.NEVER | Presence.AWAY, ManagerEvent.EXPIRED) | (
-                Presence.HUNG,
+            case (_, ManagerEvent.ATTACHED) | (ManagerPresence.HERE | ManagerPresence.HUNG, ManagerEvent.ANSWERED):
+                self._set_presence(ManagerPresence.HERE)
+            case ManagerPresence.HERE, ManagerEvent.CONFIRMATION_SENT if self.deadline_us is None:
+                self._set_presence(ManagerPresence.HERE, now_us + times.manager_silence_ms * US_PER_MS)
+            case ManagerPresence.HERE, ManagerEvent.LOST:
+                self._set_presence(ManagerPresence.AWAY, now_us + times.manager_restart_ms * US_PER_MS)
+            case ManagerPresence.HERE, ManagerEvent.RESTARTED:
+                self._set_presence(ManagerPresence.AWAY, now_us + times.manager_silence_ms * US_PER_MS)
+            case ManagerPresence.HERE, ManagerEvent.EXPIRED:
+                self._set_presence(ManagerPresence.HUNG)
+            case (ManagerPresence.NEVER | ManagerPresence.AWAY, ManagerEvent.EXPIRED) | (
+                ManagerPresence.HUNG,
                 ManagerEvent.LOST | ManagerEvent.RESTARTED,
             ):
-                self._set_presence(Presence.ABSENT)
+                self._set_presence(ManagerPresence.ABSENT)
         return self.is_absent and not was_absent
 
     def on_disconnect(self, now_us: int, log: Callable[[Report], None], *, is_restart: bool) -> None:
@@ -124,17 +124,17 @@ class ManagerLiveness:
         if self.deadline_us is not None:
             self.deadline_us += late_us
 
-    def _set_presence(self, presence: Presence, deadline_us: int | None = None) -> None:
+    def _set_presence(self, presence: ManagerPresence, deadline_us: int | None = None) -> None:
         self.presence = presence
         self.deadline_us = deadline_us
 
     def check(self) -> None:
-        if self.presence in (Presence.HUNG, Presence.ABSENT):
+        if self.presence in (ManagerPresence.HUNG, ManagerPresence.ABSENT):
             assert self.deadline_us is None
-        assert self.presence is not Presence.AWAY or self.deadline_us is not None
+        assert self.presence is not ManagerPresence.AWAY or self.deadline_us is not None
 
 
-class IdleConfirmationFilter:
+class IdleManagerConfirmationThrottle:
     """Skips most MembershipConfirmed events for an idle manager, to save CPU time.
 
     The engine sends these confirmations periodically, to say that this node is still a member. The process that holds the
@@ -164,7 +164,7 @@ class IdleConfirmationFilter:
             self._sent_since_event = 0
         owed_since_us = now_us if self._first_omitted_us is None else self._first_omitted_us
         is_idle = self._is_enabled and self._sent_since_event >= CONFIRMATIONS_BEFORE_IDLE
-        if is_idle and now_us - self._sent_us < IDLE_CONFIRMATION_INTERVAL_US:
+        if is_idle and now_us - self._sent_us < IDLE_MANAGER_CONFIRMATION_INTERVAL_US:
             self._first_omitted_us = owed_since_us
             return None
         self._sent_since_event += 1
@@ -172,4 +172,4 @@ class IdleConfirmationFilter:
         self._first_omitted_us = None
         # The last skipped event may be long ago, for example because the whole host was paused.
         # Limit how far back the reply timeout starts, so that the manager is not wrongly considered hung.
-        return max(owed_since_us, now_us - IDLE_CONFIRMATION_INTERVAL_US)
+        return max(owed_since_us, now_us - IDLE_MANAGER_CONFIRMATION_INTERVAL_US)

@@ -40,11 +40,11 @@ from standfast.engine.packet_format import (
     Recover,
     Refuse,
 )
-from standfast.engine.quorum_settings import PeerVotes
+from standfast.engine.quorum_settings import AnnouncedQuorumState
 from standfast.engine.view_numbers import (
-    RESERVATION_BLOCK_SIZE,
     RESERVED_NUMBERS_LOW_WATER_MARK,
     VIEW_NUMBER_FILE,
+    VIEW_NUMBERS_PER_RESERVATION,
     decode_view_number_file,
     encode_view_number_file,
 )
@@ -81,7 +81,7 @@ proposal succeed.
 GOSSIP_INTERVAL_US_MIN = 20 * US_PER_MS
 GOSSIP_PER_PEER_INTERVAL_US = 50 * US_PER_MS
 UNCHANGED_GOSSIP_INTERVAL_US = 1_000 * US_PER_MS
-GOSSIP_IN_PROPOSAL_NODES_MAX = 8
+GOSSIP_WITH_PROPOSAL_CLUSTER_SIZE_MAX = 8
 """The largest cluster in which the reachability table (which node hears which) accompanies a view proposal at once.
 
 Larger clusters send the table only when they retransmit the proposal. Members that have the same table never get it.
@@ -103,7 +103,7 @@ class ViewChangeActions(Protocol):
         Return True if none are missing.
         """
 
-    def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> PeerVotes:
+    def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> AnnouncedQuorumState:
         """Return the votes and quorum state to send to the other `members` of `view`, which this node has agreed to join."""
 
     def install(self, now_us: int, output: StepOutput, installed: AgreedView) -> None:
@@ -273,7 +273,7 @@ class Membership:
         """Return True if `member` has moved from this node's view to a later view that excludes this node."""
         return member in self.members and heartbeat.view > self.promised
 
-    def gossip_if_unreachable(self, now_us: int, output: StepOutput, node: NodeId) -> None:
+    def gossip_to_node_if_unreachable(self, now_us: int, output: StepOutput, node: NodeId) -> None:
         """Send the reachability table (which node hears which) to `node`, if this node cannot hear `node`.
 
         If the link works in one direction only, `node` may still hear this node and wrongly assume that it is heard too.
@@ -433,13 +433,13 @@ class Membership:
             # Send the reachability table (which node hears which) too, if the member's copy differs.
             # With an outdated table, the member would join the view and then leave it again.
             # Large clusters send the table only when they retransmit the proposal.
-            if (is_again or len(self.configured) <= GOSSIP_IN_PROPOSAL_NODES_MAX) and self._digests.get(
+            if (is_again or len(self.configured) <= GOSSIP_WITH_PROPOSAL_CLUSTER_SIZE_MAX) and self._digests.get(
                 node
             ) != self.table.digest:
                 output.send_encoded(node, self.table.encoded)
             output.send(node, Propose(proposal.id, proposal.members))
         if not missing:
-            for node, old, cut, holder in proposal.members_missing_entries():
+            for node, old, cut, holder in proposal.members_with_missing_entries():
                 if node != self.me.node:
                     output.send(node, Recover(proposal.id, old, cut, holder))
 
@@ -457,7 +457,7 @@ class Membership:
         proposal.accepts[node] = accept
         if proposal.members_yet_to_accept:
             return
-        for laggard, old, cut, holder in proposal.members_missing_entries():
+        for laggard, old, cut, holder in proposal.members_with_missing_entries():
             if laggard != self.me.node:
                 output.send(laggard, Recover(proposal.id, old, cut, holder))
             elif self._engine.fetch_missing_entries(now_us, output, cut, holder):
@@ -466,7 +466,7 @@ class Membership:
 
     def _install_proposed_view_if_ready(self, now_us: int, output: StepOutput) -> None:
         proposal = self._proposal
-        if proposal is None or proposal.members_yet_to_accept or proposal.members_missing_entries():
+        if proposal is None or proposal.members_yet_to_accept or proposal.members_with_missing_entries():
             return
         spoken = [accept.level_in_use for accept in proposal.accepts.values()]
         peers = [life.node for life in proposal.members if life != self.me]
@@ -599,7 +599,7 @@ class Membership:
         if self._consider_us is not None and now_us >= self._consider_us:
             self.propose_view_if_needed(now_us, output)
 
-    def mark_view_installed_on(self, node: NodeId) -> None:
+    def record_peer_installed_view(self, node: NodeId) -> None:
         """Record that `node` is known to be in the current view, so that the view's Install record is not resent to it."""
         self._unconfirmed.pop(node, None)
 
@@ -617,7 +617,7 @@ class Membership:
     def _reserve_view_number(self, output: StepOutput, seq: int) -> None:
         """Make sure that view number `seq` is reserved on disk before any peer can see it."""
         if seq > self._reserved:
-            self._reserved = seq + RESERVATION_BLOCK_SIZE
+            self._reserved = seq + VIEW_NUMBERS_PER_RESERVATION
             output.persist_file(VIEW_NUMBER_FILE, encode_view_number_file(self._reserved, self._level.in_use))
 
     def check(self) -> None:
@@ -661,7 +661,7 @@ class _Proposal:
                 cuts[accept.old] = accept.held, life.node
         return cuts
 
-    def members_missing_entries(self) -> list[tuple[NodeId, ViewId, int, NodeId]]:
+    def members_with_missing_entries(self) -> list[tuple[NodeId, ViewId, int, NodeId]]:
         """Return the members that must fetch messages of their previous view before the new view can begin.
 
         Each item is (member, its previous view, the last sequence number that it needs, a node that has the messages).

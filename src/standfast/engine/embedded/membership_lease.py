@@ -31,7 +31,7 @@ from collections.abc import Mapping, Sequence
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, error, warning
-from standfast.engine.embedded.engine_settings import RENEWALS_PER_LEASE, STALL_THRESHOLD_US, EngineTimeouts
+from standfast.engine.embedded.engine_settings import PROCESS_STALL_THRESHOLD_US, RENEWALS_PER_LEASE, EngineTimeouts
 from standfast.engine.packet_format import Heartbeat
 
 
@@ -103,13 +103,13 @@ def latest_time_acked_by_quorum(
     return reached_us
 
 
-CLOCK_DRIFT_DIVISOR = 1_000
+ELAPSED_TIME_TO_MAX_CLOCK_DRIFT_RATIO = 1_000
 """An interval divided by this is the most that two hosts' clocks can drift apart in that interval.
 
 NTP may slew each clock by 500 ppm (adjtimex(2)), which adds up to one part in 1000.
 """
 
-REMEMBERED_PAUSES_MAX = 8
+REMEMBERED_LOCAL_PAUSES_MAX = 8
 """The number of this node's most recent pauses that are remembered."""
 
 RECENT_STALL_WINDOW_US = 3 * US_PER_S
@@ -158,16 +158,16 @@ class StallRecovery:
         """
         self._waiting: dict[NodeId, bool] = {}
         self._stalled_us = 0
-        self._pauses: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_PAUSES_MAX)
+        self._pauses: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_LOCAL_PAUSES_MAX)
         """The recent pauses of this virtual machine that stopped its clock too, each as (time of detection, duration)."""
         self._first_sent_us = 0
         self._sent_us = 0
-        self._silences: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_PAUSES_MAX)
+        self._silences: deque[tuple[int, int]] = deque(maxlen=REMEMBERED_LOCAL_PAUSES_MAX)
         """(start, end) of each recent period in which this node sent no heartbeats."""
         self.apply_new_timeouts(times)
 
     def apply_new_timeouts(self, times: EngineTimeouts) -> None:
-        self._vm_pause_us_min = min(STALL_THRESHOLD_US, times.suspect_us)
+        self._vm_pause_us_min = min(PROCESS_STALL_THRESHOLD_US, times.suspect_us)
         self._suspect_us = times.suspect_us
         self._lease_us = times.lease_us
         self.noticeable_us = times.noticeable_stall_us
@@ -192,7 +192,7 @@ class StallRecovery:
         if paused_us < self._vm_pause_us_min:
             return 0
         known_us = sum(length_us for learned_us, length_us in self._pauses if learned_us >= heartbeat.echo_us)
-        if paused_us - known_us < self._vm_pause_us_min + heartbeat.held_us // CLOCK_DRIFT_DIVISOR:
+        if paused_us - known_us < self._vm_pause_us_min + heartbeat.held_us // ELAPSED_TIME_TO_MAX_CLOCK_DRIFT_RATIO:
             return 0
         if self._pauses and self._pauses[-1][0] >= heartbeat.echo_us:
             self._pauses[-1] = (now_us, self._pauses[-1][1] + paused_us - known_us)

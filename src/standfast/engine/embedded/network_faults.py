@@ -32,7 +32,7 @@ from standfast.engine.engine_effects import (
 from standfast.engine.quorum.votequorum import VoteQuorum, downgrade_if_quorum_ignored
 
 FAULT_CHECK_INTERVAL_US = US_PER_S
-REPORTED_FAULT_DURATION_US_MIN = 3 * US_PER_S
+FAULT_REPORT_DELAY_US = 3 * US_PER_S
 """A network fault is reported only after it has lasted this long."""
 
 LINK_SILENCE_THRESHOLD_US = 2 * US_PER_S
@@ -82,7 +82,7 @@ class _AbsentPeerIcmpResults:
 class NetworkFaultMonitor:
     """Checks all peers and links for network faults once a second, and logs those that persist.
 
-    Invariant: every fault in `current` has lasted for at least REPORTED_FAULT_DURATION_US_MIN, and was logged unless the
+    Invariant: every fault in `current` has lasted for at least FAULT_REPORT_DELAY_US, and was logged unless the
     same fault was logged recently.
     """
 
@@ -184,9 +184,7 @@ class NetworkFaultMonitor:
         Log each fault that has lasted long enough, and each link that has recovered.
         """
         self._since_us = {key: self._since_us.get(key, now_us) for key in faults}
-        lasting = {
-            key: report for key, report in faults.items() if now_us - self._since_us[key] >= REPORTED_FAULT_DURATION_US_MIN
-        }
+        lasting = {key: report for key, report in faults.items() if now_us - self._since_us[key] >= FAULT_REPORT_DELAY_US}
         for key, report in lasting.items():
             if (
                 key[0] not in FAULT_CODES_LOGGED_ELSEWHERE

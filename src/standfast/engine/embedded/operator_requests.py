@@ -19,7 +19,7 @@ from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED
 from standfast.engine.embedded.cluster_reload import (
     FIRST_RELOAD_MESSAGE_TYPE,
     ConfigReloadProtocol,
-    CorosyncConfVersions,
+    CorosyncConfSynchronizer,
     changes_nodelist_or_quorum,
     why_nodelist_cannot_apply,
 )
@@ -56,7 +56,7 @@ class UnconfirmedChange(NamedTuple):
     before: EngineConfig
 
 
-class OperatorActions(Protocol):
+class OperatorCommandCallbacks(Protocol):
     """The callbacks through which operator commands act on the engine."""
 
     def members(self) -> tuple[NodeId, ...]:
@@ -72,7 +72,7 @@ class OperatorActions(Protocol):
         """Switch the engine to `config`, including its timeouts and nodelist."""
 
 
-class OperatorRequests:
+class OperatorRequestHandler:
     """Validates operator commands, broadcasts them, and executes them on delivery.
 
     Invariant: `config` changes at the same point in the total order on every member.
@@ -85,8 +85,8 @@ class OperatorRequests:
         quorum: VoteQuorum,
         ordering: TotalOrderBroadcast,
         output: StepOutput,
-        files: CorosyncConfVersions,
-        body: OperatorActions,
+        files: CorosyncConfSynchronizer,
+        body: OperatorCommandCallbacks,
     ) -> None:
         self.config = config
         self._local = me.node

@@ -272,14 +272,14 @@ class _CliqueSearch:
         key = (
             sum(self._votes[v] for v in members),
             len(members),
-            self._most_members_in_same_view(members),
+            self._largest_member_count_sharing_a_view(members),
             tuple(-v for v in members),
         )
         if key > self._best_key:
             self._best_key = key
             self.best = clique
 
-    def _most_members_in_same_view(self, members: Sequence[int]) -> int:
+    def _largest_member_count_sharing_a_view(self, members: Sequence[int]) -> int:
         """Return the largest number of `members` that are currently in the same membership view.
 
         The count breaks ties between equally large candidates for the next view. Preferring a high count keeps a partly

@@ -23,7 +23,7 @@ from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import warning
 from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX, ClientAbsent, Congested, Delivered, Stable, ViewId
 from standfast.engine.engine_effects import StepOutput
-from standfast.engine.outbox import SEGMENTS_IN_FLIGHT_MAX, Outbox, Segment
+from standfast.engine.outbox import SEGMENTS_IN_FLIGHT_MAX, MessageSegment, SegmentingOutbox
 from standfast.engine.packet_format import (
     MISSING_RANGES_PER_ACK_MAX,
     NO_VIEW,
@@ -51,7 +51,7 @@ Random packet loss is far more common here than congestion, so backing off at on
 same for low-traffic connections ("thin streams").
 """
 SAME_ENTRY_RESEND_INTERVAL_US_MIN = 5 * US_PER_MS
-PROGRESS_REPEAT_DURATION_US = 2_000 * US_PER_MS
+PROGRESS_RECORD_RESEND_WINDOW_US = 2_000 * US_PER_MS
 
 OUT_OF_ORDER_DISTANCE_MAX = 1024
 """A message segment is dropped if its sequence number is more than this far ahead of the last delivered one.
@@ -77,7 +77,7 @@ class TotalOrderBroadcast:
     def __init__(self, local: NodeId, segment_bytes: int) -> None:
         self._local = local
         self.absent: dict[NodeId, None] = {}  # The members whose cluster manager process was reported absent (an ordered set).
-        self.outbox = Outbox(segment_bytes)
+        self.outbox = SegmentingOutbox(segment_bytes)
         self._log = _OrderedEntryLog(NO_VIEW)
         self._members: tuple[NodeId, ...] = ()
         self._sequencer: _Sequencer | None = None
@@ -182,7 +182,7 @@ class TotalOrderBroadcast:
             self._is_congested = not self._is_congested
             output.notify_client(Congested(self._is_congested))
 
-    def _build_submit_record(self, segment: Segment) -> Submit:
+    def _build_submit_record(self, segment: MessageSegment) -> Submit:
         return Submit(self._log.view, segment.number, segment.kind, segment.is_last, segment.data)
 
     def _sequence_waiting_segments(self, now_us: int, output: StepOutput) -> None:
@@ -296,7 +296,7 @@ class TotalOrderBroadcast:
             sequencer.forget_resend_times(stable)
             self._mark_stable(output, stable)
             if len(self._members) > 2:
-                self._remind_until_us = now_us + PROGRESS_REPEAT_DURATION_US
+                self._remind_until_us = now_us + PROGRESS_RECORD_RESEND_WINDOW_US
                 progress = write_record(Progress(self._log.view, stable))
                 for each in sequencer.acked:
                     output.send_encoded(each, progress)
@@ -340,7 +340,7 @@ class TotalOrderBroadcast:
         """Return the Progress record that the coordinator attaches to a heartbeat, or None if none is needed.
 
         The record says up to which sequence number all members have received the message segments. Members do not acknowledge
-        it, so the coordinator repeats it for PROGRESS_REPEAT_DURATION_US in case it is lost.
+        it, so the coordinator repeats it for PROGRESS_RECORD_RESEND_WINDOW_US in case it is lost.
         """
         if self._sequencer is None or self._frozen or now_us >= self._remind_until_us:
             return None

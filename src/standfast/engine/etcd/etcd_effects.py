@@ -250,7 +250,7 @@ def parse_key(prefix: str, key: str) -> tuple[str, NodeId]:
     return "", NodeId(0)
 
 
-WATCH_STALLS_MAX = 3
+CONSECUTIVE_WATCH_STALLS_MAX = 3
 """How many checks in a row may find the etcd watch behind and not advancing, before the watch counts as dead.
 
 `WatchProgress` doubles its limit each time it declares a watch dead, until a watch has caught up.
@@ -292,7 +292,7 @@ class WatchProgress:
         self._keys = {entry.key: entry.revision for entry in entries}
         self._stalls = 0
         self._behind_at = -1
-        self._stalls_allowed = WATCH_STALLS_MAX
+        self._stalls_allowed = CONSECUTIVE_WATCH_STALLS_MAX
 
     def on_changes(self, entries: Iterable[KeyChange]) -> None:
         """Record changes delivered by the watch."""
@@ -317,7 +317,7 @@ class WatchProgress:
         ):
             return WatchCheckResult.OTHER_HISTORY
         if keys == position.keys:
-            self._stalls, self._stalls_allowed = 0, WATCH_STALLS_MAX
+            self._stalls, self._stalls_allowed = 0, CONSECUTIVE_WATCH_STALLS_MAX
             return WatchCheckResult.READING
         self._stalls = self._stalls + 1 if self.revision == self._behind_at else 1
         self._behind_at = self.revision

@@ -78,7 +78,7 @@ KEEPALIVE_INTERVAL_US = 400 * US_PER_MS
 
 Each renewal also refreshes the failover IPs, which the kernel would otherwise remove after 2 s.
 """
-MEMBERSHIP_CONFIRMATION_US_MAX = 2_000 * US_PER_MS
+MEMBERSHIP_CONFIRMED_AHEAD_US_MAX = 2_000 * US_PER_MS
 """The longest time for which the engine confirms this node's cluster membership in advance.
 
 If the manager process hangs, the confirmations stop, and the node loses its failover IPs after this time.
@@ -249,7 +249,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         """Return the quorum, or None without a view. Every view stored in etcd is quorate."""
         if self.view is None:
             return None
-        return self._quorum(self.view)
+        return self._quorum_for_view(self.view)
 
     def check(self) -> None:
         super().check()
@@ -309,7 +309,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         Each such confirmation keeps the failover IPs from expiring in the kernel. The IPs thus stay up until the lease ends,
         even if etcd does not answer.
         """
-        until_us = min(now_us + MEMBERSHIP_CONFIRMATION_US_MAX, self._confirmable_until_us)
+        until_us = min(now_us + MEMBERSHIP_CONFIRMED_AHEAD_US_MAX, self._confirmable_until_us)
         is_member = self.view is not None and not self._is_leaving
         if is_member and until_us > now_us and until_us - self._confirmed_until_us >= LEASE_EXTENSION_US_MIN:
             self._confirmed_until_us = until_us
@@ -396,7 +396,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._count = 0
         self._numbers.clear()
         self._outbox.restart()
-        quorum = self._quorum(self.view)
+        quorum = self._quorum_for_view(self.view)
         self._notify_client(ViewInstalled(self.view, quorum, tuple(self._names.items())))
         self._schedule_view_proposal(now_us)
 
@@ -418,7 +418,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         nodes = tuple(sorted(revisions.items()))
         self._out.append(ProposeView(encode(ViewRecord(seq, int(self._local), members)), self._view_revision, nodes))
 
-    def _quorum(self, view: View) -> Quorum:
+    def _quorum_for_view(self, view: View) -> Quorum:
         votes, expected = sum(self._votes.get(node, 1) for node in view.members), sum(self._votes.values())
         reason = f"etcd holds this view, and there is no other: {votes} of {expected} votes are here"
         return Quorum(

@@ -92,7 +92,7 @@ NEARLY_FULL_FRACTION = 0.8
 REVISIONS_KEPT_BY_COMPACTION = 1000
 """Compaction keeps this many revisions, so that a briefly disconnected node can resume its watch."""
 
-AUTO_DEFRAGMENT_USED_BYTES_MAX = 64 << 20
+DATA_BYTES_FOR_AUTO_DEFRAGMENT_MAX = 64 << 20
 """The amount of data above which etcd is not defragmented automatically, because it answers no requests meanwhile."""
 
 _MB = 1_000_000
@@ -116,7 +116,7 @@ class EtcdDiskUsage:
     @property
     def is_quick_to_defragment(self) -> bool:
         """Return True if the member is small enough to be defragmented while the cluster runs."""
-        return self.used_bytes < AUTO_DEFRAGMENT_USED_BYTES_MAX
+        return self.used_bytes < DATA_BYTES_FOR_AUTO_DEFRAGMENT_MAX
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,11 +32,11 @@ from __future__ import annotations
 
 from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import LogReport, notice, warning
 from standfast.engine.engine_contract import QuorumDeviceStatus
-from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER, Heuristics, ServerMessage, Vote
+from standfast.engine.quorum.qnetd_messages import LOWEST_NODE_TIE_BREAKER, HeuristicsResult, ServerMessage, Vote
 from standfast.engine.quorum.qnetd_session import (
     ClientIdentity,
     HandshakeStage,
@@ -137,7 +137,7 @@ class Disconnect:
     """Effect: close the connection. No event follows."""
 
 
-ClientEffect = Connect | StartTls | SendToQnetd | Disconnect | SetTimer | LogReport | ThirdVoteAnswer
+ClientEffect = Connect | StartTls | SendToQnetd | Disconnect | SetTimer | LogReport | QuorumDeviceAnswer
 
 
 class QnetdClient:
@@ -263,7 +263,7 @@ class QnetdClient:
         self._logged_outcome = ""
         self._last_vote = Vote.UNDEFINED
         if self._session is not None:
-            self._session.send_view(self._now_us, view, Heuristics.UNDEFINED)
+            self._session.send_view(self._now_us, view, HeuristicsResult.UNDEFINED)
 
     def _on_peer_lost(self, event: PeerLost) -> None:
         if self._is_alone:
@@ -282,7 +282,7 @@ class QnetdClient:
         if self._session is not None:
             self._session.send_view(self._now_us, event.view, self._heuristics_result)
         else:
-            self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
+            self._out.append(QuorumDeviceAnswer(0, 0, f"{self._server} does not answer: {self._fault or 'no connection yet'}"))
 
     def _peer_never_had_vote(self, loss: PeerLost) -> bool:
         """Return True if the lost peer cannot have had the qnetd vote since both nodes last formed a view.
@@ -301,14 +301,14 @@ class QnetdClient:
         return self._view_acked_us - self._shared_view_since_us <= PEER_LOSS_DETECTION_US_MIN
 
     @property
-    def _heuristics_result(self) -> Heuristics:
+    def _heuristics_result(self) -> HeuristicsResult:
         """Return the heuristics result to send to corosync-qnetd. A node that holds a failover IP reports a pass, so that it
         wins a tie against a peer that reports nothing.
         """
         serves = self._is_alone and self._now_us < max(self._until_us, self._serves_until_us)
         if serves:
-            return Heuristics.PASSED
-        return Heuristics.UNDEFINED
+            return HeuristicsResult.PASSED
+        return HeuristicsResult.UNDEFINED
 
     @property
     def _is_vote_undecided(self) -> bool:
@@ -385,11 +385,11 @@ class QnetdClient:
             # While this node must not use its vote yet, report the vote as expiring no later than it takes effect.
             until_us = min(self._until_us, self._from_us) if self._is_vote_provisional else self._until_us
             self._out.append(
-                ThirdVoteAnswer(until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
+                QuorumDeviceAnswer(until_us, self._from_us, f"{self._server} votes for this node", is_first=self._is_first)
             )
         elif self._is_vote_undecided and self._is_first and not self._until_us and self._session.answered_us is not None:
             until_us = self._session.answered_us + UNDECIDED_VOTE_GRACE_US
-            self._out.append(ThirdVoteAnswer(until_us, until_us, f"{self._server} has not decided yet", is_first=True))
+            self._out.append(QuorumDeviceAnswer(until_us, until_us, f"{self._server} has not decided yet", is_first=True))
 
     def _lose_vote(self, reason: str) -> None:
         self._until_us = 0
@@ -397,7 +397,7 @@ class QnetdClient:
         self._is_vote_provisional = False
         self._serves_until_us = 0
         self._is_first = False
-        self._out.append(ThirdVoteAnswer(0, 0, f"{self._server}: {reason}", is_lost=True))
+        self._out.append(QuorumDeviceAnswer(0, 0, f"{self._server}: {reason}", is_lost=True))
         if self._logged_outcome != "lost":
             self._logged_outcome = "lost"
             what = f"{self._server} does not vote for this node"
@@ -433,7 +433,7 @@ class QnetdClient:
         self._retry_delay_us = min(self._retry_delay_us * 2, RECONNECT_DELAY_US_MAX)
         self._fault = reason
         if self._is_alone and not self._until_us:
-            self._out.append(ThirdVoteAnswer(0, 0, f"{self._server} does not answer: {reason}"))
+            self._out.append(QuorumDeviceAnswer(0, 0, f"{self._server} does not answer: {reason}"))
         if reason not in self._faults and len(self._faults) < LOGGED_FAILURE_REASONS_MAX:
             self._faults.append(reason)
             remedy = remedy or "check that corosync-qnetd is running there, and that its port (5403/tcp) is open"

@@ -47,7 +47,7 @@ class MessageKind(IntEnum):
     HEURISTICS_CHANGE_REPLY = 17
 
 
-class Option(IntEnum):
+class OptionType(IntEnum):
     """The type of a type-length-value field (an option) in a message."""
 
     NUMBER = 0
@@ -113,7 +113,7 @@ class Vote(IntEnum):
     NO_CHANGE = 5
 
 
-class Heuristics(IntEnum):
+class HeuristicsResult(IntEnum):
     """The result of a node's health checks. In a tie, the partition with more passed checks gets the vote."""
 
     UNDEFINED = 0
@@ -146,7 +146,7 @@ class ServerError(IntEnum):
     MEMBERSHIP_LIST = 19
 
 
-class Ring(NamedTuple):
+class QnetdRingId(NamedTuple):
     """The id of a membership view. It is the same on all members."""
 
     node: int
@@ -184,25 +184,25 @@ class ServerMessage:
     options: frozenset[int] = frozenset()
     algorithms: frozenset[int] = frozenset()
     list_kind: NodeListKind | None = None
-    ring: Ring | None = None
+    ring: QnetdRingId | None = None
     vote: Vote | None = None
 
 
 # ---- to the server ---------------------------------------------------------------------------------------------------
 
 
-def encode_message(kind: MessageKind, sequence_number: int, *options: tuple[Option, bytes]) -> bytes:
+def encode_message(kind: MessageKind, sequence_number: int, *options: tuple[OptionType, bytes]) -> bytes:
     """Encode a message with the given sequence number and options."""
     body = Writer()
-    for option, value in ((Option.NUMBER, sequence_number.to_bytes(4, "big")), *options):
+    for option, value in ((OptionType.NUMBER, sequence_number.to_bytes(4, "big")), *options):
         body.u16(option).u16(len(value)).raw(value)
     written = body.done()
     return Writer().u16(kind).u32(len(written)).raw(written).done()
 
 
-def encode_ring_option(ring: Ring) -> tuple[Option, bytes]:
+def encode_ring_option(ring: QnetdRingId) -> tuple[OptionType, bytes]:
     """Encode the option that identifies a membership view."""
-    return Option.RING, Writer().u32(ring.node).u64(ring.seq).done()
+    return OptionType.RING, Writer().u32(ring.node).u64(ring.seq).done()
 
 
 def _encode_u16_list(kinds: Iterable[IntEnum]) -> bytes:
@@ -211,7 +211,7 @@ def _encode_u16_list(kinds: Iterable[IntEnum]) -> bytes:
 
 def encode_preinit(sequence_number: int, cluster_name: str) -> bytes:
     """Encode PREINIT, the first message of a connection."""
-    return encode_message(MessageKind.PREINIT, sequence_number, (Option.CLUSTER_NAME, cluster_name.encode()))
+    return encode_message(MessageKind.PREINIT, sequence_number, (OptionType.CLUSTER_NAME, cluster_name.encode()))
 
 
 def encode_starttls(sequence_number: int) -> bytes:
@@ -220,49 +220,49 @@ def encode_starttls(sequence_number: int) -> bytes:
 
 
 def encode_init(
-    sequence_number: int, node: NodeId, algorithm: Algorithm, heartbeat_ms: int, tie_breaker: TieBreaker, ring: Ring
+    sequence_number: int, node: NodeId, algorithm: Algorithm, heartbeat_ms: int, tie_breaker: TieBreaker, ring: QnetdRingId
 ) -> bytes:
     """Encode INIT, which identifies this node. The server drops a node that is silent for 1.5 times `heartbeat_ms`."""
     return encode_message(
         MessageKind.INIT,
         sequence_number,
-        (Option.MESSAGES, _encode_u16_list(MessageKind)),
-        (Option.OPTIONS, _encode_u16_list(Option)),
-        (Option.NODE, node.to_bytes(4, "big")),
-        (Option.ALGORITHM, algorithm.to_bytes(2, "big")),
-        (Option.HEARTBEAT, heartbeat_ms.to_bytes(4, "big")),
-        (Option.TIE_BREAKER, Writer().u8(tie_breaker.mode).u32(tie_breaker.node).done()),
+        (OptionType.MESSAGES, _encode_u16_list(MessageKind)),
+        (OptionType.OPTIONS, _encode_u16_list(OptionType)),
+        (OptionType.NODE, node.to_bytes(4, "big")),
+        (OptionType.ALGORITHM, algorithm.to_bytes(2, "big")),
+        (OptionType.HEARTBEAT, heartbeat_ms.to_bytes(4, "big")),
+        (OptionType.TIE_BREAKER, Writer().u8(tie_breaker.mode).u32(tie_breaker.node).done()),
         encode_ring_option(ring),
     )
 
 
 def encode_keep_active_partition(sequence_number: int, *, is_on: bool) -> bytes:
     """Encode the request to prefer the partition that already has the vote. The server must support Option.KEEP_ACTIVE."""
-    return encode_message(MessageKind.SET_OPTION, sequence_number, (Option.KEEP_ACTIVE, bytes([is_on])))
+    return encode_message(MessageKind.SET_OPTION, sequence_number, (OptionType.KEEP_ACTIVE, bytes([is_on])))
 
 
 def encode_configured_nodes(
     sequence_number: int, nodes: Iterable[NodeId], config_version: int, *, is_first: bool = True
 ) -> bytes:
     """Encode the nodelist of corosync.conf. `is_first` is True for the first such list on a connection."""
-    version = ((Option.CONFIG_VERSION, config_version.to_bytes(8, "big")),) if config_version else ()
-    kind = Option.LIST_KIND, bytes([NodeListKind.CONFIGURED if is_first else NodeListKind.RECONFIGURED])
+    version = ((OptionType.CONFIG_VERSION, config_version.to_bytes(8, "big")),) if config_version else ()
+    kind = OptionType.LIST_KIND, bytes([NodeListKind.CONFIGURED if is_first else NodeListKind.RECONFIGURED])
     return encode_message(MessageKind.NODE_LIST, sequence_number, kind, *version, *_encode_node_options(nodes))
 
 
-def encode_membership(sequence_number: int, ring: Ring, nodes: Iterable[NodeId], heuristics: Heuristics) -> bytes:
+def encode_membership(sequence_number: int, ring: QnetdRingId, nodes: Iterable[NodeId], heuristics: HeuristicsResult) -> bytes:
     """Encode the current membership view. The server's vote applies only to this view."""
-    kind = Option.LIST_KIND, bytes([NodeListKind.MEMBERSHIP])
+    kind = OptionType.LIST_KIND, bytes([NodeListKind.MEMBERSHIP])
     # The server rejects the value UNDEFINED, so omit the option if there are no heuristics.
-    checks = ((Option.HEURISTICS, bytes([heuristics])),) if heuristics else ()
+    checks = ((OptionType.HEURISTICS, bytes([heuristics])),) if heuristics else ()
     return encode_message(
         MessageKind.NODE_LIST, sequence_number, kind, encode_ring_option(ring), *checks, *_encode_node_options(nodes)
     )
 
 
-def _encode_node_options(nodes: Iterable[NodeId]) -> Iterator[tuple[Option, bytes]]:
+def _encode_node_options(nodes: Iterable[NodeId]) -> Iterator[tuple[OptionType, bytes]]:
     for node in nodes:
-        yield Option.NODE_INFO, Writer().u16(Option.NODE).u16(4).u32(node).done()
+        yield OptionType.NODE_INFO, Writer().u16(OptionType.NODE).u16(4).u32(node).done()
 
 
 def encode_echo_request(sequence_number: int) -> bytes:
@@ -317,30 +317,30 @@ def read_options(body: bytes) -> list[tuple[int, bytes]]:
 def decode_server_message(kind: int, body: bytes) -> ServerMessage:
     """Decode the body of a server message. Raise Malformed if it is invalid."""
     found = dict(read_options(body))
-    ring = found.get(Option.RING)
+    ring = found.get(OptionType.RING)
     return ServerMessage(
         _enum_member(MessageKind, kind, "type"),
-        _decode_int_option(found, Option.NUMBER, 4),
-        _decode_enum_option(TlsSupport, found, Option.TLS, 1),
-        bool(_decode_int_option(found, Option.CERTIFICATE_REQUIRED, 1)),
-        _decode_enum_option(ServerError, found, Option.ERROR, 2),
-        _decode_u16_set_option(found, Option.OPTIONS),
-        _decode_u16_set_option(found, Option.ALGORITHMS),
-        _decode_enum_option(NodeListKind, found, Option.LIST_KIND, 1),
+        _decode_int_option(found, OptionType.NUMBER, 4),
+        _decode_enum_option(TlsSupport, found, OptionType.TLS, 1),
+        bool(_decode_int_option(found, OptionType.CERTIFICATE_REQUIRED, 1)),
+        _decode_enum_option(ServerError, found, OptionType.ERROR, 2),
+        _decode_u16_set_option(found, OptionType.OPTIONS),
+        _decode_u16_set_option(found, OptionType.ALGORITHMS),
+        _decode_enum_option(NodeListKind, found, OptionType.LIST_KIND, 1),
         None if ring is None else decode_ring_id(ring),
-        _decode_enum_option(Vote, found, Option.VOTE, 1),
+        _decode_enum_option(Vote, found, OptionType.VOTE, 1),
     )
 
 
-def decode_ring_id(value: bytes) -> Ring:
+def decode_ring_id(value: bytes) -> QnetdRingId:
     """Decode the value of Option.RING. Raise Malformed if it is invalid."""
     reader = Reader(value)
-    ring = Ring(reader.u32("ring's node"), reader.u64("ring's sequence"))
+    ring = QnetdRingId(reader.u32("ring's node"), reader.u64("ring's sequence"))
     reader.end()
     return ring
 
 
-def _decode_int_option(options: dict[int, bytes], option: Option, size: int) -> int | None:
+def _decode_int_option(options: dict[int, bytes], option: OptionType, size: int) -> int | None:
     value = options.get(option)
     if value is None:
         return None
@@ -349,14 +349,14 @@ def _decode_int_option(options: dict[int, bytes], option: Option, size: int) -> 
     return int.from_bytes(value, "big")
 
 
-def _decode_u16_set_option(options: dict[int, bytes], option: Option) -> frozenset[int]:
+def _decode_u16_set_option(options: dict[int, bytes], option: OptionType) -> frozenset[int]:
     value = options.get(option, b"")
     if len(value) % 2:
         raise Malformed(option.name, f"{len(value)} bytes are not a list of u16")
     return frozenset(int.from_bytes(value[at : at + 2], "big") for at in range(0, len(value), 2))
 
 
-def _decode_enum_option(enum_class: type[_E], options: dict[int, bytes], option: Option, size: int) -> _E | None:
+def _decode_enum_option(enum_class: type[_E], options: dict[int, bytes], option: OptionType, size: int) -> _E | None:
     value = _decode_int_option(options, option, size)
     return None if value is None else _enum_member(enum_class, value, option.name)
 

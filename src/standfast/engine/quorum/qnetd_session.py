@@ -14,10 +14,10 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.quorum import qnetd_messages as messages
 from standfast.engine.quorum.qnetd_messages import (
-    Heuristics,
+    HeuristicsResult,
     MessageKind,
     NodeListKind,
-    Ring,
+    QnetdRingId,
     ServerError,
     ServerMessage,
     TieBreaker,
@@ -25,7 +25,7 @@ from standfast.engine.quorum.qnetd_messages import (
     Vote,
 )
 
-HEARTBEAT_MS = 1_000
+HEARTBEAT_INTERVAL_MS = 1_000
 """The heartbeat interval that this client uses: the shortest that qnetd accepts by default (heartbeat_interval_min).
 
 A short interval speeds up a failover, because qnetd votes for the surviving node only after it has dropped the silent one.
@@ -33,7 +33,7 @@ That takes 1.5 intervals (10 to 20 s before version 3.0.1).
 """
 HANDSHAKE_TIMEOUT_US = 3 * US_PER_S
 """Timeout for a reply during the handshake, which lasts until INIT_REPLY and includes TLS."""
-URGENT_ECHO_INTERVAL_US = 150 * US_PER_MS
+ECHO_INTERVAL_WHILE_AWAITING_VOTE_US = 150 * US_PER_MS
 """The interval between echo requests (heartbeats) while this node waits for corosync-qnetd to decide who gets the vote.
 
 During that wait, each reply lets the node keep its resources only a little longer, so replies must be frequent.
@@ -46,7 +46,7 @@ TlsMode = Literal["on", "off", "required"]
 
 SERVER_ERROR_REMEDIES = {
     ServerError.TLS_REQUIRED: "set quorum.device.net.tls: on, and run corosync-qdevice-net-certutil",
-    ServerError.HEARTBEAT: f"start corosync-qnetd with -S heartbeat_interval_min={HEARTBEAT_MS}",
+    ServerError.HEARTBEAT: f"start corosync-qnetd with -S heartbeat_interval_min={HEARTBEAT_INTERVAL_MS}",
     ServerError.OTHER_TIE_BREAKER: "give all nodes the same quorum.device.net.tie_breaker",
     ServerError.OTHER_ALGORITHM: "stop corosync-qdevice on the other node: it asks for another algorithm",
     ServerError.DUPLICATE_NODE: "look for another cluster with this cluster_name: corosync-qnetd-tool -l",
@@ -89,7 +89,7 @@ class Membership:
     `nodes` are the current members, and `configured` are all nodes in the nodelist of corosync.conf.
     """
 
-    ring: Ring
+    ring: QnetdRingId
     nodes: tuple[NodeId, ...]
     configured: tuple[NodeId, ...]
 
@@ -141,7 +141,7 @@ class Session:
             raise SessionFailed("it answers too slowly")
         self._out.append(message)
 
-    def send_view(self, now_us: int, view: Membership, heuristics: Heuristics) -> None:
+    def send_view(self, now_us: int, view: Membership, heuristics: HeuristicsResult) -> None:
         """Send the current membership to qnetd. If the configured nodelist has changed, send that first."""
         if self.stage is not HandshakeStage.UP:
             return
@@ -162,7 +162,7 @@ class Session:
         self.is_encrypted = True
         self._send_init(now_us, view)
 
-    def on_data(self, now_us: int, data: bytes, view: Membership, heuristics: Heuristics) -> list[ServerMessage]:
+    def on_data(self, now_us: int, data: bytes, view: Membership, heuristics: HeuristicsResult) -> list[ServerMessage]:
         """Process bytes from the server, and return the messages that carry a vote."""
         try:
             answers = self._stream.feed(data)
@@ -171,7 +171,7 @@ class Session:
         self._heard_us = now_us
         return [answer for answer in answers if self._on_message(now_us, answer, view, heuristics)]
 
-    def _on_message(self, now_us: int, answer: ServerMessage, view: Membership, heuristics: Heuristics) -> bool:
+    def _on_message(self, now_us: int, answer: ServerMessage, view: Membership, heuristics: HeuristicsResult) -> bool:
         if answer.error:
             raise SessionFailed(
                 f"it refuses: {answer.error.name.lower().replace('_', ' ')}", SERVER_ERROR_REMEDIES.get(answer.error, "")
@@ -188,7 +188,7 @@ class Session:
                 self._on_preinit_reply(now_us, answer.tls or TlsSupport.UNSUPPORTED, view)
             case HandshakeStage.INTRODUCED, MessageKind.INIT_REPLY:
                 self.stage = HandshakeStage.UP
-                self.is_old = messages.Option.KEEP_ACTIVE not in answer.options
+                self.is_old = messages.OptionType.KEEP_ACTIVE not in answer.options
                 if not self.is_old:
                     self._send(
                         now_us,
@@ -224,7 +224,9 @@ class Session:
         algorithm = messages.Algorithm.FFSPLIT
         self._send(
             now_us,
-            messages.encode_init(self._next_sequence_number(), who.node, algorithm, HEARTBEAT_MS, who.tie_breaker, view.ring),
+            messages.encode_init(
+                self._next_sequence_number(), who.node, algorithm, HEARTBEAT_INTERVAL_MS, who.tie_breaker, view.ring
+            ),
         )
         self.stage = HandshakeStage.INTRODUCED
 
@@ -246,11 +248,11 @@ class Session:
         frequent.
         """
         if is_urgent:
-            self._echo_us = min(self._echo_us, now_us + URGENT_ECHO_INTERVAL_US)
+            self._echo_us = min(self._echo_us, now_us + ECHO_INTERVAL_WHILE_AWAITING_VOTE_US)
         if now_us >= self._timeout_at_us:
             raise SessionFailed("it does not answer" if self.stage is HandshakeStage.UP else "its handshake timed out")
         if self.stage is HandshakeStage.UP and now_us >= self._echo_us:
-            self._echo_us = now_us + (URGENT_ECHO_INTERVAL_US if is_urgent else HEARTBEAT_MS * US_PER_MS)
+            self._echo_us = now_us + (ECHO_INTERVAL_WHILE_AWAITING_VOTE_US if is_urgent else HEARTBEAT_INTERVAL_MS * US_PER_MS)
             self._send(now_us, messages.encode_echo_request(self._next_sequence_number()))
 
     @property

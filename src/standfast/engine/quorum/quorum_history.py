@@ -21,7 +21,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
-from standfast.engine.quorum_settings import Handover
+from standfast.engine.quorum_settings import ViewAndLostNodeHistory
 
 PROMISED_VIEWS_MAX = 16
 """The most proposed membership views that a node remembers having agreed to join since it last had quorum.
@@ -31,7 +31,7 @@ Beyond this limit, the oldest are forgotten.
 
 
 @dataclass(frozen=True, slots=True)
-class RememberedView:
+class PossiblyQuorateView:
     """An earlier membership view that had quorum, or may have had it.
 
     `expected_votes` lists every value of expected_votes that the view's members may be using. There can be several, because
@@ -78,19 +78,19 @@ class QuorumHistory:
     """
 
     def __init__(self) -> None:
-        self._quorate: RememberedView | None = None
-        self._promised: dict[int, RememberedView] = {}
+        self._quorate: PossiblyQuorateView | None = None
+        self._promised: dict[int, PossiblyQuorateView] = {}
 
     @property
     def last_quorate_view_seq(self) -> int:
         """Return the number of the last quorate view, or 0 if this node has had no quorum since its start."""
         return 0 if self._quorate is None else self._quorate.seq
 
-    def on_quorate(self, view: RememberedView) -> None:
+    def on_quorate(self, view: PossiblyQuorateView) -> None:
         self._quorate = view
         self._promised = {seq: promised for seq, promised in self._promised.items() if seq > view.seq}
 
-    def on_view_promised(self, view: RememberedView) -> None:
+    def on_view_promised(self, view: PossiblyQuorateView) -> None:
         self._promised[view.seq] = view
         if len(self._promised) > PROMISED_VIEWS_MAX:
             del self._promised[min(self._promised)]
@@ -116,7 +116,7 @@ class QuorumHistory:
         assert all(seq > self.last_quorate_view_seq for seq in self._promised)
 
 
-def is_quorum_vetoed_by_history(handovers: Collection[Handover]) -> bool:
+def is_quorum_vetoed_by_history(handovers: Collection[ViewAndLostNodeHistory]) -> bool:
     """Return True if the new view must not have quorum, because another partition may still have it.
 
     `handovers` holds what each member remembers of earlier views. A member objects by naming an earlier view whose other nodes
@@ -126,7 +126,7 @@ def is_quorum_vetoed_by_history(handovers: Collection[Handover]) -> bool:
     return objection_seq > 0 and all(handover.quorate_seq <= objection_seq for handover in handovers)
 
 
-def has_member_without_history(handovers: Iterable[Handover]) -> bool:
+def has_member_without_history(handovers: Iterable[ViewAndLostNodeHistory]) -> bool:
     """Return True if some member of the new view has had no quorum since it started.
 
     Such a member may have forgotten which node is the current tie-breaker. `handovers` holds what each member remembers of

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from standfast.base.assumptions import with_drift_margin_us
-from standfast.base.effects import ThirdVoteAnswer
+from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_contract import Quorum, View, ViewId
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, StepOutput
@@ -21,12 +21,12 @@ The value allows for corosync-qnetd 3.0.0, which may need two checks, 10 s apart
 That server does not tell its clients about this delay. Later versions take 1.5 s, unless dpd_interval_coefficient is changed.
 """
 
-_NO_ANSWER = ThirdVoteAnswer(0, 0, "")
-_PENDING_ANSWER = ThirdVoteAnswer(0, 0, "waiting for the third vote")
-_EXPIRED_ANSWER = ThirdVoteAnswer(0, 0, "the third vote has expired")
+_NO_ANSWER = QuorumDeviceAnswer(0, 0, "")
+_PENDING_ANSWER = QuorumDeviceAnswer(0, 0, "waiting for the third vote")
+_EXPIRED_ANSWER = QuorumDeviceAnswer(0, 0, "the third vote has expired")
 
 
-class QuorumDeviceVote:
+class QuorumDeviceVoteRequester:
     """Requests the quorum device's vote when a node loses its only peer, and applies the answer.
 
     A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
@@ -119,7 +119,7 @@ class QuorumDeviceVote:
         self._held_back_until_us = None
         self._output.release_deferred_events(None)
 
-    def on_answer(self, now_us: int, answer: ThirdVoteAnswer) -> Quorum | None:
+    def on_answer(self, now_us: int, answer: QuorumDeviceAnswer) -> Quorum | None:
         """Apply the quorum device's answer to the request for its vote.
 
         Return the new quorum state if the caller must report it to the manager. Otherwise return None.
@@ -187,7 +187,7 @@ class QuorumDeviceVote:
             self._held_back_until_us = None
             self._output.release_deferred_events(self._quorum.current_quorum)
 
-    def confirmation_limit_us(self, now_us: int) -> int | None:
+    def latest_membership_lease_end_us(self, now_us: int) -> int | None:
         """Return the time at which the quorum device's vote ends. This node's membership lease must not be renewed beyond it.
 
         Return None if the vote does not limit the lease. That includes the case that the manager knows it has no quorum,

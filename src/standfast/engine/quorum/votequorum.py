@@ -27,12 +27,19 @@ from standfast.base.report import Refused, Report, error, node_name_or_id, notic
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.engine.quorum.quorum_history import (
+    PossiblyQuorateView,
     QuorumHistory,
-    RememberedView,
     has_member_without_history,
     is_quorum_vetoed_by_history,
 )
-from standfast.engine.quorum_settings import VOTES_MAX, Handover, PeerVotes, QuorumSettings, StoredQuorum, resolve_quorum_rules
+from standfast.engine.quorum_settings import (
+    VOTES_MAX,
+    AnnouncedQuorumState,
+    QuorumSettings,
+    StoredQuorum,
+    ViewAndLostNodeHistory,
+    resolve_quorum_rules,
+)
 
 
 class _NodeState(Enum):
@@ -57,9 +64,9 @@ class _NodeVotes:
         self.votes = votes
         self.expected_votes = expected_votes
         self.state = _NodeState.MEMBER
-        self.announcement: PeerVotes | None = None
+        self.announcement: AnnouncedQuorumState | None = None
 
-    def snapshot(self) -> tuple[int, int, _NodeState, PeerVotes | None]:
+    def snapshot(self) -> tuple[int, int, _NodeState, AnnouncedQuorumState | None]:
         return self.votes, self.expected_votes, self.state, self.announcement
 
 
@@ -169,11 +176,13 @@ class VoteQuorum:
             waits_for_all=self._rule is _DecidingQuorumRule.WAIT_FOR_ALL,
         )
 
-    def votes_to_announce(self) -> PeerVotes:
+    def votes_to_announce(self) -> AnnouncedQuorumState:
         """Return the votes that this node announces to the other members when a view forms."""
-        return PeerVotes(self._local_node.votes, self._local_node.expected_votes, self._quorate, self._waiting)
+        return AnnouncedQuorumState(self._local_node.votes, self._local_node.expected_votes, self._quorate, self._waiting)
 
-    def on_view_promised(self, seq: int, members: tuple[NodeId, ...], restarted: Collection[NodeId] = ()) -> Handover:
+    def on_view_promised(
+        self, seq: int, members: tuple[NodeId, ...], restarted: Collection[NodeId] = ()
+    ) -> ViewAndLostNodeHistory:
         """Record that this node has agreed to join a proposed membership view, and return this node's quorum history.
 
         The other members need that history to tell whether nodes outside the new view may still have quorum. `seq` is the
@@ -182,7 +191,7 @@ class VoteQuorum:
         rules = self._rules
         if rules.tie_breaker is None and not rules.last_man_standing and not rules.allow_downscale:
             # With plain majority rules, two partitions can never both have quorum, so earlier views need not be compared.
-            return Handover()
+            return ViewAndLostNodeHistory()
         if self._quorate and self._view_seq:
             self._history.on_quorate(self._view_record_for_history(self._view_seq, self._members))
         votes = {**self._configured, **{node: entry.votes for node, entry in self._nodes.items()}}
@@ -192,7 +201,9 @@ class VoteQuorum:
             # A restarted member has forgotten in which views it had quorum, so treat it as absent when comparing views.
             # Otherwise a restarted member could bypass wait_for_all by joining a node that has quorum.
             members = tuple(node for node in members if node not in restarted)
-        return Handover(self._history.last_quorate_view_seq, self._history.latest_conflicting_view_seq(members, votes))
+        return ViewAndLostNodeHistory(
+            self._history.last_quorate_view_seq, self._history.latest_conflicting_view_seq(members, votes)
+        )
 
     def _fewest_votes_for_quorum(self) -> int:
         """Return the fewest votes with which this node would consider a view quorate."""
@@ -200,7 +211,7 @@ class VoteQuorum:
             return self._needed
         return min(self._needed, self._local_node.expected_votes // 2)
 
-    def _view_record_for_history(self, seq: int, members: tuple[NodeId, ...]) -> RememberedView:
+    def _view_record_for_history(self, seq: int, members: tuple[NodeId, ...]) -> PossiblyQuorateView:
         expected_votes: tuple[int, ...] = (self._local_node.expected_votes,)
         if self._last_man_standing:
             expected_votes += (len(members),)
@@ -211,7 +222,7 @@ class VoteQuorum:
             tie_breaker = max(members)
         elif self._rules.tie_breaker is not None:
             tie_breaker = next((node for node in self._rules.tie_breaker if node in members), None)
-        return RememberedView(seq, members, expected_votes, tie_breaker)
+        return PossiblyQuorateView(seq, members, expected_votes, tie_breaker)
 
     def persistent_state(self) -> StoredQuorum:
         """Return the state that the engine persists across restarts."""
@@ -285,7 +296,9 @@ class VoteQuorum:
 
     # ---- views ----------------------------------------------------------------------------------------------------
 
-    def on_view(self, now_us: int, members: tuple[NodeId, ...], peer_states: Mapping[NodeId, PeerVotes], seq: int = 0) -> Quorum:
+    def on_view(
+        self, now_us: int, members: tuple[NodeId, ...], peer_states: Mapping[NodeId, AnnouncedQuorumState], seq: int = 0
+    ) -> Quorum:
         """Count the votes of a newly installed membership view, and return the quorum.
 
         `seq` is the view's number. `peer_states` holds the votes that each node has announced for this view. A member that has
@@ -316,7 +329,7 @@ class VoteQuorum:
         self._members = tuple(sorted(members))
         for node in self._members:
             self._apply_announced_votes(
-                node, told.get(node) or PeerVotes(self._configured.get(node, 1), self._local_node.expected_votes)
+                node, told.get(node) or AnnouncedQuorumState(self._configured.get(node, 1), self._local_node.expected_votes)
             )
         for node in sorted(told):
             # With allow_downscale, a node that leaves cleanly lowers the expected votes.
@@ -341,7 +354,7 @@ class VoteQuorum:
         if holds or ties:
             self.next_us = now_us + self._rules.last_man_standing_window_ms * US_PER_MS
 
-    def _apply_announced_votes(self, node: NodeId, announcement: PeerVotes) -> None:
+    def _apply_announced_votes(self, node: NodeId, announcement: AnnouncedQuorumState) -> None:
         """Update the vote counts from the votes and flags that `node` has announced.
 
         This corresponds to message_handler_req_exec_votequorum_nodeinfo in Corosync.
@@ -599,7 +612,7 @@ class VoteQuorum:
         assert self._local_node.expected_votes <= self._highest_expected
 
 
-def mark_leaving(announcement: PeerVotes) -> PeerVotes:
+def with_leaving_flag(announcement: AnnouncedQuorumState) -> AnnouncedQuorumState:
     """Return a copy of the announcement that marks the node as leaving cleanly."""
     return replace(announcement, is_leaving=True)
 

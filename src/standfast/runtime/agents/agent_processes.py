@@ -23,13 +23,13 @@ from pathlib import Path
 
 from standfast.base.agent_names import SBD_AGENT, SBD_DISKS_PARAMETER
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import AgentExited, KillAgent, ProcessFault, Rc, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunAgent
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.base.secret_values import masked_text, secret_values_in
-from standfast.executor.executor_effects import OUTPUT_BYTES_MAX
+from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
 from standfast.host.sbd_host import read_settings
-from standfast.host.secret_files import FOLDER, MARK, SecretMissing, read_secret
+from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing, read_secret
 from standfast.runtime.agents.former_primary import with_pgsql_lock_check
 
 CONCURRENT_AGENTS_MAX = 256
@@ -46,7 +46,7 @@ _PIPE_DRAIN_READS_MAX = 16
 """The maximum number of reads that drain a pipe after the main process has exited. A pipe holds 64 KiB."""
 
 _NON_FAILURE_EXIT_CODES = (Rc.OK, Rc.NOT_RUNNING, Rc.RUNNING_PROMOTED)
-_TIMESTAMP_AND_PID = re.compile(rb"^\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+|(?<=\]) \d+#\d+:")
+_LOG_TIMESTAMP_AND_PID_PATTERN = re.compile(rb"^\d{4}[/-]\d\d[/-]\d\d[ T][\d:.]+|(?<=\]) \d+#\d+:")
 """Matches the timestamp and pid in a service's log line.
 
 Both are removed from error messages, so that the same error reads the same on all nodes.
@@ -57,7 +57,7 @@ _TRUNCATION_MARKER = b"\n[... output left out ...]\n"
 
 
 class CapturedOutput:
-    """Keeps the head and the tail of an output stream, at most OUTPUT_BYTES_MAX in total.
+    """Keeps the head and the tail of an output stream, at most AGENT_OUTPUT_BYTES_MAX in total.
 
     Both ends matter: meta-data starts at the head, and an exit reason is the last line. Invariant: memory use is bounded,
     however much the agent writes.
@@ -72,7 +72,7 @@ class CapturedOutput:
 
     def add(self, data: bytes) -> None:
         """Append `data`, and discard the middle of the stream if it exceeds the limit."""
-        half = (OUTPUT_BYTES_MAX - len(_TRUNCATION_MARKER)) // 2
+        half = (AGENT_OUTPUT_BYTES_MAX - len(_TRUNCATION_MARKER)) // 2
         room = half - len(self._head)
         if room > 0:
             self._head += data[:room]
@@ -124,15 +124,15 @@ class AgentProcesses:
     def run(self, effect: RunAgent) -> None:
         """Start the agent. Its result goes to the `on_exit` callback, even if the agent cannot be started."""
         if len(self._children) >= CONCURRENT_AGENTS_MAX:
-            self._report_start_failure(effect.run, f"{CONCURRENT_AGENTS_MAX} agents are already running", ProcessFault.OTHER)
+            self._report_start_failure(effect.run, f"{CONCURRENT_AGENTS_MAX} agents are already running", NoExitCodeReason.OTHER)
             return
         try:
             resolved = with_secrets_resolved(effect)
-            child = self._start(with_pgsql_lock_check(with_default_sbd_disks(resolved)))
-            child.resolved_secrets = _resolved_secrets(effect, resolved)
+            child = self._spawn_agent(with_pgsql_lock_check(with_default_sbd_disks(resolved)))
+            child.resolved_secrets = _secrets_behind_placeholders(effect, resolved)
             self._children[effect.run] = child
         except SecretMissing as missing:
-            self._report_start_failure(effect.run, str(missing), ProcessFault.OTHER)
+            self._report_start_failure(effect.run, str(missing), NoExitCodeReason.OTHER)
         except OSError as failed:
             self._report_start_failure(effect.run, *_explain_exec_error(effect.argv[0], failed))
 
@@ -156,7 +156,7 @@ class AgentProcesses:
 
     # ---- start ------------------------------------------------------------------------------------------------------
 
-    def _start(self, effect: RunAgent) -> _AgentProcess:
+    def _spawn_agent(self, effect: RunAgent) -> _AgentProcess:
         """Spawn the agent's process. If that fails, close all new descriptors and raise OSError."""
         opened: list[int] = []
         try:
@@ -195,7 +195,7 @@ class AgentProcesses:
             self._loop.add_reader((out_read, err_read)[which], self._read_pipe, child, which)
         return child
 
-    def _report_start_failure(self, run: int, text: str, fault: ProcessFault) -> None:
+    def _report_start_failure(self, run: int, text: str, fault: NoExitCodeReason) -> None:
         self._loop.call_soon(self._exited, AgentExited(run, None, b"", b"", text, fault))
 
     # ---- output -----------------------------------------------------------------------------------------------------
@@ -235,9 +235,9 @@ class AgentProcesses:
                 if not self._read_pipe(child, which):
                     break
             self._close_pipe(child, which)
-        self._report_exit_when_done(child)
+        self._report_exit_once_processes_are_gone(child)
 
-    def _report_exit_when_done(self, child: _AgentProcess) -> None:
+    def _report_exit_once_processes_are_gone(self, child: _AgentProcess) -> None:
         """Report that the agent has exited, with its exit code and output.
 
         If the agent is being killed, first poll until all processes in its session have exited too.
@@ -245,7 +245,7 @@ class AgentProcesses:
         if self._children.get(child.effect.run) is not child:
             return  # close() has already removed this child.
         if child.is_ending and is_session_alive(child.process.pid):
-            self._loop.call_later(child.poll_s, self._report_exit_when_done, child)
+            self._loop.call_later(child.poll_s, self._report_exit_once_processes_are_gone, child)
             child.poll_s = min(child.poll_s * 2, _POLL_S_MAX)
             return
         del self._children[child.effect.run]
@@ -259,7 +259,7 @@ class AgentProcesses:
         # The stdout of a successful agent is data, such as its meta-data, and is never shown to users.
         printed = out.value()
         if said or code:
-            secrets = _secrets_given_to(child.effect) + list(child.resolved_secrets)
+            secrets = _secrets_in_parameters_and_argv(child.effect) + list(child.resolved_secrets)
             said = _without_secrets(said, secrets)
             printed = _without_secrets(printed, secrets) if code else printed
         self._exited(AgentExited(child.effect.run, code, printed, said, load=os.getloadavg()[0]))
@@ -291,7 +291,7 @@ def last_error_in_agent_log(environment: Mapping[str, str], pid: int) -> bytes:
             _, found, after = (log.read(_PIPE_READ_CHUNK_BYTES) or b"").rpartition(tag)
     except OSError:
         return b""
-    return _TIMESTAMP_AND_PID.sub(b"", after.partition(b"\n")[0]).strip() if found else b""
+    return _LOG_TIMESTAMP_AND_PID_PATTERN.sub(b"", after.partition(b"\n")[0]).strip() if found else b""
 
 
 def _session_pids(session: int) -> list[int]:
@@ -367,14 +367,14 @@ def _close_all(descriptors: list[int]) -> None:
         os.close(descriptor)
 
 
-_FAULT_BY_ERRNO = {
-    errno.ENOENT: ProcessFault.MISSING,
-    errno.ENOTDIR: ProcessFault.MISSING,
-    errno.EISDIR: ProcessFault.MISSING,
-    errno.ENOEXEC: ProcessFault.MISSING,
-    errno.EINVAL: ProcessFault.MISSING,
-    errno.EACCES: ProcessFault.DENIED,
-    errno.EPERM: ProcessFault.DENIED,
+_EXEC_FAULT_BY_ERRNO = {
+    errno.ENOENT: NoExitCodeReason.MISSING,
+    errno.ENOTDIR: NoExitCodeReason.MISSING,
+    errno.EISDIR: NoExitCodeReason.MISSING,
+    errno.ENOEXEC: NoExitCodeReason.MISSING,
+    errno.EINVAL: NoExitCodeReason.MISSING,
+    errno.EACCES: NoExitCodeReason.DENIED,
+    errno.EPERM: NoExitCodeReason.DENIED,
 }
 """Classifies the errors of exec as "agent missing" or "permission denied", like Pacemaker's services__handle_exec_error.
 
@@ -382,10 +382,10 @@ Any other errno counts as a problem of this host, not of the agent.
 """
 
 
-def _explain_exec_error(path: str, exception: OSError) -> tuple[str, ProcessFault]:
+def _explain_exec_error(path: str, exception: OSError) -> tuple[str, NoExitCodeReason]:
     """Return a message that says why `path` could not be executed and how to fix it, and the kind of fault."""
     number = exception.errno or 0
-    fault = _FAULT_BY_ERRNO.get(number, ProcessFault.OTHER)
+    fault = _EXEC_FAULT_BY_ERRNO.get(number, NoExitCodeReason.OTHER)
     text = f"{path}: {os.strerror(number)}"
     if number == errno.ENOENT and os.path.exists(path):
         text = f"{path}: the interpreter named in its first line is not installed here"
@@ -407,15 +407,17 @@ def with_secrets_resolved(effect: RunAgent, folder: Path = FOLDER) -> RunAgent:
     the node fenced.
     """
     environment = effect.environment
-    if any(value == MARK for _, value in environment):
+    if any(value == CIB_PLACEHOLDER for _, value in environment):
         environment = tuple(
-            (name, _read_secret(effect, folder, name.removeprefix(_OCF_PARAMETER_PREFIX)) if value == MARK else value)
+            (name, _read_secret(effect, folder, name.removeprefix(_OCF_PARAMETER_PREFIX)) if value == CIB_PLACEHOLDER else value)
             for name, value in environment
         )
     stdin = effect.stdin
-    if MARK.encode() in stdin:
+    if CIB_PLACEHOLDER.encode() in stdin:
         pairs = [line.partition("=") for line in stdin.decode().splitlines()]
-        lines = [f"{name}={_read_secret(effect, folder, name) if value == MARK else value}\n" for name, _, value in pairs]
+        lines = [
+            f"{name}={_read_secret(effect, folder, name) if value == CIB_PLACEHOLDER else value}\n" for name, _, value in pairs
+        ]
         stdin = "".join(lines).encode()
     is_same = stdin is effect.stdin and environment is effect.environment
     return effect if is_same else replace(effect, environment=environment, stdin=stdin)
@@ -432,7 +434,7 @@ def _agent_parameters(effect: RunAgent) -> list[tuple[str, str]]:
     return pairs + [(name, value) for name, _, value in lines]
 
 
-def _resolved_secrets(effect: RunAgent, resolved: RunAgent) -> tuple[str, ...]:
+def _secrets_behind_placeholders(effect: RunAgent, resolved: RunAgent) -> tuple[str, ...]:
     """Return the secrets that `resolved` has in place of the `lrm://` placeholders in the agent's parameters.
 
     These values must be masked in the agent's output, even if their parameter names do not look secret.
@@ -443,7 +445,7 @@ def _resolved_secrets(effect: RunAgent, resolved: RunAgent) -> tuple[str, ...]:
     return tuple(value for name, value in _agent_parameters(resolved) if (name, value) not in configured)
 
 
-def _secrets_given_to(effect: RunAgent) -> list[str]:
+def _secrets_in_parameters_and_argv(effect: RunAgent) -> list[str]:
     return secret_values_in([*_agent_parameters(effect), *(("", word) for word in effect.argv)])
 
 
@@ -457,7 +459,7 @@ def _read_secret(effect: RunAgent, folder: Path, name: str) -> str:
         return read_secret(folder, effect.secrets_of or effect.resource, name)
     except SecretMissing:
         if effect.argv[1:] == ("stop",):
-            return MARK
+            return CIB_PLACEHOLDER
         raise
 
 

@@ -25,7 +25,7 @@ import msgspec
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.executor.executor_effects import InheritedOperation
-from standfast.host.process_priority import raise_priority
+from standfast.host.process_priority import raise_process_priority
 from standfast.runtime.agents.agent_processes import AgentProcesses, is_session_alive, reset_process_priority, signal_session
 from standfast.runtime.supervisor import set_process_name
 
@@ -44,7 +44,7 @@ _DECODE_AGENT_EXITED = msgspec.msgpack.Decoder(AgentExited).decode
 class AgentRunner:
     """The manager's connection to the helper process that starts resource agents.
 
-    Invariant: while `serve` is running, it reports exactly one exit for every call of `run`.
+    Invariant: while `receive_agent_exits` is running, it reports exactly one exit for every call of `run`.
     """
 
     def __init__(self, connection: socket.socket) -> None:
@@ -53,7 +53,7 @@ class AgentRunner:
         self._unsent_frames: list[bytes] = []
         self._running: set[int] = set()
 
-    async def serve(self, on_exit: Callable[[AgentExited], None]) -> None:
+    async def receive_agent_exits(self, on_exit: Callable[[AgentExited], None]) -> None:
         """Call `on_exit` for each agent that finishes. Return when the helper process has gone."""
         reader, self._writer = await asyncio.open_unix_connection(sock=self._connection, limit=FRAME_BYTES_MAX)
         try:
@@ -106,7 +106,7 @@ def fork_agent_runner(orphans_folder: Path) -> AgentRunner:
             reset_process_priority()
             # Raise this helper's priority, so that a busy host does not delay the start of agents.
             # The agents themselves get normal priority.
-            raise_priority()
+            raise_process_priority()
             for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
                 # Install a handler that does nothing instead of SIG_IGN, because the agents would inherit SIG_IGN.
                 signal.signal(number, _ignore_signal)
@@ -129,7 +129,7 @@ async def _run_helper_process(connection: socket.socket, orphans_folder: Path) -
     def exited(event: AgentExited) -> None:
         if not writer.is_closing():
             writer.write(_encode_frame(_ENCODE_MSGPACK(event)))
-        left.on_exit(event.run)
+        left.remove_file_of_run(event.run)
         ended.set()
 
     agents = AgentProcesses(asyncio.get_running_loop(), exited)
@@ -184,7 +184,7 @@ class OrphanedOperationFiles:
                 file.write_bytes(msgspec.json.encode(left))
                 self._files[effect.run] = file
 
-    def on_exit(self, run: int) -> None:
+    def remove_file_of_run(self, run: int) -> None:
         file = self._files.pop(run, None)
         if file is not None:
             file.unlink(missing_ok=True)

@@ -41,8 +41,8 @@ PGSQL_PARAMETER_DEFAULTS = {
 }
 """The parameter defaults of the pgsql agent."""
 
-COMMAND_TIMEOUT_S = 5.0
-QUERY_RETRY_TIMEOUT_S = 20.0
+POSTGRES_COMMAND_TIMEOUT_S = 5.0
+PEER_QUERY_RETRY_DURATION_S_MAX = 20.0
 """How long to keep querying the other PostgreSQL servers, if the cluster reports that one is running or starting.
 
 Those servers, or the primary's IP address, may not be reachable at once.
@@ -82,7 +82,7 @@ def with_pgsql_lock_check(effect: RunAgent) -> RunAgent:
     """
     if not effect.argv[0].endswith(PGSQL_AGENT_PATH_SUFFIX) or effect.argv[1:] != ("start",):
         return effect
-    is_locked = os.path.exists(_lock_file(_pgsql_parameters(dict(effect.environment))))
+    is_locked = os.path.exists(_lock_file_path(_pgsql_parameters(dict(effect.environment))))
     return replace(effect, argv=(sys.executable, "-m", __name__, *effect.argv)) if is_locked else effect
 
 
@@ -130,22 +130,22 @@ def _parse_lsn(text: str) -> int:
 def main(agent: list[str], environment: Mapping[str, str]) -> None:
     """Remove PGSQL.lock if another server has all of this server's data, then exec the pgsql agent."""
     parameters = _pgsql_parameters(environment)
-    lock = _lock_file(parameters)
+    lock = _lock_file_path(parameters)
     old = _read_clean_shutdown_state(parameters)
-    if old is not None and _is_wal_on_another_server(parameters, old):
+    if old is not None and _does_another_server_have_all_wal(parameters, old):
         lock.unlink(missing_ok=True)
         resource = environment.get("OCF_RESOURCE_INSTANCE", "")
         syslog.syslog(f"{resource}: {lock} is removed: another server has all of this host's data")
     os.execve(agent[0], agent, dict(environment))
 
 
-def _is_wal_on_another_server(parameters: Mapping[str, str], old_primary: CleanShutdownState) -> bool:
+def _does_another_server_have_all_wal(parameters: Mapping[str, str], old_primary: CleanShutdownState) -> bool:
     """Return True if the server at `master_ip`, or on another node of `node_list`, has all of the old primary's WAL."""
     own = parameters.get("CRM_meta_on_node", "")
     others = [name for name in parameters.get("node_list", "").split() if name.lower() != own.lower()]
     notified = (parameters.get(f"CRM_meta_notify_{which}_uname", "") for which in ("master", "slave", "start"))
     run = any(name != own for names in notified for name in names.split())
-    until_s = time.monotonic() + (QUERY_RETRY_TIMEOUT_S if run else 0)
+    until_s = time.monotonic() + (PEER_QUERY_RETRY_DURATION_S_MAX if run else 0)
     while True:
         servers = (_query_replication_state(parameters, host) for host in (parameters.get("master_ip", ""), *others))
         if any(server is not None and has_all_wal(server, old_primary) for server in servers):
@@ -161,7 +161,7 @@ def _pgsql_parameters(environment: Mapping[str, str]) -> dict[str, str]:
     return PGSQL_PARAMETER_DEFAULTS | given
 
 
-def _lock_file(parameters: Mapping[str, str]) -> Path:
+def _lock_file_path(parameters: Mapping[str, str]) -> Path:
     return Path(parameters["tmpdir"], PGSQL_LOCK_FILE)
 
 
@@ -207,7 +207,7 @@ def _run_as_database_user(parameters: Mapping[str, str], command: list[str]) -> 
             stdin=subprocess.DEVNULL,
             capture_output=True,
             check=True,
-            timeout=COMMAND_TIMEOUT_S,
+            timeout=POSTGRES_COMMAND_TIMEOUT_S,
             env={"LC_ALL": "C", "PATH": os.environ.get("PATH", os.defpath), "HOME": user.pw_dir},
             cwd="/",
             user=user.pw_uid,

@@ -11,11 +11,11 @@ import os
 from collections.abc import Callable
 
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
-from standfast.executor.executor_effects import RunUnit, WatchProcess
+from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR
 from standfast.runtime.agents.agent_processes import AgentProcesses
 from standfast.runtime.agents.agent_runner import AgentRunner, OrphanedProcessWatcher
-from standfast.runtime.agents.systemd_units import BUS_PATH, SystemdUnits
+from standfast.runtime.agents.systemd_units import BUS_PATH, SystemdUnitRunner
 
 AGENT_STATE_DIR = "/run/resource-agents"
 """The directory for agents' state files (HA_RSCTMP). Normally the tmpfiles.d entry of resource-agents creates it."""
@@ -45,16 +45,16 @@ class OperationProcesses:
             os.makedirs(AGENT_STATE_DIR, 0o755, exist_ok=True)
         self._agents = AgentProcesses(loop, on_exit) if runner is None else runner
         self._left = OrphanedProcessWatcher(loop, on_exit)
-        self._units = SystemdUnits(loop, on_exit, bus_path, override_dir)
+        self._units = SystemdUnitRunner(loop, on_exit, bus_path, override_dir)
 
-    def perform(self, effect: RunAgent | RunUnit | WatchProcess | KillAgent) -> None:
+    def perform(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
         """Start, watch or end an operation. KillAgent for a run that has already finished is ignored."""
         match effect:
             case RunAgent():
                 self._agents.run(effect)
-            case RunUnit():
+            case RunSystemdJob():
                 self._units.run(effect)
-            case WatchProcess(run, pid):
+            case WatchInheritedProcess(run, pid):
                 self._left.watch(run, pid)
             case KillAgent():
                 if not (self._agents.end(effect) or self._left.end(effect)):

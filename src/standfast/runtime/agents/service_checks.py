@@ -19,7 +19,7 @@ REPLY_BYTES_MAX = 4096
 HEALTHY_HTTP_STATUSES = range(200, 400)
 
 
-class ServiceChecks:
+class ServiceHealthChecker:
     """Runs health checks, and reports exactly one result for each ProbeTcpService within its timeout."""
 
     def __init__(self, answered: Callable[[CheckResult], None]) -> None:

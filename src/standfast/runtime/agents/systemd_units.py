@@ -23,8 +23,8 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.base.operations import AgentExited, KillAgent, ProcessFault, Rc
-from standfast.executor.executor_effects import RunUnit
+from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc
+from standfast.executor.executor_effects import RunSystemdJob
 from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR, cluster_controlled_units, remove_drop_ins, write_drop_in
 
 BUS_PATH = "/run/dbus/system_bus_socket"
@@ -101,7 +101,7 @@ class Bus:
         return bus
 
     @property
-    def has_ended(self) -> bool:
+    def is_closed(self) -> bool:
         return self._task.done()
 
     async def call(self, message: Message) -> tuple[Any, ...]:
@@ -155,10 +155,10 @@ class Bus:
             reply.set_result(message)
 
 
-class SystemdUnits:
+class SystemdUnitRunner:
     """Starts, stops and monitors systemd units for the executor.
 
-    Invariant: every RunUnit causes exactly one call of `exited`, never from inside `run` or `end`.
+    Invariant: every RunSystemdJob causes exactly one call of `exited`, never from inside `run` or `end`.
     """
 
     def __init__(
@@ -181,7 +181,7 @@ class SystemdUnits:
         self._no_answer_reasons: dict[int, str] = {}
         self._has_to_reload = False
 
-    def run(self, effect: RunUnit) -> None:
+    def run(self, effect: RunSystemdJob) -> None:
         """Start, stop or query a systemd unit in the background. The result is reported later as an AgentExited event."""
         task = self._loop.create_task(self._run_unit_action(effect))
         self._runs[effect.run] = task
@@ -208,15 +208,15 @@ class SystemdUnits:
         if bus is not None:
             await bus.close()
 
-    def _on_task_done(self, effect: RunUnit, task: asyncio.Task[AgentExited]) -> None:
+    def _on_task_done(self, effect: RunSystemdJob, task: asyncio.Task[AgentExited]) -> None:
         state, silence = self._transitional_states.pop(effect.run, ""), self._no_answer_reasons.pop(effect.run, "")
         if self._runs.pop(effect.run, None) is None:
             return  # The operation was cancelled by close(), so no result is reported.
         if task.cancelled():
-            what, fault = silence or f"systemd has not finished the {effect.verb} of {effect.unit}", ProcessFault.OTHER
+            what, fault = silence or f"systemd has not finished the {effect.verb} of {effect.unit}", NoExitCodeReason.OTHER
             if effect.verb == "status":
                 what = f"{effect.unit} is still {state}" if state else silence or f"systemd does not answer for {effect.unit}"
-                fault = ProcessFault.TIMED_OUT if state else ProcessFault.UNANSWERED
+                fault = NoExitCodeReason.TIMED_OUT if state else NoExitCodeReason.UNANSWERED
             self._exited(_failure_result(effect, what, fault))
             return
         unexpected = task.exception()
@@ -226,10 +226,10 @@ class SystemdUnits:
 
     # ---- verbs ------------------------------------------------------------------------------------------------------
 
-    async def _run_unit_action(self, effect: RunUnit) -> AgentExited:
+    async def _run_unit_action(self, effect: RunSystemdJob) -> AgentExited:
         if effect.verb not in (*_DBUS_METHOD_BY_ACTION, "status") or "/" in effect.unit:
             return _failure_result(
-                effect, f"Action {effect.verb} not implemented for systemd resources", ProcessFault.UNSUPPORTED
+                effect, f"Action {effect.verb} not implemented for systemd resources", NoExitCodeReason.UNSUPPORTED
             )
         # Test whether systemd runs by looking for its runtime directory, as sd_booted(3) does.
         if not self._override_dir.is_dir():
@@ -258,7 +258,7 @@ class SystemdUnits:
             await asyncio.sleep(pause_s)
             pause_s = min(pause_s * 2, POLL_S_MAX)
 
-    async def _monitor_unit(self, bus: Bus, effect: RunUnit) -> AgentExited:
+    async def _monitor_unit(self, bus: Bus, effect: RunSystemdJob) -> AgentExited:
         """Return the monitor result for the unit's ActiveState. Wait while the unit is activating or deactivating."""
         (path,) = await bus.call(new_method_call(_SYSTEMD_MANAGER, "LoadUnit", "s", (effect.unit,)))
         properties = DBusAddress(str(path), "org.freedesktop.systemd1", "org.freedesktop.DBus.Properties")
@@ -276,12 +276,12 @@ class SystemdUnits:
         is_up = state in _ACTIVE_STATES
         return AgentExited(effect.run, Rc.OK if is_up else Rc.NOT_RUNNING, b"", b"", "" if is_up else str(state))
 
-    async def _run_systemd_job(self, bus: Bus, effect: RunUnit) -> AgentExited:
+    async def _run_systemd_job(self, bus: Bus, effect: RunSystemdJob) -> AgentExited:
         """Start, stop or restart the unit, and wait until the systemd job has finished."""
         (job,) = await bus.call(
             new_method_call(_SYSTEMD_MANAGER, _DBUS_METHOD_BY_ACTION[effect.verb], "ss", (effect.unit, "replace"))
         )
-        while str(job) not in self._jobs and self._bus is bus and await self._wait_and_check_job(bus, str(job)):
+        while str(job) not in self._jobs and self._bus is bus and await self._wait_and_check_job_exists(bus, str(job)):
             pass
 
         result = self._jobs.pop(str(job), "lost")
@@ -293,7 +293,7 @@ class SystemdUnits:
         if result == "lost":
             raise BusError("", f"the result of the {effect.verb} of {effect.unit} is unknown")
         if result == "timeout":
-            return _failure_result(effect, f"systemd {effect.verb} job for {effect.unit} timed out", ProcessFault.TIMED_OUT)
+            return _failure_result(effect, f"systemd {effect.verb} job for {effect.unit} timed out", NoExitCodeReason.TIMED_OUT)
 
         return _failure_result(effect, f"systemd {effect.verb} job for {effect.unit} failed with result '{result}'")
 
@@ -313,7 +313,7 @@ class SystemdUnits:
                 return False
         return True
 
-    async def _wait_and_check_job(self, bus: Bus, job: str) -> bool:
+    async def _wait_and_check_job_exists(self, bus: Bus, job: str) -> bool:
         """Wait until any job finishes or JOB_CHECK_INTERVAL_S has passed. Return False if systemd reports that `job` is
         gone. Raises BusError.
         """
@@ -336,8 +336,8 @@ class SystemdUnits:
     async def _ensure_connected(self) -> Bus:
         """Return the D-Bus connection, and reconnect first if necessary. Raises OSError, TimeoutError or BusError."""
         async with self._connecting:
-            # `has_ended` catches a D-Bus connection that was lost during its setup, before it was stored in `self._bus`.
-            if self._bus is None or self._bus.has_ended:
+            # `is_closed` catches a D-Bus connection that was lost during its setup, before it was stored in `self._bus`.
+            if self._bus is None or self._bus.is_closed:
                 async with asyncio.timeout(BUS_CONNECT_TIMEOUT_S):
                     bus = await Bus.open(self._bus_path)
                     try:
@@ -398,21 +398,21 @@ class SystemdUnits:
                 self._has_to_reload |= write_drop_in(self._override_dir, unit)
 
 
-def _failure_result(effect: RunUnit, text: str, fault: ProcessFault = ProcessFault.OTHER) -> AgentExited:
+def _failure_result(effect: RunSystemdJob, text: str, fault: NoExitCodeReason = NoExitCodeReason.OTHER) -> AgentExited:
     return AgentExited(effect.run, None, b"", b"", text, fault)
 
 
-def _result_for_dbus_error(effect: RunUnit, exception: BusError) -> AgentExited:
+def _result_for_dbus_error(effect: RunSystemdJob, exception: BusError) -> AgentExited:
     if exception.name in _NO_SUCH_UNIT_ERRORS:
         return _missing_unit_result(effect, f"systemd unit {effect.unit} not found")
-    fault = ProcessFault.DENIED if exception.name in _ACCESS_DENIED_ERRORS else ProcessFault.OTHER
+    fault = NoExitCodeReason.DENIED if exception.name in _ACCESS_DENIED_ERRORS else NoExitCodeReason.OTHER
     return _failure_result(
         effect, f"systemd refused the {effect.verb} of {effect.unit}: {exception.text or exception.name}", fault
     )
 
 
-def _missing_unit_result(effect: RunUnit, reason: str) -> AgentExited:
+def _missing_unit_result(effect: RunSystemdJob, reason: str) -> AgentExited:
     """Return the result for a unit that does not exist. A stop succeeds, because a failed stop would keep all dependents down."""
     if effect.verb == "stop":
         return AgentExited(effect.run, Rc.OK, b"", b"")
-    return _failure_result(effect, reason, ProcessFault.MISSING)
+    return _failure_result(effect, reason, NoExitCodeReason.MISSING)

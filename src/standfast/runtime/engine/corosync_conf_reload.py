@@ -27,7 +27,11 @@ from standfast.config.corosync_conf_edit import (
     setting_digests,
 )
 from standfast.config.known_keys import cmap_keys, describe_changed_keys
-from standfast.engine.embedded.cluster_reload import VERSION_FILE, encode_conf_version_file, is_version_file_for_conf
+from standfast.engine.embedded.cluster_reload import (
+    COROSYNC_CONF_VERSION_FILE,
+    encode_conf_version_file,
+    is_version_file_for_conf,
+)
 from standfast.engine.engine_effects import (
     Address,
     ChangeSettled,
@@ -76,7 +80,7 @@ class ReloadOutcome(NamedTuple):
     reports: tuple[Report, ...]
 
 
-class ConfigSource(NamedTuple):
+class CorosyncConfFile(NamedTuple):
     """The path of corosync.conf and the functions that parse it.
 
     - `load` parses the given text, or reads the file if the text is empty. It may block, and raises Refused.
@@ -120,7 +124,7 @@ class ConfigSource(NamedTuple):
         return path.with_name(path.name + suffix)
 
 
-def recover_interrupted_change(source: ConfigSource, state_dir: Path) -> Report | None:
+def recover_interrupted_change(source: CorosyncConfFile, state_dir: Path) -> Report | None:
     """Complete or undo a change of corosync.conf that a crash interrupted. Return a report, or None if there was no such
     change.
 
@@ -129,7 +133,7 @@ def recover_interrupted_change(source: ConfigSource, state_dir: Path) -> Report 
     find the newest file.
     """
     try:
-        if _complete_committed_change(source, state_dir / VERSION_FILE):
+        if _finish_installing_committed_file(source, state_dir / COROSYNC_CONF_VERSION_FILE):
             return notice("config.completed", "the new corosync.conf is used", "this host stopped while it installed the file")
         if source.rollback_copy_path.exists():
             source.staged_path.unlink(missing_ok=True)
@@ -146,7 +150,7 @@ def recover_interrupted_change(source: ConfigSource, state_dir: Path) -> Report 
     return notice("config.interrupted", "the previous corosync.conf is used", why)
 
 
-def _complete_committed_change(source: ConfigSource, version_path: Path) -> bool:
+def _finish_installing_committed_file(source: CorosyncConfFile, version_path: Path) -> bool:
     """Finish installing a new corosync.conf that was committed just before a crash. Return True if there was one.
 
     Each change of the file has a version number, and is committed by writing that number to `version_path`.
@@ -168,7 +172,7 @@ def _complete_committed_change(source: ConfigSource, version_path: Path) -> bool
     return is_installed
 
 
-def store_newer_config(source: ConfigSource, newer_file: FileTransfer, state_dir: Path) -> None:
+def store_newer_config(source: CorosyncConfFile, newer_file: FileTransfer, state_dir: Path) -> None:
     """Store a corosync.conf that this host missed while offline, and keep a backup of the old file. Raises Refused.
 
     The steps are the same as for any other change of corosync.conf:
@@ -181,7 +185,7 @@ def store_newer_config(source: ConfigSource, newer_file: FileTransfer, state_dir
     try:
         write_file(source.outdated_file_backup_path, path.read_bytes(), mode)
         write_file(source.staged_path, newer_file.text.encode(), mode)
-        write_file(state_dir / VERSION_FILE, encode_conf_version_file(newer_file.version, newer_file.text))
+        write_file(state_dir / COROSYNC_CONF_VERSION_FILE, encode_conf_version_file(newer_file.version, newer_file.text))
         source.rollback_copy_path.unlink(missing_ok=True)
         source.staged_path.replace(path)
     except OSError as fault:
@@ -197,7 +201,7 @@ class ConfigReloader:
     """
 
     def __init__(
-        self, config: ClusterConfig, node: NodeId, source: ConfigSource, apply_logging: Callable[[LoggingConfig], None]
+        self, config: ClusterConfig, node: NodeId, source: CorosyncConfFile, apply_logging: Callable[[LoggingConfig], None]
     ) -> None:
         """Set up the reloader. `apply_logging` is called to apply a new `logging { }` section."""
         self.config = config
@@ -275,9 +279,9 @@ class ConfigReloader:
                 self._changed = describe_changed_keys(await asyncio.to_thread(self._source.load, ""), config)
             step(ReloadAsked(draft, text, confirm_s))
         except Refused as refused:
-            self._send_outcome(_failed_outcome(*refused.reports))
+            self._send_reload_outcome(_failed_outcome(*refused.reports))
         except Exception as bug:  # Always reply, or all later reloads would be refused as "in progress".
-            self._send_outcome(
+            self._send_reload_outcome(
                 _failed_outcome(error("reload.failed", "corosync.conf is not applied: internal error", repr(bug), "see the log"))
             )
             raise
@@ -296,7 +300,7 @@ class ConfigReloader:
                 on_report(report)
         finally:
             if effect.is_asker:
-                self._send_outcome(ReloadOutcome(effect.is_applied, reports))
+                self._send_reload_outcome(ReloadOutcome(effect.is_applied, reports))
 
     def _apply_or_discard_new_file(self, effect: ReloadEnded, on_report: Callable[[Report], None]) -> tuple[Report, ...]:
         """Apply the new corosync.conf if all members agreed to it, or else discard it. Return the reports for the user."""
@@ -305,7 +309,7 @@ class ConfigReloader:
         (asked, config), self._read = self._read, None
         if effect.is_applied:
             if effect.is_asker:
-                on_report(self._change_report(config, effect))
+                on_report(self._describe_config_change(config, effect))
             return (*self._install_staged_file(asked.text, effect.confirm_s), *self._apply_config(config, effect))
         if asked.text:
             self._source.staged_path.unlink(missing_ok=True)
@@ -363,7 +367,7 @@ class ConfigReloader:
             text=text or self._source.text(),
         )
 
-    def _change_report(self, config: ClusterConfig, reload_result: ReloadEnded) -> Report:
+    def _describe_config_change(self, config: ClusterConfig, reload_result: ReloadEnded) -> Report:
         """Return a notice that says which user changed which keys of corosync.conf.
 
         Only the node on which the change was requested knows the user's name.
@@ -437,7 +441,7 @@ class ConfigReloader:
             reports.append(warning("config.restart-needed", what, reload_result.obstacle, remedy))
         return tuple(reports)
 
-    def _send_outcome(self, outcome: ReloadOutcome) -> None:
+    def _send_reload_outcome(self, outcome: ReloadOutcome) -> None:
         waiting, self._waiting = self._waiting, None
         if waiting is not None:
             waiting(outcome)
@@ -463,7 +467,7 @@ class MemberConfigFetcher:
     The files travel in the engine's own datagrams, so SSH is not needed. Replies are collected only for pending requests.
     """
 
-    def __init__(self, source: ConfigSource) -> None:
+    def __init__(self, source: CorosyncConfFile) -> None:
         self._source = source
         self._open: dict[int, dict[NodeId, PeerFileReceived]] = {}
         self._count = 0
@@ -518,7 +522,7 @@ class MemberConfigFetcher:
         step(FileFound(effect.number, effect.asker, text, fault))
 
 
-NAME_RESOLUTION_RETRY_S = 3.0
+NAME_RESOLUTION_RETRY_INTERVAL_S = 3.0
 
 
 def nodes_without_address(nodes: tuple[NodeConfig, ...]) -> tuple[str, ...]:
@@ -531,7 +535,7 @@ async def wait_for_name_resolution(
     load: Callable[[], tuple[NodeConfig, ...]],
     step: Callable[[NodesFound], None],
     on_report: Callable[[Report], None],
-    retry_s: float = NAME_RESOLUTION_RETRY_S,
+    retry_s: float = NAME_RESOLUTION_RETRY_INTERVAL_S,
 ) -> None:
     """Retry name resolution until each of `nodes` has an address or has been removed from the file.
 

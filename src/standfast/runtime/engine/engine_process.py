@@ -23,7 +23,7 @@ import msgspec
 
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.byte_reader import Malformed
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import LogReport, Refused, Report, error, notice, warning
@@ -62,14 +62,14 @@ from standfast.engine.engine_effects import (
     ToClient,
     ToKeeper,
 )
-from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES, ConfirmedMembership
+from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.joining.join_messages import is_join_datagram
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
 from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigReloader, MemberConfigFetcher
-from standfast.runtime.engine.heartbeat_loop import running_heartbeat_loop
-from standfast.runtime.engine.join_host import JoinServerIo, KeyFiles
+from standfast.runtime.engine.heartbeat_loop import get_running_heartbeat_loop
+from standfast.runtime.engine.join_host import AuthkeyFiles, JoinServerIo
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
-from standfast.runtime.engine.reachable_hosts import COOKIE_BYTES, PingSocket, enable_freebind, isolation_reason
+from standfast.runtime.engine.reachable_hosts import PING_COOKIE_BYTES, PingSocket, enable_freebind, isolation_reason
 from standfast.runtime.journal_file import write_file
 from standfast.runtime.manager.engine_connection import HangDetectingWriter, peer_pid
 from standfast.runtime.supervisor import has_restart_marker
@@ -89,7 +89,7 @@ class QuorumDevice(Protocol):
 
 
 QuorumDeviceFactory = Callable[
-    [asyncio.AbstractEventLoop, Callable[[ThirdVoteAnswer], None], Callable[[Report], None]], QuorumDevice
+    [asyncio.AbstractEventLoop, Callable[[QuorumDeviceAnswer], None], Callable[[Report], None]], QuorumDevice
 ]
 """A factory for the quorum device connection. It takes the event loop, a callback for votes and a callback for log reports."""
 
@@ -100,9 +100,9 @@ MANAGER_STOP_TIMEOUT_S = 3.5
 supervisor kills it.
 """
 
-OLD_SOCKET_LINGER_S = 10.0
+RETIRED_SOCKET_CLOSE_DELAY_S = 10.0
 SOCKET_ERRORS_PER_WAKEUP_MAX = 1024
-UNSENT_BYTES_MAX = 64 * 1024 * 1024
+UNSENT_TO_MANAGER_BYTES_MAX = 64 * 1024 * 1024
 
 
 def now_us() -> int:
@@ -110,7 +110,7 @@ def now_us() -> int:
     return time.monotonic_ns() // 1000
 
 
-class EngineHost:
+class EngineProcessRunner:
     """Runs the cluster engine (membership and messaging) on a HeartbeatLoop, and performs its I/O, until the engine halts."""
 
     def __init__(
@@ -126,7 +126,7 @@ class EngineHost:
         reopen_logs: Callable[[], None],
         admin_gid: int | None,
         third_vote: Callable[[ClusterConfig], QuorumDeviceFactory | None],
-        keys: KeyFiles | None = None,
+        keys: AuthkeyFiles | None = None,
     ) -> None:
         """Set up the I/O of the engine process.
 
@@ -209,7 +209,7 @@ class EngineHost:
 
     def _open_socket(self, link: int, address: Address, *, may_lack: bool = False) -> socket.socket:
         sock = _bind_udp_socket(address, may_lack=may_lack)
-        running_heartbeat_loop().direct.add_reader(sock.fileno(), partial(self._on_readable, link, sock))
+        get_running_heartbeat_loop().direct.add_reader(sock.fileno(), partial(self._on_readable, link, sock))
         return sock
 
     def _bind_new_addresses(self, addresses: tuple[Address, ...]) -> None:
@@ -239,7 +239,7 @@ class EngineHost:
     def _move_links_to_addresses(self, addresses: tuple[Address, ...]) -> None:
         """Move each link to its new local address in `addresses`, after corosync.conf has changed.
 
-        The old sockets are read for OLD_SOCKET_LINGER_S more, because peers may still send to the old addresses.
+        The old sockets are read for RETIRED_SOCKET_CLOSE_DELAY_S more, because peers may still send to the old addresses.
         """
         self._bind_new_addresses(addresses)
         for link, (old, new) in enumerate(zip(self._binds, addresses, strict=False)):
@@ -254,7 +254,7 @@ class EngineHost:
 
     def _close_sockets_later(self, retired_sockets: Sequence[socket.socket | PingSocket]) -> None:
         self._former += retired_sockets
-        asyncio.get_running_loop().call_later(OLD_SOCKET_LINGER_S, self._close_retired_sockets, tuple(retired_sockets))
+        asyncio.get_running_loop().call_later(RETIRED_SOCKET_CLOSE_DELAY_S, self._close_retired_sockets, tuple(retired_sockets))
 
     def _close_retired_sockets(self, retired_sockets: Sequence[socket.socket | PingSocket]) -> None:
         for each in retired_sockets:
@@ -265,7 +265,7 @@ class EngineHost:
     @staticmethod
     def _close_socket(sock: socket.socket | PingSocket) -> None:
         if sock.fileno() >= 0:
-            running_heartbeat_loop().direct.remove_reader(sock.fileno())
+            get_running_heartbeat_loop().direct.remove_reader(sock.fileno())
         sock.close()
 
     def leave(self) -> None:
@@ -309,7 +309,7 @@ class EngineHost:
                 case SendDatagram():
                     self._send_datagram(effect)
                 case SetTimer():
-                    running_heartbeat_loop().direct.set_timer(effect.at_us / 1e6, self._on_timer)
+                    get_running_heartbeat_loop().direct.set_timer(effect.at_us / 1e6, self._on_timer)
                 case ToKeeper() | ToClient():
                     self._send_to_local_process(effect)
                 case SendPing():
@@ -427,9 +427,9 @@ class EngineHost:
                 self._step_engine(PortUnreachable(link, (target[0], target[1])))
 
     def _open_ping_socket(self, link: int, address: Address) -> PingSocket:
-        echo = PingSocket(address[0], os.urandom(COOKIE_BYTES))
+        echo = PingSocket(address[0], os.urandom(PING_COOKIE_BYTES))
         if echo.fileno() >= 0:
-            running_heartbeat_loop().direct.add_reader(echo.fileno(), partial(self._on_ping_reply, link, echo))
+            get_running_heartbeat_loop().direct.add_reader(echo.fileno(), partial(self._on_ping_reply, link, echo))
         else:
             why = "a peer that stalls briefly is declared dead after the usual timeout"
             self._log_and_forward_report(notice("engine.no-echo", f"peers cannot be pinged on {address[0]}: {echo.fault}", why))
@@ -493,7 +493,7 @@ class EngineHost:
         if self._client is None or self._client.is_closing():
             return
         self._client.write(frame)
-        if self._client.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
+        if self._client.transport.get_write_buffer_size() > UNSENT_TO_MANAGER_BYTES_MAX:
             self._client.transport.abort()
             self._log_and_forward_report(
                 error("engine.manager-slow", "the manager is not reading: its connection is closed", "", "see the manager's log")
@@ -509,12 +509,12 @@ class EngineHost:
 
     async def _serve_address_keeper(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._keepers.add(line := HangDetectingWriter(writer, self._log_and_forward_report))
-        writer.write(MEMBERSHIP_FRAMES.encode(self._membership))
-        buffer = FrameBuffer(MEMBERSHIP_FRAMES.frame_bytes_max)
+        writer.write(MEMBERSHIP_CODEC.encode(self._membership))
+        buffer = FrameBuffer(MEMBERSHIP_CODEC.frame_bytes_max)
         try:
             while data := await reader.read(1 << 12):
                 for body in buffer.feed(data):
-                    self._step_engine(MEMBERSHIP_FRAMES.decode(body))
+                    self._step_engine(MEMBERSHIP_CODEC.decode(body))
         except (ConnectionError, Malformed, asyncio.CancelledError):
             return
         finally:
@@ -524,7 +524,7 @@ class EngineHost:
     def _send_to_address_keepers(self, membership: ConfirmedMembership) -> None:
         self._membership = membership
         for line in self._keepers:
-            line.write(time.monotonic(), MEMBERSHIP_FRAMES.encode(membership))
+            line.write(time.monotonic(), MEMBERSHIP_CODEC.encode(membership))
 
     # ---- tools ---------------------------------------------------------------------------------------------------
 

@@ -36,7 +36,7 @@ class HeartbeatLoop(asyncio.SelectorEventLoop):
         return super().call_at(*arguments, **options)
 
 
-def running_heartbeat_loop() -> HeartbeatLoop:
+def get_running_heartbeat_loop() -> HeartbeatLoop:
     loop = asyncio.get_running_loop()
     assert isinstance(loop, HeartbeatLoop)
     return loop

@@ -21,9 +21,9 @@ from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
 from standfast.host.secret_files import load_cluster_key
 from standfast.joining.join_exchange import Admit, Admitted, JoinInput, JoinServer, Received, Save, SendTo
 from standfast.joining.join_messages import JoinPackage
-from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, INVITE_REMEDY, Address, Invitations
+from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, NEW_TOKEN_REMEDY, Address, Invitations
 from standfast.runtime.api_server import Caller, Json, failure, success
-from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, ConfigSource, ReloadOutcome
+from standfast.runtime.engine.corosync_conf_reload import BackgroundTasks, CorosyncConfFile, ReloadOutcome
 from standfast.runtime.journal_file import read_file, write_file
 
 FILE = "invitations"
@@ -39,8 +39,8 @@ class JoinServerIo:
     def __init__(
         self,
         folder: Path,
-        source: ConfigSource,
-        keys: KeyFiles | None,
+        source: CorosyncConfFile,
+        keys: AuthkeyFiles | None,
         addresses: Callable[[], tuple[Address, ...]],
         on_report: Callable[[Report], None],
     ) -> None:
@@ -148,7 +148,7 @@ class JoinServerIo:
             return "", self._files_for_joining_host(admission, admission.node)
         if admission.node:
             why = f"{admission.node} has been removed from the cluster since"
-            raise Refused(error("join.removed", "the token has been used by this host", why, INVITE_REMEDY))
+            raise Refused(error("join.removed", "the token has been used by this host", why, NEW_TOKEN_REMEDY))
         text = self._source.path.read_text(encoding="utf-8")
         edit = with_replaced_node if request.is_replacing else with_node_added
         after = edit(text, config, request.name, admission.address, request.addresses)
@@ -188,7 +188,7 @@ def _now_s() -> int:
     return int(time.time())
 
 
-class KeyFiles:
+class AuthkeyFiles:
     """The cluster key on disk: `authkey` (totem.keyfile) and, during a key rotation, `authkey.next` beside it.
 
     A crash at any point leaves a state that the next start accepts: only the old key, both keys, or only the new key.
@@ -210,7 +210,7 @@ class KeyFiles:
         try:
             write_file(self.next, os.urandom(KEY_BYTES_DEFAULT), 0o400)
         except OSError as fault:
-            raise Refused(_write_error_report(self.next, fault)) from None
+            raise Refused(_report_for_failed_write(self.next, fault)) from None
         return True
 
     def finish_rotation(self) -> None:
@@ -224,8 +224,8 @@ class KeyFiles:
             finally:
                 os.close(folder)
         except OSError as fault:
-            raise Refused(_write_error_report(self.path, fault)) from None
+            raise Refused(_report_for_failed_write(self.path, fault)) from None
 
 
-def _write_error_report(path: Path, fault: OSError) -> Report:
+def _report_for_failed_write(path: Path, fault: OSError) -> Report:
     return error("authkey.not-written", f"cannot write {path}", fault.strerror or str(fault), "free space or repair the disk")

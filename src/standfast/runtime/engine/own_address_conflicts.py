@@ -18,17 +18,17 @@ import time
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from standfast.agents.ip.ip_effects import Interface, NeighbourHeard
+from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, Interface
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
 from standfast.runtime.keeper import netlink_messages
 from standfast.runtime.keeper.arp_ndp import (
     ETH_ARP,
-    Neighbours,
-    address_change_filter,
+    ArpNdpSockets,
     arp_filter,
     arp_probe,
     attach_filter,
+    netlink_address_change_filter,
     open_packet_socket,
     parse_address_claim,
 )
@@ -38,13 +38,13 @@ ARP_PROBE_REPLY_TIMEOUT_S = 0.1
 
 ARP_PROBE_COUNT = 2
 
-ANNOUNCEMENT_INTERVAL_S_MIN = 0.1
+ARP_ANNOUNCEMENT_INTERVAL_S_MIN = 0.1
 """After announcing our address by ARP, do not answer another host's announcement of it for this long.
 
 Without this pause, two nodes with the same address would answer each other forever.
 """
 
-INTERFACE_CACHE_S = 1.0
+INTERFACE_CACHE_TTL_S = 1.0
 """How long the list of this host's interfaces is cached.
 
 Reading the list for every frame of an ARP flood would delay the engine's heartbeats.
@@ -63,13 +63,13 @@ def find_conflicting_engine(own_ip: str) -> str:
         if ":" in own_ip or place is None or len(place.mac) != 6:
             return ""
         with open_packet_socket(place.name, ETH_ARP, arp_filter((own_ip,))) as sock:
-            heard = _probe_for_announcing_macs(sock, place.mac, own_ip)
+            heard = _probe_ip_and_collect_announcer_macs(sock, place.mac, own_ip)
     except (OSError, Malformed):
         return ""
     return next((mac.hex(":") for mac in sorted(heard - network.macs)), "")
 
 
-def _probe_for_announcing_macs(sock: socket.socket, mac: bytes, ip: str) -> set[bytes]:
+def _probe_ip_and_collect_announcer_macs(sock: socket.socket, mac: bytes, ip: str) -> set[bytes]:
     """Send ARP probes for `ip`, and return the MACs of the hosts that announce it."""
     heard = set()
     for _ in range(ARP_PROBE_COUNT):
@@ -134,11 +134,11 @@ class AddressWatch:
         `on_address_claimed` is called with the claimed address and the MAC of the other host.
         """
         self._loop, self._claimed = loop, on_address_claimed
-        self._network, self._read_s = HostAddressesAndMacs({}, frozenset()), -INTERFACE_CACHE_S
+        self._network, self._read_s = HostAddressesAndMacs({}, frozenset()), -INTERFACE_CACHE_TTL_S
         self._announced_s: dict[str, float] = {}
         self._places: dict[str, Interface | None] = {}  # The interface on which each address is watched.
         self._changes: socket.socket | None = None
-        self._neighbours = Neighbours(
+        self._neighbours = ArpNdpSockets(
             loop, self._interface_by_name, lambda: self._cached_addresses_and_macs().macs, self._on_arp_frame, on_report
         )
 
@@ -152,7 +152,7 @@ class AddressWatch:
             self._changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
             # Every renewal of a failover IP causes a netlink notification, which would needlessly wake the engine.
             # Let only notifications about this node's own addresses through.
-            attach_filter(self._changes, address_change_filter(tuple(self._places)))
+            attach_filter(self._changes, netlink_address_change_filter(tuple(self._places)))
             self._changes.bind((0, _RTMGRP_IPV4_IFADDR))
             self._loop.add_reader(self._changes.fileno(), self._on_address_change, self._changes)
         self._update_watched_interfaces()
@@ -160,7 +160,7 @@ class AddressWatch:
     def _on_address_change(self, changes: socket.socket) -> None:
         with contextlib.suppress(OSError):  # A buffer overrun is harmless, because all addresses are read again below.
             changes.recv(1)
-        self._read_s = -INTERFACE_CACHE_S
+        self._read_s = -INTERFACE_CACHE_TTL_S
         self._update_watched_interfaces()
 
     def _update_watched_interfaces(self) -> None:
@@ -175,14 +175,14 @@ class AddressWatch:
                     self._neighbours.watch(new.name, ip, on=True)
                 self._places[ip] = new
 
-    def _on_arp_frame(self, event: NeighbourHeard) -> None:
+    def _on_arp_frame(self, event: ArpOrNdpFrameReceived) -> None:
         place = self._cached_addresses_and_macs().places.get(event.ip)
         if place is None:
             return
         now_s = self._loop.time()
         if (
             event.kind != "announcement"
-            or now_s - self._announced_s.get(event.ip, -ANNOUNCEMENT_INTERVAL_S_MIN) >= ANNOUNCEMENT_INTERVAL_S_MIN
+            or now_s - self._announced_s.get(event.ip, -ARP_ANNOUNCEMENT_INTERVAL_S_MIN) >= ARP_ANNOUNCEMENT_INTERVAL_S_MIN
         ):
             self._announced_s[event.ip] = now_s
             with contextlib.suppress(OSError):  # Ignore the error that occurs if the interface has just disappeared.
@@ -196,7 +196,7 @@ class AddressWatch:
     def _cached_addresses_and_macs(self) -> HostAddressesAndMacs:
         """Return this host's addresses and MACs, cached for up to one second."""
         now_s = self._loop.time()
-        if now_s - self._read_s >= INTERFACE_CACHE_S:
+        if now_s - self._read_s >= INTERFACE_CACHE_TTL_S:
             self._read_s = now_s
             with contextlib.suppress(OSError, Malformed):
                 self._network = read_own_addresses_and_macs()

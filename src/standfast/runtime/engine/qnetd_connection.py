@@ -23,13 +23,13 @@ from pathlib import Path
 from typing import Any
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, ThirdVoteAnswer, TimerFired
+from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.report import LogReport, Refused, Report, error
 from standfast.engine.engine_contract import QuorumDeviceStatus
 from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
 from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
-from standfast.engine.quorum.qnetd_messages import Ring
+from standfast.engine.quorum.qnetd_messages import QnetdRingId
 from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership
 from standfast.runtime.keeper.address_keeper_connection import HeldAddressesFile
 
@@ -61,7 +61,7 @@ class QnetdConnection:
         server: QnetdServerSettings,
         run_dir: Path,
         loop: asyncio.AbstractEventLoop,
-        on_vote: Callable[[ThirdVoteAnswer], None],
+        on_vote: Callable[[QuorumDeviceAnswer], None],
         on_report: Callable[[Report], None],
     ) -> None:
         """Set up the connection. `run_dir` contains the list of failover IPs that this node holds."""
@@ -79,7 +79,7 @@ class QnetdConnection:
         self._no_context = ""
 
     def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        ring = Ring(effect.view.coordinator, effect.view.seq)
+        ring = QnetdRingId(effect.view.coordinator, effect.view.seq)
         event: qnetd.ClientInput
         if isinstance(effect, AskThirdVote):
             is_serving = bool(HeldAddressesFile(self._run_dir).read())
@@ -109,7 +109,7 @@ class QnetdConnection:
     def _step_protocol_client(self, event: qnetd.ClientInput) -> None:
         for effect in self._client.step(time.monotonic_ns() // 1000, event):
             match effect:
-                case ThirdVoteAnswer():
+                case QuorumDeviceAnswer():
                     self._on_vote(effect)
                 case qnetd.SendToQnetd(data):
                     if self._wire is not None:
@@ -169,7 +169,7 @@ class QnetdConnection:
             self._close_with_error(self._no_context, CERTIFICATE_REMEDY)
             return
         try:
-            await wire.encrypt(self._loop, self._context)
+            await wire.upgrade_to_tls(self._loop, self._context)
         except (OSError, ssl.SSLError) as fault:
             self._close_with_error(f"TLS: {fault}", CERTIFICATE_REMEDY)
             return
@@ -230,11 +230,11 @@ class _QnetdTcpProtocol(asyncio.Protocol):
         if self._transport is not None:
             self._transport.close()
 
-    async def encrypt(self, loop: asyncio.AbstractEventLoop, context: ssl.SSLContext) -> None:
+    async def upgrade_to_tls(self, loop: asyncio.AbstractEventLoop, context: ssl.SSLContext) -> None:
         """Upgrade the connection to TLS. Raise OSError if the peer's certificate is not that of a qnetd server."""
         assert self._transport is not None
         encrypted = await loop.start_tls(self._transport, self, context, server_hostname=SERVER_COMMON_NAME)
-        if encrypted is None or not is_server_certificate(encrypted.get_extra_info("peercert")):
+        if encrypted is None or not is_qnetd_server_certificate(encrypted.get_extra_info("peercert")):
             raise ConnectionError(f"its certificate is not that of a {SERVER_COMMON_NAME}")
         self._transport = encrypted
 
@@ -279,7 +279,7 @@ def _tls_context_from_pem(pem_data: bytes) -> ssl.SSLContext:
     return context
 
 
-def is_server_certificate(certificate: object) -> bool:
+def is_qnetd_server_certificate(certificate: object) -> bool:
     """Return True if the certificate (from SSLObject.getpeercert) belongs to a qnetd server rather than to a cluster."""
     subject = certificate.get("subject", ()) if isinstance(certificate, dict) else ()
     return (("commonName", SERVER_COMMON_NAME),) in subject

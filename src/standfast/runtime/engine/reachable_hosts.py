@@ -22,11 +22,11 @@ import struct
 
 from standfast.engine.engine_effects import Address
 
-COOKIE_BYTES = 8
+PING_COOKIE_BYTES = 8
 REPLIES_PER_WAKEUP_MAX = 64
 
 _ICMP_HEADER = struct.Struct("!BBHHH")
-_ECHO_PAYLOAD = struct.Struct(f"!{COOKIE_BYTES}sQ")
+_ECHO_PAYLOAD = struct.Struct(f"!{PING_COOKIE_BYTES}sQ")
 _SOL_RAW = 255
 _ICMP_FILTER = 1
 _IP_FREEBIND, _IPV6_FREEBIND = 15, 78
@@ -40,7 +40,7 @@ class PingSocket:
 
     def __init__(self, local: str, cookie: bytes) -> None:
         """Open a raw socket on the address `local`. If that fails, record the error in `fault` and send no pings."""
-        assert len(cookie) == COOKIE_BYTES
+        assert len(cookie) == PING_COOKIE_BYTES
         self._cookie = cookie
         self._is_v6 = ":" in local
         self._numbers: dict[Address, int] = {}

@@ -17,22 +17,22 @@ import msgspec
 
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
-    AnnounceAgain,
     ClusterLinkState,
     KeeperAnswer,
     KeeperClusterSettings,
     KeeperRequest,
-    LateLeaseRenewals,
+    LateLeaseRenewalCount,
     LeaveAddressesUp,
     ManagerConnected,
     PrepareTakeover,
+    RestartAddressAnnouncements,
     RunIpOperation,
     TakeoverExpected,
 )
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.message_frames import FrameBuffer, MessageFrames
-from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceChanged
+from standfast.base.message_frames import FrameBuffer, MessageFrameCodec
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import Report, notice
 from standfast.engine.engine_contract import Reported
 from standfast.engine.engine_protocols import ConfirmedMembership
@@ -40,29 +40,30 @@ from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
 KEEPER_SOCKET_NAME = "keeper.sock"
 FRAME_BYTES_MAX = 1 << 20
-REQUEST_FRAMING = MessageFrames(
+REQUEST_FRAMING = MessageFrameCodec(
     (
         ManagerConnected,
         KeeperClusterSettings,
         RunIpOperation,
         CancelNativeOperation,
         AddressesRevoked,
-        AnnounceAgain,
+        RestartAddressAnnouncements,
         ConfirmedMembership,
         LeaveAddressesUp,
         PrepareTakeover,
     ),
     FRAME_BYTES_MAX,
 )
-ANSWER_FRAMING = MessageFrames(
-    (NativeOperationDone, NativeResourceChanged, LateLeaseRenewals, Reported, TakeoverExpected, ClusterLinkState), FRAME_BYTES_MAX
+ANSWER_FRAMING = MessageFrameCodec(
+    (NativeOperationDone, NativeResourceStateChanged, LateLeaseRenewalCount, Reported, TakeoverExpected, ClusterLinkState),
+    FRAME_BYTES_MAX,
 )
 Request = KeeperRequest | ConfirmedMembership
-Answer = KeeperAnswer | LateLeaseRenewals | Reported
+Answer = KeeperAnswer | LateLeaseRenewalCount | Reported
 
 RECONNECT_INTERVAL_S = 0.05
 KEEPER_START_DELAY_S = 2.0
-KEEPER_START_RETRY_S = 10.0
+KEEPER_START_RETRY_INTERVAL_S = 10.0
 
 
 class KeeperConnection:
@@ -89,7 +90,7 @@ class KeeperConnection:
                 reader, writer = await asyncio.open_unix_connection(self._path)
             except OSError:
                 if time.monotonic() >= start_at_s:
-                    start_at_s = time.monotonic() + KEEPER_START_RETRY_S
+                    start_at_s = time.monotonic() + KEEPER_START_RETRY_INTERVAL_S
                     self._log(notice("manager.starts-keeper", "no address keeper runs here: the manager starts one"))
                     self._start_keeper()
                 await asyncio.sleep(RECONNECT_INTERVAL_S)

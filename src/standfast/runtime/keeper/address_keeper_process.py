@@ -20,7 +20,7 @@ import msgspec
 
 from standfast.agents.ip.ip_effects import (
     ClusterLinkState,
-    LateLeaseRenewals,
+    LateLeaseRenewalCount,
     ManagerConnected,
     NetworkChanged,
     PersistHeldAddress,
@@ -30,10 +30,10 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.message_frames import FrameBuffer
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport, Report, error
 from standfast.engine.engine_contract import Reported
-from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES
+from standfast.engine.engine_protocols import MEMBERSHIP_CODEC
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.runtime.keeper.address_keeper_connection import (
     ANSWER_FRAMING,
@@ -42,18 +42,18 @@ from standfast.runtime.keeper.address_keeper_connection import (
     REQUEST_FRAMING,
     HeldAddressesFile,
 )
-from standfast.runtime.keeper.netlink import Network, SourcedRoutes
-from standfast.runtime.manager.engine_connection import follow_membership_confirmations
+from standfast.runtime.keeper.netlink import KernelNetworkIo, SourcedRoutes
+from standfast.runtime.manager.engine_connection import receive_membership_confirmations
 
 SHUTDOWN_GRACE_S = 0.05
 """How long to keep running after SIGTERM or SIGINT, so that the manager's last requests are still read."""
 
-ROUTES_FILE = "sourced-routes.json"
+ROUTES_WITH_SOURCE_IP_FILE = "sourced-routes.json"
 
 IDLE_EXIT_AFTER_S = 60.0
 
 
-class AddressKeeperHost:
+class AddressKeeperProcessRunner:
     """Runs an AddressKeeper, which holds this node's failover IPs, on an asyncio loop until a signal stops it.
 
     After the stop, the failover IPs stay configured until their lifetime in the kernel ends, so that the next keeper process
@@ -75,13 +75,13 @@ class AddressKeeperHost:
         self._ends_when_idle = ends_when_idle
         self._holdings = HeldAddressesFile(run_dir)
         self._routes: SourcedRoutes = ()
-        """The routes with a preferred source address, as last saved in ROUTES_FILE.
+        """The routes with a preferred source address, as last saved in ROUTES_WITH_SOURCE_IP_FILE.
 
         If a failover IP expires while no address keeper runs, the kernel deletes the routes that have this IP as their source.
         The file lets the next address keeper process restore them.
         """
         with contextlib.suppress(OSError, *DECODE_ERRORS):
-            self._routes = msgspec.json.decode((run_dir / ROUTES_FILE).read_bytes(), type=SourcedRoutes)
+            self._routes = msgspec.json.decode((run_dir / ROUTES_WITH_SOURCE_IP_FILE).read_bytes(), type=SourcedRoutes)
         self._timer: asyncio.TimerHandle | None = None
         self._manager: asyncio.StreamWriter | None = None
         self._reported_late_renewals: int | None = None
@@ -90,7 +90,7 @@ class AddressKeeperHost:
         It is None unless a connected manager has subscribed to this counter and to log reports.
         """
         self._had_engine = False
-        self._network: Network | None = None
+        self._network: KernelNetworkIo | None = None
         self._ended = asyncio.Event()
         self._is_unneeded = False
 
@@ -100,7 +100,7 @@ class AddressKeeperHost:
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, loop.call_later, SHUTDOWN_GRACE_S, self._ended.set)
 
-        self._network = Network(loop, self._step_keeper, self._log_and_forward_report)
+        self._network = KernelNetworkIo(loop, self._step_keeper, self._log_and_forward_report)
         self._network.open(self._routes)
         self._perform(self._keeper.start(_now_us()))
 
@@ -113,7 +113,7 @@ class AddressKeeperHost:
         tasks = []
         if self._listens_to_engine:
             tasks.append(
-                asyncio.create_task(follow_membership_confirmations(self._run_dir, self._on_engine_connected, self._step_keeper))
+                asyncio.create_task(receive_membership_confirmations(self._run_dir, self._on_engine_connected, self._step_keeper))
             )
         if self._ends_when_idle:
             tasks.append(asyncio.create_task(self._exit_when_idle()))
@@ -135,17 +135,21 @@ class AddressKeeperHost:
             what = "the address keeper hit an internal error and is restarting; it keeps the addresses that are up"
             self._log_and_forward_report(error("keeper.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
-        if isinstance(event, NetworkChanged) and self._network is not None and self._routes != self._network.sourced_routes:
-            self._routes = self._network.sourced_routes
+        if (
+            isinstance(event, NetworkChanged)
+            and self._network is not None
+            and self._routes != self._network.routes_with_source_ip
+        ):
+            self._routes = self._network.routes_with_source_ip
             with contextlib.suppress(OSError):  # /run is in memory, so this write does not block.
-                (self._run_dir / ROUTES_FILE).write_bytes(msgspec.json.encode(self._routes))
+                (self._run_dir / ROUTES_WITH_SOURCE_IP_FILE).write_bytes(msgspec.json.encode(self._routes))
         if isinstance(event, ManagerConnected):
             self._reported_late_renewals = -1 if event.wants_reports else None
         elif isinstance(event, ManagerLost):
             self._reported_late_renewals = None
         if self._reported_late_renewals not in (None, self._keeper.late_renewals) and self._manager is not None:
             self._reported_late_renewals = self._keeper.late_renewals
-            self._manager.write(ANSWER_FRAMING.encode(LateLeaseRenewals(self._reported_late_renewals)))
+            self._manager.write(ANSWER_FRAMING.encode(LateLeaseRenewalCount(self._reported_late_renewals)))
 
     def _log_and_forward_report(self, report: Report) -> None:
         """Log the report, and forward it to the manager for the cluster's history."""
@@ -157,7 +161,7 @@ class AddressKeeperHost:
         assert self._network is not None
         for effect in effects:
             match effect:
-                case NativeOperationDone() | NativeResourceChanged() | TakeoverExpected() | ClusterLinkState():
+                case NativeOperationDone() | NativeResourceStateChanged() | TakeoverExpected() | ClusterLinkState():
                     if self._manager is not None:
                         self._manager.write(ANSWER_FRAMING.encode(effect))
                 case SetTimer(at_us):
@@ -174,7 +178,7 @@ class AddressKeeperHost:
     def _on_engine_connected(self, engine: asyncio.StreamWriter) -> None:
         """If the membership engine has restarted, send it the last cluster membership that its predecessor confirmed."""
         if self._had_engine:
-            engine.write(MEMBERSHIP_FRAMES.encode(self._keeper.membership))
+            engine.write(MEMBERSHIP_CODEC.encode(self._keeper.membership))
         self._had_engine = True
 
     async def _serve_manager(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Literal
 
 from standfast.agents.ip.ip_effects import (
+    ArpOrNdpFrameReceived,
     Interface,
-    NeighbourHeard,
 )
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, warning
@@ -35,7 +35,7 @@ SOCKET_CLOSE_DELAY_S = 1.0
 must not slow down an address takeover.
 """
 
-PROXY_ARP_TEST_WAIT_S = 1.0
+PROXY_ARP_TEST_REPLY_TIMEOUT_S = 1.0
 """How long to keep listening for replies after the last request that tests whether a host is only an ARP proxy."""
 
 ETH_IPV4, ETH_ARP, ETH_IPV6 = 0x0800, 0x0806, 0x86DD
@@ -234,7 +234,7 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     return tuple(program)
 
 
-def address_change_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
+def netlink_address_change_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     """Return a BPF program for a netlink socket that accepts only messages about these IPv4 addresses.
 
     The program reads the address at a fixed offset. That works because Linux puts IFA_ADDRESS first (see inet_fill_ifaddr).
@@ -338,7 +338,7 @@ class _WatchedInterface:
         return tuple(ip for ip in {**self.ips, self.own: None} if ip and ":" not in ip)
 
 
-class Neighbours:
+class ArpNdpSockets:
     """Sends and receives ARP and IPv6 neighbour discovery frames.
 
     The methods raise OSError: EPERM without CAP_NET_RAW, and ENODEV if the interface is gone.
@@ -349,7 +349,7 @@ class Neighbours:
         loop: asyncio.AbstractEventLoop,
         interface: Callable[[str], Interface | None],
         own_macs: Callable[[], frozenset[bytes]],
-        on_heard: Callable[[NeighbourHeard], None],
+        on_heard: Callable[[ArpOrNdpFrameReceived], None],
         on_report: Callable[[Report], None],
     ) -> None:
         self._loop, self._interface, self._own_macs = loop, interface, own_macs
@@ -364,7 +364,7 @@ class Neighbours:
     def watch(self, interface: str, ip: str, *, on: bool) -> None:
         """Start or stop receiving ARP and neighbour discovery frames about `ip` on `interface`."""
         if on:
-            watched = self._watched_interface(interface)
+            watched = self._get_or_create_watched_interface(interface)
             watched.ips[ip] = None
             self._listen_for_address(interface, watched, ip)
             return
@@ -397,10 +397,10 @@ class Neighbours:
         - A proxy also answers an ARP probe for `own_ip`. That probe is sent first, so that its reply arrives first.
         - A real user of `ip` answers a ping. The ping is sent as a raw frame, because this host may have `ip` configured too.
         """
-        link, watched = self._require_interface(interface), self._watched_interface(interface)
+        link, watched = self._require_interface(interface), self._get_or_create_watched_interface(interface)
         if watched.examination is not None:
             watched.examination.cancel()
-        watched.examination = self._loop.call_later(PROXY_ARP_TEST_WAIT_S, self._end_proxy_arp_test, watched)
+        watched.examination = self._loop.call_later(PROXY_ARP_TEST_REPLY_TIMEOUT_S, self._end_proxy_arp_test, watched)
         watched.examined[ip] = target_mac
         if watched.own != own_ip:
             watched.own = own_ip
@@ -432,7 +432,7 @@ class Neighbours:
             raise OSError(errno.ENODEV, f"interface {interface} is gone")
         return link
 
-    def _watched_interface(self, interface: str) -> _WatchedInterface:
+    def _get_or_create_watched_interface(self, interface: str) -> _WatchedInterface:
         """Return the record of an interface's packet sockets and watched addresses, and create it if necessary.
 
         If the interface was recreated and has a new index, its sockets are reopened.
@@ -473,7 +473,7 @@ class Neighbours:
         return sock
 
     def _send(self, interface: str, ether_type: int, frame: bytes) -> None:
-        self._get_or_open_socket(interface, self._watched_interface(interface), ether_type).send(frame)
+        self._get_or_open_socket(interface, self._get_or_create_watched_interface(interface), ether_type).send(frame)
 
     def _on_readable(self, interface: str, sock: socket.socket) -> None:
         watched = self._watched.get(interface)
@@ -492,7 +492,7 @@ class Neighbours:
         ip, mac, kind = said
         if ip == watched_interface.own and kind == "reply":
             for asked in [asked for asked, to in watched_interface.examined.items() if to == mac]:
-                self._on_heard(NeighbourHeard(interface, asked, mac, "proxy"))
+                self._on_heard(ArpOrNdpFrameReceived(interface, asked, mac, "proxy"))
         if ip not in watched_interface.ips or mac in self._own_macs():
             return
         now_us = time.monotonic_ns() // 1000
@@ -500,7 +500,7 @@ class Neighbours:
             watched_interface.window_us, watched_interface.heard = now_us, 0
         watched_interface.heard += 1
         if watched_interface.heard <= NEIGHBOUR_EVENTS_PER_S_MAX:
-            self._on_heard(NeighbourHeard(interface, ip, mac, kind))
+            self._on_heard(ArpOrNdpFrameReceived(interface, ip, mac, kind))
         elif watched_interface.heard == NEIGHBOUR_EVENTS_PER_S_MAX + 1:
             what = f"more than {NEIGHBOUR_EVENTS_PER_S_MAX} claims a second on {interface}, the rest are ignored"
             self._on_report(

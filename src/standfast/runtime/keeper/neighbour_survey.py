@@ -15,10 +15,10 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from itertools import islice
 from pathlib import Path
 
-from standfast.agents.ip.address_place import is_hosts_own_address
+from standfast.agents.ip.address_place import is_unleased_host_address
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_MAX,
-    SURVEY_REPLY_TIME_MS,
+    EXPECTED_ARP_REPLY_TIME_MS,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     Interface,
     InterfaceAddress,
     Neighbour,
@@ -28,13 +28,13 @@ from standfast.agents.ip.ip_effects import (
 from standfast.runtime.keeper import arp_ndp
 from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6, FRAMES_PER_WAKEUP_MAX
 
-ROUTES_READ_MAX = 256
+ROUTE_TABLE_LINES_MAX = 256
 WAIT_AFTER_FIRST_REPLY_S = 0.02  # How long to keep listening after the first reply. Other live hosts reply within this time.
 
 
 def own_addresses(host_addresses: tuple[InterfaceAddress, ...], link: Interface) -> tuple[InterfaceAddress, ...]:
     """Return this host's addresses on the interface, without failover IPs, which must not be the source of an ARP request."""
-    return tuple(a for a in host_addresses if a.interface == link.name and is_hosts_own_address(a))
+    return tuple(a for a in host_addresses if a.interface == link.name and is_unleased_host_address(a))
 
 
 def source_address_for(host_addresses: tuple[InterfaceAddress, ...], ip: str) -> str | None:
@@ -54,7 +54,7 @@ def read_gateway_ips() -> frozenset[str]:
     """Return the gateways of this host's IPv4 routes (proc_net(5))."""
     try:
         with Path("/proc/net/route").open(errors="replace") as table:
-            words = [int(line.split()[2], 16) for line in islice(table, 1, ROUTES_READ_MAX)]
+            words = [int(line.split()[2], 16) for line in islice(table, 1, ROUTE_TABLE_LINES_MAX)]
     except OSError:
         return frozenset()
     return frozenset(str(IPv4Address(word.to_bytes(4, sys.byteorder))) for word in words if word)
@@ -129,10 +129,10 @@ class NeighbourSurvey:
 
     def _finish_survey(self) -> None:
         self.close()
-        known, answered, mirrored = (*self._seen, *self._answerers), self._ips_with_genuine_replies(), tuple(self._mirrored)
+        known, answered, mirrored = (*self._seen, *self._answerers), self._ips_answered_by_real_hosts(), tuple(self._mirrored)
         self._on_end(ReachabilitySurveyDone(self._link.name, known, answered, self._was_silent, mirrored, self._survey.is_strict))
 
-    def _ips_with_genuine_replies(self) -> tuple[str, ...]:
+    def _ips_answered_by_real_hosts(self) -> tuple[str, ...]:
         """Return the IP addresses for which a real host has replied, as opposed to a switch that answers ARP on its behalf.
 
         Such a switch turns our own request into the reply, so we recognize the reply by our padding bytes. In a strict survey
@@ -155,10 +155,10 @@ class NeighbourSurvey:
         self._seen = self._known()
         recent = sorted(self._seen, key=lambda seen: seen.age_s)
         for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
-            if len(self._asked) < NEIGHBOURS_MAX and not (self._survey.is_strict and ":" in ip):
+            if len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and not (self._survey.is_strict and ":" in ip):
                 self._asked.setdefault(ip, self._loop.time())
         macs = {} if self._survey.is_strict and round_number % 2 == 0 else {seen.ip: seen.mac for seen in self._seen}
-        done = self._ips_with_genuine_replies() if self._survey.is_strict else ()
+        done = self._ips_answered_by_real_hosts() if self._survey.is_strict else ()
         for ip in [ip for ip in self._asked if ip not in done]:
             self._probe_neighbour(ip, macs.get(ip, b""))
 
@@ -198,13 +198,13 @@ class NeighbourSurvey:
         own = source_address_for(self._own, ip)
         if is_answer and ip in self._asked and (is_to_us or own is None):
             self._on_neighbour_reply(ip, own, frame)
-        elif ip not in self._asked and len(self._asked) < NEIGHBOURS_MAX and own is not None:
+        elif ip not in self._asked and len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and own is not None:
             self._asked[ip] = self._loop.time()
             self._probe_neighbour(ip)
 
     def _on_neighbour_reply(self, ip: str, own_ip: str | None, frame: bytes) -> None:
         mac, is_strict = frame[6:12], self._survey.is_strict
-        if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * NEIGHBOURS_MAX:
+        if (is_strict or ip in self._survey.ips) and len(self._answerers) < 2 * PROBED_NEIGHBOURS_PER_INTERFACE_MAX:
             self._answerers[Neighbour(ip, mac, 0)] = None
         if arp_ndp.is_arp_reply_made_by_switch(frame):
             self._mirrored[ip] = None
@@ -216,7 +216,7 @@ class NeighbourSurvey:
             self._answered[ip] = None
             if arp_ndp.destination_ip_of_frame(frame) and ip not in self._gateways:
                 self._echoed.add(ip)
-        self._was_silent |= self._loop.time() - self._asked[ip] >= SURVEY_REPLY_TIME_MS / 1000
+        self._was_silent |= self._loop.time() - self._asked[ip] >= EXPECTED_ARP_REPLY_TIME_MS / 1000
         self._schedule_early_finish()
 
     def _schedule_early_finish(self) -> None:
@@ -224,11 +224,11 @@ class NeighbourSurvey:
             self._finish_survey()
             return
         is_census = self._survey.is_strict and not self._survey.served
-        if not self._is_ending and not is_census and (self._ips_with_genuine_replies() or not self._survey.is_strict):
+        if not self._is_ending and not is_census and (self._ips_answered_by_real_hosts() or not self._survey.is_strict):
             self._is_ending = True
             self._timers.append(
                 self._loop.call_later(
-                    SURVEY_REPLY_TIME_MS / 1000 if self._survey.is_strict else WAIT_AFTER_FIRST_REPLY_S,
+                    EXPECTED_ARP_REPLY_TIME_MS / 1000 if self._survey.is_strict else WAIT_AFTER_FIRST_REPLY_S,
                     self._finish_early_if_answered,
                 )
             )
@@ -236,5 +236,5 @@ class NeighbourSurvey:
 
     def _finish_early_if_answered(self) -> None:
         self._is_ending = False
-        if self._sockets and (self._ips_with_genuine_replies() or not self._survey.is_strict):
+        if self._sockets and (self._ips_answered_by_real_hosts() or not self._survey.is_strict):
             self._finish_survey()

@@ -21,23 +21,23 @@ from collections.abc import Callable, Container, Iterator
 from dataclasses import replace
 
 from standfast.agents.ip.ip_effects import (
-    SHARED_NEIGHBOURS_MAX,
-    Announce,
+    NEIGHBOURS_SHARED_WITH_PEERS_MAX,
+    AnnounceAddress,
+    ArpOrNdpFrameReceived,
     DropAddress,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
     Interface,
     InterfaceAddress,
     KernelEffect,
-    KernelRefused,
+    KernelRequestRefused,
     Neighbour,
-    NeighbourHeard,
-    NeighboursRead,
+    NeighbourTableReceived,
     NetworkChanged,
     NetworkState,
     PutAddress,
     ReachabilitySurveyDone,
-    ReadNeighbours,
+    ReadNeighbourTable,
     ReadNetworkState,
     ResetTcpConnections,
     RestoreRoute,
@@ -46,9 +46,9 @@ from standfast.agents.ip.ip_effects import (
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
+    SetArpAndNdpListening,
     ShareWitnesses,
     SurveyReachability,
-    WatchAddressFrames,
     WitnessesShared,
 )
 from standfast.agents.ip.isolation_check import WITNESS_AGE_S_MAX
@@ -56,10 +56,10 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, notice, warning
 from standfast.runtime.keeper import netlink_messages as rtnl
-from standfast.runtime.keeper.arp_ndp import Neighbours, sysctl_name, sysctl_path
+from standfast.runtime.keeper.arp_ndp import ArpNdpSockets, sysctl_name, sysctl_path
 from standfast.runtime.keeper.handover_frames import HandoverSocket
 from standfast.runtime.keeper.neighbour_survey import NeighbourSurvey, own_addresses, read_gateway_ips, source_address_for
-from standfast.runtime.keeper.new_neighbours import NewNeighbourWatch
+from standfast.runtime.keeper.new_neighbours import NewNeighbourWatcher
 from standfast.runtime.keeper.witness_frames import WitnessListSocket
 
 # The netlink groups to subscribe to: RTMGRP_LINK, IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR and IPV6_ROUTE.
@@ -80,10 +80,10 @@ NETWORK_EVENT_INTERVAL_S_MIN = (
 
 NetworkEvent = (
     NetworkChanged
-    | NeighbourHeard
+    | ArpOrNdpFrameReceived
     | ReachabilitySurveyDone
-    | KernelRefused
-    | NeighboursRead
+    | KernelRequestRefused
+    | NeighbourTableReceived
     | WitnessesShared
     | HandoverSignalHeard
 )
@@ -117,7 +117,7 @@ class KernelNetworkCache:
         if message_type in (rtnl.NEWADDR, rtnl.DELADDR):
             return self._apply_address_message(message_type, message)
         if message_type in (rtnl.NEWROUTE, rtnl.DELROUTE):
-            return self._apply_connected_route_message(message_type, message) | self._apply_route_with_source_message(
+            return self._apply_connected_route_message(message_type, message) | self._apply_source_ip_route_message(
                 message_type, message
             )
         return False
@@ -139,7 +139,7 @@ class KernelNetworkCache:
         routes = tuple(Route(r.network, name[r.index], r.metric) for r in self.routes if r.index in name)
         return NetworkState(tuple(self.links.values()), addresses, routes)
 
-    def drop_routes_without_source(self) -> None:
+    def drop_routes_whose_source_ip_is_gone(self) -> None:
         """Remove the cached routes whose source address is gone, and queue them to be reported as lost.
 
         The kernel deletes such routes without a notification.
@@ -148,25 +148,25 @@ class KernelNetworkCache:
         gone = [key for key, route in self.sourced.items() if route.source not in here]
         self.lost += map(self.sourced.pop, gone)
 
-    def replace_main_routes(self, dumped: KernelNetworkCache) -> None:
+    def replace_main_table_routes(self, dumped: KernelNetworkCache) -> None:
         """Replace the cached routes of the main table with those from a dump."""
-        self.drop_routes_without_source()
+        self.drop_routes_whose_source_ip_is_gone()
         before, self.routes = self.sourced, dumped.routes
         self.sourced = {key: route for key, route in before.items() if key[0] != rtnl.TABLE_MAIN}
         for key, route in dumped.sourced.items():
-            self._store_route_with_source(key, route, before.get(key))
+            self._store_route_with_source_ip(key, route, before.get(key))
 
-    def _apply_route_with_source_message(self, message_type: int, message: bytes) -> bool:
-        found = rtnl.parse_route_with_source(message)
+    def _apply_source_ip_route_message(self, message_type: int, message: bytes) -> bool:
+        found = rtnl.parse_route_with_source_ip(message)
         if found is None:
             return False
         key, route = found
         before = self.sourced.pop(key, None)
         if message_type == rtnl.NEWROUTE and route.source:
-            self._store_route_with_source(key, route, before)
+            self._store_route_with_source_ip(key, route, before)
         return any(each is not None and each.is_hosts_own for each in (before, self.sourced.get(key)))
 
-    def _store_route_with_source(
+    def _store_route_with_source_ip(
         self, key: rtnl.RouteKey, route: RouteWithSourceAddress, previous_route: RouteWithSourceAddress | None
     ) -> None:
         """Cache a route that has a preferred source address, unless the cache is full.
@@ -202,7 +202,7 @@ class KernelNetworkCache:
         if message_type == rtnl.DELADDR:
             self.addresses.pop(key, None)
             if any(route.source == told.ip for route in self.sourced.values()):
-                self.drop_routes_without_source()
+                self.drop_routes_whose_source_ip_is_gone()
             return True
         before = self.addresses.get(key)
         self.addresses[key] = told
@@ -220,7 +220,7 @@ class KernelNetworkCache:
         return not was_there
 
 
-class Network:
+class KernelNetworkIo:
     """Performs the address keeper's changes to the kernel's addresses and routes, and reports network changes as events.
 
     `on_event` is always called from the event loop, never from inside `perform`.
@@ -241,10 +241,10 @@ class Network:
         self._routes_planned = False
         self._last_event_s = 0.0
         self._surveys: dict[str, NeighbourSurvey] = {}
-        self._neighbours = Neighbours(loop, self._interface_by_name, self._own_macs, on_event, on_report)
+        self._neighbours = ArpNdpSockets(loop, self._interface_by_name, self._own_macs, on_event, on_report)
         self._witnesses = WitnessListSocket(loop, on_event)
         self._handover_signals = HandoverSocket(loop, on_event)
-        self._new_neighbours = NewNeighbourWatch(loop)
+        self._new_neighbours = NewNeighbourWatcher(loop)
         self._recent_neighbour_ips: frozenset[str] = frozenset()
         """The IP addresses that were recently active, according to the last reading of the kernel's neighbour (ARP) table.
 
@@ -257,7 +257,7 @@ class Network:
         """
 
     @property
-    def sourced_routes(self) -> SourcedRoutes:
+    def routes_with_source_ip(self) -> SourcedRoutes:
         """Return the cached routes that have a preferred source address, to be saved across a restart of this process."""
         return tuple(self._picture.sourced.items())
 
@@ -282,7 +282,7 @@ class Network:
             self._witnesses.open()
             self._handover_signals.open()
         self._reload_state()
-        self._schedule_network_changed()
+        self._schedule_network_change_event()
 
     def close(self) -> None:
         """Close all sockets. The failover IPs stay configured in the kernel."""
@@ -301,7 +301,7 @@ class Network:
         self._groups = self._requests = None
 
     def perform(self, effect: KernelEffect) -> None:
-        """Carry out one requested network operation immediately. If the kernel refuses, a KernelRefused event follows."""
+        """Carry out one requested network operation immediately. If the kernel refuses, a KernelRequestRefused event follows."""
         match effect:
             case PutAddress():
                 self._add_or_renew_address(effect)
@@ -318,13 +318,13 @@ class Network:
                 # Only a notification shows that one route has replaced another.
                 self._drain_notifications()
                 self._reload_state()
-                self._schedule_network_changed()
+                self._schedule_network_change_event()
             case EnablePromoteSecondaries():
                 self._enable_promote_secondaries(effect.interface)
             case SetAddressLabel():
                 self._set_ipv6_address_label(effect)
-            case ReadNeighbours(interface):
-                self._loop.call_later(NEIGHBOUR_DUMP_DELAY_S, self._emit_neighbours, interface)
+            case ReadNeighbourTable(interface):
+                self._loop.call_later(NEIGHBOUR_DUMP_DELAY_S, self._emit_neighbour_table, interface)
             case _:
                 self._perform_raw_socket_effect(effect)
 
@@ -334,13 +334,13 @@ class Network:
                 self._send_handover_signal(effect)
             case ShareWitnesses():
                 self._perform_or_report_refusal(effect, lambda: self._broadcast_known_neighbours(effect))
-            case WatchAddressFrames():
+            case SetArpAndNdpListening():
                 self._perform_or_report_refusal(effect, lambda: self._neighbours.watch(effect.interface, effect.ip, on=effect.on))
             case SendAddressProbe():
                 self._perform_or_report_refusal(effect, lambda: self._send_address_probe(effect))
             case SurveyReachability():
                 self._perform_or_report_refusal(effect, lambda: self._start_neighbour_survey(effect))
-            case Announce():
+            case AnnounceAddress():
                 self._perform_or_report_refusal(
                     effect, lambda: self._neighbours.announce(effect.interface, effect.ip, effect.mac)
                 )
@@ -350,13 +350,15 @@ class Network:
     def _add_or_renew_address(self, effect: PutAddress) -> None:
         link = self._interface_by_name(effect.interface)
         if link is None:
-            self._emit_kernel_refused(effect, f"interface {effect.interface} is gone")
+            self._emit_kernel_refusal_event(effect, f"interface {effect.interface} is gone")
             return
         request = rtnl.build_add_address_request(effect, link.index, self._next_sequence_number())
         # This process may have been paused for so long that adding the address is no longer safe.
         # So the deadline is checked as late as possible, right before the system call.
         if time.monotonic_ns() // 1000 >= effect.before_us:
-            self._emit_kernel_refused(effect, f"too late to put {effect.ip}: this node was paused just before the system call")
+            self._emit_kernel_refusal_event(
+                effect, f"too late to put {effect.ip}: this node was paused just before the system call"
+            )
             return
         self._send_address_request(effect, request)
         if effect.valid_s is None:
@@ -378,18 +380,18 @@ class Network:
             why = f"{os.strerror(code)}; the host may use the failover IP as the source of its own connections"
             self._on_report(warning("net.label", f"cannot set the address label of {label.ip}", why, "set preferred_lft=0"))
 
-    def _emit_neighbours(self, interface: str) -> None:
+    def _emit_neighbour_table(self, interface: str) -> None:
         link = self._interface_by_name(interface)
         if link is not None and self._requests is not None:
             known = self._dump_neighbours(link.index)
             self._recent_neighbour_ips = frozenset(seen.ip for seen in known if seen.age_s <= WITNESS_AGE_S_MAX)
-            self._emit(NeighboursRead(interface, known))
+            self._emit(NeighbourTableReceived(interface, known))
 
     def _send_handover_signal(self, effect: SendHandoverSignal) -> None:
         # The handover signal tells other nodes that this host has released the failover IP, so the IP must be gone.
         # Update the cached addresses first: the kernel's notification of a completed deletion is already queued.
         if self._drain_notifications():
-            self._schedule_network_changed()
+            self._schedule_network_change_event()
         link = self._interface_by_name(effect.interface)
         if link is not None and all(address.ip != effect.ip for address in self._picture.addresses.values()):
             # Ignore a failure to broadcast the release of the failover IP, because that signal only speeds up the handover.
@@ -400,14 +402,14 @@ class Network:
     def _broadcast_known_neighbours(self, effect: ShareWitnesses) -> None:
         """Broadcast a list of hosts on this network, which other nodes can probe to test their own connectivity.
 
-        The list holds up to SHARED_NEIGHBOURS_MAX hosts. While it has room, each new neighbour triggers another reading of the
-        kernel's neighbour table.
+        The list holds up to NEIGHBOURS_SHARED_WITH_PEERS_MAX hosts. While it has room, each new neighbour triggers another
+        reading of the kernel's neighbour table.
         """
         link = self._interface_by_name(effect.interface)
         if link is None:
             return
-        if len(effect.witnesses) < SHARED_NEIGHBOURS_MAX:
-            read_again = functools.partial(self.perform, ReadNeighbours(effect.interface))
+        if len(effect.witnesses) < NEIGHBOURS_SHARED_WITH_PEERS_MAX:
+            read_again = functools.partial(self.perform, ReadNeighbourTable(effect.interface))
             self._new_neighbours.wait(link.index, self._recent_neighbour_ips, read_again)
         self._witnesses.send(link.mac, effect)
 
@@ -416,7 +418,7 @@ class Network:
         code = self._send_and_read_errno(request)
         what = f"the route to {route.network} was deleted with a failover IP"
         if not code:
-            if route.source and (found := rtnl.parse_route_with_source(request)) is not None:
+            if route.source and (found := rtnl.parse_route_with_source_ip(request)) is not None:
                 # The kernel's notification will not say that the restored route belongs to the host's own configuration.
                 # So cache the route now, with its `is_hosts_own` flag.
                 self._picture.sourced[found[0]] = route
@@ -429,7 +431,7 @@ class Network:
         if code and not (isinstance(effect, DropAddress) and code in _ALREADY_GONE_ERRNOS):
             verb = "put" if isinstance(effect, PutAddress) else "delete"
             what = f"cannot {verb} {effect.ip}/{effect.prefix} on {effect.interface}: {os.strerror(code)}"
-            self._emit_kernel_refused(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
+            self._emit_kernel_refusal_event(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
 
     def _send_and_read_errno(self, request: bytes) -> int:
         """Send a request and return its errno, 0 on success. The kernel queues the acknowledgement before `send` returns."""
@@ -498,14 +500,14 @@ class Network:
         try:
             operation()
         except OSError as fault:
-            self._emit_kernel_refused(
+            self._emit_kernel_refusal_event(
                 effect, str(fault.strerror or fault), is_permission=fault.errno in (errno.EPERM, errno.EACCES)
             )
 
-    def _emit_kernel_refused(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
+    def _emit_kernel_refusal_event(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
         if is_permission:
             reason += " (it requires root, or the capabilities CAP_NET_ADMIN and CAP_NET_RAW)"
-        self._loop.call_soon(self._emit, KernelRefused(effect, reason, is_permission))
+        self._loop.call_soon(self._emit, KernelRequestRefused(effect, reason, is_permission))
 
     # ---- tracking the kernel's state --------------------------------------------------------------------------------
 
@@ -513,28 +515,28 @@ class Network:
         if self._groups is not None:  # Emit no events after close().
             self._on_event(event)
 
-    def _schedule_network_changed(self) -> None:
+    def _schedule_network_change_event(self) -> None:
         self._answer_planned = True
-        self._loop.call_soon(self._emit_scheduled_network_changed)
+        self._loop.call_soon(self._emit_scheduled_network_change_event)
 
-    def _emit_scheduled_network_changed(self) -> None:
+    def _emit_scheduled_network_change_event(self) -> None:
         # Skip this scheduled event if an earlier callback has already reported the network state, or after close().
         if self._answer_planned and self._groups is not None:
             self._answer_planned = False
             self._drain_notifications()
-            self._emit_network_changed()
+            self._emit_network_change_event()
 
     def _on_readable(self) -> None:
         if not self._drain_notifications():
             return
         wait_s = self._last_event_s + NETWORK_EVENT_INTERVAL_S_MIN - self._loop.time()
         if wait_s <= 0:
-            self._emit_network_changed()
+            self._emit_network_change_event()
         elif not self._answer_planned:
             self._answer_planned = True
-            self._loop.call_later(wait_s, self._emit_scheduled_network_changed)
+            self._loop.call_later(wait_s, self._emit_scheduled_network_change_event)
 
-    def _emit_network_changed(self) -> None:
+    def _emit_network_change_event(self) -> None:
         self._last_event_s = self._loop.time()
         lost, self._picture.lost = tuple(self._picture.lost), []
         self._on_event(NetworkChanged(self._picture.state(self._leased_ips), lost))
@@ -571,10 +573,10 @@ class Network:
         self._drain_notifications()
         self._picture.has_stale_routes = False
         try:
-            self._picture.replace_main_routes(self._dump_routes())
+            self._picture.replace_main_table_routes(self._dump_routes())
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
-        self._emit_network_changed()
+        self._emit_network_change_event()
 
     def _reload_state(self) -> None:
         """Discard the queued notifications and dump the whole state. Changes during the dump arrive as new notifications."""
@@ -596,7 +598,7 @@ class Network:
             self._report_dump_error(fault)
             return
         fresh.sourced, fresh.lost = self._picture.sourced, self._picture.lost
-        fresh.replace_main_routes(routes)
+        fresh.replace_main_table_routes(routes)
         self._picture = fresh
 
     def _report_dump_error(self, fault: Exception) -> None:
@@ -619,7 +621,7 @@ class Network:
             self._requests.send(rtnl.build_dump_request(message_type, family, sequence))
             is_interrupted = False
             for answer_kind, flags, message in self._read_dump_replies(sequence):
-                is_interrupted |= bool(flags & rtnl.DUMP_INTERRUPTED)
+                is_interrupted |= bool(flags & rtnl.DUMP_INTERRUPTED_FLAG)
                 part.apply(answer_kind, message)
             if not is_interrupted:
                 break
@@ -672,7 +674,7 @@ _SOCKET_ID_SLICE = slice(16 + 4, 16 + 4 + 48)
 """The position of the socket's identity (struct inet_diag_sockid) in a sock_diag reply."""
 TCP_RESET_TIMEOUT_S = 1.0
 TCP_RESETS_PER_BATCH = 128
-TCP_RESETS_MAX = 10_000
+TCP_RESETS_PER_RELEASED_IP_MAX = 10_000
 """The most TCP connections to reset when a failover IP leaves this host. Any further clients must time out.
 
 This many resets take 0.07 s of CPU time. The limit keeps the resets from delaying the renewal of other failover IPs for too
@@ -704,7 +706,7 @@ def reset_tcp_connections(ip: str) -> int:
         line.settimeout(TCP_RESET_TIMEOUT_S)
         # If a server listens on ::, its connections from IPv4 clients are listed under IPv6.
         for family in (socket.AF_INET6,) if ":" in ip else (socket.AF_INET, socket.AF_INET6):
-            found = _tcp_connection_ids(line, family, ip)[: TCP_RESETS_MAX - ended]
+            found = _tcp_connection_ids(line, family, ip)[: TCP_RESETS_PER_RELEASED_IP_MAX - ended]
             for at in range(0, len(found), TCP_RESETS_PER_BATCH):
                 line.send(
                     b"".join(

@@ -25,7 +25,7 @@ NEWADDRLABEL, DELADDRLABEL = 72, 73
 ERROR, DONE = 2, 3  # The netlink message types NLMSG_ERROR and NLMSG_DONE.
 
 _REQUEST, _MULTI, _ACK, _DUMP, _REPLACE, _EXCL, _CREATE = 0x1, 0x2, 0x4, 0x300, 0x100, 0x200, 0x400
-DUMP_INTERRUPTED = 0x10  # NLM_F_DUMP_INTR: the state changed during the dump, so repeat it.
+DUMP_INTERRUPTED_FLAG = 0x10  # NLM_F_DUMP_INTR: the state changed during the dump, so repeat it.
 
 _INFINITE_LIFETIME = 0xFFFF_FFFF
 INET, INET6 = 2, 10
@@ -185,7 +185,7 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
     return ConnectedRoute(str(network), _parse_int_attribute(told[_RTA_OIF], "RTA_OIF"), metric)
 
 
-def parse_route_with_source(message: bytes) -> tuple[RouteKey, RouteWithSourceAddress] | None:
+def parse_route_with_source_ip(message: bytes) -> tuple[RouteKey, RouteWithSourceAddress] | None:
     """Parse a netlink message about an IPv4 route, including the route's preferred source address ("" if it has none).
 
     Return None for a route that is not IPv4 unicast, or that belongs to a routing daemon.

@@ -21,7 +21,7 @@ _RTMGRP_NEIGH = 0x4
 _NOTIFICATION_BYTES_MAX = 4096
 
 
-class NewNeighbourWatch:
+class NewNeighbourWatcher:
     """Waits for a new or newly confirmed entry in an interface's neighbour (ARP) table, and then calls a callback once."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:

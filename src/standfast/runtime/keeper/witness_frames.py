@@ -17,7 +17,12 @@ import struct
 from collections.abc import Callable
 from ipaddress import IPv6Address
 
-from standfast.agents.ip.ip_effects import NEIGHBOURS_MAX, SHARED_NEIGHBOURS_MAX, ShareWitnesses, WitnessesShared
+from standfast.agents.ip.ip_effects import (
+    NEIGHBOURS_SHARED_WITH_PEERS_MAX,
+    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    ShareWitnesses,
+    WitnessesShared,
+)
 from standfast.runtime.keeper.arp_ndp import FRAMES_PER_WAKEUP_MAX
 
 ETHER_TYPE = 0x88B5
@@ -28,7 +33,7 @@ are recognized by `_PROTOCOL_MARKER`.
 _PROTOCOL_MARKER = b"standfast witnesses 1"
 _HEADER = struct.Struct(f"!6s6sH{len(_PROTOCOL_MARKER)}sBB")
 _ADDRESS_BYTES = 16
-_FRAME_BYTES_MAX = _HEADER.size + _ADDRESS_BYTES * (NEIGHBOURS_MAX + SHARED_NEIGHBOURS_MAX)
+_FRAME_BYTES_MAX = _HEADER.size + _ADDRESS_BYTES * (PROBED_NEIGHBOURS_PER_INTERFACE_MAX + NEIGHBOURS_SHARED_WITH_PEERS_MAX)
 
 
 def encode(mac: bytes, effect: ShareWitnesses) -> bytes:
@@ -43,7 +48,12 @@ def decode(interface: str, frame: bytes) -> WitnessesShared | None:
         return None
     _, _, _, marker, recipients, witnesses = _HEADER.unpack_from(frame)
     end = _HEADER.size + _ADDRESS_BYTES * (recipients + witnesses)
-    if marker != _PROTOCOL_MARKER or recipients > NEIGHBOURS_MAX or witnesses > SHARED_NEIGHBOURS_MAX or len(frame) < end:
+    if (
+        marker != _PROTOCOL_MARKER
+        or recipients > PROBED_NEIGHBOURS_PER_INTERFACE_MAX
+        or witnesses > NEIGHBOURS_SHARED_WITH_PEERS_MAX
+        or len(frame) < end
+    ):
         return None
     addresses = (IPv6Address(frame[at : at + _ADDRESS_BYTES]) for at in range(_HEADER.size, end, _ADDRESS_BYTES))
     ips = tuple(str(address.ipv4_mapped or address) for address in addresses)

@@ -16,21 +16,21 @@ from standfast.base.report import Report, warning
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, masked_text, masked_value, secret_values_in
 from standfast.compat.alert_calls import (
     AlertAgent,
+    AlertEvent,
     Environment,
-    Event,
     agents,
     alert_events,
-    attribute_events,
+    attribute_change_events,
     transient_node_attributes,
 )
-from standfast.executor.executor_effects import OUTPUT_BYTES_MAX
+from standfast.executor.executor_effects import AGENT_OUTPUT_BYTES_MAX
 from standfast.runtime.local_host import inherit_main_thread_priority
 
 if TYPE_CHECKING:
     from lxml import etree
 
 
-ALERT_USERS = ("hacluster", "nobody")
+ALERT_AGENT_RUN_AS_USERS = ("hacluster", "nobody")
 """The users that alert agents run as, in order of preference. Agents expect Pacemaker's user hacluster, and never run as root."""
 CONCURRENT_ALERTS_MAX = 10
 QUEUED_ALERTS_MAX = 200
@@ -42,7 +42,7 @@ The wait matters because the last alerts report that this node's resources have 
 """
 
 
-class AlertAgents:
+class AlertAgentRunner:
     """Runs alert agents (compat/alert_calls.py) in a thread pool.
 
     All methods except `_run_agent_in_thread` run on the manager's event loop. A slow agent delays only other alerts, and only
@@ -76,7 +76,7 @@ class AlertAgents:
         if event.get("kind") == "cib" and any("attribute" in agent.kinds for agent in chosen):
             before, self._attributes = self._attributes, transient_node_attributes(root)
             if before is not None and is_first:
-                found += attribute_events(before, self._attributes, root)
+                found += attribute_change_events(before, self._attributes, root)
         for item in found:
             self._sequence += 1
             for agent in chosen:
@@ -92,7 +92,7 @@ class AlertAgents:
         if dropped := sum(call.cancelled() for call in self._under_way):
             self._tell(warning("alert.dropped", f"{dropped} alerts were not sent", "the manager stopped before their turn"))
 
-    def _queue_agent_call(self, agent: AlertAgent, event: Event) -> None:
+    def _queue_agent_call(self, agent: AlertAgent, event: AlertEvent) -> None:
         self._under_way = [call for call in self._under_way if not call.done()]
         if len(self._under_way) >= QUEUED_ALERTS_MAX:
             self._tell(
@@ -138,7 +138,7 @@ def run_alert_agent(path: str, environment: Environment, timeout_s: float) -> st
         process.communicate()
         return f"killed after {timeout_s:g} s"
 
-    said = masked_text(output[-OUTPUT_BYTES_MAX:].decode(errors="replace"), secret_values_in(environment.items()))
+    said = masked_text(output[-AGENT_OUTPUT_BYTES_MAX:].decode(errors="replace"), secret_values_in(environment.items()))
     text = " ".join(said.split())[-LOGGED_AGENT_OUTPUT_CHARS_MAX:]
     return f"exit code {process.returncode}: {text}".removesuffix(": ") if process.returncode else ""
 
@@ -146,8 +146,8 @@ def run_alert_agent(path: str, environment: Environment, timeout_s: float) -> st
 def _drop_privileges_command_prefix() -> list[str]:
     if os.geteuid():
         return []
-    for name in ALERT_USERS:
+    for name in ALERT_AGENT_RUN_AS_USERS:
         with contextlib.suppress(KeyError):
             user = pwd.getpwnam(name)
             return ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--init-groups", "--"]
-    raise OSError(f"there is no user {' or '.join(ALERT_USERS)}, and an alert agent is not run as root")
+    raise OSError(f"there is no user {' or '.join(ALERT_AGENT_RUN_AS_USERS)}, and an alert agent is not run as root")

@@ -17,7 +17,7 @@ from typing import NamedTuple
 from standfast.runtime.local_host import inherit_main_thread_priority
 
 OUTPUT_BYTES_MAX = 1024 * 1024
-IDLE_PRIORITY_TIMEOUT_S = 15.0
+RAISE_JOB_PRIORITY_AFTER_S = 15.0
 """A job starts at idle priority, and is raised to normal priority after this time, so that it also finishes on a busy host."""
 
 
@@ -52,7 +52,7 @@ class BackgroundJob:
         loop = asyncio.get_running_loop()
         self.is_running = True
         self._is_cancelled = False
-        self._patience = loop.call_later(IDLE_PRIORITY_TIMEOUT_S, self.raise_priority)
+        self._patience = loop.call_later(RAISE_JOB_PRIORITY_AFTER_S, self.raise_priority)
         thread = ThreadPoolExecutor(1, "job", initializer=inherit_main_thread_priority)
         try:
             done = loop.run_in_executor(thread, self._run, stdin)

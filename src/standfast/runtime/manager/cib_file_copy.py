@@ -140,7 +140,7 @@ class CibFileCopy:
         folder.mkdir(mode=0o700)
         write_file(folder / self._journal.name, self._journal.read_bytes())
         with contextlib.suppress(Refused):  # If the journal is damaged, the backup contains only the journal file and no cib.xml.
-            if (xml := self._journal_xml()) is not None:
+            if (xml := self._read_cib_xml_from_journal()) is not None:
                 write_file(folder / "cib.xml", xml)
         return folder
 
@@ -151,7 +151,7 @@ class CibFileCopy:
         self._newest_record = record
         self._has_changed.set()
 
-    async def serve(self) -> None:
+    async def keep_file_up_to_date(self) -> None:
         """Keep cib.xml up to date until this task is cancelled. The caller must then call `refresh` for the last changes."""
         while True:
             self._has_changed.clear()
@@ -167,7 +167,7 @@ class CibFileCopy:
             record = self._newest_record
             try:
                 if record is not self._copied_record or not self._is_written or not self._path.exists():
-                    xml = self._journal_xml() if record is None else _cib_xml_of_journal_record(record)
+                    xml = self._read_cib_xml_from_journal() if record is None else _cib_xml_of_journal_record(record)
                     if xml is None:
                         return
                     self._write(xml)
@@ -221,7 +221,7 @@ class CibFileCopy:
     def _was_written_by_us(self, data: bytes) -> bool:
         return _digest(data) in (read_file(self._digests, DIGESTS_FILE_BYTES_MAX) or b"").split()
 
-    def _journal_xml(self) -> bytes | None:
+    def _read_cib_xml_from_journal(self) -> bytes | None:
         recovered = recover_newest_record(read_file(self._journal, JOURNAL_BYTES_MAX) or b"")
         return None if recovered is None else recovered.cib.xml_without_status()
 

@@ -23,7 +23,7 @@ from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Report, Severity, warning
 from standfast.engine import engine_protocols
 from standfast.engine.engine_contract import Attach, ClientRequest, Congested, Leave
-from standfast.engine.engine_protocols import MEMBERSHIP_FRAMES, ConfirmedMembership
+from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 
 ENGINE_SOCKET_NAME = "ring.sock"
@@ -33,7 +33,7 @@ ENGINE_EXIT_TIMEOUT_S = 5.0
 """How long a stopping manager waits for the engine's unit to end. An engine that does not hang leaves within 0.5 s."""
 
 
-def attach_while_manager_loads(run_dir: Path) -> socket.socket | None:
+def connect_to_engine_before_imports(run_dir: Path) -> socket.socket | None:
     """Connect to the engine while a restarted manager still imports its modules. Return the socket, or None without an engine.
 
     An engine of an older release assumes that a manager without a connection has crashed. With this early connection, the
@@ -131,7 +131,7 @@ def _open_engine_supervisor_pidfd(writer: asyncio.StreamWriter) -> int | None:
     return None
 
 
-async def follow_membership_confirmations(
+async def receive_membership_confirmations(
     run_dir: Path, on_connected: Callable[[asyncio.StreamWriter], None], on_confirmation: Callable[[ConfirmedMembership], None]
 ) -> None:
     """Receive the engine's periodic confirmations that this node is a member, and call `on_confirmation` with each one.
@@ -142,12 +142,12 @@ async def follow_membership_confirmations(
     while True:
         with contextlib.suppress(OSError, Malformed):
             reader, writer = await asyncio.open_unix_connection(run_dir / "membership.sock")
-            buffer = FrameBuffer(MEMBERSHIP_FRAMES.frame_bytes_max)
+            buffer = FrameBuffer(MEMBERSHIP_CODEC.frame_bytes_max)
             try:
                 on_connected(writer)
                 while data := await reader.read(1 << 16):
                     for body in buffer.feed(data):
-                        on_confirmation(MEMBERSHIP_FRAMES.decode(body))
+                        on_confirmation(MEMBERSHIP_CODEC.decode(body))
             finally:
                 writer.close()
         await asyncio.sleep(ENGINE_RECONNECT_DELAY_S)
@@ -168,7 +168,7 @@ A replacement keeper must renew the failover IPs before their 2 s lifetime in th
 and it needs 0.2 s to start on a busy host.
 """
 
-COUNTED_GAP_BETWEEN_FRAMES_S_MAX = 0.4
+HANG_TIME_ADDED_PER_WRITE_S_MAX = 0.4
 """The most that one interval between two messages to the address keeper counts towards KEEPER_HANG_TIMEOUT_S.
 
 A longer interval may mean that the whole host was paused. The keeper must not be killed as hung because of such a pause.
@@ -196,7 +196,7 @@ class HangDetectingWriter:
         if self._writer.is_closing():
             return
         has_read = not self._left or self._unread_bytes() != self._left
-        self._hung_s = 0.0 if has_read else self._hung_s + min(now_s - self._written_s, COUNTED_GAP_BETWEEN_FRAMES_S_MAX)
+        self._hung_s = 0.0 if has_read else self._hung_s + min(now_s - self._written_s, HANG_TIME_ADDED_PER_WRITE_S_MAX)
         if self._hung_s > KEEPER_HANG_TIMEOUT_S:
             self._drop_hung_reader()
             return

@@ -17,13 +17,13 @@ from standfast.history.history_entries import (
     ENTRIES_MAX,
     ENTRY_AGE_US_MAX,
     FILE,
-    SCHEMA,
+    SCHEMA_SQL_STATEMENTS,
     SELECT_ENTRIES_SQL,
     STORE_FORMAT_VERSION,
     Row,
 )
 
-PRUNE_INTERVAL_ENTRIES = 500
+ENTRIES_WRITTEN_BETWEEN_PRUNES = 500
 """The size and age limits are enforced each time this many entries have been written."""
 SQLITE_CACHE_KIB = 128
 """The size of SQLite's page cache. It is small because the kernel caches the file anyway.
@@ -79,7 +79,7 @@ class HistoryStore:
             version = db.execute("PRAGMA user_version").fetchone()[0]
             if version > STORE_FORMAT_VERSION:
                 raise sqlite3.NotSupportedError(f"its format {version} is from a later release")
-            for statement in (*SCHEMA, _LOST_ENTRIES_SCHEMA):
+            for statement in (*SCHEMA_SQL_STATEMENTS, _LOST_ENTRIES_SCHEMA):
                 db.execute(statement)
             if db.execute("PRAGMA integrity_check(1)").fetchone()[0] != "ok" or db.execute(_BAD_ROW_QUERY).fetchone():
                 raise sqlite3.DatabaseError("it fails the integrity check")
@@ -104,7 +104,7 @@ class HistoryStore:
             with contextlib.suppress(FileNotFoundError):
                 Path(f"{self.path}{suffix}").chmod(FILE_MODE)
 
-    def mark_own_entries_missing(self, node: str) -> int:
+    def mark_own_entries_possibly_lost(self, node: str) -> int:
         """Record that this node may have lost its latest history entries. Return the number of the last entry before the loss.
 
         Later calls return the same number, even after a restart, until `mark_own_entries_recovered` is called.
@@ -123,7 +123,7 @@ class HistoryStore:
         with self._transaction():
             self._db.executemany("INSERT OR IGNORE INTO entry VALUES (?, ?, ?, ?, ?)", listed)
         self._written += len(listed)
-        if self._written >= PRUNE_INTERVAL_ENTRIES:
+        if self._written >= ENTRIES_WRITTEN_BETWEEN_PRUNES:
             self._written = 0
             self.prune(now_us)
 
@@ -141,7 +141,7 @@ class HistoryStore:
     def last_entry_number_by_node(self) -> dict[str, int]:
         return dict(self._db.execute("SELECT node, max(number) FROM entry GROUP BY node"))
 
-    def rows_after(self, node: str, number: int, limit: int) -> tuple[Row, ...]:
+    def node_rows_after_number(self, node: str, number: int, limit: int) -> tuple[Row, ...]:
         """Return up to `limit` of the node's entries with a number above `number`, in ascending order."""
         query = "SELECT node, number, at_us, kind, facts FROM entry WHERE node = ? AND number > ? ORDER BY number LIMIT ?"
         return tuple(self._db.execute(query, (node, number, limit)))

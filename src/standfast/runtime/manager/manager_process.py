@@ -24,12 +24,12 @@ from pathlib import Path
 
 from lxml import etree
 
-from standfast.agents.check.health_checks import ProbeTcpService, SetAttribute
-from standfast.agents.ip.ip_effects import LateLeaseRenewals
+from standfast.agents.check.health_checks import ProbeTcpService, SetNodeAttribute
+from standfast.agents.ip.ip_effects import LateLeaseRenewalCount
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.durations import DurationHistogram
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.exit_codes import EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.operations import KillAgent, RunAgent
@@ -44,19 +44,19 @@ from standfast.controller import node_effects as fx
 from standfast.controller.secret_exchange import SecretExchange
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
 from standfast.engine.engine_contract import ClientEvent, Reported
-from standfast.engine.engine_effects import MembershipSummary
+from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.engine.engine_protocols import ConfirmedMembership
-from standfast.executor.executor_effects import RunUnit, WatchProcess
+from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.host.host_interfaces import capture_engine_traffic
 from standfast.host.sbd_host import read_watcher_state
 from standfast.openstack.openstack_effects import CallCloudApi
 from standfast.openstack.openstack_node import ReadCloudIdentity
 from standfast.processes.manager import ManagerEventRouter
 from standfast.remote.remote_effects import CloseConnection, ForLine, ManagerRepliedToTool, OpenConnection, WriteToConnection
-from standfast.remote.tool_sessions import AskManager
+from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
-from standfast.runtime.agents.service_checks import ServiceChecks
+from standfast.runtime.agents.service_checks import ServiceHealthChecker
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
 from standfast.runtime.cloud_worker_connection import CloudWorkerConnection
 from standfast.runtime.journal_file import JournalFile, read_file, write_file
@@ -69,23 +69,23 @@ from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConne
 from standfast.runtime.manager.proof_process import FailureSimulationJob
 from standfast.runtime.manager.readiness_process import ReadinessTestJob, readiness_settings
 from standfast.runtime.manager.record_history import HistoryRecorder
-from standfast.runtime.manager.resource_log_requests import ResourceLogRequests
-from standfast.runtime.manager.share_secrets import SecretSharing
+from standfast.runtime.manager.resource_log_requests import ResourceLogServer
+from standfast.runtime.manager.share_secrets import SecretSynchronizer
 from standfast.runtime.remote_tls import RemoteConnections
 from standfast.runtime.tickle.client_tickler import ClientTickler
 
 SAVED_DISCARDED_CIBS_MAX = 20
-SBD_POLL_S = 5.0
+SBD_POLL_INTERVAL_S = 5.0
 """How often to check whether `sbd` runs on this host."""
-SBD_STARTUP_POLL_S = 0.5
+SBD_POLL_INTERVAL_WHILE_JOINING_S = 0.5
 """How often a node that is still joining checks whether its SBD daemon runs.
 
 The check is frequent so that the other nodes know about the daemon as soon as this node has joined.
 """
 DRILL_POLL_S, DRILL_RETRY_S = 10.0, 300.0
 """How often the coordinator checks whether a failover drill is due, and how long it waits after the drill command has failed."""
-DISK_POLL_S = 5.0
-PACKET_CAPTURE_CACHE_S = 15.0
+DISK_SPACE_POLL_INTERVAL_S = 5.0
+PACKET_CAPTURE_CACHE_TTL_S = 15.0
 """How long the result of a packet capture is shown on the web page. A new capture starts after a third of this time."""
 JOURNAL_FILE_NAME = "journal"
 
@@ -132,7 +132,7 @@ class ManagerProcessRunner:
         self._journal = JournalWriter(JournalFile(state_dir / JOURNAL_FILE_NAME), self._handle_manager_event, on_report)
         self._cib_copy = cib_copy
         self._keeper = keeper
-        self._membership = MembershipSummary() if passes_on_membership else None
+        self._membership = MembershipSummaryTracker() if passes_on_membership else None
         self._timers: dict[str, asyncio.TimerHandle] = {}
         self._api = JsonLineServer(
             run_dir / "manager.sock",
@@ -147,14 +147,14 @@ class ManagerProcessRunner:
         local = node.controller.identity.id
         # Only Standfast's embedded engine is known to encrypt the cluster's messages; Corosync and etcd may not.
         exchange = SecretExchange(local, is_encrypted=not passes_on_membership)
-        self._secrets = SecretSharing(exchange, local, cluster_layer.say, node.controller.managers.name, on_report)
+        self._secrets = SecretSynchronizer(exchange, local, cluster_layer.say, node.controller.managers.name, on_report)
         self._tickler = ClientTickler(local, cluster_layer.say, on_report)
         readiness = readiness_settings(node.settings, run_dir, state_dir)
-        self._readiness = ReadinessTestJob(readiness, self._synced_cib, self._handle_manager_event, on_report)
+        self._readiness = ReadinessTestJob(readiness, self._cib_if_synced, self._handle_manager_event, on_report)
         self._late_renewals = 0
         self._wire = PacketCaptureService()
         log_file = node.settings.agents.log_file if node.settings.agents else ""
-        self._resource_logs = ResourceLogRequests(node.controller, cluster_layer.say, log_file)
+        self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file)
 
     async def run(self) -> fx.Stop:
         """Run until the node stops, and return its final Stop effect."""
@@ -164,17 +164,20 @@ class ManagerProcessRunner:
             self._loop.add_signal_handler(signal_number, self._handle_manager_event, fx.Terminate())
 
         self._processes = OperationProcesses(self._handle_manager_event, runner=self._runner)
-        self._services = ServiceChecks(self._handle_manager_event)
+        self._services = ServiceHealthChecker(self._handle_manager_event)
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
         self._perform_manager_effects(self._node.start(fx.Now(time.monotonic_ns() // 1000, int(time.time()))))
 
         tasks = [
             asyncio.create_task(
-                self._serve_helper_or_exit(self._planner.serve, "manager.no-planner", "the scheduler's process"), name="planner"
+                self._serve_helper_and_exit_if_it_dies(self._planner.serve, "manager.no-planner", "the scheduler's process"),
+                name="planner",
             ),
             asyncio.create_task(
-                self._serve_helper_or_exit(self._runner.serve, "manager.no-runner", "the process that starts agents"),
+                self._serve_helper_and_exit_if_it_dies(
+                    self._runner.receive_agent_exits, "manager.no-runner", "the process that starts agents"
+                ),
                 name="agents",
             ),
             asyncio.create_task(self._keeper.serve(self._on_keeper_connected, self._on_keeper_answer), name="keeper"),
@@ -182,11 +185,11 @@ class ManagerProcessRunner:
             asyncio.create_task(self._monitor_sbd_daemon(), name="watcher"),
             asyncio.create_task(self._monitor_disk_space(), name="disk"),
             asyncio.create_task(self._run_drills_when_due(), name="drills"),
-            asyncio.create_task(self._secrets.serve(), name="secrets"),
-            asyncio.create_task(self._tickler.serve(), name="connections"),
+            asyncio.create_task(self._secrets.sync_secrets_forever(), name="secrets"),
+            asyncio.create_task(self._tickler.scan_connections_periodically(), name="connections"),
         ]
         if self._cib_copy is not None:
-            tasks.append(asyncio.create_task(self._cib_copy.serve(), name="cib-copy"))
+            tasks.append(asyncio.create_task(self._cib_copy.keep_file_up_to_date(), name="cib-copy"))
 
         await asyncio.sleep(0)  # Let the scheduler connection open before anything asks for a plan.
         await self._api.start()
@@ -224,7 +227,7 @@ class ManagerProcessRunner:
         self._proof.on_step(effects)
         self._readiness.on_step(effects)
 
-    def _synced_cib(self) -> etree._Element | None:
+    def _cib_if_synced(self) -> etree._Element | None:
         controller = self._node.controller
         return controller.cib.root if controller.is_cib_synced else None
 
@@ -238,7 +241,7 @@ class ManagerProcessRunner:
                 case fx.ToKeeper(request):
                     self._keeper.send(request)
                     self._tickler.on_keeper_request(request)
-                case RunAgent() | RunUnit() | WatchProcess() | KillAgent():
+                case RunAgent() | RunSystemdJob() | WatchInheritedProcess() | KillAgent():
                     self._perform_agent_effect(effect)
                 case SetTimer():
                     self._set_timer(effect)
@@ -253,7 +256,7 @@ class ManagerProcessRunner:
                     | OpenConnection()
                     | WriteToConnection()
                     | CloseConnection()
-                    | AskManager()
+                    | ForwardToolRequestToManager()
                 ):
                     self._send_outbound_request(effect)
                 case LogReport(report):
@@ -264,12 +267,12 @@ class ManagerProcessRunner:
                     if not self._stopped.done():
                         self._stopped.set_result(effect)
 
-    def _perform_agent_effect(self, effect: RunAgent | RunUnit | WatchProcess | KillAgent) -> None:
+    def _perform_agent_effect(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
         if isinstance(effect, RunAgent):
             self._secrets.run_agent_when_secrets_ready(effect, partial(self._processes.perform, effect))
             return
         if isinstance(effect, KillAgent):
-            self._secrets.start_agent_if_waiting(effect)
+            self._secrets.start_delayed_agent_before_kill(effect)
         self._processes.perform(effect)
 
     def _send_outbound_request(self, request: fx.OutboundRequest) -> None:
@@ -277,8 +280,10 @@ class ManagerProcessRunner:
             self._services.start_check(request)
         elif isinstance(request, ForLine):
             self._remote.perform(request)
-        elif isinstance(request, AskManager):
-            self._loop.call_soon(self._handle_manager_event, node_commands.remote_tool_request(request, self._admin_gid))
+        elif isinstance(request, ForwardToolRequestToManager):
+            self._loop.call_soon(
+                self._handle_manager_event, node_commands.remote_tool_request_to_api_request(request, self._admin_gid)
+            )
         else:
             self._cloud.perform(request)
 
@@ -324,9 +329,9 @@ class ManagerProcessRunner:
         """
         folder, was_full = str(self._state_dir), None
         while True:
-            await asyncio.sleep(DISK_POLL_S)
+            await asyncio.sleep(DISK_SPACE_POLL_INTERVAL_S)
             if (is_now := await asyncio.to_thread(is_disk_full, folder)) != was_full:
-                self._handle_manager_event(SetAttribute(DISK_FULL_ATTRIBUTE, folder if is_now else ""))
+                self._handle_manager_event(SetNodeAttribute(DISK_FULL_ATTRIBUTE, folder if is_now else ""))
             was_full = is_now
 
     async def _monitor_sbd_daemon(self) -> None:
@@ -336,7 +341,7 @@ class ManagerProcessRunner:
             # Only the embedded engine guarantees that time, because only it confirms the membership to the SBD daemon.
             # With Corosync or etcd, report 0 for "no guarantee".
             self._handle_manager_event(fx.WatchdogStatus(seen.is_there, seen.resets_in_s if self._membership is None else 0))
-            await asyncio.sleep(SBD_POLL_S if self._node.controller.is_cib_synced else SBD_STARTUP_POLL_S)
+            await asyncio.sleep(SBD_POLL_INTERVAL_S if self._node.controller.is_cib_synced else SBD_POLL_INTERVAL_WHILE_JOINING_S)
 
     async def _run_drills_when_due(self) -> None:
         """Run `crm drill`, a scheduled test of failover, whenever it is due and this node is the coordinator.
@@ -385,7 +390,7 @@ class ManagerProcessRunner:
 
     def _on_engine_lost(self, reason: str) -> None:
         if self._membership is not None:
-            self._membership = MembershipSummary()
+            self._membership = MembershipSummaryTracker()
             self._keeper.send(ConfirmedMembership())
         self._handle_manager_event(fx.EngineLost(reason))
 
@@ -395,7 +400,7 @@ class ManagerProcessRunner:
             self._keeper.send(self._membership.current)
 
     def _on_keeper_answer(self, answer: KeeperAnswer) -> None:
-        if isinstance(answer, LateLeaseRenewals):
+        if isinstance(answer, LateLeaseRenewalCount):
             self._late_renewals = answer.count
         elif isinstance(answer, Reported):
             self._history.on_report(answer.report)
@@ -403,7 +408,7 @@ class ManagerProcessRunner:
             self._tickler.on_keeper_answer(answer)
             self._handle_manager_event(answer)
 
-    async def _serve_helper_or_exit(
+    async def _serve_helper_and_exit_if_it_dies(
         self, serve: Callable[[Callable[[fx.NodeInput], None]], Awaitable[None]], code: str, helper: str
     ) -> None:
         """Handle the messages of a helper process that the manager depends on, and exit the manager if the helper dies."""
@@ -437,7 +442,7 @@ class ManagerProcessRunner:
         ):
             why = "with enable-acl only root and hacluster may list the secrets"
             denied = error("cib.denied", "Permission denied", why, "ask an administrator")
-            self._api.send(caller.connection, failure(request, denied, exit_code=EXIT_PRIVILEGES))
+            self._api.send(caller.connection, failure(request, denied, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
         else:
             self._secrets.reply_when_synced(lambda state: self._api.send(caller.connection, success(request, **state)))
 
@@ -458,7 +463,7 @@ class PacketCaptureService:
 
     def __init__(self) -> None:
         self._looking: asyncio.Future[None] | None = None
-        self._seen: tuple[float, Json] = (-PACKET_CAPTURE_CACHE_S, {})
+        self._seen: tuple[float, Json] = (-PACKET_CAPTURE_CACHE_TTL_S, {})
 
     def on_capture_request(self, request: Json, send_reply: Callable[[Json], object]) -> None:
         """Answer a tool's request for a packet capture, which shows why other nodes cannot be reached.
@@ -467,12 +472,12 @@ class PacketCaptureService:
         comes when a capture has finished. Otherwise the most recent result is sent at once.
         """
         age_s = time.monotonic() - self._seen[0]
-        if (self._looking is None or self._looking.done()) and (request.get("wait") or age_s >= PACKET_CAPTURE_CACHE_S / 3):
+        if (self._looking is None or self._looking.done()) and (request.get("wait") or age_s >= PACKET_CAPTURE_CACHE_TTL_S / 3):
             self._looking = asyncio.get_running_loop().run_in_executor(None, self._capture, request)
         if request.get("wait") and self._looking is not None:
             self._looking.add_done_callback(lambda _: send_reply(self._seen[1]))
         else:
-            send_reply(self._seen[1] if age_s < PACKET_CAPTURE_CACHE_S else {})
+            send_reply(self._seen[1] if age_s < PACKET_CAPTURE_CACHE_TTL_S else {})
 
     def _capture(self, request: Json) -> None:
         try:
@@ -483,7 +488,7 @@ class PacketCaptureService:
         self._seen = time.monotonic(), seen
 
 
-FAILED_DISK_RETRY_S = 5.0
+FAILED_DISK_RETRY_INTERVAL_S = 5.0
 """How often to retry a disk that has failed a write."""
 WRITE_LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 
@@ -580,7 +585,7 @@ class JournalWriter:
         held = tuple(entry[0] for entry in self._waiting if not isinstance(entry, fx.Store))
         self._waiting.clear()
         self._is_busy, self._is_lost = False, True
-        self._retry = asyncio.get_running_loop().call_later(FAILED_DISK_RETRY_S, self._try_reopening_journal)
+        self._retry = asyncio.get_running_loop().call_later(FAILED_DISK_RETRY_INTERVAL_S, self._try_reopening_journal)
         self._changed(fx.DiskFailed(reason, held))
 
     def _try_reopening_journal(self) -> None:
@@ -590,7 +595,7 @@ class JournalWriter:
         if reopened.cancelled():
             return
         if reopened.exception():
-            self._retry = asyncio.get_running_loop().call_later(FAILED_DISK_RETRY_S, self._try_reopening_journal)
+            self._retry = asyncio.get_running_loop().call_later(FAILED_DISK_RETRY_INTERVAL_S, self._try_reopening_journal)
             return
         self._is_lost = False
         self._changed(fx.DiskRecovered())

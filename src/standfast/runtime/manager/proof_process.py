@@ -18,22 +18,22 @@ import msgspec
 
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Report, notice
-from standfast.compat.status_text import replace_outdated_prediction
+from standfast.compat.status_text import mark_prediction_if_outdated
 from standfast.controller.node_effects import Answer, FailureProofUpdated, NodeEffect
 from standfast.runtime.api_server import Json
 from standfast.runtime.manager.background_job import BackgroundJob, JobResult
-from standfast.runtime.manager.record_history import INTERNAL_CONNECTION_ID
+from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
 
-FIRST_PROOF_DELAY_S = 60.0
+FIRST_SIMULATION_DELAY_S = 60.0
 """The delay between the manager's start and the first background simulation of possible failures.
 
 The simulation waits because a host that has just started has more urgent work.
 """
-QUIET_PERIOD_S = 5.0
+JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S = 5.0
 DAY_S = 86_400.0
 SIMULATION_CPU_FRACTION_MAX = 0.005
 """The fraction of one CPU that the background simulation of failures (the failure proof) may use in the long run."""
-CPU_BUDGET_RESERVE_S_MAX = 30.0
+ACCUMULATED_CPU_BUDGET_S_MAX = 30.0
 """The maximum CPU time that the background simulation of failures can save up while it is idle.
 
 The saved time lets several simulations run without delay after a burst of configuration changes.
@@ -47,25 +47,25 @@ class BackgroundJobSchedule:
 
     Invariants:
 
-    - No run is due during a transition, or within `QUIET_PERIOD_S` of other cluster activity.
+    - No run is due during a transition, or within `JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S` of other cluster activity.
     - On average, the runs use at most `SIMULATION_CPU_FRACTION_MAX` of one CPU. They can exceed that budget only by
-      `CPU_BUDGET_RESERVE_S_MAX` plus the CPU time of one run.
+      `ACCUMULATED_CPU_BUDGET_S_MAX` plus the CPU time of one run.
     - Changes that cause no actions, such as attribute updates, never postpone a run.
     """
 
-    def __init__(self, now_s: float, first_s: float = FIRST_PROOF_DELAY_S, period_s: float = DAY_S) -> None:
+    def __init__(self, now_s: float, first_s: float = FIRST_SIMULATION_DELAY_S, period_s: float = DAY_S) -> None:
         self._period_s = period_s
         self.is_current = False
         """True if the cluster has not changed since the last simulation of failures started."""
         self._is_in_transition = False
         self._quiet_at_s = self._wanted_s = now_s + first_s
-        self._budget_ready_s = now_s - CPU_BUDGET_RESERVE_S_MAX / SIMULATION_CPU_FRACTION_MAX
+        self._budget_ready_s = now_s - ACCUMULATED_CPU_BUDGET_S_MAX / SIMULATION_CPU_FRACTION_MAX
 
     @property
     def next_run_at_s(self) -> float | None:
         return None if self._is_in_transition else max(self._wanted_s, self._quiet_at_s, self._budget_ready_s)
 
-    def on_event(self, now_s: float, event: Json) -> bool:
+    def on_cluster_event(self, now_s: float, event: Json) -> bool:
         """Update when the next failure simulation is due, given a cluster event. Return True if the cluster is busy.
 
         api/api_protocol.py describes the events.
@@ -76,14 +76,14 @@ class BackgroundJobSchedule:
         if kind in ("view", "transition"):
             self._is_in_transition = is_busy and event.get("state") == "running"
         if is_busy:
-            self._quiet_at_s = max(self._quiet_at_s, now_s + QUIET_PERIOD_S)
+            self._quiet_at_s = max(self._quiet_at_s, now_s + JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S)
         if is_busy or kind == "cib":
             self.on_cluster_changed(now_s)
         return is_busy
 
     def on_cluster_changed(self, now_s: float) -> None:
         if self.is_current:
-            self.is_current, self._wanted_s = False, now_s + QUIET_PERIOD_S
+            self.is_current, self._wanted_s = False, now_s + JOB_DELAY_AFTER_CLUSTER_ACTIVITY_S
 
     def on_job_started(self, now_s: float) -> None:
         self.is_current, self._wanted_s = True, now_s + self._period_s
@@ -94,7 +94,7 @@ class BackgroundJobSchedule:
         The time counts even if the run produced no result.
         """
         self._budget_ready_s = (
-            max(self._budget_ready_s, now_s - CPU_BUDGET_RESERVE_S_MAX / SIMULATION_CPU_FRACTION_MAX)
+            max(self._budget_ready_s, now_s - ACCUMULATED_CPU_BUDGET_S_MAX / SIMULATION_CPU_FRACTION_MAX)
             + used_s / SIMULATION_CPU_FRACTION_MAX
         )
 
@@ -109,7 +109,7 @@ class FailureSimulationJob:
         self._job = BackgroundJob(command, self._on_process_exit, signal.SIGKILL)
         self._proved = on_result
         self._tell = on_report
-        self._schedule = BackgroundJobSchedule(time.monotonic(), FIRST_PROOF_DELAY_S, DAY_S)
+        self._schedule = BackgroundJobSchedule(time.monotonic(), FIRST_SIMULATION_DELAY_S, DAY_S)
         self._proof: Json = {}
         self._alerted: list[list[str]] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -120,8 +120,8 @@ class FailureSimulationJob:
         Cancel a running simulation if the cluster has become busy.
         """
         for effect in effects:
-            if isinstance(effect, Answer) and effect.connection == INTERNAL_CONNECTION_ID:
-                if self._schedule.on_event(time.monotonic(), effect.message.get("event", {})):
+            if isinstance(effect, Answer) and effect.connection == RECORDER_API_CONNECTION_ID:
+                if self._schedule.on_cluster_event(time.monotonic(), effect.message.get("event", {})):
                     self._job.cancel()
                 self._start_simulation_when_due()
 
@@ -139,7 +139,7 @@ class FailureSimulationJob:
     def _start_simulation_when_due(self) -> None:
         loop, due_s = asyncio.get_running_loop(), self._schedule.next_run_at_s
         if self._proof.get("is_current") and not self._schedule.is_current:
-            self._proof = replace_outdated_prediction({**self._proof, "is_current": False})
+            self._proof = mark_prediction_if_outdated({**self._proof, "is_current": False})
             loop.call_soon(self._proved, FailureProofUpdated(self._proof))
         if due_s is not None and not self._job.is_running and (self._timer is None or due_s < self._timer.when()):
             if self._timer is not None:
@@ -169,7 +169,7 @@ class FailureSimulationJob:
             why = line.decode(errors="replace")[-300:] or f"exit code {exit_code}"
             text = f"The next failure could not be rehearsed: {why}"
             found = {"harms": [], **before, "costs_ms": {}, "text": text, "has_failed": True}
-        self._proof = replace_outdated_prediction({**found, "at_s": int(time.time()), "is_current": self._schedule.is_current})
+        self._proof = mark_prediction_if_outdated({**found, "at_s": int(time.time()), "is_current": self._schedule.is_current})
         # Alert only if the findings differ from those of the last alert.
         # If the cluster changed during the simulation, the text now only says that the result is outdated, so skip the alert.
         is_news = _findings_for_alerts(found) != self._alerted and self._proof["text"] == found["text"]

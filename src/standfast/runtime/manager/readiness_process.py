@@ -15,16 +15,16 @@ from pathlib import Path
 import msgspec
 from lxml import etree
 
-from standfast.agents.check.health_checks import SetAttribute
+from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import Report, warning
-from standfast.config.cluster_config import KEYFILE
+from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH
 from standfast.controller.node_effects import Answer, NodeEffect
 from standfast.executor.agent_environment import Settings
-from standfast.processes.manager import NodeSettings
+from standfast.processes.manager import ManagerStartupSettings
 from standfast.runtime.manager.background_job import BackgroundJob, JobResult
 from standfast.runtime.manager.proof_process import BackgroundJobSchedule
-from standfast.runtime.manager.record_history import INTERNAL_CONNECTION_ID
+from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 
 FIRST_TESTS_DELAY_S = 50.0
@@ -38,7 +38,7 @@ TEST_INTERVAL_S_MAX = 480.0
 
 It is chosen so that a change on the host is noticed within ten minutes, including the time to test and evaluate it.
 """
-REQUEST_CHECK_DELAY_S = 0.3
+TEST_REQUEST_LOOKUP_DELAY_S = 0.3
 """The delay between a CIB change and the check whether a user has requested readiness tests.
 
 With this delay, a burst of changes causes only one check.
@@ -47,10 +47,10 @@ COMMAND = (sys.executable, "-m", "standfast.runtime.readiness.run_tests")
 _TEST_REQUESTS_XPATH = f"status/node_state/transient_attributes/instance_attributes/nvpair[@name='{READINESS_REQUEST_ATTRIBUTE}']"
 
 
-def readiness_settings(node: NodeSettings, run_dir: Path, state_dir: Path) -> ReadinessSettings:
+def readiness_settings(node: ManagerStartupSettings, run_dir: Path, state_dir: Path) -> ReadinessSettings:
     agents = node.agents or Settings(node.name)
     action_limit = node.own_action_limit or node.parallel_max
-    return ReadinessSettings(agents, str(run_dir), str(state_dir), KEYFILE, action_limit, node.own_action_limit > 0)
+    return ReadinessSettings(agents, str(run_dir), str(state_dir), DEFAULT_AUTHKEY_PATH, action_limit, node.own_action_limit > 0)
 
 
 class ReadinessTestJob:
@@ -67,7 +67,7 @@ class ReadinessTestJob:
         self,
         settings: ReadinessSettings,
         cib: Callable[[], etree._Element | None],
-        publish: Callable[[SetAttribute], None],
+        publish: Callable[[SetNodeAttribute], None],
         log: Callable[[Report], None],
         command: Sequence[str] = COMMAND,
     ) -> None:
@@ -88,11 +88,11 @@ class ReadinessTestJob:
         Cancel running tests if the cluster has become busy.
         """
         for effect in effects:
-            if isinstance(effect, Answer) and effect.connection == INTERNAL_CONNECTION_ID:
+            if isinstance(effect, Answer) and effect.connection == RECORDER_API_CONNECTION_ID:
                 event = effect.message.get("event", {})
-                if event.get("kind") != "cib" and self._schedule.on_event(time.monotonic(), event):
+                if event.get("kind") != "cib" and self._schedule.on_cluster_event(time.monotonic(), event):
                     self._job.cancel()
-                self._set_test_timer(time.monotonic() + REQUEST_CHECK_DELAY_S)
+                self._set_test_timer(time.monotonic() + TEST_REQUEST_LOOKUP_DELAY_S)
 
     def stop(self) -> None:
         if self._timer is not None:
@@ -139,6 +139,6 @@ class ReadinessTestJob:
                 why = text[-300:] or f"exit code {result.exit_code}"
                 self._log(warning("readiness.failed", "the readiness tests could not run", why, "crm cluster readiness"))
             self._publish(
-                SetAttribute(READINESS_ATTRIBUTE, "" if result.exit_code else text)
+                SetNodeAttribute(READINESS_ATTRIBUTE, "" if result.exit_code else text)
             )  # If the tests could not run, clear the attribute, so that outdated results are not trusted.
-        self._set_test_timer(time.monotonic() + REQUEST_CHECK_DELAY_S)
+        self._set_test_timer(time.monotonic() + TEST_REQUEST_LOOKUP_DELAY_S)

@@ -22,7 +22,7 @@ import msgspec
 from standfast import __version__
 from standfast.api import permissions
 from standfast.base.byte_reader import Malformed
-from standfast.base.exit_codes import EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.base.secret_values import masked_text
@@ -47,13 +47,13 @@ from standfast.history.history_observer import HistoryObserver, PendingHistoryEn
 from standfast.processes.manager import ManagerEventRouter
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.local_host import inherit_main_thread_priority
-from standfast.runtime.manager.alert_delivery import AlertAgents
+from standfast.runtime.manager.alert_delivery import AlertAgentRunner
 
 if TYPE_CHECKING:
     pass
 
 
-INTERNAL_CONNECTION_ID = 0
+RECORDER_API_CONNECTION_ID = 0
 """The id of the API connection on which the history recorder subscribes to the manager's events. Tools get ids from 1 up."""
 FLUSH_DELAY_S = 0.5
 ENTRY_EXCHANGE_INTERVAL_S = 1.0
@@ -99,8 +99,8 @@ class HistoryRecorder:
         self._observer = HistoryObserver(node.controller.identity.name)
         commands = f"{Path(sys.argv[0]).resolve().parent}:/usr/sbin:/usr/bin:/sbin:/bin"
         environment = {"PATH": commands, "LC_ALL": "C.UTF-8", "STANDFAST_RUN_DIR": str(folders[1])}
-        self._alerts = AlertAgents(node.controller.identity.name, environment, on_report)
-        self._exchange: entry_exchange.EntryExchange | None = None
+        self._alerts = AlertAgentRunner(node.controller.identity.name, environment, on_report)
+        self._exchange: entry_exchange.HistoryReplicator | None = None
         self._store: Any = None
         self._thread = ThreadPoolExecutor(1, "history", initializer=inherit_main_thread_priority)
         self._waiting: list[tuple[int, PendingHistoryEntry]] = []
@@ -120,7 +120,7 @@ class HistoryRecorder:
         """
         self._write("begun", {"release": __version__, "id": str(self._controller.identity.id)})
         self._run_in_store_thread(self._open_store).add_done_callback(self._on_store_opened)
-        return ClientRequested(INTERNAL_CONNECTION_ID, 0, 0, {"id": INTERNAL_CONNECTION_ID, "verb": "events"})
+        return ClientRequested(RECORDER_API_CONNECTION_ID, 0, 0, {"id": RECORDER_API_CONNECTION_ID, "verb": "events"})
 
     def on_step(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
         """Add to the history what the manager did in response to `event`. Call this after `effects` have been performed.
@@ -128,23 +128,23 @@ class HistoryRecorder:
         Errors are logged, never raised.
         """
         try:
-            self._record_step(event, effects)
+            self._record_manager_step(event, effects)
         except Exception as bug:
             what = "an event is missing from the history"
             self._tell(warning("history.bug", what, repr(bug), "report it, with the log"))
 
-    def _record_step(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
+    def _record_manager_step(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
         now_us = _now_us()
         match event:
             case EngineEvent(Delivered(payload=payload)):
-                if payload.startswith(entry_exchange.MARK):
+                if payload.startswith(entry_exchange.HISTORY_MESSAGE_PREFIX):
                     self._on_peer_message(payload)
             case EngineEvent(ViewInstalled(view=view)):
                 self._view = view.id.seq
                 if self._exchange is not None:
                     self._exchange.on_view(now_us, view.members)
                     self._set_timer("exchange", ENTRY_EXCHANGE_INTERVAL_S, self._sync_entries_with_peers)
-            case ClientRequested(connection, uid, _, request) if connection != INTERNAL_CONNECTION_ID:
+            case ClientRequested(connection, uid, _, request) if connection != RECORDER_API_CONNECTION_ID:
                 self._on_request(connection, uid, request)
             case AgentExited() as exited if exited.run in self._runs:
                 resource, operation = self._runs.pop(exited.run)
@@ -175,7 +175,7 @@ class HistoryRecorder:
 
     def on_report(self, report: Report) -> None:
         """Record a log report from the manager, the engine or the address keeper, if it belongs in the history."""
-        named = self._controller.managers.report_with_node_names(report)
+        named = self._controller.managers.put_node_names_in_report(report)
         named = named._replace(what=masked_text(named.what), why=masked_text(named.why), remedy=masked_text(named.remedy))
         for draft in self._observer.on_report(_now_us(), named):
             self._queue_entry(draft)
@@ -194,7 +194,7 @@ class HistoryRecorder:
     # ---- entries -------------------------------------------------------------------------------------------------
 
     def _record_api_reply_or_event(self, now_us: int, connection: int, message: Json) -> None:
-        if connection != INTERNAL_CONNECTION_ID:
+        if connection != RECORDER_API_CONNECTION_ID:
             if self._asked_for and (asked := self._asked_for.pop((connection, message.get("id")), None)) and message.get("ok"):
                 kind, facts, epoch = asked
                 version = str(message.get("version", ""))
@@ -208,7 +208,9 @@ class HistoryRecorder:
         asks = self._observer.needs_resource_facts(event)
         service = resource_facts_of(self._controller.cib.root, event["resource"]) if asks else ResourceFacts()
         names = self._node_names() if event.get("kind") == "view" else {}
-        self._alerts.on_event(_with_node_names(event, names), self._controller.cib.root, is_first=self._observer.is_first_member)
+        self._alerts.on_event(
+            _with_node_names(event, names), self._controller.cib.root, is_first=self._observer.is_first_in_member_list
+        )
         for draft in self._observer.on_event(now_us, event, service):
             self._queue_entry(draft)
 
@@ -299,10 +301,10 @@ class HistoryRecorder:
         from standfast.runtime.manager.history_store import HistoryStore
 
         store = HistoryStore(self._state_dir)
-        return store, store.last_entry_number_by_node(), store.mark_own_entries_missing(self._observer.local)
+        return store, store.last_entry_number_by_node(), store.mark_own_entries_possibly_lost(self._observer.local)
 
     def _store_entries(self, store: Any, queued_entries: list[tuple[int, PendingHistoryEntry]], names: Mapping[str, str]) -> None:
-        signs = self._last_seen_times(names) if any(draft.about for _, draft in queued_entries) else {}
+        signs = self._query_node_last_seen_times(names) if any(draft.about for _, draft in queued_entries) else {}
         rows = []
         for at_us, draft in queued_entries:
             self._last_number = max(self._last_number + 1, at_us)
@@ -310,7 +312,7 @@ class HistoryRecorder:
             rows.append(entry_to_row(Entry(self._observer.local, self._last_number, at_us, draft.kind, facts)))
         store.add(rows, time.time_ns() // 1000)
 
-    def _last_seen_times(self, names: Mapping[str, str]) -> dict[str, NodeLossTimestamps]:
+    def _query_node_last_seen_times(self, names: Mapping[str, str]) -> dict[str, NodeLossTimestamps]:
         """Ask the cluster layer when each node was last seen. Return an empty dict if it does not answer within a second."""
         now_us = _now_us()
         try:
@@ -336,8 +338,8 @@ class HistoryRecorder:
             what = f"{self._store.path} was damaged, and is now history.damaged"
             self._tell(warning("history.damaged", what, self._store.damage, "the entries come back from the other nodes"))
         self._last_number = max(self._last_number, highest.get(self._observer.local, 0))
-        self._exchange = entry_exchange.EntryExchange(self._controller.identity.id, highest)
-        self._exchange.fetch_own_missing_entries(self._observer.local, gap_number)
+        self._exchange = entry_exchange.HistoryReplicator(self._controller.identity.id, highest)
+        self._exchange.begin_own_entry_recovery(self._observer.local, gap_number)
         self._set_timer("flush", FLUSH_DELAY_S, self._flush_queued_entries)
         managers = self._controller.managers
         if managers.view is not None:
@@ -365,7 +367,7 @@ class HistoryRecorder:
             self._set_timer("exchange", ENTRY_EXCHANGE_INTERVAL_S, self._sync_entries_with_peers)
 
     def _read_entry_batch(self, node: str, after_number: int) -> entry_exchange.Part:
-        rows = self._store.rows_after(node, after_number, entry_exchange.BATCH_ROWS_MAX)
+        rows = self._store.node_rows_after_number(node, after_number, entry_exchange.BATCH_ROWS_MAX)
         return entry_exchange.build_entry_batch(self._controller.identity.id, node, after_number, rows)
 
     def _broadcast_message(self, message: entry_exchange.Message) -> None:
@@ -399,7 +401,7 @@ class HistoryRecorder:
             refusal = error("cib.denied", "Permission denied", why, "ask an administrator")
 
         if refusal is not None:
-            send(caller.connection, failure(request, refusal, exit_code=EXIT_PRIVILEGES))
+            send(caller.connection, failure(request, refusal, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
             return
 
         if request["verb"] == "history.add":

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from standfast.base.byte_reader import Malformed
-from standfast.base.exit_codes import EXIT_PRIVILEGES, EXIT_TIMEOUT
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES, EXIT_TIMEOUT
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_resource
@@ -26,7 +26,7 @@ from standfast.runtime.api_server import Caller, Json, failure, success
 
 LOG_TAIL_BYTES_MAX = 1 << 20
 """Only this much of the end of the log file is searched, so that a request costs the manager little time."""
-JOURNAL_LINES_MAX = 5000
+JOURNALCTL_LINES_MAX = 5000
 """Only this many of the last lines in systemd's journal are searched, so that a log request costs the manager little time."""
 LOG_READ_TIMEOUT_S = 3.0
 """How long a client waits for a node's log lines. Without a limit, a hung disk or node would block the client forever."""
@@ -34,7 +34,7 @@ PENDING_LOG_REQUESTS_MAX = 16
 """At most this many clients may wait for log lines, and at most this many log reads may wait for the disk."""
 
 
-class ResourceLogRequests:
+class ResourceLogServer:
     """Serves requests for a resource's log lines, from local clients and from other members.
 
     Invariant: each client's request is answered once, at the latest after LOG_READ_TIMEOUT_S.
@@ -64,7 +64,7 @@ class ResourceLogRequests:
         managers = self._controller.managers
         name = str(request.get("node") or managers.name(managers.local))
         try:
-            self._check_request(caller, resource)
+            self._validate_log_request(caller, resource)
             target = self._member_id_by_name(name)
         except Refused as refused:
             send(caller.connection, failure(request, *refused.reports, exit_code=refused.exit_code))
@@ -83,11 +83,13 @@ class ResourceLogRequests:
     def close(self) -> None:
         self._reader.shutdown(wait=False, cancel_futures=True)
 
-    def _check_request(self, caller: Caller, resource: str) -> None:
+    def _validate_log_request(self, caller: Caller, resource: str) -> None:
         root = self._controller.cib.root
         if access_control_lists.is_restricted_by_acls(root, access_control_lists.Caller(caller.user, caller.groups)):
             why = "with enable-acl only root and hacluster may read the log"
-            raise Refused(error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_PRIVILEGES)
+            raise Refused(
+                error("cib.denied", "Permission denied", why, "ask an administrator"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
+            )
         if not resource_log.log_search_terms_for_resource(root, resource):
             raise no_such_resource("cib.no-such-resource", resource, sorted(cib_queries.resource_ids(root)))
         if len(self._waiting_clients) >= PENDING_LOG_REQUESTS_MAX:
@@ -160,7 +162,7 @@ def _last_lines_of_file(path: str) -> list[str]:
 
 def _last_lines_of_journal() -> list[str]:
     """Return the last lines of Standfast's units in systemd's journal. Raise OSError if they cannot be read."""
-    command = ("journalctl", "--no-pager", "--quiet", f"--lines={JOURNAL_LINES_MAX}", "--unit=standfast*")
+    command = ("journalctl", "--no-pager", "--quiet", f"--lines={JOURNALCTL_LINES_MAX}", "--unit=standfast*")
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=LOG_READ_TIMEOUT_S, check=True)
     except (OSError, subprocess.SubprocessError) as fault:

@@ -31,7 +31,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import error
 from standfast.controller.node_effects import AskPlan, Document, Follow, ForScheduler, PlanMade, PreparePlans
-from standfast.host.process_priority import raise_priority
+from standfast.host.process_priority import raise_process_priority
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.runtime.supervisor import die_with_parent, set_process_name
 from standfast.scheduler.incremental_planner import IncrementalPlanner, PrecomputedPlan
@@ -49,7 +49,7 @@ _PRECOMPUTED_PLAN_DECODER = msgspec.msgpack.Decoder(PrecomputedPlan)
 class PlanPrecomputer:
     """Precomputes the scheduler's plans for likely changes, such as the loss of a node, before they are requested.
 
-    Call `poll_or_start_child` when a descriptor in `pipe_fds` is readable, or after `poll_timeout_s`.
+    Call `advance_precomputation` when a descriptor in `pipe_fds` is readable, or after `poll_timeout_s`.
 
     - Each change is planned in a forked child process, which has the lowest priority and its own copy of the CIB.
     - Any input from the manager kills the child, so that precomputing never delays a request.
@@ -81,7 +81,7 @@ class PlanPrecomputer:
         return () if self._child is None else (self._line,)
 
     def poll_timeout_s(self) -> float | None:
-        """Return how long the scheduler's main loop may sleep before it calls `poll_or_start_child`, or None for no limit.
+        """Return how long the scheduler's main loop may sleep before it calls `advance_precomputation`, or None for no limit.
 
         After a child process was killed, the loop wakes up soon to reap it. Only then is the child's CPU time accounted for.
         """
@@ -92,7 +92,7 @@ class PlanPrecomputer:
             return CHILD_REAP_INTERVAL_S
         if self._waiting:
             return max(0.0, self._resume_s - now_s)
-        return min((max(0.0, until_s - time.time()) for until_s in self._expiry_times_s().values()), default=None)
+        return min((max(0.0, until_s - time.time()) for until_s in self._plan_expiry_s_by_change().values()), default=None)
 
     def ip_start_actions_for_change(self, cib_change: bytes, now_s: int) -> tuple[Action, ...]:
         """Return the failover IP starts that could run immediately if the anticipated `cib_change` happened.
@@ -102,14 +102,14 @@ class PlanPrecomputer:
         prepared = self._finished.get(cib_change)
         return () if prepared is None else prepared.immediate_ip_starts_if_valid(now_s, self._utc_offset_s(now_s))
 
-    def _expiry_times_s(self) -> dict[bytes, int]:
+    def _plan_expiry_s_by_change(self) -> dict[bytes, int]:
         """Return the wall-clock time at which each precomputed plan becomes outdated and must be computed again.
 
         The result omits plans that stay valid forever, and plans that were already outdated when they were computed.
         """
         return {change: plan.until_s for change, plan in self._finished.items() if plan.until_s and plan.until_s > plan.since_s}
 
-    def queue_expected_changes(self, cib_changes: tuple[bytes, ...]) -> None:
+    def queue_plans_for_anticipated_changes(self, cib_changes: tuple[bytes, ...]) -> None:
         """Schedule the precomputation of a plan for each of these anticipated CIB changes, and drop earlier results."""
         self._waiting = deque(cib_changes)
         self._finished.clear()
@@ -129,14 +129,14 @@ class PlanPrecomputer:
         self._kill_child()
         self._waiting.clear()
 
-    def poll_or_start_child(self) -> None:
+    def advance_precomputation(self) -> None:
         """Advance the precomputation of plans by one step.
 
         If a child process is computing a plan, read its output. Otherwise fork a child for the next plan.
         """
         now_s = time.monotonic()
         if self._child is None:
-            for change in [change for change, until_s in self._expiry_times_s().items() if until_s <= time.time()]:
+            for change in [change for change, until_s in self._plan_expiry_s_by_change().items() if until_s <= time.time()]:
                 del self._finished[change]
                 self._waiting.append(change)
             if self._reap_killed_child() and self._waiting and now_s >= self._resume_s:
@@ -222,15 +222,15 @@ class PlanPrecomputer:
 
 
 FRAME_BYTES_MAX = 256 * 1024 * 1024
-BACKLOG_BYTES_MAX = 64 * 1024 * 1024
+UNSENT_BYTES_MAX = 64 * 1024 * 1024
 """The most bytes that may wait to be sent to the scheduler process. Beyond this, CIB changes are not sent.
 
 The scheduler process then answers the next plan request by reporting that its copy of the CIB is out of date.
 """
 
-GC_AFTER_IDLE_S = 0.05
+IDLE_TIME_BEFORE_GC_S = 0.05
 """The scheduler process runs the garbage collector after this long without a message from the manager."""
-GC_AFTER_NEW_OBJECTS = 2_000_000
+NEW_OBJECTS_BEFORE_GC_MAX = 2_000_000
 """The scheduler process runs the garbage collector after this many new objects (about 200 MB), even if it is busy."""
 
 _ENCODE_MSGPACK = msgspec.msgpack.Encoder().encode
@@ -264,7 +264,7 @@ class SchedulerConnection:
 
     def send(self, news: ForScheduler) -> None:
         assert self._writer is not None, "told before serve() began"
-        if isinstance(news, Follow) and self._writer.transport.get_write_buffer_size() > BACKLOG_BYTES_MAX:
+        if isinstance(news, Follow) and self._writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             return
         self._writer.write(encode_frame(news))
 
@@ -327,7 +327,7 @@ class _SchedulerWorker:
     def serve_requests(self) -> int:
         die_with_parent(signal.SIGKILL)
         set_process_name("planner")
-        raise_priority()  # Raise the scheduler's priority, because every failover waits for its plan.
+        raise_process_priority()  # Raise the scheduler's priority, because every failover waits for its plan.
         for sign in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             # Ignore termination signals, because the manager decides when the scheduler process exits.
             signal.signal(sign, signal.SIG_IGN)
@@ -336,22 +336,22 @@ class _SchedulerWorker:
         gc.disable()
         with contextlib.suppress(ConnectionError):
             while True:
-                self._precompute_until_message()
+                self._precompute_plans_until_next_message()
                 body = _read_frame(self._line)
                 self._on_message(_DECODER_BY_TAG[body[0]](body[1:]))
         self._prepared_plans.stop()
         return 0
 
-    def _precompute_until_message(self) -> None:
+    def _precompute_plans_until_next_message(self) -> None:
         """Collect garbage and precompute plans until the next message from the manager arrives."""
-        if self._needs_gc and not select.select([self._line], [], [], GC_AFTER_IDLE_S)[0]:
+        if self._needs_gc and not select.select([self._line], [], [], IDLE_TIME_BEFORE_GC_S)[0]:
             self._collect_garbage()
         while True:
             lines = [self._line.fileno(), *self._prepared_plans.pipe_fds]
             ready, _, _ = select.select(lines, [], [], self._prepared_plans.poll_timeout_s())
             if self._line.fileno() in ready:
                 return
-            self._prepared_plans.poll_or_start_child()
+            self._prepared_plans.advance_precomputation()
 
     def _collect_garbage(self) -> None:
         gc.collect()
@@ -371,7 +371,7 @@ class _SchedulerWorker:
                 self._prepared_plans.drop_queued_changes()
                 self._follower.apply_committed_change(before, after, change)
             case PreparePlans(changes):
-                self._prepared_plans.queue_expected_changes(changes)
+                self._prepared_plans.queue_plans_for_anticipated_changes(changes)
             case AskPlan():
                 self._answer_plan_request(message)
 
@@ -383,7 +383,7 @@ class _SchedulerWorker:
             # Archive only after answering, so that the manager never waits for the disk.
             self._archive.save_input(request.xml or self._follower.xml(), request.wall_s, answer.plan.notices)
         self._needs_gc = True
-        if gc.get_count()[0] > GC_AFTER_NEW_OBJECTS:
+        if gc.get_count()[0] > NEW_OBJECTS_BEFORE_GC_MAX:
             self._collect_garbage()
 
     def _build_plan_reply(self, request: AskPlan) -> PlanMade:

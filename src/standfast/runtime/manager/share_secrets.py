@@ -17,29 +17,29 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.operations import KillAgent, RunAgent
 from standfast.base.report import Report, notice, warning
-from standfast.base.secret_versions import SecretKey
+from standfast.base.secret_versions import SecretParameterId
 from standfast.controller import secret_exchange
 from standfast.controller.secret_exchange import Batch, SecretExchange, Value
 from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered, ViewInstalled
 from standfast.host import secret_files
-from standfast.host.secret_files import FOLDER, MARK, SecretMissing
+from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing
 from standfast.runtime.api_server import Json
 
 SECRET_SCAN_INTERVAL_S = 10.0
 """How often the secret files are read, so that a deleted or damaged one is fetched again from another node."""
 DEADLINE_CHECK_INTERVAL_S = 0.1
 """How often the deadlines of waiting agents and clients are checked."""
-AGENT_SECRET_TIMEOUT_US = 4 * US_PER_S
+AGENT_WAIT_FOR_SECRET_US_MAX = 4 * US_PER_S
 """The longest time that a resource agent's run is postponed while a secret that it needs may still arrive from another node.
 
 The delay is also limited to half of the agent's timeout.
 """
-CLIENT_SYNC_TIMEOUT_US = 4 * US_PER_S
+CLIENT_WAIT_FOR_SYNC_US_MAX = 4 * US_PER_S
 QUEUE_LENGTH_MAX = 256
 """The limit for each queue: received messages, waiting agents and waiting clients."""
 
 
-class SecretSharing:
+class SecretSynchronizer:
     """Keeps this node's secrets equal to those of the other members, and delays agents whose secrets are still in transit."""
 
     def __init__(
@@ -83,17 +83,19 @@ class SecretSharing:
         Without the wait, such a probe would fail.
         """
         now_us = _now_us()
-        needs_secret = MARK.encode() in effect.stdin or any(value == MARK for _, value in effect.environment)
-        if not needs_secret or self._exchange.is_up_to_date(now_us) or len(self._agents) >= QUEUE_LENGTH_MAX:
+        needs_secret = CIB_PLACEHOLDER.encode() in effect.stdin or any(
+            value == CIB_PLACEHOLDER for _, value in effect.environment
+        )
+        if not needs_secret or self._exchange.has_newest_secrets(now_us) or len(self._agents) >= QUEUE_LENGTH_MAX:
             run()
             return
-        wait_us = AGENT_SECRET_TIMEOUT_US
+        wait_us = AGENT_WAIT_FOR_SECRET_US_MAX
         if effect.deadline_us:
             wait_us = min(wait_us, (effect.deadline_us - now_us) // 2)
         self._agents[effect.run] = (now_us + wait_us, run)
         self._wake.set()
 
-    def start_agent_if_waiting(self, effect: KillAgent) -> None:
+    def start_delayed_agent_before_kill(self, effect: KillAgent) -> None:
         """Start a resource agent that is still waiting for a secret, because the caller is about to kill that agent.
 
         Whoever asked for the kill expects a report that the agent has exited. Only an agent that was started can produce one.
@@ -104,16 +106,16 @@ class SecretSharing:
     def reply_when_synced(self, send_reply: Callable[[Json], None]) -> None:
         """Answer a client's `secrets` request through `send_reply`, once all members have exchanged their secrets.
 
-        The reply is sent after CLIENT_SYNC_TIMEOUT_US at the latest.
+        The reply is sent after CLIENT_WAIT_FOR_SYNC_US_MAX at the latest.
         """
         if len(self._clients) >= QUEUE_LENGTH_MAX:
             send_reply(self._secrets_reply_fields())
             return
-        self._clients.append((_now_us() + CLIENT_SYNC_TIMEOUT_US, send_reply))
+        self._clients.append((_now_us() + CLIENT_WAIT_FOR_SYNC_US_MAX, send_reply))
         self._must_ask = True
         self._wake.set()
 
-    async def serve(self) -> None:
+    async def sync_secrets_forever(self) -> None:
         """Exchange secrets until cancelled."""
         while True:
             self._wake.clear()
@@ -133,7 +135,7 @@ class SecretSharing:
     async def _sync_secrets_once(self) -> None:
         if self._must_ask:
             self._must_ask = False
-            self._exchange.request_announcements(_now_us())
+            self._exchange.request_version_announcements(_now_us())
         await self._scan_secret_files()
         for _ in range(len(self._received)):
             sender, message = self._received.popleft()
@@ -143,7 +145,7 @@ class SecretSharing:
                 for report in await asyncio.to_thread(self._store_received_secrets, self._name_of(sender), values):
                     self._tell(report)
                 await self._scan_secret_files()
-        if announcement := self._exchange.due_announcement(_now_us()):
+        if announcement := self._exchange.take_due_version_announcement(_now_us()):
             self._send(announcement)
         if keys := self._exchange.secrets_to_broadcast(_now_us()):
             self._send(Batch(await asyncio.to_thread(self._read_secret_values, keys)))
@@ -158,7 +160,7 @@ class SecretSharing:
     def _resume_waiting_agents_and_clients(self) -> None:
         now_us = _now_us()
         if self._agents:
-            is_up_to_date = self._exchange.is_up_to_date(now_us)
+            is_up_to_date = self._exchange.has_newest_secrets(now_us)
             for run in [run for run, (until_us, _) in self._agents.items() if is_up_to_date or until_us <= now_us]:
                 self._agents.pop(run)[1]()
         if self._clients:
@@ -175,7 +177,7 @@ class SecretSharing:
 
     # ---- in the thread ----
 
-    def _read_secret_values(self, keys: Sequence[SecretKey]) -> tuple[Value, ...]:
+    def _read_secret_values(self, keys: Sequence[SecretParameterId]) -> tuple[Value, ...]:
         found = ((key, secret_files.read_secret_with_version(self._folder, key)) for key in keys)
         return tuple(Value(key, *stored) for key, stored in found if stored is not None)
 

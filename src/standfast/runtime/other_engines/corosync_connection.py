@@ -19,36 +19,36 @@ from standfast.base.effects import TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import Report, error, notice, warning
 from standfast.engine.corosync.corosync_effects import (
-    REJOIN_DELAY_MS,
+    CPG_REJOIN_DELAY_MS,
     CorosyncEffect,
     CorosyncInput,
     LeaveGroup,
-    MulticastFrame,
     QueryRingStats,
     QuorumReported,
     RejoinGroup,
     RingStatsReported,
-    derive_corosync_times,
+    SendFrameToGroup,
+    derive_corosync_engine_timeouts,
 )
 from standfast.engine.corosync.corosync_engine import CorosyncEngine
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import ClientRequest, EngineStatus, NetworkFault
 from standfast.engine.engine_effects import Requested
-from standfast.runtime.call_with_deadline import BlockingCallRunner, CallTimedOut, Unreachable
+from standfast.runtime.call_with_deadline import BlockingCallRunner, CallTimedOut, DaemonCallFailed
 from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 from standfast.runtime.other_engines.corosync_lib import Connection, CorosyncLibraries
 from standfast.runtime.other_engines.provider_connection import EngineSocketServer, ExternalEngineConnection, now_us
 
-OPEN_TIMEOUT_S = 10.0
-CALL_TIMEOUT_S = 2.0
+CONNECT_TIMEOUT_S = 10.0
+LIBRARY_CALL_TIMEOUT_S = 2.0
 LEAVE_TIMEOUT_S = 2.0
 RECONNECT_INTERVAL_S = 0.25
-FORCED_SHUTDOWN_WINDOW_S = 5.0
+EXIT_AFTER_SHUTDOWN_REQUEST_S_MAX = 5.0
 """If Corosync exits this soon after a shutdown request, the exit counts as a forced shutdown rather than a crash."""
-MULTICAST_RETRY_S = 0.002
+MULTICAST_RETRY_INTERVAL_S = 0.002
 PID_FILE = Path("/run/corosync.pid")
 """Corosync deletes this file when it is stopped, and leaves it behind when it crashes."""
-PID_FILE_POLL_MS = 50
+PID_FILE_POLL_INTERVAL_MS = 50
 SPURIOUS_WAKEUPS_MAX = 200
 
 
@@ -82,7 +82,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         self._looking: asyncio.Task[None] | None = None
         self._empty_wakes = 0
         self._lease_s = self._search_s = 0.0
-        self._shutdown_asked_s = -FORCED_SHUTDOWN_WINDOW_S
+        self._shutdown_asked_s = -EXIT_AFTER_SHUTDOWN_REQUEST_S_MAX
         self._is_rejoining = False
         self._has_seen_pid_file = False
         self._outage: Report | None = None
@@ -94,8 +94,10 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         while True:
             connection = Connection(self._libraries)
             try:
-                await self._blocking_calls.call(partial(connection.open, time.monotonic() + OPEN_TIMEOUT_S), OPEN_TIMEOUT_S + 1)
-            except (Unreachable, CallTimedOut) as fault:
+                await self._blocking_calls.call(
+                    partial(connection.open, time.monotonic() + CONNECT_TIMEOUT_S), CONNECT_TIMEOUT_S + 1
+                )
+            except (DaemonCallFailed, CallTimedOut) as fault:
                 connection.is_late = True
                 self._is_rejoining = False
                 report = warning("corosync.waiting", "waiting for Corosync", str(fault), "start it: systemctl start corosync")
@@ -112,8 +114,8 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             lost(reason)
             if self._leaving is not None:
                 return
-            for _ in range(REJOIN_DELAY_MS // PID_FILE_POLL_MS):
-                await asyncio.sleep(PID_FILE_POLL_MS / 1000)
+            for _ in range(CPG_REJOIN_DELAY_MS // PID_FILE_POLL_INTERVAL_MS):
+                await asyncio.sleep(PID_FILE_POLL_INTERVAL_MS / 1000)
                 self._report_if_stopped_on_purpose(lost)
 
     def _report_if_stopped_on_purpose(self, on_disconnect: DisconnectCallback) -> None:
@@ -138,7 +140,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     async def close(self) -> None:
         if self._leaving is not None:
-            with contextlib.suppress(CallTimedOut, Unreachable, asyncio.CancelledError):
+            with contextlib.suppress(CallTimedOut, DaemonCallFailed, asyncio.CancelledError):
                 await self._leaving
         elif self._connection is not None:
             self._release_connection(self._connection)
@@ -155,7 +157,9 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             connection.close()
             return "another node id"
 
-        times = derive_corosync_times(connection.token_ms, connection.consensus_ms, self._lease_ms, EngineTimeouts().lease_ms)
+        times = derive_corosync_engine_timeouts(
+            connection.token_ms, connection.consensus_ms, self._lease_ms, EngineTimeouts().lease_ms
+        )
         lease_ms = times.lease_ms
         self._has_seen_pid_file = PID_FILE.exists()
         self.was_stopped = False
@@ -195,7 +199,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     def _release_connection(self, connection: Connection) -> None:
         loop = asyncio.get_running_loop()
-        with contextlib.suppress(Unreachable, KeyError):
+        with contextlib.suppress(DaemonCallFailed, KeyError):
             for fd in connection.event_file_descriptors():
                 loop.remove_reader(fd)
         # Close the connection only if no blocked library call is still using it in another thread.
@@ -212,9 +216,9 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         if self._ended is None or self._ended.done():
             return
         now_s = asyncio.get_running_loop().time()
-        if not keeps_place or now_s - self._shutdown_asked_s < FORCED_SHUTDOWN_WINDOW_S:
+        if not keeps_place or now_s - self._shutdown_asked_s < EXIT_AFTER_SHUTDOWN_REQUEST_S_MAX:
             self.keeps_place_until_s = (now_s, 0)
-        elif isinstance(reason, Unreachable):
+        elif isinstance(reason, DaemonCallFailed):
             self.keeps_place_until_s = (now_s + self._lease_s, now_s + self._search_s)
         else:
             self.keeps_place_until_s = (self._engine.confirmed_until_us / 1e6 if self._engine is not None else now_s, 0)
@@ -226,7 +230,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         try:
             if self._connection is not None:
                 read_events(self._connection)
-        except Unreachable as fault:
+        except DaemonCallFailed as fault:
             self._mark_session_lost(fault)
 
     def _read_cpg_events(self, connection: Connection) -> None:
@@ -255,8 +259,10 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         while (wanted := self._quorum_wanted) is not None and (connection := self._connection) is not None:
             ring, quorate = wanted
             try:
-                said = await self._blocking_calls.call(partial(connection.quorum_state, ring, quorate=quorate), CALL_TIMEOUT_S)
-            except (Unreachable, CallTimedOut) as fault:
+                said = await self._blocking_calls.call(
+                    partial(connection.quorum_state, ring, quorate=quorate), LIBRARY_CALL_TIMEOUT_S
+                )
+            except (DaemonCallFailed, CallTimedOut) as fault:
                 self._mark_session_lost(fault)
                 return
             if self._connection is not connection:
@@ -270,8 +276,8 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         if connection is None:
             return
         counts = None
-        with contextlib.suppress(Unreachable, CallTimedOut):
-            counts = await self._blocking_calls.call(connection.ring_and_token_counts, CALL_TIMEOUT_S)
+        with contextlib.suppress(DaemonCallFailed, CallTimedOut):
+            counts = await self._blocking_calls.call(connection.ring_and_token_counts, LIBRARY_CALL_TIMEOUT_S)
         if self._connection is connection:
             self._step(RingStatsReported(asked_us, counts))
 
@@ -284,8 +290,8 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             self._tools.run_in_background(self._refuse_shutdown(connection))
 
     async def _refuse_shutdown(self, connection: Connection) -> None:
-        with contextlib.suppress(Unreachable, CallTimedOut):
-            await self._blocking_calls.call(lambda: connection.reply_to_shutdown_request(may=False), CALL_TIMEOUT_S)
+        with contextlib.suppress(DaemonCallFailed, CallTimedOut):
+            await self._blocking_calls.call(lambda: connection.reply_to_shutdown_request(may=False), LIBRARY_CALL_TIMEOUT_S)
 
     def _step(self, event: CorosyncInput | Requested | TimerFired) -> None:
         super()._step(event)
@@ -294,7 +300,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
 
     def _perform(self, effect: CorosyncEffect) -> None:
         match effect:
-            case MulticastFrame(data):
+            case SendFrameToGroup(data):
                 self._pending_multicasts.append(data)
             case QueryRingStats():
                 self._looking = asyncio.create_task(self._read_ring_counters())
@@ -312,9 +318,11 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         while self._pending_multicasts:
             try:
                 if not self._connection.multicast(self._pending_multicasts[0]):
-                    self._cast_timer = asyncio.get_running_loop().call_later(MULTICAST_RETRY_S, self._retry_queued_multicasts)
+                    self._cast_timer = asyncio.get_running_loop().call_later(
+                        MULTICAST_RETRY_INTERVAL_S, self._retry_queued_multicasts
+                    )
                     return
-            except Unreachable as fault:
+            except DaemonCallFailed as fault:
                 self._mark_session_lost(fault)
                 return
             self._pending_multicasts.popleft()
@@ -345,8 +353,8 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             return {node: connection.votes_of(node) for node in self._nodes.votes}, tuple(connection.read_all_cmap_values())
 
         try:
-            votes, cmap = await self._blocking_calls.call(ask, CALL_TIMEOUT_S)
-        except Unreachable:
+            votes, cmap = await self._blocking_calls.call(ask, LIBRARY_CALL_TIMEOUT_S)
+        except DaemonCallFailed:
             votes, cmap = {}, ()
         joined = {key.split(".")[2] for key, _, value in cmap if key.startswith("runtime.members.") and value == "joined"}
         reachable = {node: str(node) in joined for node in self._nodes.votes}
@@ -359,16 +367,16 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         # This node's manager depends on Corosync, so refuse to shut Corosync down unless --force set `value`.
         # The check is needed here, because the manager gets no veto over a shutdown that it requests itself.
         if verb == "leave" and not value:
-            raise Unreachable("this node's manager runs on it: stop standfast first, or --force")
-        await self._blocking_calls.call(lambda: connection.run_operator_command(verb, node, value), CALL_TIMEOUT_S)
+            raise DaemonCallFailed("this node's manager runs on it: stop standfast first, or --force")
+        await self._blocking_calls.call(lambda: connection.run_operator_command(verb, node, value), LIBRARY_CALL_TIMEOUT_S)
 
     async def reload(self) -> list[Report]:
         """Make Corosync reload its configuration on all nodes."""
         connection = self._require_connection()
-        await self._blocking_calls.call(connection.reload, CALL_TIMEOUT_S)
+        await self._blocking_calls.call(connection.reload, LIBRARY_CALL_TIMEOUT_S)
         return [notice("corosync.reloaded", "the daemons on all nodes have reloaded corosync.conf")]
 
     def _require_connection(self) -> Connection:
         if self._connection is None:
-            raise Unreachable("there is no connection to Corosync")
+            raise DaemonCallFailed("there is no connection to Corosync")
         return self._connection

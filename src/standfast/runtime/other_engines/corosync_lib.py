@@ -20,12 +20,12 @@ from standfast.base.report import Refused, error
 from standfast.engine.corosync.corosync_effects import (
     CorosyncInput,
     CpgChangeReason,
-    MembersChanged,
+    CpgMembersChanged,
     MessageReceived,
     QuorumReported,
     RingChanged,
 )
-from standfast.runtime.call_with_deadline import Unreachable
+from standfast.runtime.call_with_deadline import DaemonCallFailed
 
 _C_DECLARATIONS = """
 struct cpg_name { uint32_t length; char value[128]; };
@@ -247,7 +247,7 @@ class Connection:
         """
         rings, tokens = (self.read_cmap_value(f"stats.srp.{name}", "stats") for name in ("operational_entered", "orf_token_rx"))
         if rings is None or tokens is None:
-            raise Unreachable("Corosync says nothing about its ring")
+            raise DaemonCallFailed("Corosync says nothing about its ring")
         return int(rings), int(tokens)
 
     def read_cmap_value(self, key: str, map_name: str = "cmap") -> str | None:
@@ -284,7 +284,7 @@ class Connection:
         """Execute an operator's command, which is one of provider_connection.OPERATOR_COMMANDS. Raises Unreachable."""
         lib, handles = self._lib, self._handles
         if verb in ("expected_votes", "votes") and not self.has_provider:
-            raise Unreachable(f"{verb}: no quorum provider is configured")
+            raise DaemonCallFailed(f"{verb}: no quorum provider is configured")
         match verb:
             case "expected_votes":
                 _raise_on_corosync_error(
@@ -304,7 +304,7 @@ class Connection:
             case "leave":
                 _raise_on_corosync_error("cfg_try_shutdown", lib.cfg.corosync_cfg_try_shutdown(handles["cfg"], 1 if value else 0))
             case _:
-                raise Unreachable(f"{verb!r} is not an order")
+                raise DaemonCallFailed(f"{verb!r} is not an order")
 
     def reload(self) -> None:
         """Make Corosync reload corosync.conf on all nodes."""
@@ -388,7 +388,7 @@ class Connection:
         def confchg(_handle: int, _name: Any, here: Any, n: int, gone: Any, n_gone: int, _joined: Any, _n: int) -> None:
             members = tuple((NodeId(here[i].nodeid), here[i].pid) for i in range(n))
             left = tuple(((NodeId(gone[i].nodeid), gone[i].pid), _parse_cpg_change_reason(gone[i].reason)) for i in range(n_gone))
-            self._events.append(MembersChanged(members, left))
+            self._events.append(CpgMembersChanged(members, left))
 
         def totem(_handle: int, ring: Any, n: int, nodes: Any) -> None:
             self._events.append(RingChanged((ring.nodeid, ring.seq), tuple(sorted(NodeId(nodes[i]) for i in range(n)))))
@@ -452,7 +452,7 @@ def _parse_cpg_change_reason(reason_code: int) -> CpgChangeReason:
 
 def _raise_on_corosync_error(call: str, code: int, *tolerated_codes: int) -> None:
     if code != OK and code not in tolerated_codes:
-        raise Unreachable(f"{call}: {_ERROR_MESSAGES.get(code, f'error {code}')}")
+        raise DaemonCallFailed(f"{call}: {_ERROR_MESSAGES.get(code, f'error {code}')}")
 
 
 def _retry_while_corosync_is_busy(until_s: float, name: str, call: Callable[[], int]) -> None:

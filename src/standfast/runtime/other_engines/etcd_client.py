@@ -22,7 +22,7 @@ import h11
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Refused, Report, error, notice
 from standfast.engine.etcd.etcd_troubles import EtcdDiskUsage, EtcdSpaceMonitor, outdated_version_warning
-from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
+from standfast.runtime.call_with_deadline import CallTimedOut, DaemonCallFailed
 
 REPLY_BYTES_MAX = 32 << 20
 READ_CHUNK_BYTES = 1 << 18
@@ -74,7 +74,7 @@ class EtcdCredentials:
             raise Refused(error("etcd.password", f"{self.password_file} cannot be read", str(fault)), exit_code=78) from None
 
 
-class EtcdError(Unreachable):
+class EtcdError(DaemonCallFailed):
     """An error reply from etcd. `code` is the gRPC status code."""
 
     def __init__(self, text: str, code: int) -> None:
@@ -128,7 +128,7 @@ class EtcdClient:
             raise CallTimedOut(f"{self.url} has not answered within {deadline_s:g} s") from None
         except (OSError, h11.ProtocolError, ValueError) as fault:
             self._close_channel(channel)
-            raise Unreachable(f"{self.url}: {fault}") from None
+            raise DaemonCallFailed(f"{self.url}: {fault}") from None
         except asyncio.CancelledError:
             # Close the connection, or a late reply would be taken for the reply to the next request.
             self._close_channel(channel)
@@ -152,9 +152,9 @@ class EtcdClient:
             self._token = ""
             raise
         except TimeoutError:
-            raise Unreachable(f"{self.url} cannot be reached") from None
+            raise DaemonCallFailed(f"{self.url} cannot be reached") from None
         except (OSError, h11.ProtocolError, ValueError) as fault:
-            raise Unreachable(f"{self.url}: {fault}") from None
+            raise DaemonCallFailed(f"{self.url}: {fault}") from None
         finally:
             if channel is not None:
                 channel.close()
@@ -256,7 +256,7 @@ class _HttpConnection:
 
     async def read_response(self) -> tuple[int, bytes]:
         status, data = 0, bytearray()
-        async for event in self._events():
+        async for event in self._iter_response_events():
             if isinstance(event, h11.Response):
                 status = event.status_code
             else:
@@ -270,7 +270,7 @@ class _HttpConnection:
     async def iter_json_documents(self) -> AsyncIterator[Json]:
         """Yield the JSON documents of a response body that has one per line."""
         buffer = bytearray()
-        async for event in self._events():
+        async for event in self._iter_response_events():
             if isinstance(event, h11.Response):
                 continue
             buffer += event.data
@@ -282,7 +282,7 @@ class _HttpConnection:
                 if line.strip():
                     yield json.loads(line)
 
-    async def _events(self) -> AsyncIterator[Any]:
+    async def _iter_response_events(self) -> AsyncIterator[Any]:
         while True:
             event = self._state.next_event()
             if event is h11.NEED_DATA:
@@ -341,11 +341,11 @@ DEFAULT_QUOTA_BYTES = 2 << 30
 KEY_PREFIX = "/standfast/"
 QUERY_TIMEOUT_S = 3.0
 MAINTENANCE_TIMEOUT_S = 20.0
-MAINTENANCE_CHANNEL = "room"
+MAINTENANCE_HTTP_CHANNEL = "room"
 _COMPACTED_ERROR_CODE = 11
 
 
-class EtcdServer(Protocol):
+class EtcdClientInterface(Protocol):
     """The interface of a client for one etcd server. `EtcdClient` implements it."""
 
     url: str
@@ -369,7 +369,7 @@ class EtcdServer(Protocol):
 class EtcdMaintenance:
     """Checks the size of etcd's database, and compacts or defragments it when engine/etcd/etcd_troubles.py asks for that."""
 
-    def __init__(self, endpoints: Sequence[EtcdServer], prefix: str, on_report: Callable[[Report], None]) -> None:
+    def __init__(self, endpoints: Sequence[EtcdClientInterface], prefix: str, on_report: Callable[[Report], None]) -> None:
         self._endpoints, self._tell = endpoints, on_report
         self._own = KEY_PREFIX if prefix.startswith(KEY_PREFIX) else f"{prefix}/"
         self._is_checking = False
@@ -377,7 +377,7 @@ class EtcdMaintenance:
         self.room = EtcdSpaceMonitor()
 
     @property
-    def may_revoke_leases_early(self) -> bool:
+    def may_have_early_lease_revocation_bug(self) -> bool:
         """Return True if an etcd server may be an old version, in which a former leader can revoke leases before they expire.
 
         Also return True if no server has reported its version yet. A leader election, which triggers that bug, may be the
@@ -387,7 +387,7 @@ class EtcdMaintenance:
             return True
         return any(outdated_version_warning(version) for version in self._versions.values())
 
-    async def check_space(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> None:
+    async def check_database_space(self, endpoint: EtcdClientInterface, *, is_ours_to_do: bool) -> None:
         """Check how much database space the etcd server `endpoint` has left, and log any problem.
 
         `is_ours_to_do` is True on the one node that is responsible for etcd's maintenance. That node also compacts and
@@ -397,21 +397,21 @@ class EtcdMaintenance:
             return
         self._is_checking = True
         try:
-            report = await self._check_space(endpoint, is_ours_to_do=is_ours_to_do)
-        except (Unreachable, CallTimedOut, KeyError, ValueError):
+            report = await self._check_database_space(endpoint, is_ours_to_do=is_ours_to_do)
+        except (DaemonCallFailed, CallTimedOut, KeyError, ValueError):
             return  # Log nothing here, because the regular requests already report that etcd is unreachable.
         finally:
             self._is_checking = False
         if report is not None:
             self._tell(report)
 
-    async def _check_space(self, endpoint: EtcdServer, *, is_ours_to_do: bool) -> Report | None:
+    async def _check_database_space(self, endpoint: EtcdClientInterface, *, is_ours_to_do: bool) -> Report | None:
         status = await self._query_database_size(endpoint)
         if is_ours_to_do and await self._has_only_our_keys(endpoint) and await self._reclaim_space(endpoint, status):
             return self.room.on_space_freed(status)
         return self.room.check_space(status)
 
-    async def _reclaim_space(self, endpoint: EtcdServer, status: EtcdDiskUsage) -> bool:
+    async def _reclaim_space(self, endpoint: EtcdClientInterface, status: EtcdDiskUsage) -> bool:
         work = self.room.plan_maintenance(status)
         try:
             if work.compact_at:
@@ -424,9 +424,9 @@ class EtcdMaintenance:
             return False  # etcd rejected the maintenance call. With authentication enabled, such calls require etcd's root role.
         return True
 
-    async def _query_database_size(self, endpoint: EtcdServer) -> EtcdDiskUsage:
+    async def _query_database_size(self, endpoint: EtcdClientInterface) -> EtcdDiskUsage:
         """Return the server's database size and quota. Raise KeyError or ValueError if the reply is malformed."""
-        said = await endpoint.call("/v3/maintenance/status", {}, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL)
+        said = await endpoint.call("/v3/maintenance/status", {}, QUERY_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL)
         version = str(said.get("version", ""))
         if version not in self._versions.values() and (report := outdated_version_warning(version)):
             self._tell(report)
@@ -439,22 +439,25 @@ class EtcdMaintenance:
             is_full=any("NOSPACE" in text for text in said.get("errors", ())),
         )
 
-    async def _has_only_our_keys(self, endpoint: EtcdServer) -> bool:
+    async def _has_only_our_keys(self, endpoint: EtcdClientInterface) -> bool:
         """Return True if etcd contains only Standfast's keys. Return False if this user may not list all keys."""
         try:
             everything = {"key": encode_base64("\0"), "range_end": encode_base64("\0"), "count_only": True}
-            found = await endpoint.call("/v3/kv/range", everything, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL)
+            found = await endpoint.call("/v3/kv/range", everything, QUERY_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL)
             ours = {"key": encode_base64(self._own), "range_end": encode_base64(prefix_range_end(self._own)), "count_only": True}
             return int(found["count"]) == int(
-                (await endpoint.call("/v3/kv/range", ours, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL))["count"]
+                (await endpoint.call("/v3/kv/range", ours, QUERY_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL))["count"]
             )
         except EtcdError:
             return False
 
-    async def _compact(self, endpoint: EtcdServer, revision: int) -> None:
+    async def _compact(self, endpoint: EtcdClientInterface, revision: int) -> None:
         try:
             await endpoint.call(
-                "/v3/kv/compaction", {"revision": str(revision), "physical": True}, MAINTENANCE_TIMEOUT_S, MAINTENANCE_CHANNEL
+                "/v3/kv/compaction",
+                {"revision": str(revision), "physical": True},
+                MAINTENANCE_TIMEOUT_S,
+                MAINTENANCE_HTTP_CHANNEL,
             )
         except EtcdError as refused:
             if refused.code != _COMPACTED_ERROR_CODE:
@@ -469,18 +472,18 @@ class EtcdMaintenance:
             try:
                 if not (await self._query_database_size(server)).is_quick_to_defragment:
                     return False
-                await server.call("/v3/maintenance/defragment", {}, MAINTENANCE_TIMEOUT_S, MAINTENANCE_CHANNEL)
+                await server.call("/v3/maintenance/defragment", {}, MAINTENANCE_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL)
             except EtcdError:
                 raise
-            except (Unreachable, CallTimedOut):
+            except (DaemonCallFailed, CallTimedOut):
                 continue  # Skip a member that is down.
         return True
 
     @staticmethod
-    async def _disarm_nospace_alarm(endpoint: EtcdServer) -> None:
+    async def _disarm_nospace_alarm(endpoint: EtcdClientInterface) -> None:
         alarms = await endpoint.call(
-            "/v3/maintenance/alarm", {"action": "GET", "alarm": "NOSPACE"}, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL
+            "/v3/maintenance/alarm", {"action": "GET", "alarm": "NOSPACE"}, QUERY_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL
         )
         for alarm in alarms.get("alarms", ()):
             end = {"action": "DEACTIVATE", "memberID": alarm["memberID"], "alarm": "NOSPACE"}
-            await endpoint.call("/v3/maintenance/alarm", end, QUERY_TIMEOUT_S, MAINTENANCE_CHANNEL)
+            await endpoint.call("/v3/maintenance/alarm", end, QUERY_TIMEOUT_S, MAINTENANCE_HTTP_CHANNEL)

@@ -45,12 +45,12 @@ from standfast.engine.etcd.etcd_effects import (
 from standfast.engine.etcd.etcd_engine import EtcdEngine
 from standfast.engine.etcd.etcd_troubles import DATABASE_FULL_ERROR_TEXT, diagnose_etcd_error
 from standfast.engine.view_numbers import decode_view_number_file
-from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
+from standfast.runtime.call_with_deadline import CallTimedOut, DaemonCallFailed
 from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 from standfast.runtime.other_engines.etcd_client import (
+    EtcdClientInterface,
     EtcdError,
     EtcdMaintenance,
-    EtcdServer,
     Json,
     decode_base64,
     encode_base64,
@@ -63,7 +63,7 @@ KEEPALIVE_TIMEOUT_S = 1.5
 PUT_TIMEOUT_S = 3.0
 LEASE_REVOKE_TIMEOUT_S = 2.0
 RETRY_INTERVAL_S = 0.25
-REPORTED_PROBLEMS_MAX = 16
+DISTINCT_LOGGED_PROBLEMS_MAX = 16
 SPACE_CHECK_INTERVAL_S = 2.0
 """The minimum time between two checks of etcd's free space."""
 
@@ -74,7 +74,7 @@ An idle cluster writes nothing for hours, so it would not otherwise notice that 
 """
 
 
-class KeyPrefixInUse(Unreachable):
+class KeyPrefixInUse(DaemonCallFailed):
     """Another cluster already uses this cluster's key prefix in etcd."""
 
 
@@ -87,7 +87,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
     def __init__(
         self,
         nodes: ConfiguredNodes,
-        endpoints: Sequence[EtcdServer],
+        endpoints: Sequence[EtcdClientInterface],
         prefix: str,
         ttl_s: int,
         state_dir: Path,
@@ -120,11 +120,11 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             boot = int.from_bytes(self._entropy(8), "big") >> 1
             try:
                 opened = await self._open_session(boot)
-            except (Unreachable, CallTimedOut) as fault:
-                self._outages[self._endpoint.url] = self._report_problem(fault, "waiting for etcd")
+            except (DaemonCallFailed, CallTimedOut) as fault:
+                self._outages[self._current_endpoint.url] = self._report_problem(fault, "waiting for etcd")
                 self._switch_to_next_endpoint()
                 if DATABASE_FULL_ERROR_TEXT in str(fault):
-                    await self._maintenance.check_space(self._endpoint, is_ours_to_do=True)
+                    await self._maintenance.check_database_space(self._current_endpoint, is_ours_to_do=True)
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 continue
             self._reported_problems.clear()
@@ -133,7 +133,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             self._engine = EtcdEngine(
                 self._nodes.local, boot, self._prefix, self._nodes.votes, self.read_view_number_file(), self._nodes.names
             )
-            what = f"connected to etcd at {self._endpoint.url} as node {self._nodes.local}"
+            what = f"connected to etcd at {self._current_endpoint.url} as node {self._nodes.local}"
             self._tell(notice("etcd.connected", what, f"a silent node is dropped after {opened.ttl_s} s"))
             self._reading = WatchProgress(opened.revision, opened.entries)
             self._probe_at_s = asyncio.get_running_loop().time()
@@ -155,7 +155,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
     # ---- sessions ---------------------------------------------------------------------------------------------------
 
     @property
-    def _endpoint(self) -> EtcdServer:
+    def _current_endpoint(self) -> EtcdClientInterface:
         return self._endpoints[self._endpoint_index]
 
     def _switch_to_next_endpoint(self) -> None:
@@ -167,7 +167,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         All later writes arrive through the watch, so none is missed. Other nodes may accept this node as a member and send it
         messages as soon as its key exists.
         """
-        endpoint, granted_us, mine = self._endpoint, now_us(), self._build_own_node_record(boot_id)
+        endpoint, granted_us, mine = self._current_endpoint, now_us(), self._build_own_node_record(boot_id)
         key = node_key(self._prefix, self._nodes.local)
         before = await endpoint.call("/v3/kv/range", {"key": encode_base64(key)}, SESSION_OPEN_TIMEOUT_S)
         seen = max((int(kv["mod_revision"]) for kv in before.get("kvs", ())), default=0)
@@ -178,7 +178,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         asked = {"compare": [_revision_equals_condition(key, seen)], "success": [{"request_put": self._own_key}]}
         done = await endpoint.call("/v3/kv/txn", asked, SESSION_OPEN_TIMEOUT_S)
         if not done.get("succeeded", False):
-            raise Unreachable(f"{key} in etcd was just written by someone else")
+            raise DaemonCallFailed(f"{key} in etcd was just written by someone else")
 
         revision = int(done["header"]["revision"])
         self._first_term = self._first_term or done["header"].get("raft_term", "")
@@ -252,10 +252,10 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         while True:
             try:
                 why = await self._process_watch_stream()
-            except (Unreachable, CallTimedOut, KeyError, ValueError) as fault:
+            except (DaemonCallFailed, CallTimedOut, KeyError, ValueError) as fault:
                 why = str(fault)
             if why:
-                self._fail_over_endpoint(why)
+                self._switch_endpoint_and_log_reason(why)
             await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def _process_watch_stream(self) -> str:
@@ -266,7 +266,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         Raise Unreachable or CallTimedOut if etcd does not answer, and KeyError or ValueError if a reply is malformed.
         """
         request = {"create_request": {**self._cluster_key_range(), "start_revision": str(self._reading.revision + 1)}}
-        async for answer in self._endpoint.stream("/v3/watch", request):
+        async for answer in self._current_endpoint.stream("/v3/watch", request):
             compacted = int(answer.get("compact_revision") or 0)
             if compacted > self._reading.revision:
                 # etcd has compacted (discarded) revisions that this watch has not delivered yet.
@@ -284,7 +284,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             ):
                 self._reading.on_changes(entries)
                 has_elected = answer.get("header", {}).get("raft_term") != self._first_term
-                self._step(KeysChanged(entries, may_revoke=has_elected and self._maintenance.may_revoke_leases_early))
+                self._step(KeysChanged(entries, may_revoke=has_elected and self._maintenance.may_have_early_lease_revocation_bug))
         return "it closed the watch"
 
     async def _list_keys(self, timeout_s: float, channel: str = "", revision: int = 0) -> tuple[int, dict[str, int]]:
@@ -293,19 +293,19 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         Return etcd's current revision, and a dict that maps each key to the revision of its last change.
         """
         request = {**self._cluster_key_range(), "keys_only": True, "revision": str(revision)}
-        found = await self._endpoint.call("/v3/kv/range", request, timeout_s, channel)
+        found = await self._current_endpoint.call("/v3/kv/range", request, timeout_s, channel)
         keys = {decode_base64(kv["key"]).decode("utf-8", "replace"): int(kv["mod_revision"]) for kv in found.get("kvs", ())}
         return int(found["header"]["revision"]), keys
 
-    def _fail_over_endpoint(self, reason: str) -> None:
+    def _switch_endpoint_and_log_reason(self, reason: str) -> None:
         """Switch to the next endpoint, and log why. The session continues, because leases and revisions belong to the whole
         etcd cluster.
         """
-        left = self._endpoint.url
+        left = self._current_endpoint.url
         self._switch_to_next_endpoint()
         if len(self._endpoints) > 1 and left not in self._reported_problems:
             self._reported_problems[left] = None
-            self._tell(Report("etcd.turned", Severity.NOTICE, f"{left} is left for {self._endpoint.url}", reason))
+            self._tell(Report("etcd.turned", Severity.NOTICE, f"{left} is left for {self._current_endpoint.url}", reason))
 
     async def _renew_lease(self) -> None:
         """Renew this node's etcd lease, and report the renewal to EtcdEngine.
@@ -315,14 +315,14 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         """
         sent_us = now_us()
         try:
-            kept = await self._endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEPALIVE_TIMEOUT_S, "keep")
+            kept = await self._current_endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEPALIVE_TIMEOUT_S, "keep")
             # A TTL of 0 means that the lease has expired. The watch then reports the deletion of this node's key.
             is_renewed = int(kept.get("TTL", 0)) > 0
             mark = self._reading.snapshot_position()
             revision, keys = await self._list_keys(KEEPALIVE_TIMEOUT_S, "keep")
         except EtcdError:
             return
-        except (Unreachable, CallTimedOut, ValueError) as fault:
+        except (DaemonCallFailed, CallTimedOut, ValueError) as fault:
             # The lease renewal failed, so restart the watch, which may hang on the same dead server.
             # Do not end the session here: EtcdEngine decides when renewals have failed for too long.
             self._restart_watch(str(fault))
@@ -355,18 +355,18 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         ]
         try:
             with contextlib.suppress(EtcdError):  # The lease already exists if the reply to an earlier try was lost.
-                await self._endpoint.call(
+                await self._current_endpoint.call(
                     "/v3/lease/grant", {"ID": self._lease, "TTL": str(self._ttl_s)}, KEEPALIVE_TIMEOUT_S, "restore"
                 )
             asked = {"compare": compare, "success": [{"request_put": self._own_key}]}
-            await self._endpoint.call("/v3/kv/txn", asked, KEEPALIVE_TIMEOUT_S, "restore")
+            await self._current_endpoint.call("/v3/kv/txn", asked, KEEPALIVE_TIMEOUT_S, "restore")
         except EtcdError as refused:
             self._report_problem(refused)
-        except (Unreachable, CallTimedOut) as fault:
+        except (DaemonCallFailed, CallTimedOut) as fault:
             self._restart_watch(str(fault))
 
     def _restart_watch(self, reason: str) -> None:
-        self._fail_over_endpoint(reason)
+        self._switch_endpoint_and_log_reason(reason)
         if self._watching is not None:
             self._watching.cancel()
         self._watching = self._start_task(self._watch_cluster_keys())
@@ -387,7 +387,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             )
         except EtcdError as refused:
             self._report_problem(refused)
-        except (Unreachable, CallTimedOut):
+        except (DaemonCallFailed, CallTimedOut):
             return
 
     def _start_space_check(self) -> None:
@@ -396,7 +396,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         if self._engine is not None and now_s >= self._look_at_s:
             self._look_at_s = now_s + SPACE_CHECK_INTERVAL_S
             is_first = self._engine.live_nodes[:1] == (self._nodes.local,)
-            self._start_task(self._maintenance.check_space(self._endpoint, is_ours_to_do=is_first))
+            self._start_task(self._maintenance.check_database_space(self._current_endpoint, is_ours_to_do=is_first))
 
     def _report_problem(self, fault: Exception, summary: str = "") -> Report:
         """Return a report for the etcd error, and log it unless it has already been logged."""
@@ -412,7 +412,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         else:
             report = diagnose_etcd_error(fault)
         text = report.as_one_line()
-        if text not in self._reported_problems and len(self._reported_problems) < REPORTED_PROBLEMS_MAX:
+        if text not in self._reported_problems and len(self._reported_problems) < DISTINCT_LOGGED_PROBLEMS_MAX:
             self._reported_problems[text] = None
             self._tell(report)
         return report
@@ -425,7 +425,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             )
         except EtcdError as refused:
             self._report_problem(refused)
-        except (Unreachable, CallTimedOut):
+        except (DaemonCallFailed, CallTimedOut):
             return  # Drop this membership proposal: EtcdEngine repeats it if it is still needed.
 
     async def _put_message_batch(self, effect: PutMessageBatch) -> None:
@@ -436,7 +436,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             except EtcdError as refused:
                 report = self._report_problem(refused)
                 self._step(WriteRefused(report.what, report.remedy))
-            except (Unreachable, CallTimedOut):
+            except (DaemonCallFailed, CallTimedOut):
                 pass  # The write may have succeeded, but repeating it is safe, because the other nodes drop duplicate messages.
             else:
                 self._reported_problems.clear()  # etcd works again, so log later problems anew.
@@ -446,15 +446,17 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
 
     async def _write(self, key: str, value: bytes, conditions: list[Json], channel: str) -> bool:
         success = [{"request_put": {"key": encode_base64(key), "value": encode_base64(value)}}]
-        done = await self._endpoint.call("/v3/kv/txn", {"compare": conditions, "success": success}, PUT_TIMEOUT_S, channel)
+        done = await self._current_endpoint.call(
+            "/v3/kv/txn", {"compare": conditions, "success": success}, PUT_TIMEOUT_S, channel
+        )
         return bool(done.get("succeeded", False))
 
     def _view_unchanged_condition(self, revision: int) -> Json:
         return _revision_equals_condition(view_key(self._prefix), revision)
 
     async def _revoke_lease_and_leave(self) -> None:
-        with contextlib.suppress(Unreachable, CallTimedOut):
-            await self._endpoint.call("/v3/lease/revoke", {"ID": self._lease}, LEASE_REVOKE_TIMEOUT_S, "leave")
+        with contextlib.suppress(DaemonCallFailed, CallTimedOut):
+            await self._current_endpoint.call("/v3/lease/revoke", {"ID": self._lease}, LEASE_REVOKE_TIMEOUT_S, "leave")
         self._mark_session_lost("this node has left")
 
     def _perform(self, effect: EtcdEffect) -> None:
@@ -479,9 +481,9 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         """Return the status for the corosync-* tools. The cmap section holds etcd's endpoint, version and database size."""
         engine = self._engine
         living = () if engine is None else engine.live_nodes
-        cmap = [("standfast.etcd.endpoint", "str", self._endpoint.url), ("standfast.etcd.prefix", "str", self._prefix)]
-        with contextlib.suppress(Unreachable, CallTimedOut, KeyError):
-            etcd = await self._endpoint.call("/v3/maintenance/status", {}, KEEPALIVE_TIMEOUT_S)
+        cmap = [("standfast.etcd.endpoint", "str", self._current_endpoint.url), ("standfast.etcd.prefix", "str", self._prefix)]
+        with contextlib.suppress(DaemonCallFailed, CallTimedOut, KeyError):
+            etcd = await self._current_endpoint.call("/v3/maintenance/status", {}, KEEPALIVE_TIMEOUT_S)
             cmap.append(("standfast.etcd.version", "str", str(etcd["version"])))
             cmap.append(("standfast.etcd.db_size", "u64", str(etcd["dbSize"])))
         reachable = {node: node in living for node in self._nodes.votes}
@@ -493,7 +495,9 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
 
     async def adjust(self, verb: str, _node: NodeId, _value: int) -> None:
         """Refuse a request to change votes or to kill a node, by raising Unreachable. A cluster on etcd supports neither."""
-        raise Unreachable(f"{verb}: with engine: etcd there are no votes to adjust; stop a node with: systemctl stop standfast")
+        raise DaemonCallFailed(
+            f"{verb}: with engine: etcd there are no votes to adjust; stop a node with: systemctl stop standfast"
+        )
 
     async def reload(self) -> list[Report]:
         """Answer a request to reload corosync.conf with a notice that nothing is reloaded when the cluster runs on etcd."""

@@ -21,13 +21,13 @@ from standfast.base.report import LogReport, Report, error
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, EngineStatus
 from standfast.engine.engine_effects import Persist, Requested, ToClient
 from standfast.engine.layer_outage import (
+    ClusterLayerEventReceived,
     ClusterLayerLost,
-    ClusterLayerOutage,
+    ClusterLayerOutageHandler,
     Effect,
     ExternalEngine,
     ForwardToClusterLayer,
     Input,
-    LayerEventReceived,
     OutageInput,
     SharedEffect,
     SingleNodeView,
@@ -35,7 +35,7 @@ from standfast.engine.layer_outage import (
 )
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE, VIEW_NUMBER_FILE_BYTES_MAX, decode_view_number_file
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
-from standfast.runtime.call_with_deadline import CallTimedOut, Unreachable
+from standfast.runtime.call_with_deadline import CallTimedOut, DaemonCallFailed
 from standfast.runtime.journal_file import read_file, write_file_or_report_error
 from standfast.runtime.manager.cluster_layer_connection import ConfiguredNodes, DisconnectCallback, EventCallback
 
@@ -165,7 +165,7 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 class OutageTolerantConnection:
     """Wraps a Corosync or etcd connection so that the manager survives a short outage of that service.
 
-    A `ClusterLayerOutage` makes the decisions, and this class performs its effects.
+    A `ClusterLayerOutageHandler` makes the decisions, and this class performs its effects.
     """
 
     def __init__(
@@ -178,7 +178,7 @@ class OutageTolerantConnection:
     ) -> None:
         """Wrap `connection`. `name` is the cluster layer's name as shown in messages."""
         self._connection, self._nodes, self._state_dir, self._tell = connection, nodes, state_dir, on_report
-        self._outage = ClusterLayerOutage(name, self._create_single_node_view)
+        self._outage = ClusterLayerOutageHandler(name, self._create_single_node_view)
         self._timer = _Timer(self._feed_outage_state_machine)
         self._said: EventCallback = lambda _: None
         self._lost: DisconnectCallback = lambda _: None
@@ -187,7 +187,7 @@ class OutageTolerantConnection:
         self._said, self._lost = said, lost
         try:
             await self._connection.serve(
-                lambda event: self._feed_outage_state_machine(LayerEventReceived(event)), self._on_cluster_layer_lost
+                lambda event: self._feed_outage_state_machine(ClusterLayerEventReceived(event)), self._on_cluster_layer_lost
             )
         finally:
             self._timer.disarm()
@@ -218,7 +218,7 @@ class OutageTolerantConnection:
                 case ToClient(said) if at_once:
                     self._said(said)
                 case ToClient(said):
-                    asyncio.get_running_loop().call_soon(self._deliver_outage_event, said)
+                    asyncio.get_running_loop().call_soon(self._deliver_single_node_view_event, said)
                 case ForwardToClusterLayer(request):
                     self._connection.say(request)
                 case ViewLost(reason):
@@ -229,7 +229,7 @@ class OutageTolerantConnection:
                     if not write_file_or_report_error(self._state_dir / name, data, self._tell):
                         return
 
-    def _deliver_outage_event(self, event: ClientEvent) -> None:
+    def _deliver_single_node_view_event(self, event: ClientEvent) -> None:
         # The event describes the one-node membership that the manager uses while Corosync or etcd is down.
         # Drop the event if that membership has ended while the event was queued.
         if self._outage.has_single_node_view:
@@ -274,7 +274,7 @@ class EngineSocketServer:
     async def _answer_request(self, caller: Caller, request: Json) -> None:
         try:
             answer = await self._execute_request(caller, request)
-        except (Unreachable, CallTimedOut) as fault:
+        except (DaemonCallFailed, CallTimedOut) as fault:
             answer = failure(request, error("engine.provider", "the cluster layer rejected it", str(fault)))
         self._server.send(caller.connection, answer)
 

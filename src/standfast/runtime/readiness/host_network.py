@@ -24,7 +24,7 @@ its own guests, so forwarding does not show that the host is a gateway.
 _TCP_LISTEN = "0A"
 
 
-class HostNetwork:
+class HostNetworkSnapshot:
     """A snapshot of the host's network. Each part is read once, when it is first needed."""
 
     def __init__(self, node: str) -> None:
@@ -51,7 +51,7 @@ class HostNetwork:
             )
         return None
 
-    def test_port(self, number: int, bind_address: str, resource: ResourceUnderTest) -> PortResult:
+    def test_tcp_port_usability(self, number: int, bind_address: str, resource: ResourceUnderTest) -> PortResult:
         """Test whether a service could use the TCP port `number`: the port is free, and the firewall lets clients through.
 
         `bind_address` is the address that the service listens on, or "" for all. The host must have that address too.

@@ -41,10 +41,10 @@ CERTIFICATE_EXPIRY_WARNING_S = 14 * 86_400
 
 A 90-day certificate is normally renewed 30 days before it expires. If only 14 days are left, the automatic renewal has failed.
 """
-FREE_BYTES_MIN = 1024 * 1024
+FILE_SYSTEM_FREE_BYTES_MIN = 1024 * 1024
 """A file system with less free space counts as full."""
 
-_VOLATILE_FOLDERS = (
+_TEMPORARY_DATA_FOLDERS = (
     *("/run", "/var/run", "/tmp", "/var/tmp", "/dev/shm", "/proc", "/sys"),  # noqa: S108
     *("/var/log", "/var/lock", "/var/cache", "/var/spool", "/dev/log", "/dev/fd", "/dev/pts", "/dev/stdout", "/dev/stderr"),
 )
@@ -66,8 +66,8 @@ The server creates such a file itself, but the file's directory must already exi
 """
 _CONTENT_DIRECTORY_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
 _DATA_DIRECTORY_DIRECTIVES = ("dir", "datadir", "data_directory")
-_CREATES_DIRECTORY_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
-_CONFIG_PARAMETER_PATTERN = re.compile(r"conf|cfg|cnf|cert|crt|pem|key", re.IGNORECASE)
+_DIRECTORY_CREATION_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
+_CONFIG_FILE_PARAMETER_PATTERN = re.compile(r"conf|cfg|cnf|cert|crt|pem|key", re.IGNORECASE)
 _PATH_PATTERN = re.compile(r"(?<![^\s\"'=,(])/[\w.*@+:/-]+")
 _LISTEN_DIRECTIVE_PATTERN = re.compile(
     r"(?:^|[;{])\s*(?:listen|bind|port|http_port|ListenStream)[\s=]+(?:(\[[0-9a-f:]+\]|[\d.*]*):)?(\d{1,5})(?![\w.:])([^;\n]*)",
@@ -98,7 +98,7 @@ class _DirectoryUse(Enum):
     OUTPUT = auto()
 
 
-class ResourceFilesAndPorts:
+class ResourceFileAndPortTester:
     """Collects and tests the files and ports that one resource needs on this host.
 
     - `ports` maps each port to the address that the service binds, or to "" for all addresses.
@@ -150,7 +150,7 @@ class ResourceFilesAndPorts:
                 continue
             for path in _PATH_PATTERN.findall(masked_value(name, value)):
                 if not self._is_in_temporary_data_folder(path):
-                    yield path, bool(_CONFIG_PARAMETER_PATTERN.search(name))
+                    yield path, bool(_CONFIG_FILE_PARAMETER_PATTERN.search(name))
         if subject.agent[2] == "Filesystem":
             option, _, label = subject.parameters.get("device", "").replace("=", " ").partition(" ")
             folder = {"-U": "by-uuid", "UUID": "by-uuid", "-L": "by-label", "LABEL": "by-label"}.get(option)
@@ -158,9 +158,9 @@ class ResourceFilesAndPorts:
                 yield f"/dev/disk/{folder}/{label.strip()}", False
 
     def _is_in_temporary_data_folder(self, path: str) -> bool:
-        return any(_is_inside(path, folder) for folder in _VOLATILE_FOLDERS)
+        return any(_is_inside(path, folder) for folder in _TEMPORARY_DATA_FOLDERS)
 
-    def _is_skipped(self, path: str) -> bool:
+    def _is_excluded_or_on_inactive_storage(self, path: str) -> bool:
         """Return True if `path` is not to be tested.
 
         That is the case if the user has excluded it, or if it exists only on the node where a storage resource is started.
@@ -172,13 +172,13 @@ class ResourceFilesAndPorts:
         return any(_is_inside(each, mount) for mount in self._subject.mounts for each in (path, os.path.realpath(path)))
 
     def _test_file(self, path: str, referring_file: str, is_configuration: bool, depth: int) -> None:
-        if path in self.files or self._is_skipped(path):
+        if path in self.files or self._is_excluded_or_on_inactive_storage(path):
             return
         try:
             status = os.stat(path)
         except OSError:
             if not referring_file:
-                self._add_file(FileResult(path, FILE_MISSING))
+                self._add_file_result(FileResult(path, FILE_MISSING))
             return
         is_regular = stat.S_ISREG(status.st_mode)
         is_configuration = is_configuration or "/etc/" in path or path.endswith((".pem", ".crt", ".key", ".conf", ".cfg"))
@@ -191,14 +191,14 @@ class ResourceFilesAndPorts:
         access = _owner_and_mode(status) if is_regular or stat.S_ISDIR(status.st_mode) else None
         data = _read_file_or_none(path) if is_regular and is_configuration and status.st_size <= CONFIG_FILE_BYTES_MAX else None
         if data is None or data.startswith(b"\x7fELF") or any(fnmatch.fnmatch(path, each) for each in _HOST_SPECIFIC_FILES):
-            self._add_file(FileResult(path, FILE_PRESENT, referring_file, access=access))
+            self._add_file_result(FileResult(path, FILE_PRESENT, referring_file, access=access))
             return
         checksum = hmac.new(self._key, data, "sha256").hexdigest()[:12]
         if not self._key and not status.st_mode & stat.S_IROTH:
             # Without a cluster key, report only that a private file exists.
             # Others could use an unkeyed checksum of that file to guess a short secret in it.
             checksum = FILE_PRESENT
-        self._add_file(FileResult(path, checksum, referring_file, self._certificate_expiry_s(data), access))
+        self._add_file_result(FileResult(path, checksum, referring_file, self._certificate_expiry_s_if_imminent(data), access))
         if b"-----BEGIN " not in data:
             self.newest = max(self.newest, (status.st_mtime, path))
             self._collect_ports_and_paths(path, data.decode(errors="replace"), depth)
@@ -210,7 +210,13 @@ class ResourceFilesAndPorts:
         is not recorded, because the text found in the configuration file may not be a path at all.
         """
         path = os.path.normpath(path)
-        if path in self.files or path == "/" or _is_inside(path, "/dev") or self._is_skipped(path) or not os.path.isdir(path):
+        if (
+            path in self.files
+            or path == "/"
+            or _is_inside(path, "/dev")
+            or self._is_excluded_or_on_inactive_storage(path)
+            or not os.path.isdir(path)
+        ):
             return
         is_output = directory_use is _DirectoryUse.OUTPUT
         if self._is_created_at_start(path) if is_output else self._is_in_temporary_data_folder(path):
@@ -220,7 +226,7 @@ class ResourceFilesAndPorts:
             is_unwritable = directory_use is not _DirectoryUse.CONTENT and _is_full_or_read_only(os.statvfs(path))
         except OSError:
             return
-        self._add_file(
+        self._add_file_result(
             FileResult(path, FILE_PRESENT, referring_file, access=access, is_output=is_output, is_unwritable=is_unwritable)
         )
 
@@ -230,14 +236,14 @@ class ResourceFilesAndPorts:
         That is assumed if a parameter of the resource names a path in the directory, or if the resource's script or unit seems
         to create it.
         """
-        if directory in _VOLATILE_FOLDERS:
+        if directory in _TEMPORARY_DATA_FOLDERS:
             return False
         if any(_is_inside(value, directory) for value in self._subject.parameters.values()):
             return True
         text = b"".join(_read_file_or_none(path) or b"" for path in self._starters).decode(errors="replace")
-        return os.path.basename(directory) in text and _CREATES_DIRECTORY_PATTERN.search(text) is not None
+        return os.path.basename(directory) in text and _DIRECTORY_CREATION_PATTERN.search(text) is not None
 
-    def _add_file(self, result: FileResult) -> None:
+    def _add_file_result(self, result: FileResult) -> None:
         if len(self.files) < FILES_PER_RESOURCE_MAX:
             self.files[result.path] = result
         else:
@@ -275,7 +281,7 @@ class ResourceFilesAndPorts:
         if number.isdecimal() and 0 < int(number) < 65536 and len(self.ports) < PORTS_PER_RESOURCE_MAX:
             self.ports.setdefault(int(number), address)
 
-    def _certificate_expiry_s(self, data: bytes) -> int:
+    def _certificate_expiry_s_if_imminent(self, data: bytes) -> int:
         """Return the expiry time of the first certificate in `data` if it has expired or expires soon, and otherwise 0.
         Bundles of CA certificates are skipped.
         """
@@ -304,7 +310,7 @@ def _classify_directory_use(statement: str, directive: str) -> _DirectoryUse | N
 
 
 def _is_full_or_read_only(file_system: os.statvfs_result) -> bool:
-    lacks_blocks = file_system.f_blocks > 0 and file_system.f_bavail * file_system.f_frsize < FREE_BYTES_MIN
+    lacks_blocks = file_system.f_blocks > 0 and file_system.f_bavail * file_system.f_frsize < FILE_SYSTEM_FREE_BYTES_MIN
     lacks_inodes = file_system.f_files > 0 and not file_system.f_favail
     return lacks_blocks or lacks_inodes or bool(file_system.f_flag & os.ST_RDONLY)
 

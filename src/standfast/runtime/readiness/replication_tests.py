@@ -94,7 +94,7 @@ def _patroni_problems(check_url: str, node: str) -> Iterable[Problem]:
     cluster = _get_json(api, "/cluster", PatroniCluster)
     settings = _get_json(api, "/config", PatroniSettings)
     if cluster is None or settings is None:
-        return (replication_state.unknown_replication_problem(node, "patronictl list"),)
+        return (replication_state.replication_state_unknown_problem(node, "patronictl list"),)
     lagging = [each.name for each in cluster.members if settings.is_too_far_behind(each.lag)][:PATRONI_REPLICAS_QUERIED_MAX]
     members = tuple(_member_with_current_lag(each, leader) if each.name in lagging else each for each in cluster.members)
     return replication_state.patroni_problems(leader, PatroniCluster(members, cluster.pause), settings, node)

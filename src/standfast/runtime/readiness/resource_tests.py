@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from standfast.base.agent_names import ADDRESS_AGENTS, NATIVE_AGENTS
 from standfast.base.exit_codes import EXIT_NOT_INSTALLED, EXIT_TIMEOUT, EXIT_UNIMPLEMENTED
-from standfast.base.operations import Agent, AgentClass, Request, RunAgent
+from standfast.base.operations import Agent, AgentClass, OperationRequest, RunAgent
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.base.secret_values import masked_text, secret_values_in
@@ -25,23 +25,23 @@ from standfast.diagnosis.readiness_plan import READINESS_COMMAND_SETTING, Resour
 from standfast.diagnosis.readiness_report import NO_SUCH_USER, Problem, ProblemCode, ResourceResult
 from standfast.executor import agent_environment
 from standfast.executor.agent_environment import ProcessInvocation, Settings
-from standfast.executor.exit_status import REASON_PREFIX
+from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import secret_files
-from standfast.host.installed_agents import LOCAL_DIRECTORIES
+from standfast.host.installed_agents import LOCAL_AGENT_DIRECTORIES
 from standfast.runtime.agents.agent_processes import with_default_sbd_disks
-from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetwork
-from standfast.runtime.readiness.named_files import ResourceFilesAndPorts
+from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot
+from standfast.runtime.readiness.named_files import ResourceFileAndPortTester
 from standfast.runtime.readiness.replication_tests import replication_problems
 
 COMMAND_TIMEOUT_S = 20.0
 """The time limit of one agent or command. It is the default timeout of an operation."""
 OUTPUT_BYTES_MAX = 64 * 1024
 FAILURE_REASON_CHARS_MAX = 160
-LIBRARY_CHECK_PROGRAMS_MAX = 4
+PROGRAMS_CHECKED_WITH_LDD_MAX = 4
 """The maximum number of a resource's programs that are checked for missing libraries. Each check costs one run of ldd."""
-COMMAND_FOLDER = "/etc/standfast/readiness.d"
-UNIT_FOLDERS = (
-    *LOCAL_DIRECTORIES.unit_dirs,
+CUSTOM_TEST_FOLDER = "/etc/standfast/readiness.d"
+SYSTEMD_UNIT_FOLDERS = (
+    *LOCAL_AGENT_DIRECTORIES.unit_dirs,
     "/usr/local/lib/systemd/system",
     "/run/systemd/generator",
     "/run/systemd/generator.late",
@@ -102,7 +102,7 @@ class ResourceReadinessTests:
         self._settings = settings
         self._node = settings.node
         self._key = key
-        self._network = HostNetwork(settings.node)
+        self._network = HostNetworkSnapshot(settings.node)
         self._missing_libraries: dict[str, list[str]] = {}
 
     def run(self, subject: ResourceUnderTest, memory: SavedResourceState) -> ResourceResult:
@@ -133,7 +133,7 @@ class ResourceReadinessTests:
         problems = [*self._run_custom_test(resource)]
         if resource.agent[0] == "stonith":
             return ResourceResult(resource.tested, has_run, (*self._test_fence_device_login(resource, parameters), *problems))
-        named = ResourceFilesAndPorts(
+        named = ResourceFileAndPortTester(
             resource, unit_files, self._agent_or_init_script_path(resource), self._key, int(time.time())
         )
         has_default_route = forwards = None
@@ -155,7 +155,7 @@ class ResourceReadinessTests:
         # Servers with a reliable configuration test get no margin, because an edit is reported only if the test fails.
         margin_s = 0 if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT else 1
         is_edited = bool(resource.started_s) and modified_s > (resource.started_s or 0) + margin_s
-        is_newly_invalid = _has_become_invalid_since_start(resource, validation, saved_state, is_edited=is_edited)
+        is_newly_invalid = _has_config_broken_since_start(resource, validation, saved_state, is_edited=is_edited)
         return ResourceResult(
             resource.tested,
             has_run,
@@ -166,7 +166,7 @@ class ResourceReadinessTests:
             edited=newest if is_edited and (validation is None or validation.rc) else "",
             files=tuple(named.files.values()),
             is_truncated=named.is_truncated,
-            ports=tuple(self._network.test_port(number, bound, resource) for number, bound in named.ports.items()),
+            ports=tuple(self._network.test_tcp_port_usability(number, bound, resource) for number, bound in named.ports.items()),
             user_ids={name: _user_id(name) for name in _service_users(resource, unit_files)},
             has_default_route=has_default_route,
             forwards=forwards,
@@ -196,7 +196,7 @@ class ResourceReadinessTests:
 
     def _missing_library_problems(self, programs: Sequence[str]) -> Iterator[Problem]:
         """Yield a problem for each program that lacks a shared library according to ldd. The programs are not started."""
-        for path in programs[:LIBRARY_CHECK_PROGRAMS_MAX]:
+        for path in programs[:PROGRAMS_CHECKED_WITH_LDD_MAX]:
             if path not in self._missing_libraries:
                 self._missing_libraries[path] = re.findall(r"(\S+) => not found", self._run_command(("ldd", path)).text)
             for library in self._missing_libraries[path][:1]:
@@ -237,14 +237,14 @@ class ResourceReadinessTests:
         """Run the test program that the administrator has configured for the resource.
 
         Users other than root may be allowed to set meta attributes, and must not be able to run arbitrary commands. The meta
-        attribute therefore holds only the name of a program in COMMAND_FOLDER.
+        attribute therefore holds only the name of a program in CUSTOM_TEST_FOLDER.
         """
         name = resource.meta.get(READINESS_COMMAND_SETTING)
         if not name:
             return
-        path = f"{COMMAND_FOLDER}/{name}"
+        path = f"{CUSTOM_TEST_FOLDER}/{name}"
         if "/" in name or not os.path.isfile(path):
-            text = f"its {READINESS_COMMAND_SETTING} is not a program in {COMMAND_FOLDER} on {self._node}"
+            text = f"its {READINESS_COMMAND_SETTING} is not a program in {CUSTOM_TEST_FOLDER} on {self._node}"
             yield Problem(
                 "readiness.command", text, f"put the program there, and set {READINESS_COMMAND_SETTING} to its file name"
             )
@@ -258,7 +258,7 @@ class ResourceReadinessTests:
 
     def _run_agent(self, resource: ResourceUnderTest, action: str, parameters: Mapping[str, str]) -> _CommandResult:
         meta = tuple((name.replace("-", "_"), value) for name, value in resource.meta.items())
-        request = Request(
+        request = OperationRequest(
             resource.id,
             _agent_of_resource(resource),
             action,
@@ -277,7 +277,7 @@ class ResourceReadinessTests:
         return _run_program(argv, {**dict(agent_environment.base_environment(self._settings)), **(extra_environment or {})}, b"")
 
 
-def _has_become_invalid_since_start(
+def _has_config_broken_since_start(
     resource: ResourceUnderTest, validation: _CommandResult | None, saved_state: SavedResourceState, *, is_edited: bool
 ) -> bool:
     """Return True if a running resource's configuration has become invalid since the resource started.
@@ -314,9 +314,9 @@ def _unit_files(resource: ResourceUnderTest) -> list[str]:
     if not name.endswith(agent_environment.UNIT_SUFFIXES):
         name += ".service"
     for candidate in (name, re.sub(r"@.*\.", "@.", name)):
-        for folder in UNIT_FOLDERS:
+        for folder in SYSTEMD_UNIT_FOLDERS:
             if os.path.exists(f"{folder}/{candidate}"):
-                return [f"{folder}/{candidate}", *sorted(glob.glob(f"{UNIT_FOLDERS[0]}/{glob.escape(name)}.d/*.conf"))]
+                return [f"{folder}/{candidate}", *sorted(glob.glob(f"{SYSTEMD_UNIT_FOLDERS[0]}/{glob.escape(name)}.d/*.conf"))]
     return []
 
 
@@ -351,7 +351,7 @@ def _parameters_with_secrets(resource: ResourceUnderTest) -> dict[str, str]:
     """
     parameters = dict(resource.parameters)
     for name, value in resource.parameters.items():
-        if value == secret_files.MARK:
+        if value == secret_files.CIB_PLACEHOLDER:
             parameters[name] = secret_files.read_secret(secret_files.FOLDER, resource.id, name)
     return parameters
 
@@ -362,7 +362,7 @@ def _validation_failure_reason(output: _CommandResult, resource: ResourceUnderTe
     For a server's own test, such as `nginx -t`, only the exit code is given. Its output could disclose lines of the server's
     configuration file.
     """
-    is_stated = any(line.strip().startswith(REASON_PREFIX) for line in output.text.splitlines())
+    is_stated = any(line.strip().startswith(EXIT_REASON_PREFIX) for line in output.text.splitlines())
     if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT and not is_stated:
         return f"its configuration test exits with {output.rc}"
     return _failure_reason(output, resource, parameters)
@@ -370,10 +370,10 @@ def _validation_failure_reason(output: _CommandResult, resource: ResourceUnderTe
 
 def _failure_reason(output: _CommandResult, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> str:
     """Return one line that says why a test failed, without the values of secrets."""
-    stored = [value for name, value in parameters.items() if resource.parameters.get(name) == secret_files.MARK]
+    stored = [value for name, value in parameters.items() if resource.parameters.get(name) == secret_files.CIB_PLACEHOLDER]
     text = masked_text(output.text, [*secret_values_in(parameters.items()), *stored])
     lines = [line.strip() for line in text.splitlines() if line.strip() and "-h' for usage" not in line]
-    stated = [line.removeprefix(REASON_PREFIX) for line in lines if line.startswith(REASON_PREFIX)]
+    stated = [line.removeprefix(EXIT_REASON_PREFIX) for line in lines if line.startswith(EXIT_REASON_PREFIX)]
     line = _LOG_LINE_PREFIX_PATTERN.sub("", (stated or lines or [f"exit code {output.rc}"])[-1])
     return "".join(char for char in line if char.isprintable())[:FAILURE_REASON_CHARS_MAX].rstrip(".")
 
@@ -392,7 +392,7 @@ def _run_program(argv: Sequence[str], environment: Mapping[str, str], stdin: byt
                 argv, stdin=given, stdout=output, stderr=output, env=environment, cwd="/", start_new_session=True
             )
         except OSError as fault:
-            return _CommandResult(EXIT_NOT_INSTALLED, f"{REASON_PREFIX}{argv[0]}: {fault.strerror}")
+            return _CommandResult(EXIT_NOT_INSTALLED, f"{EXIT_REASON_PREFIX}{argv[0]}: {fault.strerror}")
         try:
             process.wait(COMMAND_TIMEOUT_S)
         except subprocess.TimeoutExpired:

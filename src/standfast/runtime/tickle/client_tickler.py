@@ -21,27 +21,31 @@ from functools import partial
 from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.operations import NativeOperationDone, NativeResourceChanged
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import Report, notice, warning
 from standfast.controller import connection_exchange
-from standfast.controller.connection_exchange import SHARED_CONNECTIONS_MAX, UPDATE_INTERVAL_US_MIN, ConnectionExchange
+from standfast.controller.connection_exchange import (
+    CONNECTIONS_SENT_TO_PEERS_MAX,
+    LIST_UPDATE_INTERVAL_US_MIN,
+    TcpConnectionListExchange,
+)
 from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered, ViewInstalled
 from standfast.runtime.local_host import inherit_main_thread_priority
-from standfast.runtime.tickle.open_connections import connection_counters, open_connections
+from standfast.runtime.tickle.open_connections import connection_counters, list_open_connections
 from standfast.runtime.tickle.tickle_sender import send_tickles
 
-SCAN_INTERVAL_S = 1.5
+CONNECTION_SCAN_INTERVAL_S = 1.5
 """How often this node lists the client TCP connections to its failover IPs.
 
 A connection is sent to the other nodes once it has appeared in two lists in a row.
 """
-SCAN_CPU_SHARE_MAX = 0.02
+CONNECTION_SCAN_CPU_SHARE_MAX = 0.02
 """The fraction of one CPU that may be spent on listing the TCP connections to failover IPs.
 
 A host with very many connections lists them less often.
 """
-TICKLE_PAUSES_S = (0.0, 1.0, 4.0, 15.0)
+PAUSES_BEFORE_TICKLE_ROUNDS_S = (0.0, 1.0, 4.0, 15.0)
 """The pause before each repetition of the tickle ACKs that are sent to all clients after a takeover.
 
 The repetitions make up for lost packets, and for a cloud that is slow to route the failover IP to this node.
@@ -72,7 +76,7 @@ class ClientTickler:
         self._local = local
         self._broadcast = broadcast
         self._log = log
-        self._exchange = ConnectionExchange(local)
+        self._exchange = TcpConnectionListExchange(local)
         self._served = ServedAddressTracker()
         self._view_seq = 0
         self._send_timer: asyncio.TimerHandle | None = None
@@ -91,30 +95,30 @@ class ClientTickler:
         return self._exchange.stored_connection_counts()
 
     def on_keeper_request(self, request: KeeperRequest) -> None:
-        self._on_addresses_changed(self._served.on_request(request))
+        self._on_addresses_changed(self._served.on_ip_operation_request(request))
 
     def on_keeper_answer(self, answer: KeeperAnswer) -> None:
-        if isinstance(answer, NativeOperationDone | NativeResourceChanged):
-            self._on_addresses_changed(self._served.on_answer(answer))
+        if isinstance(answer, NativeOperationDone | NativeResourceStateChanged):
+            self._on_addresses_changed(self._served.on_ip_result_or_state_change(answer))
 
     def on_engine_event(self, event: ClientEvent) -> None:
         match event:
             case ViewInstalled(view=view):
                 self._view_seq = view.id.seq
                 self._exchange.on_view(view)
-            case Delivered(sender=sender, payload=payload) if payload.startswith(connection_exchange.MARK):
+            case Delivered(sender=sender, payload=payload) if payload.startswith(connection_exchange.MESSAGE_PREFIX):
                 with contextlib.suppress(Malformed):
                     self._exchange.on_message(sender, connection_exchange.decode(payload))
                 if self._send_timer is None:
                     loop = asyncio.get_running_loop()
-                    self._send_timer = loop.call_later(UPDATE_INTERVAL_US_MIN / US_PER_S, self._on_send_timer)
+                    self._send_timer = loop.call_later(LIST_UPDATE_INTERVAL_US_MIN / US_PER_S, self._on_send_timer)
 
-    async def serve(self) -> None:
+    async def scan_connections_periodically(self) -> None:
         """List the TCP connections to this node's failover IPs and send them to the other nodes, repeatedly until cancelled."""
         used_s = 0.0
         try:
             while True:
-                await asyncio.sleep(max(SCAN_INTERVAL_S, used_s / SCAN_CPU_SHARE_MAX))
+                await asyncio.sleep(max(CONNECTION_SCAN_INTERVAL_S, used_s / CONNECTION_SCAN_CPU_SHARE_MAX))
                 used_s = await self._scan_tcp_connections() if self._exchange.ips_to_scan else 0.0
                 self._broadcast_connections_if_due()
         finally:
@@ -133,14 +137,14 @@ class ClientTickler:
             self._exchange.on_connections_scanned(found)
             return 0.0
         try:
-            found, used_s = await loop.run_in_executor(self._scan_thread, _list_connections_with_cpu_time, tuple(ips))
+            found, used_s = await loop.run_in_executor(self._scan_thread, _list_connections_and_measure_cpu, tuple(ips))
         except Exception as fault:
             what = "the TCP connections of the failover IPs cannot be listed"
             why = f"{fault}; after a crash of this node, idle clients will wait for their own timeouts"
             self._report_once(warning("tickle.scan", what, why, "load the kernel module: modprobe tcp_diag"))
             return 0.0
-        if sum(map(len, found.values())) > SHARED_CONNECTIONS_MAX:
-            what = f"the failover IPs on this node have more than {SHARED_CONNECTIONS_MAX} TCP connections"
+        if sum(map(len, found.values())) > CONNECTIONS_SENT_TO_PEERS_MAX:
+            what = f"the failover IPs on this node have more than {CONNECTIONS_SENT_TO_PEERS_MAX} TCP connections"
             self._report_once(notice("tickle.limit", what, "after a crash, the others will wait for their own timeouts"))
         self._last_scan = ((ips, counters), found)
         self._exchange.on_connections_scanned(found)
@@ -166,7 +170,7 @@ class ClientTickler:
                 self._tickling[address.ip] = asyncio.create_task(self._send_tickle_acks(address, dead), name="tickle")
 
     async def _send_tickle_acks(self, address: ServedAddress, connections: Set[bytes]) -> None:
-        """Send tickle ACKs to the clients of `connections`, once after each pause in TICKLE_PAUSES_S.
+        """Send tickle ACKs to the clients of `connections`, once after each pause in PAUSES_BEFORE_TICKLE_ROUNDS_S.
 
         The task is cancelled if this node gives up the failover IP `address`.
         """
@@ -178,7 +182,7 @@ class ClientTickler:
         listed = list(connections)
         shares = [(cpus, listed[first :: len(cpu_sets)]) for first, cpus in enumerate(cpu_sets)]
         try:
-            for pause_s in TICKLE_PAUSES_S:
+            for pause_s in PAUSES_BEFORE_TICKLE_ROUNDS_S:
                 await asyncio.sleep(pause_s)
                 for is_fallback in (False, True):
                     send = partial(send_tickles, address.ip, address.interface, cancelled=cancelled, is_fallback=is_fallback)
@@ -214,6 +218,6 @@ def _pin_thread_and_send_tickles(send: Callable[[list[bytes]], None], cpus: list
     send(connections)
 
 
-def _list_connections_with_cpu_time(ips: Sequence[str]) -> tuple[dict[str, set[bytes]], float]:
+def _list_connections_and_measure_cpu(ips: Sequence[str]) -> tuple[dict[str, set[bytes]], float]:
     begun_s = time.thread_time()
-    return open_connections(ips, SHARED_CONNECTIONS_MAX + 1), time.thread_time() - begun_s
+    return list_open_connections(ips, CONNECTIONS_SENT_TO_PEERS_MAX + 1), time.thread_time() - begun_s

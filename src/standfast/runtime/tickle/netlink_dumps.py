@@ -29,13 +29,13 @@ def netlink_socket(protocol: int) -> socket.socket:
     return line
 
 
-def request_message(message_type: int, body: bytes, flags: int = 0) -> bytes:
+def encode_netlink_request(message_type: int, body: bytes, flags: int = 0) -> bytes:
     return _NLMSGHDR.pack(_NLMSGHDR.size + len(body), message_type, _REQUEST | flags, 0, 0) + body
 
 
-def dump(sock: socket.socket, message_type: int, body: bytes) -> Iterator[bytes]:
+def request_dump(sock: socket.socket, message_type: int, body: bytes) -> Iterator[bytes]:
     """Request a dump, and yield its messages with their headers. Raise OSError or Malformed if it fails."""
-    sock.send(request_message(message_type, body, _DUMP))
+    sock.send(encode_netlink_request(message_type, body, _DUMP))
     while True:
         for answer_kind, _flags, message in rtnl.split_messages(sock.recv(DATAGRAM_BYTES_MAX)):
             if answer_kind not in (rtnl.DONE, rtnl.ERROR):

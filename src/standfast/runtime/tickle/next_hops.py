@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from standfast.runtime.keeper import netlink_messages as rtnl
-from standfast.runtime.tickle.netlink_dumps import DATAGRAM_BYTES_MAX, dump, netlink_socket, request_message
+from standfast.runtime.tickle.netlink_dumps import DATAGRAM_BYTES_MAX, encode_netlink_request, netlink_socket, request_dump
 
 _RTMSG, _NDMSG = struct.Struct("=BBBxxxxBxxxx"), struct.Struct("=BxxxiHBx")
 _RTA_DST, _RTA_SRC, _RTA_OIF, _RTA_GATEWAY, _RTA_VIA = 1, 2, 4, 5, 18
@@ -37,7 +37,9 @@ def next_hop(sock: socket.socket, source: bytes, client: bytes, interface_index:
     bits = 8 * len(client)
     attributes = [(_RTA_DST, client), (_RTA_SRC, source), (_RTA_OIF, interface_index.to_bytes(4, sys.byteorder))]
     sock.send(
-        request_message(rtnl.GETROUTE, _RTMSG.pack(_address_family(client), bits, bits, 0) + rtnl.pack_attributes(attributes))
+        encode_netlink_request(
+            rtnl.GETROUTE, _RTMSG.pack(_address_family(client), bits, bits, 0) + rtnl.pack_attributes(attributes)
+        )
     )
     kind, _flags, message = next(rtnl.split_messages(sock.recv(DATAGRAM_BYTES_MAX)))
     if kind != rtnl.NEWROUTE:
@@ -64,13 +66,13 @@ def resolve_neighbours(hops: Iterable[NextHop]) -> None:
                 [(_NDA_DST, hop.ip)]
             )
             with contextlib.suppress(OSError):
-                line.send(request_message(rtnl.NEWNEIGH, body, _NLM_F_CREATE))
+                line.send(encode_netlink_request(rtnl.NEWNEIGH, body, _NLM_F_CREATE))
 
 
 def neighbour_macs(sock: socket.socket, hops: Iterable[NextHop]) -> dict[NextHop, bytes]:
     """Return the MAC of each of `hops` that the kernel has resolved."""
     known: dict[NextHop, bytes] = {}
-    for message in dump(sock, rtnl.GETNEIGH, _NDMSG.pack(0, 0, 0, 0)):
+    for message in request_dump(sock, rtnl.GETNEIGH, _NDMSG.pack(0, 0, 0, 0)):
         _, index, state, _ = _NDMSG.unpack_from(message, 16)
         if state & _NUD_VALID:
             entry = rtnl.parse_attributes(message, 16 + _NDMSG.size)

@@ -16,11 +16,11 @@ from pathlib import Path
 
 from standfast.base.byte_reader import Malformed
 from standfast.runtime.keeper import netlink_messages as rtnl
-from standfast.runtime.tickle.netlink_dumps import dump, netlink_socket, packed_ip
+from standfast.runtime.tickle.netlink_dumps import netlink_socket, packed_ip, request_dump
 
 CONNTRACK_COUNT_FILE = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 SNMP_FILE, SNMP6_FILE = Path("/proc/net/snmp"), Path("/proc/net/snmp6")
-COUNTER_FILE_BYTES_MAX = 1 << 16
+PROC_FILE_BYTES_MAX = 1 << 16
 _CONNECTION_COUNTER_NAMES = (b"ActiveOpens", b"PassiveOpens", b"CurrEstab", b"ForwDatagrams")
 
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY = 4, 20
@@ -48,26 +48,26 @@ def connection_counters() -> tuple[bytes, ...] | None:
     the counters cannot be read.
     """
     try:
-        lines = [line.split() for line in _read_counters(SNMP_FILE).splitlines() if line.startswith((b"Ip:", b"Tcp:"))]
+        lines = [line.split() for line in _read_proc_file(SNMP_FILE).splitlines() if line.startswith((b"Ip:", b"Tcp:"))]
     except OSError:
         return None
     pairs = [pair for names, values in zip(lines[::2], lines[1::2], strict=True) for pair in zip(names, values, strict=True)]
     counters = [value for name, value in pairs if name in _CONNECTION_COUNTER_NAMES]
     with contextlib.suppress(OSError):  # The file with the IPv6 counters is missing if the kernel has no IPv6.
-        counters.append(_read_counters(SNMP6_FILE).partition(b"Ip6OutForwDatagrams")[2].partition(b"\n")[0])
+        counters.append(_read_proc_file(SNMP6_FILE).partition(b"Ip6OutForwDatagrams")[2].partition(b"\n")[0])
     return tuple(counters)
 
 
-def _read_counters(path: Path) -> bytes:
+def _read_proc_file(path: Path) -> bytes:
     """Return the content of a /proc file. Use raw system calls, because open() needs several times as much CPU time."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        return os.read(descriptor, COUNTER_FILE_BYTES_MAX)
+        return os.read(descriptor, PROC_FILE_BYTES_MAX)
     finally:
         os.close(descriptor)
 
 
-def open_connections(ips: Sequence[str], count_max: int) -> dict[str, set[bytes]]:
+def list_open_connections(ips: Sequence[str], count_max: int) -> dict[str, set[bytes]]:
     """Return the connections of each address, at most `count_max` in all. Raise OSError or Malformed if sock_diag fails."""
     found: dict[bytes, set[bytes]] = {packed_ip(ip): set() for ip in ips}
     addresses = tuple(found)
@@ -83,12 +83,12 @@ def _local_socket_connections(addresses: Sequence[bytes]) -> Iterator[tuple[byte
     with netlink_socket(_NETLINK_SOCK_DIAG) as line:
         if any(len(address) == 4 for address in addresses):
             request = _DIAG_REQUEST.pack(socket.AF_INET, socket.IPPROTO_TCP, _OPEN_SOCKET_STATES_MASK)
-            for message in dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
+            for message in request_dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
                 yield message[24:28], message[40:44] + message[20:24]
         # If a server listens on ::, its connections from IPv4 clients are listed under IPv6.
         request = _DIAG_REQUEST.pack(socket.AF_INET6, socket.IPPROTO_TCP, _OPEN_SOCKET_STATES_MASK)
         with contextlib.suppress(FileNotFoundError):  # The IPv6 query fails with ENOENT if the kernel has no IPv6.
-            for message in dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
+            for message in request_dump(line, _SOCK_DIAG_BY_FAMILY, request + only_these):
                 if message.startswith(_V4_MAPPED_PREFIX, 24):
                     yield message[36:40], message[52:56] + message[20:24]
                 else:
@@ -118,7 +118,7 @@ def _forwarded_connections(addresses: Sequence[bytes]) -> Iterator[tuple[bytes, 
         status = _IPS_DST_NAT.to_bytes(4, "big")
         request = bytes(4) + rtnl.pack_attributes([(_CTA_STATUS, status), (_CTA_STATUS_MASK, status)])
         with netlink_socket(_NETLINK_NETFILTER) as line:
-            for message in dump(line, _CONNTRACK_GET, request):
+            for message in request_dump(line, _CONNTRACK_GET, request):
                 if any(address in message for address in addresses) and (found := _parse_dnat_conntrack_entry(message)):
                     yield found
 

@@ -28,7 +28,7 @@ _TCP, _HOP_LIMIT, _DONT_FRAGMENT, _WINDOW = 6, 64, 0x4000, 1024
 _TCP_HEADER_BYTES = 20
 _IPV4_START, _IPV6_START = struct.Struct("!BxHxxHBB"), struct.Struct("!IHBB")
 # The TCP header fields after the ports. The sequence and acknowledgement numbers are left 0.
-_TCP_AFTER_PORTS = struct.Struct("!8xBBH")
+_TCP_FIELDS_AFTER_PORTS = struct.Struct("!8xBBH")
 _CHECKSUM_AND_URGENT_POINTER = struct.Struct("!Hxx")
 
 
@@ -39,7 +39,7 @@ class TickleKind(IntEnum):
     SYN_ACK = 0x12
 
 
-def tickle_packets_for_clients(
+def build_tickle_packets_for_clients(
     source: bytes, ports_by_client: Mapping[bytes, Sequence[bytes]], *, is_fallback: bool
 ) -> Iterator[bytes]:
     """Yield one tickle packet for each connection. A tickle is a TCP segment that leads to the reset of a dead connection.
@@ -52,15 +52,15 @@ def tickle_packets_for_clients(
     """
     first, rest = (TickleKind.ACK, TickleKind.SYN_ACK) if is_fallback else (TickleKind.SYN_ACK, TickleKind.ACK)
     for client, ports in ports_by_client.items():
-        yield from tickle_packets(source, client, ports[:CHALLENGE_ACKS_PER_CLIENT_MAX], first)
+        yield from build_tickle_packets(source, client, ports[:CHALLENGE_ACKS_PER_CLIENT_MAX], first)
         if len(ports) > CHALLENGE_ACKS_PER_CLIENT_MAX:
-            yield from tickle_packets(source, client, ports[CHALLENGE_ACKS_PER_CLIENT_MAX:], rest)
+            yield from build_tickle_packets(source, client, ports[CHALLENGE_ACKS_PER_CLIENT_MAX:], rest)
 
 
-def tickle_packets(source: bytes, client: bytes, ports: Iterable[bytes], kind: TickleKind) -> Iterator[bytes]:
+def build_tickle_packets(source: bytes, client: bytes, ports: Iterable[bytes], kind: TickleKind) -> Iterator[bytes]:
     """Yield an IP packet from `source` to `client` for each pair of source and destination port in `ports`."""
     ip_header = _ip_header(source + client)
-    after_ports = _TCP_AFTER_PORTS.pack(_TCP_HEADER_BYTES << 2, kind, _WINDOW)
+    after_ports = _TCP_FIELDS_AFTER_PORTS.pack(_TCP_HEADER_BYTES << 2, kind, _WINDOW)
     partial_sum = int.from_bytes(source + client + after_ports) + _TCP + _TCP_HEADER_BYTES
     partial_sum %= 0xFFFF
     for pair in ports:

@@ -21,10 +21,10 @@ import threading
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from standfast.controller.connection_exchange import PORT_PAIR_BYTES
+from standfast.controller.connection_exchange import ENCODED_TCP_PORT_PAIR_BYTES
 from standfast.runtime.tickle.netlink_dumps import netlink_socket, packed_ip
 from standfast.runtime.tickle.next_hops import LOCAL_NEXT_HOP, NextHop, neighbour_macs, next_hop, resolve_neighbours
-from standfast.runtime.tickle.tickle_packets import tickle_packets_for_clients
+from standfast.runtime.tickle.tickle_packets import build_tickle_packets_for_clients
 
 NEIGHBOUR_POLL_DELAYS_S = (0.0, 0.002, 0.01, 0.05)
 """How long to pause before each check of whether the kernel has learned the MAC addresses of the clients' next hops.
@@ -66,7 +66,7 @@ def send_tickles(ip: str, interface: str, connections: Iterable[bytes], *, cance
             if not waiting or cancelled.wait(wait_s):
                 break
             for hop, mac in neighbour_macs(routing, waiting).items():
-                sender.send(hop, mac, tickle_packets_for_clients(source, waiting.pop(hop), is_fallback=is_fallback))
+                sender.send(hop, mac, build_tickle_packets_for_clients(source, waiting.pop(hop), is_fallback=is_fallback))
 
 
 def _group_by_next_hop(
@@ -74,7 +74,9 @@ def _group_by_next_hop(
 ) -> dict[NextHop, PortsByClient]:
     ports_by_client: PortsByClient = {}
     for connection in connections:
-        ports_by_client.setdefault(connection[:-PORT_PAIR_BYTES], []).append(connection[-PORT_PAIR_BYTES:])
+        ports_by_client.setdefault(connection[:-ENCODED_TCP_PORT_PAIR_BYTES], []).append(
+            connection[-ENCODED_TCP_PORT_PAIR_BYTES:]
+        )
     index = socket.if_nametoindex(interface) if interface else 0
     # Every interface has a route to the link-local addresses, so the route lookup for such an address must name the interface.
     first_index = index if source.startswith(b"\xfe\x80") else 0
@@ -95,7 +97,7 @@ def _tickle_local_clients(ip: str, ports_by_client: PortsByClient, *, is_fallbac
     with socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW) as raw:
         for client, ports in ports_by_client.items():
             destination = (socket.inet_ntop(family, client), 0)
-            for packet in tickle_packets_for_clients(packed_ip(ip), {client: ports}, is_fallback=is_fallback):
+            for packet in build_tickle_packets_for_clients(packed_ip(ip), {client: ports}, is_fallback=is_fallback):
                 with contextlib.suppress(OSError):  # Ignore the send error that occurs if the local firewall drops the packet.
                     raw.sendto(packet, destination)
 

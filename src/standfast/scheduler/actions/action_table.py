@@ -128,7 +128,7 @@ def order_actions(first: Op, then: Op, flags: int) -> bool:
     return True
 
 
-def new_ordering(cluster: Cluster, first: Op | tuple[Resource, str], then: Op | tuple[Resource, str], flags: int) -> None:
+def add_ordering(cluster: Cluster, first: Op | tuple[Resource, str], then: Op | tuple[Resource, str], flags: int) -> None:
     """Order `first` before `then`. Each is either an action or a (resource, task) pair that names a non-recurring action."""
     first_op, first_owner, first_key = _resolve_ordering_side(first)
     then_op, then_owner, then_key = _resolve_ordering_side(then)
@@ -146,7 +146,7 @@ def _resolve_ordering_side(side: Op | tuple[Resource, str]) -> tuple[Op | None, 
 
 def order_tasks(cluster: Cluster, first: Resource, first_task: str, then: Resource, then_task: str, flags: int) -> None:
     """Order `first_task` of the resource `first` before `then_task` of the resource `then`."""
-    new_ordering(cluster, (first, first_task), (then, then_task), flags)
+    add_ordering(cluster, (first, first_task), (then, then_task), flags)
 
 
 def _task_name(op: Op | None, key: str) -> str:
@@ -187,7 +187,7 @@ def _extend_ordering_to_migrations(cluster: Cluster, order: Ordering) -> None:
             order_tasks(cluster, first, "demote", then, "migrate_from", Order.ORDERED)
 
 
-def get_action(
+def get_or_create_action(
     cluster: Cluster, rsc: Resource, task: str, node: Node | None, optional: bool, interval_ms: int = 0, key_task: str = ""
 ) -> Op:
     """Return the resource's action with this task, interval and node, creating it if necessary.
@@ -197,15 +197,17 @@ def get_action(
 
     With optional=False the action becomes required. The exception is a non-recurring action of an unmanaged resource.
     """
-    return get_action_by_key(cluster, rsc, op_key(rsc.id, key_task or task, interval_ms), task, node, optional, interval_ms)
+    return get_or_create_action_by_key(
+        cluster, rsc, op_key(rsc.id, key_task or task, interval_ms), task, node, optional, interval_ms
+    )
 
 
-def get_action_by_key(
+def get_or_create_action_by_key(
     cluster: Cluster, rsc: Resource, key: str, task: str, node: Node | None, optional: bool, interval_ms: int = 0
 ) -> Op:
     """Return the resource's action with the operation key `key`, creating it if necessary.
 
-    Use this instead of `get_action` for notify actions, whose keys do not have the form RESOURCE_TASK_INTERVAL.
+    Use this instead of `get_or_create_action` for notify actions, whose keys do not have the form RESOURCE_TASK_INTERVAL.
     """
     found = find_actions_by_key(rsc, key, node)
     op = found[0] if found else new_action(cluster, rsc, key, task, node, optional, interval_ms)
@@ -245,7 +247,7 @@ def _update_runnable_flag(cluster: Cluster, op: Op, rsc: Resource) -> None:
         _apply_quorum_policy_to_action(cluster, op, rsc)
 
 
-def pseudo_op(cluster: Cluster, name: str) -> Op:
+def get_or_create_pseudo_action(cluster: Cluster, name: str) -> Op:
     """Return the cluster-wide pseudo-action called `name`, creating it if necessary."""
     op = cluster.singletons.get(name)
     if op is None:
@@ -254,9 +256,11 @@ def pseudo_op(cluster: Cluster, name: str) -> Op:
     return op
 
 
-def rsc_pseudo_op(cluster: Cluster, rsc: Resource, task: str, optional: bool = True, runnable: bool = True) -> Op:
+def get_or_create_rsc_pseudo_action(
+    cluster: Cluster, rsc: Resource, task: str, optional: bool = True, runnable: bool = True
+) -> Op:
     """Return the pseudo-action for `task` of a group, clone or bundle, creating it if necessary."""
-    op = get_action(cluster, rsc, task, None, optional)
+    op = get_or_create_action(cluster, rsc, task, None, optional)
     op.flags |= PSEUDO
     if runnable:
         op.flags |= RUNNABLE
@@ -284,7 +288,9 @@ def can_fence(cluster: Cluster, node: Node) -> bool:
     return all(entry.node.online for entry in node.remote.allowed.values())
 
 
-def fence_op(cluster: Cluster, node: Node, operation: str = "", *, optional: bool, reason: str = "", delay: bool = False) -> Op:
+def get_or_create_fencing_action(
+    cluster: Cluster, node: Node, operation: str = "", *, optional: bool, reason: str = "", delay: bool = False
+) -> Op:
     """Return the node's fencing action for `operation`, creating it if necessary.
 
     The action becomes required unless `optional` is true or the node cannot be fenced.
@@ -340,7 +346,7 @@ def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool =
     elif node.kind != "remote":
         if not node.unclean:
             node.unclean = True
-            fence_op(cluster, node, optional=True, reason=reason, delay=priority_delay)
+            get_or_create_fencing_action(cluster, node, optional=True, reason=reason, delay=priority_delay)
             _report_unclean_node(cluster, node, "Cluster", reason)
     elif node.remote is not None and node.remote.removed_launched:
         # This is a guest node whose VM or container was removed from the configuration, so the guest is already down.
@@ -354,7 +360,7 @@ def fence_node(cluster: Cluster, node: Node, reason: str, priority_delay: bool =
             node.remote_reset = True
             _report_unclean_node(cluster, node, "Remote", reason)
         node.unclean = True
-        fence_op(cluster, node, optional=True, reason=reason)
+        get_or_create_fencing_action(cluster, node, optional=True, reason=reason)
 
 
 def _report_unclean_node(cluster: Cluster, node: Node, kind: str, reason: str) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import find_actions, new_ordering, order_tasks, rsc_pseudo_op
-from standfast.scheduler.actions.clone_notifications import add_notification_actions, order_notifications
+from standfast.scheduler.actions.action_table import add_ordering, find_actions, get_or_create_rsc_pseudo_action, order_tasks
+from standfast.scheduler.actions.clone_notifications import add_notification_pseudo_actions, order_notifications
 from standfast.scheduler.actions.current_locations import assigned_node
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Replica, Resource, primitives
 from standfast.scheduler.flags_and_policies import MIGRATABLE, OPTIONAL, PSEUDO, RUNNABLE, Order, ProbeMode
@@ -30,10 +30,10 @@ def _create_instance_actions(cluster: Cluster, owner: Resource, instances: list[
     for instance in instances:
         instance.variant_methods().create_actions(cluster, instance)
     starting, stopping, restarting, active = _instance_state_flags(instances)
-    start = rsc_pseudo_op(cluster, owner, "start", optional=not starting)
-    started = rsc_pseudo_op(cluster, owner, "running", optional=not starting, runnable=active or starting)
-    stop = rsc_pseudo_op(cluster, owner, "stop", optional=not stopping)
-    stopped = rsc_pseudo_op(cluster, owner, "stopped", optional=not stopping)
+    start = get_or_create_rsc_pseudo_action(cluster, owner, "start", optional=not starting)
+    started = get_or_create_rsc_pseudo_action(cluster, owner, "running", optional=not starting, runnable=active or starting)
+    stop = get_or_create_rsc_pseudo_action(cluster, owner, "stop", optional=not stopping)
+    stopped = get_or_create_rsc_pseudo_action(cluster, owner, "stopped", optional=not stopping)
     started.priority = stopped.priority = INFINITY
     if not restarting:
         stop.flags |= MIGRATABLE
@@ -43,8 +43,8 @@ def _create_instance_actions(cluster: Cluster, owner: Resource, instances: list[
 def create_clone_actions(cluster: Cluster, clone: Resource) -> None:
     """Create the actions of every instance, and the clone's own pseudo-actions."""
     start, started, stop, stopped = _create_instance_actions(cluster, clone, clone.children)
-    add_notification_actions(cluster, clone, "start", start, started)
-    add_notification_actions(cluster, clone, "stop", stop, stopped)
+    add_notification_pseudo_actions(cluster, clone, "start", start, started)
+    add_notification_pseudo_actions(cluster, clone, "stop", stop, stopped)
     order_notifications(clone, "stop", "start")
     if clone.promotable:
         _create_promotable_actions(cluster, clone)
@@ -58,10 +58,10 @@ def _create_promotable_actions(cluster: Cluster, clone: Resource) -> None:
             required = {op.task for op in leaf.actions if not op.flags & OPTIONAL}
             promoting, demoting = promoting or "promote" in required, demoting or "demote" in required
     for task, done_task, any_of_them in (("promote", "promoted", promoting), ("demote", "demoted", demoting)):
-        op = rsc_pseudo_op(cluster, clone, task, optional=not any_of_them)
-        done = rsc_pseudo_op(cluster, clone, done_task, optional=not any_of_them)
+        op = get_or_create_rsc_pseudo_action(cluster, clone, task, optional=not any_of_them)
+        done = get_or_create_rsc_pseudo_action(cluster, clone, done_task, optional=not any_of_them)
         done.priority = INFINITY
-        add_notification_actions(cluster, clone, task, op, done)
+        add_notification_pseudo_actions(cluster, clone, task, op, done)
     for first in ("stop", "start", "demote"):
         order_notifications(clone, first, "promote")
     order_notifications(clone, "demote", "start")
@@ -78,7 +78,7 @@ def create_probes_on_node(cluster: Cluster, resources: list[Resource], node: Nod
     return created
 
 
-def probe_clone(cluster: Cluster, clone: Resource, node: Node) -> bool:
+def create_clone_probes(cluster: Cluster, clone: Resource, node: Node) -> bool:
     """Create a clone's probes on `node`: for every instance of a unique clone, or for one instance of an anonymous clone."""
     entry = clone.allowed.get(node.id)
     if clone.exclusive_probes and (entry is None or entry.probe_mode != ProbeMode.EXCLUSIVE):
@@ -106,19 +106,19 @@ def create_bundle_actions(cluster: Cluster, bundle: Resource) -> None:
     data.clone.variant_methods().create_actions(cluster, data.clone)
     if data.clone.promotable:
         for task, done in (("promote", "promoted"), ("demote", "demoted")):
-            rsc_pseudo_op(cluster, bundle, task)
-            rsc_pseudo_op(cluster, bundle, done).priority = INFINITY
+            get_or_create_rsc_pseudo_action(cluster, bundle, task)
+            get_or_create_rsc_pseudo_action(cluster, bundle, done).priority = INFINITY
 
 
-def probe_bundle(cluster: Cluster, bundle: Resource, node: Node) -> bool:
+def create_bundle_probes(cluster: Cluster, bundle: Resource, node: Node) -> bool:
     """Create probes on `node` for the parts of each replica whose state is unknown. Return True if any probe was created."""
     created = False
     for replica in bundle.bundle_data().all:
-        created |= _probe_replica(cluster, bundle, replica, node)
+        created |= _create_replica_probes(cluster, bundle, replica, node)
     return created
 
 
-def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: Node) -> bool:
+def _create_replica_probes(cluster: Cluster, bundle: Resource, replica: Replica, node: Node) -> bool:
     inside = replica.child if replica.node is node else None
     created = create_probes_on_node(cluster, [one for one in (replica.ip, inside) if one is not None], node)
     container = replica.container
@@ -136,6 +136,6 @@ def _probe_replica(cluster: Cluster, bundle: Resource, replica: Replica, node: N
             created = True
             # Probe a bundle's remote connection only after its container has started.
             # The connection may use the container's host as its address, and that host is unknown before the start.
-            new_ordering(cluster, (container, "start"), probe, Order.NESTED_REMOTE_PROBE)
+            add_ordering(cluster, (container, "start"), probe, Order.NESTED_REMOTE_PROBE)
 
     return created

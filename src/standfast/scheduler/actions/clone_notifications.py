@@ -9,7 +9,7 @@ from standfast.base.cib_values import INFINITY
 from standfast.scheduler.actions.action_table import (
     find_actions_by_key,
     find_newest_action,
-    get_action_by_key,
+    get_or_create_action_by_key,
     new_action,
     order_actions,
 )
@@ -28,7 +28,7 @@ from standfast.scheduler.cluster_options import Role, node_name_sort_key
 from standfast.scheduler.flags_and_policies import OPTIONAL, PSEUDO, RUNNABLE, Order
 
 
-def add_notification_actions(cluster: Cluster, clone: Resource, task: str, op: Op, completion_op: Op) -> None:
+def add_notification_pseudo_actions(cluster: Cluster, clone: Resource, task: str, op: Op, completion_op: Op) -> None:
     if clone.notify and task not in clone.notifications:
         clone.notifications[task] = _create_notification_pseudo_actions(cluster, clone, task, op, completion_op)
 
@@ -48,7 +48,7 @@ def _notification_key(rsc: Resource, kind: str, task: str) -> str:
     return f"{rsc.id}_{kind}_notify_{task}_0"
 
 
-def _notification_pseudo_action(cluster: Cluster, rsc: Resource, op: Op, task: str, kind: str, notified_task: str) -> Op:
+def _get_or_create_notify_pseudo_action(cluster: Cluster, rsc: Resource, op: Op, task: str, kind: str, notified_task: str) -> Op:
     key = _notification_key(rsc, kind, op.task)
     found = find_actions_by_key(rsc, key, None)
     made = found[0] if found else new_action(cluster, rsc, key, task, None, bool(op.flags & OPTIONAL))
@@ -69,16 +69,16 @@ def _create_notification_pseudo_actions(
     """
     made = CloneNotification(task)
     if op is not None:
-        made.pre = _notification_pseudo_action(cluster, rsc, op, "notify", "pre", task)
-        made.pre_done = _notification_pseudo_action(cluster, rsc, op, "notified", "confirmed-pre", task)
+        made.pre = _get_or_create_notify_pseudo_action(cluster, rsc, op, "notify", "pre", task)
+        made.pre_done = _get_or_create_notify_pseudo_action(cluster, rsc, op, "notified", "confirmed-pre", task)
         made.pre.flags |= RUNNABLE
         made.pre_done.flags |= RUNNABLE
         order_actions(made.pre, made.pre_done, Order.ORDERED)
         order_actions(made.pre_done, op, Order.ORDERED)
 
     if completion_op is not None:
-        made.post = _notification_pseudo_action(cluster, rsc, completion_op, "notify", "post", task)
-        made.post_done = _notification_pseudo_action(cluster, rsc, completion_op, "notified", "confirmed-post", task)
+        made.post = _get_or_create_notify_pseudo_action(cluster, rsc, completion_op, "notify", "post", task)
+        made.post_done = _get_or_create_notify_pseudo_action(cluster, rsc, completion_op, "notified", "confirmed-post", task)
         for point in (made.post, made.post_done):
             point.priority = INFINITY
             point.flags = point.flags & ~RUNNABLE | completion_op.flags & RUNNABLE
@@ -197,7 +197,7 @@ def _create_notify_action(
     if notify_op is None or confirmation_op is None or not node.online or not notify_op.flags & RUNNABLE:
         return None
     key = _notification_key(rsc, notify_op.meta.get("notify_type", ""), notify_op.meta.get("notify_operation", ""))
-    op = get_action_by_key(cluster, rsc, key, notify_op.task, node, optional=bool(notify_op.flags & OPTIONAL))
+    op = get_or_create_action_by_key(cluster, rsc, key, notify_op.task, node, optional=bool(notify_op.flags & OPTIONAL))
     for name, value in notify_op.meta.items():
         op.meta.setdefault(name, value)
     op.meta.update(notification.keys)
@@ -217,7 +217,7 @@ def _create_post_notify_action(cluster: Cluster, rsc: Resource, node: Node, noti
             order_actions(notification.post_done, monitor, Order.ORDERED)
 
 
-def notify_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op) -> None:
+def create_notifications_after_fencing(cluster: Cluster, stop: Op, rsc: Resource, fencing: Op) -> None:
     """Create the post-stop notifications for a clone instance that is stopped by fencing its node.
 
     The clone's other instances are notified once the fencing is complete.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from standfast.scheduler.actions.action_table import get_action, order_tasks
+from standfast.scheduler.actions.action_table import get_or_create_action, order_tasks
 from standfast.scheduler.cluster_model import Cluster, Node, Resource
 from standfast.scheduler.flags_and_policies import MIGRATABLE, PSEUDO, Order
 
@@ -17,10 +17,12 @@ def can_migrate(rsc: Resource, current: Node) -> bool:
 def create_migration(cluster: Cluster, rsc: Resource, current: Node) -> None:
     """Create migrate_to and migrate_from for a live migration. migrate_to is omitted if it has already run."""
     assert rsc.assigned is not None
-    start = get_action(cluster, rsc, "start", rsc.assigned, optional=True)
-    stop = get_action(cluster, rsc, "stop", current, optional=True)
-    migrate_to = get_action(cluster, rsc, "migrate_to", current, optional=True) if rsc.migration_target is None else None
-    migrate_from = get_action(cluster, rsc, "migrate_from", rsc.assigned, optional=True)
+    start = get_or_create_action(cluster, rsc, "start", rsc.assigned, optional=True)
+    stop = get_or_create_action(cluster, rsc, "stop", current, optional=True)
+    migrate_to = (
+        get_or_create_action(cluster, rsc, "migrate_to", current, optional=True) if rsc.migration_target is None else None
+    )
+    migrate_from = get_or_create_action(cluster, rsc, "migrate_from", rsc.assigned, optional=True)
     start.flags |= MIGRATABLE | PSEUDO
     stop.flags |= MIGRATABLE
     migrate_from.flags |= MIGRATABLE

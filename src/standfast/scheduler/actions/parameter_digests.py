@@ -16,7 +16,7 @@ from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key
 from standfast.scheduler.cluster_options import (
     FEATURE_SET,
 )
-from standfast.scheduler.flags_and_policies import Digest
+from standfast.scheduler.flags_and_policies import DigestComparison
 from standfast.scheduler.rules import compare_versions
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
@@ -73,8 +73,8 @@ class DigestInputs(NamedTuple):
     """The three sets of an operation's parameters that are hashed to detect configuration changes.
 
     `all` gives op-digest, and `nonprivate` gives op-secure-digest. `nonreloadable` gives op-restart-digest, and is None if the
-    operation history has no such digest. `result` is the initial value of `Digest.result`, which the comparison with the
-    history then updates.
+    operation history has no such digest. `result` is the initial value of `DigestComparison.result`, which the comparison
+    with the history then updates.
     """
 
     result: str
@@ -121,10 +121,10 @@ def digest_inputs(
 
 def _calculate_digests(
     cluster: Cluster, rsc: Resource, node: Node, task: str, interval: int, entry: HistoryEntry | None, *, with_secure: bool
-) -> Digest:
+) -> DigestComparison:
     found = digest_inputs(cluster, rsc, node, task, interval, entry, with_secure=with_secure)
     restart = None if found.nonreloadable is None else parameters_digest(found.nonreloadable)
-    return Digest(
+    return DigestComparison(
         found.result, parameters_digest(found.all), restart, parameters_digest(found.nonprivate) if with_secure else None
     )
 
@@ -158,7 +158,7 @@ def _is_fencer_param(name: str) -> bool:
     return name[5:] in _FENCER_PARAMS or name[5:].rpartition("_")[2] in ("action", "timeout", "retries")
 
 
-def did_only_private_params_change(entry: HistoryEntry, digest: Digest) -> bool:
+def did_only_private_params_change(entry: HistoryEntry, digest: DigestComparison) -> bool:
     """Return True if an operation's parameters differ from its history entry only in private ones, such as passwords.
 
     In a sanitized CIB those values are blanked, so such a difference is no real change.
@@ -166,8 +166,9 @@ def did_only_private_params_change(entry: HistoryEntry, digest: Digest) -> bool:
     return digest.result != "match" and entry.secure_digest is not None and digest.secure == entry.secure_digest
 
 
-def compare_digest(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> Digest:
-    """Compare a history entry's digests with the current configuration. The outcome is in the returned `Digest.result`."""
+def compare_history_digest_with_config(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> DigestComparison:
+    """Compare a history entry's digests with the current configuration. The outcome is in the returned
+    `DigestComparison.result`."""
     key = op_key(rsc.id, entry.task, entry.interval_ms)
     digest = node.digests.get(key)
     if digest is None:
@@ -186,7 +187,7 @@ def compare_digest(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEn
     return digest
 
 
-def compare_unfencing_digests(cluster: Cluster, rsc: Resource, node: Node) -> Digest:
+def compare_unfencing_digests(cluster: Cluster, rsc: Resource, node: Node) -> DigestComparison:
     """Compare a fencing device's current definition with the digests that were recorded when it unfenced `node`."""
     key = op_key(rsc.id, "stonith-on")
     digest = node.digests.get(key)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from standfast.scheduler.actions.action_table import fence_node, get_action, new_ordering, order_tasks
+from standfast.scheduler.actions.action_table import add_ordering, fence_node, get_or_create_action, order_tasks
 from standfast.scheduler.actions.clone_actions import create_probes_on_node
 from standfast.scheduler.actions.unfencing import order_after_unfencing
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant
@@ -15,7 +15,7 @@ def schedule_probes(cluster: Cluster) -> None:
     """Create probes for every resource whose state is unknown on a clean online node."""
     if not cluster.probe_resources:
         return
-    planned = cluster.unskipped_resources()
+    planned = cluster.resources_to_plan()
     for node in cluster.nodes:
         if not node.online and not node.remote_fenced and is_remote_connection_unrecoverable(node):
             fence_node(cluster, node, "the connection is unrecoverable")
@@ -73,7 +73,7 @@ def create_resource_probes(cluster: Cluster, rsc: Resource, node: Node) -> bool:
     if node.launcher is not None and _is_guest_down_or_stopping(cluster, node, node.launcher, top):
         return False
 
-    op = get_action(cluster, rsc, "monitor", node, optional=False)
+    op = get_or_create_action(cluster, rsc, "monitor", node, optional=False)
     op.flags &= ~OPTIONAL
     if node not in rsc.active_nodes:
         op.meta["op_target_rc"] = "7"
@@ -86,6 +86,6 @@ def create_resource_probes(cluster: Cluster, rsc: Resource, node: Node) -> bool:
     flags = Order.ORDERED
     if not op.flags & RUNNABLE and not top.active_nodes:
         flags |= Order.UNRUNNABLE_FIRST_BLOCKS
-    new_ordering(cluster, op, (top, "start"), flags)
-    new_ordering(cluster, op, (top, "reload-agent"), Order.ORDERED)
+    add_ordering(cluster, op, (top, "start"), flags)
+    add_ordering(cluster, op, (top, "reload-agent"), Order.ORDERED)
     return True

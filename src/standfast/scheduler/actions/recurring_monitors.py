@@ -9,7 +9,13 @@ from lxml import etree
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import error
-from standfast.scheduler.actions.action_table import find_actions, find_actions_on_node, get_action, new_ordering, order_actions
+from standfast.scheduler.actions.action_table import (
+    add_ordering,
+    find_actions,
+    find_actions_on_node,
+    get_or_create_action,
+    order_actions,
+)
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource, op_key
 from standfast.scheduler.cluster_options import Role, interval_ms, parse_role
@@ -39,7 +45,7 @@ def create_recurring_actions(cluster: Cluster, rsc: Resource) -> None:
     start: Op | None = None
     node = rsc.assigned
     if node is not None and not node.maintenance and (rsc.next_role != Role.STOPPED or not rsc.managed):
-        start = get_action(cluster, rsc, "start", node, optional=True)
+        start = get_or_create_action(cluster, rsc, "start", node, optional=True)
     for element in rsc.ops_xml:
         op = _parse_recurring_op(cluster, rsc, element)
         if op is None:
@@ -78,7 +84,7 @@ def _parse_recurring_op(cluster: Cluster, rsc: Resource, element: etree._Element
     return RecurringOperation(name, interval, role, op_key(rsc.id, name, interval))
 
 
-def _is_already_running(rsc: Resource, node: Node | None, key: str, start: Op) -> bool:
+def _is_recurring_op_already_running(rsc: Resource, node: Node | None, key: str, start: Op) -> bool:
     """Return True if the recurring operation already runs on `node`, is unchanged, and its resource is not restarting."""
     if node is None or not start.flags & OPTIONAL:
         return False
@@ -89,25 +95,25 @@ def _is_already_running(rsc: Resource, node: Node | None, key: str, start: Op) -
 def _schedule_active_role_monitor(cluster: Cluster, rsc: Resource, start: Op, node: Node | None, op: RecurringOperation) -> None:
     if op.role == Role.STOPPED:
         return
-    optional = _is_already_running(rsc, node, op.key, start)
+    optional = _is_recurring_op_already_running(rsc, node, op.key, start)
     matches = rsc.next_role != Role.PROMOTED if op.role == Role.UNKNOWN else rsc.next_role == op.role
     if not matches:
         if optional:
             _cancel_monitor_of_other_role(cluster, rsc, node, op)
         return
 
-    monitor = get_action(cluster, rsc, op.name, node, optional, op.interval_ms)
+    monitor = get_or_create_action(cluster, rsc, op.name, node, optional, op.interval_ms)
     if not start.flags & RUNNABLE or node is None or not node.online or node.unclean:
         monitor.flags &= ~RUNNABLE
     if rsc.next_role == Role.PROMOTED:
         monitor.meta["op_target_rc"] = "8"
     if node is None or rsc.managed:
-        new_ordering(cluster, (rsc, "start"), monitor, MANDATORY_ORDER_FLAGS)
-        new_ordering(cluster, (rsc, "reload-agent"), monitor, MANDATORY_ORDER_FLAGS)
+        add_ordering(cluster, (rsc, "start"), monitor, MANDATORY_ORDER_FLAGS)
+        add_ordering(cluster, (rsc, "reload-agent"), monitor, MANDATORY_ORDER_FLAGS)
         if rsc.next_role == Role.PROMOTED:
-            new_ordering(cluster, (rsc, "promote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+            add_ordering(cluster, (rsc, "promote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
         elif rsc.role == Role.PROMOTED:
-            new_ordering(cluster, (rsc, "demote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
+            add_ordering(cluster, (rsc, "demote"), monitor, Order.ORDERED | Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
 def _cancel_monitor_of_other_role(cluster: Cluster, rsc: Resource, node: Node | None, op: RecurringOperation) -> None:
@@ -118,7 +124,7 @@ def _cancel_monitor_of_other_role(cluster: Cluster, rsc: Resource, node: Node | 
     elif rsc.role == Role.PROMOTED:
         after = "demote"
     if after:
-        new_ordering(cluster, cancel, (rsc, after), Order.UNRUNNABLE_FIRST_BLOCKS)
+        add_ordering(cluster, cancel, (rsc, after), Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
 def _schedule_stopped_role_monitor(cluster: Cluster, rsc: Resource, node: Node | None, op: RecurringOperation) -> None:
@@ -131,9 +137,9 @@ def _schedule_stopped_role_monitor(cluster: Cluster, rsc: Resource, node: Node |
             if known:
                 cancel = _new_cancel_action(cluster, rsc, op.name, op.interval_ms, node)
                 if rsc.next_role in (Role.STARTED, Role.UNPROMOTED):
-                    new_ordering(cluster, cancel, (rsc, "start"), Order.UNRUNNABLE_FIRST_BLOCKS)
+                    add_ordering(cluster, cancel, (rsc, "start"), Order.UNRUNNABLE_FIRST_BLOCKS)
             continue
-        monitor = get_action(cluster, rsc, op.name, other, bool(known), op.interval_ms)
+        monitor = get_or_create_action(cluster, rsc, op.name, other, bool(known), op.interval_ms)
         monitor.meta["op_target_rc"] = "7"
         if rsc.managed:
             for probe in find_actions(rsc, "monitor", other):
@@ -150,12 +156,12 @@ def _order_monitor_after_stops(cluster: Cluster, rsc: Resource, node: Node, moni
         if not stop.flags & RUNNABLE:
             monitor.flags &= ~RUNNABLE
         if rsc.managed:
-            new_ordering(cluster, stop, monitor, MANDATORY_ORDER_FLAGS)
+            add_ordering(cluster, stop, monitor, MANDATORY_ORDER_FLAGS)
 
 
 def _new_cancel_action(cluster: Cluster, rsc: Resource, task: str, interval: int, node: Node | None) -> Op:
     """Create the action that cancels a recurring operation."""
-    op = get_action(cluster, rsc, "cancel", node, optional=False, interval_ms=interval, key_task=task)
+    op = get_or_create_action(cluster, rsc, "cancel", node, optional=False, interval_ms=interval, key_task=task)
     op.task, op.cancel_task = "cancel", task
     op.meta.update(operation=task, interval=str(interval))
     return op
@@ -166,4 +172,4 @@ def schedule_cancel(cluster: Cluster, rsc: Resource, call_id: str | None, task: 
     op = _new_cancel_action(cluster, rsc, task, interval, node)
     if call_id is not None:
         op.meta["call-id"] = call_id
-    new_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)
+    add_ordering(cluster, (rsc, "stop"), op, Order.ORDERED)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from standfast.base.report import error, notice
-from standfast.scheduler.actions.action_table import find_actions_on_node, get_action, rsc_pseudo_op
+from standfast.scheduler.actions.action_table import find_actions_on_node, get_or_create_action, get_or_create_rsc_pseudo_action
 from standfast.scheduler.actions.current_locations import current_node_and_active_counts
 from standfast.scheduler.actions.live_migration import can_migrate, create_migration
 from standfast.scheduler.actions.recurring_monitors import create_recurring_actions
@@ -18,7 +18,7 @@ from standfast.scheduler.flags_and_policies import (
     OPTIONAL,
     PSEUDO,
     RUNNABLE,
-    MultipleActive,
+    MultipleActivePolicy,
     Order,
 )
 
@@ -39,7 +39,7 @@ def _schedule_stop(cluster: Cluster, rsc: Resource, _node: Node | None, optional
             if current is rsc.migration_target and current is rsc.assigned:
                 continue
             optional = False
-        stop = get_action(cluster, rsc, "stop", current, optional)
+        stop = get_or_create_action(cluster, rsc, "stop", current, optional)
         if rsc.assigned is None:
             stop.reason = "node availability"
         elif rsc.restarting and rsc.stop_unexpected:
@@ -50,7 +50,7 @@ def _schedule_stop(cluster: Cluster, rsc: Resource, _node: Node | None, optional
 
 
 def _schedule_start(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> None:
-    start = get_action(cluster, rsc, "start", node, optional=True)
+    start = get_or_create_action(cluster, rsc, "start", node, optional=True)
     if node is not None:
         order_after_unfencing(cluster, rsc, node, start, Order.FIRST_IMPLIES_THEN)
     if start.flags & RUNNABLE and not optional:
@@ -62,7 +62,7 @@ def _schedule_start(cluster: Cluster, rsc: Resource, node: Node | None, optional
 def _schedule_promote(cluster: Cluster, rsc: Resource, node: Node | None, optional: bool) -> None:
     starts = find_actions_on_node(rsc, op_key(rsc.id, "start"), node)
     if all(start.flags & RUNNABLE for start in starts):
-        promote = get_action(cluster, rsc, "promote", node, optional)
+        promote = get_or_create_action(cluster, rsc, "promote", node, optional)
         if _is_expected_active_node(rsc, node):
             promote.flags |= PSEUDO
     else:
@@ -73,7 +73,7 @@ def _schedule_promote(cluster: Cluster, rsc: Resource, node: Node | None, option
 def _schedule_demote(cluster: Cluster, rsc: Resource, _node: Node | None, optional: bool) -> None:
     for current in rsc.active_nodes:
         if not _is_expected_active_node(rsc, current):
-            get_action(cluster, rsc, "demote", current, optional)
+            get_or_create_action(cluster, rsc, "demote", current, optional)
 
 
 _S, _R, _U, _P = Role.STOPPED, Role.STARTED, Role.UNPROMOTED, Role.PROMOTED
@@ -125,7 +125,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
     current, count, clean = current_node_and_active_counts(rsc)
     for source in reversed(rsc.dangling_sources):
         # A live migration reached its target but left the resource active on its source, so stop it there.
-        get_action(cluster, rsc, "stop", source, optional=False).flags |= MIGRATION_ABORT
+        get_or_create_action(cluster, rsc, "stop", source, optional=False).flags |= MIGRATION_ABORT
     moving = current is not None and rsc.assigned is not None and current is not rsc.assigned and rsc.next_role >= Role.STARTED
     migrate = moving and current is not None and can_migrate(rsc, current)
     need_stop = moving
@@ -142,7 +142,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
     if twice:
         need_stop = _handle_multiple_active(cluster, rsc, count) or need_stop
     if rsc.start_pending:
-        get_action(cluster, rsc, "start", rsc.assigned, optional=True).flags |= ALWAYS_IN_GRAPH
+        get_or_create_action(cluster, rsc, "start", rsc.assigned, optional=True).flags |= ALWAYS_IN_GRAPH
     need_promote = False
     if not moving:
         if rsc.failed:
@@ -151,7 +151,7 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
         elif rsc.blocked:
             need_stop = True
         elif rsc.role > Role.STARTED and current is not None and rsc.assigned is not None:
-            start = get_action(cluster, rsc, "start", rsc.assigned, optional=True)
+            start = get_or_create_action(cluster, rsc, "start", rsc.assigned, optional=True)
             need_stop = need_stop or not start.flags & OPTIONAL
 
     _schedule_restart(cluster, rsc, current, need_stop, need_promote)
@@ -164,18 +164,18 @@ def create_primitive_actions(cluster: Cluster, rsc: Resource) -> None:
 
 
 MULTIPLE_ACTIVE_POLICY_TEXT = {
-    MultipleActive.STOP_ONLY: "shutting it down",
-    MultipleActive.STOP_START: "attempting recovery",
-    MultipleActive.BLOCK: "waiting for an administrator",
-    MultipleActive.STOP_UNEXPECTED: "stopping unexpected instances",
+    MultipleActivePolicy.STOP_ONLY: "shutting it down",
+    MultipleActivePolicy.STOP_START: "attempting recovery",
+    MultipleActivePolicy.BLOCK: "waiting for an administrator",
+    MultipleActivePolicy.STOP_UNEXPECTED: "stopping unexpected instances",
 }
 
 
 def _handle_multiple_active(cluster: Cluster, rsc: Resource, active_node_count: int) -> bool:
     what = f"{rsc.agent[0] or 'Untyped'} resource {rsc.id} might be active on {active_node_count} nodes"
     cluster.add_report(error("scheduler.active-twice", f"{what} ({MULTIPLE_ACTIVE_POLICY_TEXT[rsc.multiple_active]})"))
-    rsc.stop_unexpected = rsc.multiple_active == MultipleActive.STOP_UNEXPECTED
-    return rsc.multiple_active in (MultipleActive.STOP_START, MultipleActive.STOP_UNEXPECTED)
+    rsc.stop_unexpected = rsc.multiple_active == MultipleActivePolicy.STOP_UNEXPECTED
+    return rsc.multiple_active in (MultipleActivePolicy.STOP_START, MultipleActivePolicy.STOP_UNEXPECTED)
 
 
 def create_group_actions(cluster: Cluster, group: Resource) -> None:
@@ -186,4 +186,4 @@ def create_group_actions(cluster: Cluster, group: Resource) -> None:
     if is_true(group.meta.get("promotable")):
         tasks += ["demote", "demoted", "promote", "promoted"]
     for task in tasks:
-        rsc_pseudo_op(cluster, group, task)
+        get_or_create_rsc_pseudo_action(cluster, group, task)

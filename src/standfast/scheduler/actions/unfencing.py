@@ -8,7 +8,7 @@ Pacemaker: lib/pacemaker/pcmk_sched_fencing.c, lib/pengine/utils.c (trigger_unfe
 
 from __future__ import annotations
 
-from standfast.scheduler.actions.action_table import fence_op, new_ordering, order_actions
+from standfast.scheduler.actions.action_table import add_ordering, get_or_create_fencing_action, order_actions
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource
 from standfast.scheduler.cluster_options import node_name_sort_key
 from standfast.scheduler.flags_and_policies import (
@@ -24,11 +24,11 @@ def trigger_unfencing(cluster: Cluster, rsc: Resource | None, node: Node, reason
     if not cluster.unfencing or (rsc is not None and not rsc.fence_device):
         return
     if _can_be_unfenced(node):
-        fence_op(cluster, node, "on", optional=False, reason=reason)
+        get_or_create_fencing_action(cluster, node, "on", optional=False, reason=reason)
     elif rsc is not None:
         for entry in rsc.allowed.values():
             if _can_be_unfenced(entry.node):
-                fence_op(cluster, entry.node, "on", optional=False, reason=reason)
+                get_or_create_fencing_action(cluster, entry.node, "on", optional=False, reason=reason)
 
 
 def _can_be_unfenced(node: Node) -> bool:
@@ -43,7 +43,7 @@ def order_after_unfencing(cluster: Cluster, rsc: Resource, node: Node, op: Op, f
     """
     if not rsc.needs_unfencing and not (rsc.fence_device and cluster.unfencing):
         return
-    order_actions(fence_op(cluster, node, "on", optional=True), op, flags)
+    order_actions(get_or_create_fencing_action(cluster, node, "on", optional=True), op, flags)
     if node.attrs.get("#node-unfenced", "0") == "0":
         trigger_unfencing(cluster, None, node, f"required by {rsc.id} {op.task}")
 
@@ -51,7 +51,7 @@ def order_after_unfencing(cluster: Cluster, rsc: Resource, node: Node, op: Op, f
 def order_stop_before_unfencing(cluster: Cluster, rsc: Resource, stop: Op, node: Node) -> None:
     """Order the stop of a resource that needs unfencing before the unfencing of its node."""
     if rsc.needs_unfencing:
-        order_actions(stop, fence_op(cluster, node, "on", optional=True), Order.THEN_IMPLIES_FIRST)
+        order_actions(stop, get_or_create_fencing_action(cluster, node, "on", optional=True), Order.THEN_IMPLIES_FIRST)
 
 
 def order_restart_around_unfencing(cluster: Cluster, rsc: Resource) -> None:
@@ -59,6 +59,6 @@ def order_restart_around_unfencing(cluster: Cluster, rsc: Resource) -> None:
     if rsc.fence_device or not cluster.unfencing or not rsc.needs_unfencing:
         return
     for entry in sorted(rsc.allowed.values(), key=lambda entry: node_name_sort_key(entry.node.name)):
-        unfence = fence_op(cluster, entry.node, "on", optional=True)
-        new_ordering(cluster, (rsc, "stop"), unfence, Order.ORDERED | Order.IF_ON_SAME_NODE)
-        new_ordering(cluster, unfence, (rsc, "start"), Order.FIRST_IMPLIES_SAME_NODE_THEN | Order.IF_ON_SAME_NODE)
+        unfence = get_or_create_fencing_action(cluster, entry.node, "on", optional=True)
+        add_ordering(cluster, (rsc, "stop"), unfence, Order.ORDERED | Order.IF_ON_SAME_NODE)
+        add_ordering(cluster, unfence, (rsc, "start"), Order.FIRST_IMPLIES_SAME_NODE_THEN | Order.IF_ON_SAME_NODE)

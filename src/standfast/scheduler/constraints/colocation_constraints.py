@@ -11,7 +11,7 @@ from standfast.scheduler.cluster_model import Cluster, Colocation, Resource
 from standfast.scheduler.cluster_options import Role, parse_bool
 from standfast.scheduler.constraints.resource_references import (
     expand_tags,
-    find_resource,
+    find_constraint_resource,
     parse_constraint_role,
     report_constraint_error,
     report_constraint_warning,
@@ -58,7 +58,7 @@ def _order_anti_colocation(cluster: Cluster, first: Resource, first_role: Role, 
             order_tasks(cluster, first, first_task, then, then_task, Order.IF_REQUIRED_ON_SAME_NODE)
 
 
-def _colocation_influence(cluster: Cluster, constraint: etree._Element, rsc: Resource) -> bool:
+def _parse_influence_attribute(cluster: Cluster, constraint: etree._Element, rsc: Resource) -> bool:
     text = constraint.get("influence")
     stated = parse_bool(text)
     if text is not None and stated is None:
@@ -101,11 +101,13 @@ def _unpack_colocation(cluster: Cluster, constraint: etree._Element) -> None:
 def _colocates_two_tags(cluster: Cluster, constraint: etree._Element) -> bool:
     names = [constraint.get(end) or "" for end in ("rsc", "with-rsc")]
     has_sets = constraint.find("resource_set") is not None
-    return not has_sets and all(find_resource(cluster, name) is None and tag_or_template_members(cluster, name) for name in names)
+    return not has_sets and all(
+        find_constraint_resource(cluster, name) is None and tag_or_template_members(cluster, name) for name in names
+    )
 
 
 def _colocate_pair(cluster: Cluster, constraint: etree._Element, score: int) -> None:
-    dependent, primary = (find_resource(cluster, constraint.get(name)) for name in ("rsc", "with-rsc"))
+    dependent, primary = (find_constraint_resource(cluster, constraint.get(name)) for name in ("rsc", "with-rsc"))
     if dependent is None or primary is None:
         report_missing_resource(cluster, constraint, constraint.get("rsc" if dependent is None else "with-rsc") or "(null)")
         return
@@ -116,7 +118,7 @@ def _colocate_pair(cluster: Cluster, constraint: etree._Element, score: int) -> 
     wrong = next((role for role in roles if parse_constraint_role(role) is None), None) if score != 0 else None
     if wrong is not None:
         report_constraint_error(cluster, constraint, f"Ignoring constraint {constraint.get('id')}: Invalid role '{wrong}'")
-    source, influence = constraint.get("id") or "", _colocation_influence(cluster, constraint, dependent)
+    source, influence = constraint.get("id") or "", _parse_influence_attribute(cluster, constraint, dependent)
     new_colocation(cluster, source, score, dependent, primary, roles, constraint.get("node-attribute"), influence)
 
 
@@ -124,7 +126,7 @@ def _set_members_up_to_first_unknown(cluster: Cluster, resource_set: etree._Elem
     """Return the resources in a set, stopping with an error report at the first one that does not exist."""
     found = []
     for ref in resource_set.iterchildren("resource_ref"):
-        rsc = find_resource(cluster, ref.get("id"))
+        rsc = find_constraint_resource(cluster, ref.get("id"))
         if rsc is None:
             what = f"Ignoring {ref.get('id')} and later resources in set {resource_set.get('id')}: No such resource"
             report_constraint_error(cluster, resource_set, what)
@@ -159,7 +161,9 @@ def _colocate_within_set(cluster: Cluster, constraint: etree._Element, resource_
         others = members[max(0, index - 1) : index] if local > 0 else members[:index]
         for other in others:
             pair = (rsc, other) if with_previous or local < 0 else (other, rsc)
-            new_colocation(cluster, source, local, *pair, (role, role), influence=_colocation_influence(cluster, constraint, rsc))
+            new_colocation(
+                cluster, source, local, *pair, (role, role), influence=_parse_influence_attribute(cluster, constraint, rsc)
+            )
 
 
 def _colocate_sets(
@@ -175,7 +179,7 @@ def _colocate_sets(
     both = f"colocation of set {first.get('id')}", f"set {second.get('id')}"
     dependents, primaries = _colocated_member_ids(first, 0), _colocated_member_ids(second, -1)
     for wanted, names, which in ((first, dependents, "first"), (second, primaries, "last")):
-        if _is_sequential(wanted) and names and find_resource(cluster, names[0]) is None:
+        if _is_sequential(wanted) and names and find_constraint_resource(cluster, names[0]) is None:
             report_constraint_error(
                 cluster, constraint, f"Ignoring {both[0]} with {both[1]} because {which} resource {names[0]} not found"
             )
@@ -183,13 +187,13 @@ def _colocate_sets(
 
     roles = (first.get("role"), second.get("role"))
     for name in dependents:
-        dependent = find_resource(cluster, name)
+        dependent = find_constraint_resource(cluster, name)
         if dependent is None:
             report_constraint_error(cluster, constraint, f"Ignoring {both[0]} resource {name} with {both[1]}: No such resource")
             continue
-        influence = _colocation_influence(cluster, constraint, dependent)
+        influence = _parse_influence_attribute(cluster, constraint, dependent)
         for other in primaries:
-            primary = find_resource(cluster, other)
+            primary = find_constraint_resource(cluster, other)
             if primary is None:
                 what = f"{both[0]} resource {name} with {both[1]} resource {other}"
                 if _is_sequential(first):

@@ -9,12 +9,12 @@ from lxml import etree
 from standfast.base.cib_values import parse_score
 from standfast.base.posix_regex import compile_posix_regex
 from standfast.scheduler.actions.operation_settings import rsc_params
-from standfast.scheduler.cluster_model import Cluster, Location, Node, Resource
+from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource
 from standfast.scheduler.cluster_options import INVALID_SCORE_MESSAGE, Role
 from standfast.scheduler.constraints.resource_references import (
     _iter_set_members,
     expand_tags,
-    find_resource,
+    find_constraint_resource,
     parse_constraint_role,
     report_constraint_error,
     report_constraint_warning,
@@ -42,7 +42,7 @@ def unpack_location(cluster: Cluster, constraint: etree._Element) -> None:
 def _unpack_simple_location(cluster: Cluster, constraint: etree._Element) -> None:
     name = constraint.get("rsc")
     if name is not None:
-        rsc = find_resource(cluster, name)
+        rsc = find_constraint_resource(cluster, name)
         if rsc is None:
             report_constraint_warning(
                 cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' because resource '{name}' does not exist"
@@ -157,6 +157,6 @@ def _register_location(
     sentence = f"constraint {constraint.get('id')}"
     if source != constraint.get("id"):
         sentence += f", rule {source}"
-    made = Location(source, rsc, mode, role, scores, sentence)
+    made = LocationScores(source, rsc, mode, role, scores, sentence)
     cluster.locations.append(made)
     rsc.locations.append(made)

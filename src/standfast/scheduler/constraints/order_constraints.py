@@ -8,12 +8,12 @@ from lxml import etree
 
 from standfast.base.cib_values import parse_score
 from standfast.base.report import warning
-from standfast.scheduler.actions.action_table import new_ordering, order_tasks, pseudo_op
+from standfast.scheduler.actions.action_table import add_ordering, get_or_create_pseudo_action, order_tasks
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant
-from standfast.scheduler.cluster_options import is_true, parse_bool, parse_int_or
+from standfast.scheduler.cluster_options import is_true, parse_bool, parse_int_or_default
 from standfast.scheduler.constraints.resource_references import (
     expand_tags,
-    find_resource,
+    find_constraint_resource,
     report_constraint_error,
     report_constraint_warning,
     report_ignored_constraint,
@@ -38,7 +38,7 @@ class OrderKind(Enum):
     SERIALIZE = auto()
 
 
-class Symmetry(Enum):
+class OrderSymmetry(Enum):
     """Says whether an ordering also applies in reverse, as when resources stop in the opposite order of their start.
 
     INVERSE marks the reverse ordering that is generated from a SYMMETRIC one.
@@ -67,7 +67,7 @@ def _parse_order_kind(cluster: Cluster, element: etree._Element) -> OrderKind:
     return known_kinds.get(kind, OrderKind.MANDATORY)
 
 
-def _parse_symmetry(cluster: Cluster, element: etree._Element, parent_kind: OrderKind, parent_value: str | None) -> Symmetry:
+def _parse_symmetry(cluster: Cluster, element: etree._Element, parent_kind: OrderKind, parent_value: str | None) -> OrderSymmetry:
     kind = parent_kind
     if element.get("kind") is not None or element.get("score") is not None:
         kind = _parse_order_kind(cluster, element)
@@ -77,17 +77,17 @@ def _parse_symmetry(cluster: Cluster, element: etree._Element, parent_kind: Orde
     if stated and kind == OrderKind.SERIALIZE:
         what = f"Ignoring symmetrical for '{element.get('id')}' because not valid with kind of 'Serialize'"
         report_constraint_warning(cluster, element, what)
-    return Symmetry.ASYMMETRIC if stated is False or kind == OrderKind.SERIALIZE else Symmetry.SYMMETRIC
+    return OrderSymmetry.ASYMMETRIC if stated is False or kind == OrderKind.SERIALIZE else OrderSymmetry.SYMMETRIC
 
 
-def _ordering_flags(kind: OrderKind, first_task: str, symmetry: Symmetry) -> int:
+def _ordering_flags(kind: OrderKind, first_task: str, symmetry: OrderSymmetry) -> int:
     if kind == OrderKind.OPTIONAL:
         return Order.ORDERED
     if kind == OrderKind.SERIALIZE:
         return Order.SERIALIZE
-    if symmetry == Symmetry.ASYMMETRIC:
+    if symmetry == OrderSymmetry.ASYMMETRIC:
         return Order.ORDERED | Order.ASYMMETRIC
-    if symmetry == Symmetry.INVERSE:
+    if symmetry == OrderSymmetry.INVERSE:
         return Order.ORDERED | Order.THEN_IMPLIES_FIRST
     up = first_task in ("start", "promote", "running", "promoted")
     return Order.ORDERED | Order.FIRST_IMPLIES_THEN | (Order.UNRUNNABLE_FIRST_BLOCKS if up else 0)
@@ -109,7 +109,9 @@ def _unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
         if last is not None:
             if not _order_resource_sets(cluster, last, resolved, kind, symmetry):
                 return
-            if symmetry == Symmetry.SYMMETRIC and not _order_resource_sets(cluster, resolved, last, kind, Symmetry.INVERSE):
+            if symmetry == OrderSymmetry.SYMMETRIC and not _order_resource_sets(
+                cluster, resolved, last, kind, OrderSymmetry.INVERSE
+            ):
                 return
         last = resolved
 
@@ -117,7 +119,7 @@ def _unpack_ordering(cluster: Cluster, constraint: etree._Element) -> None:
         _order_resource_pair(cluster, constraint, kind, symmetry)
 
 
-def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: Symmetry) -> None:
+def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: OrderKind, symmetry: OrderSymmetry) -> None:
     first = _find_first_or_then_resource(cluster, constraint, "first")
     then = None if first is None else _find_first_or_then_resource(cluster, constraint, "then")
     if first is None or then is None:
@@ -143,7 +145,7 @@ def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: Ord
     else:
         order_tasks(cluster, first, first_task, then, then_task, flags)
 
-    if symmetry != Symmetry.SYMMETRIC:
+    if symmetry != OrderSymmetry.SYMMETRIC:
         return
     if first_task not in INVERSE_TASKS or then_task not in INVERSE_TASKS:
         report_constraint_warning(
@@ -151,14 +153,14 @@ def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: Ord
         )
         return
 
-    flags = _ordering_flags(kind, INVERSE_TASKS[first_task], Symmetry.INVERSE)
+    flags = _ordering_flags(kind, INVERSE_TASKS[first_task], OrderSymmetry.INVERSE)
     order_tasks(cluster, then, INVERSE_TASKS[then_task], first, INVERSE_TASKS[first_task], flags)
 
 
 def _find_first_or_then_resource(cluster: Cluster, constraint: etree._Element, attribute: str) -> Resource | None:
     """Return the resource named by the constraint's `attribute` ("first" or "then"). Report an error if there is none."""
     name = constraint.get(attribute)
-    found = find_resource(cluster, name)
+    found = find_constraint_resource(cluster, name)
     if name is None:
         report_constraint_error(cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' without {attribute}")
     elif found is None:
@@ -172,7 +174,7 @@ def _required_clone_instance_count(cluster: Cluster, first: Resource, constraint
         return 0
     clone_min = first.meta.get("clone-min")
     if clone_min is not None:
-        return max(0, parse_int_or(clone_min, 0))
+        return max(0, parse_int_or_default(clone_min, 0))
     if parse_bool(constraint.get("require-all")) is not None:
         what = "Support for require-all in ordering constraints is deprecated and will be removed in a future release"
         what += " (use clone-min clone meta-attribute instead)"
@@ -192,12 +194,12 @@ def _order_after_n_runnable_actions(
 
     The two lists are linked through one pseudo-action called `name`.
     """
-    point = pseudo_op(cluster, name)
+    point = get_or_create_pseudo_action(cluster, name)
     point.required_runnable_before = min_runnable
     for first in before:
-        new_ordering(cluster, first, point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
+        add_ordering(cluster, first, point, Order.MIN_RUNNABLE | Order.FIRST_IMPLIES_THEN_GRAPHED)
     for then in after:
-        new_ordering(cluster, point, then, flags | Order.UNRUNNABLE_FIRST_BLOCKS)
+        add_ordering(cluster, point, then, flags | Order.UNRUNNABLE_FIRST_BLOCKS)
 
 
 def _resource_set_members(cluster: Cluster, resource_set: etree._Element) -> list[Resource] | None:
@@ -226,24 +228,24 @@ def _order_within_set(cluster: Cluster, constraint: etree._Element, resource_set
         elif sequential and index > 0:
             order_tasks(cluster, members[index - 1], task, rsc, task, flags)
 
-    if symmetry == Symmetry.ASYMMETRIC or task not in INVERSE_TASKS:
+    if symmetry == OrderSymmetry.ASYMMETRIC or task not in INVERSE_TASKS:
         return True
     inverse = INVERSE_TASKS[task]
-    flags = _ordering_flags(kind, inverse, Symmetry.INVERSE)
+    flags = _ordering_flags(kind, inverse, OrderSymmetry.INVERSE)
     for index in range(1, len(members) if sequential else 0):
         order_tasks(cluster, members[index], inverse, members[index - 1], inverse, flags)
     return True
 
 
 def _order_resource_sets(
-    cluster: Cluster, first: etree._Element, then: etree._Element, kind: OrderKind, symmetry: Symmetry
+    cluster: Cluster, first: etree._Element, then: etree._Element, kind: OrderKind, symmetry: OrderSymmetry
 ) -> bool:
     before, after = _resource_set_members(cluster, first), _resource_set_members(cluster, then)
     if before is None or after is None:
         return False
 
     first_task, then_task = first.get("action") or "start", then.get("action") or "start"
-    if symmetry == Symmetry.INVERSE:
+    if symmetry == OrderSymmetry.INVERSE:
         if first_task not in INVERSE_TASKS or then_task not in INVERSE_TASKS:
             return False
         first_task, then_task = INVERSE_TASKS[first_task], INVERSE_TASKS[then_task]
@@ -255,7 +257,7 @@ def _order_resource_sets(
         _order_after_n_runnable_actions(cluster, f"one-or-more:{first.get('id')}", 1, firsts, thens, flags)
         return True
 
-    inverse = symmetry == Symmetry.INVERSE
+    inverse = symmetry == OrderSymmetry.INVERSE
     if is_true(first.get("sequential")):
         before = before[:1] if inverse else before[-1:]
     if is_true(then.get("sequential")):

@@ -26,7 +26,7 @@ def resource_by_id(cluster: Cluster, rsc_id: str) -> Resource | None:
     return rsc
 
 
-def find_resource(cluster: Cluster, rsc_id: str | None) -> Resource | None:
+def find_constraint_resource(cluster: Cluster, rsc_id: str | None) -> Resource | None:
     """Return the resource that a constraint means by `rsc_id`, or None.
 
     If `rsc_id` only matches the id of a clone instance's operation history in the CIB, return the whole clone.
@@ -74,7 +74,7 @@ def parse_constraint_role(text: str | None) -> Role | None:
 def resource_set_members(cluster: Cluster, resource_set: etree._Element) -> Iterator[Resource | None]:
     """Yield the resources in a set. At the first one that does not exist, report an error, yield None and stop."""
     for ref in resource_set.iterchildren("resource_ref"):
-        rsc = find_resource(cluster, ref.get("id"))
+        rsc = find_constraint_resource(cluster, ref.get("id"))
         if rsc is None:
             report_constraint_error(cluster, resource_set, f"{resource_set.get('id')}: No resource found for {ref.get('id')}")
             yield None
@@ -94,7 +94,7 @@ def _expand_tags_in_sets(cluster: Cluster, constraint: etree._Element) -> etree.
         while names:
             # Work through `names` as a queue, because a tag may name another tag.
             ref_id = names.pop(0)
-            if ref_id in seen or find_resource(cluster, ref_id) is not None:
+            if ref_id in seen or find_constraint_resource(cluster, ref_id) is not None:
                 continue
             seen.add(ref_id)
             meant = tag_or_template_members(cluster, ref_id)
@@ -116,7 +116,9 @@ def _expand_tags_in_sets(cluster: Cluster, constraint: etree._Element) -> etree.
 def _replace_tags_with_members(cluster: Cluster, resource_set: etree._Element) -> None:
     for ref in list(resource_set.iterchildren("resource_ref")):
         names = (
-            None if find_resource(cluster, ref.get("id")) is not None else tag_or_template_members(cluster, ref.get("id") or "")
+            None
+            if find_constraint_resource(cluster, ref.get("id")) is not None
+            else tag_or_template_members(cluster, ref.get("id") or "")
         )
         if names is None:
             continue
@@ -150,7 +152,7 @@ def expand_tags(
         return constraint if expanded is None else expanded
     if not all(_is_reference_valid(cluster, constraint, name) for name in names if name is not None):
         return None
-    if all(find_resource(cluster, name) is not None for name in names):
+    if all(find_constraint_resource(cluster, name) is not None for name in names):
         return constraint
 
     copied = deepcopy(constraint)
@@ -175,7 +177,7 @@ def _convert_tag_to_resource_set(
     name = constraint.get(attribute)
     if name is None:
         return None
-    rsc = find_resource(cluster, name)
+    rsc = find_constraint_resource(cluster, name)
     names = None if rsc is not None else tag_or_template_members(cluster, name)
     if names is None and (rsc is None or not converts_plain_resource):
         return None
@@ -190,7 +192,7 @@ def _convert_tag_to_resource_set(
 
 def _is_reference_valid(cluster: Cluster, constraint: etree._Element, name: str) -> bool:
     """Return True if `name` is a resource, tag or template. Otherwise report an error and return False."""
-    if find_resource(cluster, name) is not None or tag_or_template_members(cluster, name) is not None:
+    if find_constraint_resource(cluster, name) is not None or tag_or_template_members(cluster, name) is not None:
         return True
     _warn_unknown_reference(cluster, constraint, name)
     report_ignored_constraint(cluster, constraint, f"'{name}' is not a valid resource or tag")

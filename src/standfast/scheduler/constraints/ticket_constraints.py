@@ -12,12 +12,12 @@ from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.resource_references import (
     _iter_set_members,
     expand_tags,
-    find_resource,
+    find_constraint_resource,
     parse_constraint_role,
     report_constraint_error,
     report_missing_resource,
 )
-from standfast.scheduler.flags_and_policies import RscTicket, Ticket
+from standfast.scheduler.flags_and_policies import Ticket, TicketDependency
 from standfast.scheduler.placement.score_changes import add_location_score
 
 LOSS_POLICIES = ("stop", "demote", "fence", "freeze")
@@ -43,7 +43,7 @@ def unpack_ticket(cluster: Cluster, constraint: etree._Element) -> None:
     name = constraint.get("rsc")
     if name is None:
         report_constraint_error(cluster, constraint, f"Ignoring constraint '{constraint.get('id')}' without resource")
-    elif (rsc := find_resource(cluster, name)) is None:
+    elif (rsc := find_constraint_resource(cluster, name)) is None:
         report_missing_resource(cluster, constraint, name)
     else:
         _add_ticket_dependency(cluster, constraint, rsc, ticket, constraint.get("rsc-role"))
@@ -63,14 +63,14 @@ def _add_ticket_dependency(
         policy = "stop"
     if policy not in LOSS_POLICIES:
         policy = "demote" if role == Role.PROMOTED else "stop"
-    made = RscTicket(ticket, policy, role)
+    made = TicketDependency(ticket, policy, role)
     rsc.tickets.append(made)
     if not ticket.granted or ticket.standby:
         for leaf in primitives(rsc):
             _apply_loss_policy(cluster, leaf, made)
 
 
-def _apply_loss_policy(cluster: Cluster, rsc: Resource, dependency: RscTicket) -> None:
+def _apply_loss_policy(cluster: Cluster, rsc: Resource, dependency: TicketDependency) -> None:
     """Apply the loss-policy to a primitive whose ticket is revoked or on standby."""
     strict = dependency.role != Role.PROMOTED or dependency.policy == "stop"
     if dependency.ticket.granted:

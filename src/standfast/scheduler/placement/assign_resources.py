@@ -13,7 +13,7 @@ from standfast.scheduler.cluster_options import Role, node_name_sort_key
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.placement.choose_node import assign_best_node, assign_resource, sort_nodes_best_first
 from standfast.scheduler.placement.colocation_scores import (
-    add_dependent_scores,
+    add_dependent_scores_to_primary,
     colocate_with_each_member,
     colocate_with_primitive,
     colocations_as_dependent,
@@ -24,11 +24,11 @@ from standfast.scheduler.placement.score_changes import (
     add_location_score,
     add_scores,
     copy_allowed_nodes,
-    discard_reasons,
+    discard_score_reasons,
     has_available_node,
 )
 from standfast.scheduler.placement.utilization import record_utilization, sort_resources_for_assignment, uses_utilization
-from standfast.scheduler.plan_result import Score
+from standfast.scheduler.plan_result import AllocationScore
 
 
 def assign_resources(cluster: Cluster) -> None:
@@ -42,13 +42,13 @@ def assign_resources(cluster: Cluster) -> None:
     for rsc in [rsc for rsc in cluster.resources if rsc.connection]:
         rsc.variant_methods().assign(cluster, rsc, rsc.migration_target, stop_if_fail=True)
     for rsc in [rsc for rsc in cluster.resources if not rsc.connection]:
-        _assign_and_record_resource_counts(cluster, rsc)
+        _assign_resource_and_record_effects(cluster, rsc)
     cluster.notes.current_subject = None
     for node in cluster.nodes:
         record_utilization(cluster, "Remaining", None, node)
 
 
-def _assign_and_record_resource_counts(cluster: Cluster, rsc: Resource) -> None:
+def _assign_resource_and_record_effects(cluster: Cluster, rsc: Resource) -> None:
     """Assign one resource to a node, and record how that changed the number of resources on each node.
 
     Also record whether the nodes' resource counts were needed to break a tie between equal scores. Later scheduler runs use
@@ -66,13 +66,13 @@ def _assign_and_record_resource_counts(cluster: Cluster, rsc: Resource) -> None:
         )
 
 
-def record_scores(cluster: Cluster, rsc: Resource, function: str) -> None:
+def record_scores_for_display(cluster: Cluster, rsc: Resource, function: str) -> None:
     """Record the current node scores of a resource and its members for `crm_simulate --show-scores`."""
     if cluster.tells and not rsc.removed:
         entries = sorted(rsc.allowed.values(), key=lambda entry: node_name_sort_key(entry.node.name))
-        cluster.scores.extend(Score(function, rsc.id, entry.node.name, entry.score) for entry in entries)
+        cluster.scores.extend(AllocationScore(function, rsc.id, entry.node.name, entry.score) for entry in entries)
         for child in rsc.children:
-            record_scores(cluster, child, function)
+            record_scores_for_display(cluster, child, function)
 
 
 def assign_primitive(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
@@ -93,7 +93,7 @@ def assign_primitive(cluster: Cluster, rsc: Resource, prefer: Node | None, stop_
         cluster.add_report(notice("scheduler.freeze", f"{rsc.id} keeps its role", "no-quorum-policy=freeze", where=rsc.id))
         rsc.next_role = rsc.role
 
-    record_scores(cluster, rsc, "pcmk__primitive_assign")
+    record_scores_for_display(cluster, rsc, "pcmk__primitive_assign")
     if cluster.fencing_enabled and not cluster.have_fencing:
         rsc.managed = False
     if not rsc.managed:
@@ -137,7 +137,7 @@ def _apply_colocations(cluster: Cluster, rsc: Resource) -> None:
                 invalidate_colocation_cache(cluster, rsc)
         for colocation in with_this:
             if (abs(colocation.score) >= INFINITY) == mandatory:
-                add_dependent_scores(cluster, colocation, rsc)
+                add_dependent_scores_to_primary(cluster, colocation, rsc)
                 invalidate_colocation_cache(cluster, rsc)
 
 
@@ -155,7 +155,7 @@ def _apply_colocation_as_dependent(cluster: Cluster, rsc: Resource, colocation: 
     apply_colocation_to_dependent(cluster, rsc, primary, colocation)
     if archive is not None and not has_available_node(rsc.allowed):
         rsc.allowed = archive
-        discard_reasons(cluster, written, (rsc,))
+        discard_score_reasons(cluster, written, (rsc,))
 
 
 def assign_group(cluster: Cluster, group: Resource, prefer: Node | None, stop_if_fail: bool) -> Node | None:
@@ -170,7 +170,7 @@ def assign_group(cluster: Cluster, group: Resource, prefer: Node | None, stop_if
     group.assigning = True
     first = group.children[0]
     group.role = first.role
-    record_scores(cluster, group, "pcmk__group_assign")
+    record_scores_for_display(cluster, group, "pcmk__group_assign")
     chosen: Node | None = None
     for member in group.children:
         node = member.variant_methods().assign(cluster, member, prefer, stop_if_fail)
@@ -215,7 +215,7 @@ def colocate_with_group(cluster: Cluster, dependent: Resource, group: Resource, 
     return colocate_with_each_member(cluster, dependent, group.children, colocation)
 
 
-def add_group_scores(
+def add_group_colocated_scores(
     cluster: Cluster, walk: ColocationScoreTraversal, group: Resource, colocation: Colocation | None, factor: float
 ) -> None:
     """Add the node scores of a group, and of the resources colocated with it, to the running totals in `walk.table`.

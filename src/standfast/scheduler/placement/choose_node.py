@@ -24,7 +24,7 @@ from standfast.scheduler.placement.utilization import (
 from standfast.scheduler.unpack.history_entries import glib_merge_sort
 
 
-def sorted_nodes(cluster: Cluster, table: dict[str, AllowedNode], active: Node | None) -> list[AllowedNode]:
+def sort_allowed_nodes_and_record_ties(cluster: Cluster, table: dict[str, AllowedNode], active: Node | None) -> list[AllowedNode]:
     """Return the allowed nodes sorted best first.
 
     If two nodes tie on score, their order depends on how many resources each already has. Such a tie is recorded in

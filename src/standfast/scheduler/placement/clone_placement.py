@@ -5,21 +5,21 @@ from __future__ import annotations
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import error, notice
 from standfast.scheduler.actions.current_locations import assigned_node
-from standfast.scheduler.cluster_model import Cluster, Colocation, Location, Node, Resource, Variant, has_flag_recursive
+from standfast.scheduler.cluster_model import Cluster, Colocation, LocationScores, Node, Resource, Variant, has_flag_recursive
 from standfast.scheduler.cluster_options import Role, is_true
-from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent, record_scores
+from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent, record_scores_for_display
 from standfast.scheduler.placement.choose_node import assign_resource
 from standfast.scheduler.placement.colocation_scores import (
-    add_dependent_scores,
+    add_dependent_scores_to_primary,
     colocate_with_each_member,
     colocations_as_dependent,
     colocations_as_primary,
 )
 from standfast.scheduler.placement.instance_placement import (
     assign_instances,
-    compatible_instance,
+    find_instance_on_same_node,
     instances_in_assignment_order,
-    restrict_to_nodes,
+    restrict_dependent_to_nodes,
 )
 from standfast.scheduler.placement.promotion import (
     add_promotion_scores,
@@ -42,8 +42,8 @@ def assign_clone(cluster: Cluster, clone: Resource, prefer: Node | None, stop_if
         primary.variant_methods().assign(cluster, primary, prefer, stop_if_fail)
 
     for colocation in colocations_as_primary(clone):
-        add_dependent_scores(cluster, colocation, clone)
-    record_scores(cluster, clone, "pcmk__clone_assign")
+        add_dependent_scores_to_primary(cluster, colocation, clone)
+    record_scores_for_display(cluster, clone, "pcmk__clone_assign")
     clone.children = instances_in_assignment_order(cluster, clone.children)
     data = clone.clone_data()
     assign_instances(cluster, clone, list(clone.children), data.max, data.node_max)
@@ -53,7 +53,7 @@ def assign_clone(cluster: Cluster, clone: Resource, prefer: Node | None, stop_if
     return None
 
 
-def apply_clone_location(cluster: Cluster, clone: Resource, location: Location) -> None:
+def apply_clone_location(cluster: Cluster, clone: Resource, location: LocationScores) -> None:
     """Apply a location constraint to a clone and to each of its instances."""
     apply_location(cluster, clone, location)
     for instance in clone.children:
@@ -98,14 +98,14 @@ def colocate_with_clone(cluster: Cluster, dependent: Resource, clone: Resource, 
         return _colocate_interleaved_instance(cluster, dependent, clone, colocation)
     if colocation.score >= INFINITY:
         places = [assigned_node(one) for one in clone.children if not has_flag_recursive(one, "blocked")]
-        restrict_to_nodes(cluster, dependent, places, colocation, clone, "instance")
+        restrict_dependent_to_nodes(cluster, dependent, places, colocation, clone, "instance")
         return 0
 
     return colocate_with_each_member(cluster, dependent, clone.children, colocation)
 
 
 def _colocate_interleaved_instance(cluster: Cluster, dependent: Resource, clone: Resource, colocation: Colocation) -> int:
-    instance = compatible_instance(cluster, dependent, clone, Role.UNKNOWN, current=False)
+    instance = find_instance_on_same_node(cluster, dependent, clone, Role.UNKNOWN, current=False)
     if instance is not None:
         return apply_colocation_to_dependent(cluster, dependent, instance, colocation)
     if colocation.score >= INFINITY:

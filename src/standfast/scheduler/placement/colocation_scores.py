@@ -7,7 +7,7 @@ pcmk__add_colocated_node_scores).
 Pacemaker traverses the whole chain of dependents for every primary, which is quadratic in the length of a chain or group. This
 module traverses each chain once and caches its total (`ColocationDeltas`) until the scores of a resource in it change. The
 result must be identical. If a partial sum saturates, or Pacemaker would undo a step because no node is left,
-`scores_with_cached_chain_added` returns None and the traversal proceeds step by step.
+`scores_plus_cached_colocation_scores` returns None and the traversal proceeds step by step.
 
 Three cases are never cached. The scores of clone instances change while other resources are being assigned. In a cyclic chain,
 the result depends on the starting point. Guest nodes use the attributes of a host that is not chosen yet.
@@ -36,7 +36,7 @@ from standfast.scheduler.placement.score_changes import (
     copy_allowed_nodes,
     float32,
     has_available_node,
-    record_reason,
+    record_score_reason,
     scale_score,
 )
 
@@ -73,7 +73,7 @@ def insert_colocation_by_priority(colocations: list[Colocation], new_colocation:
     colocations.append(new_colocation)
 
 
-def add_colocations(colocations: list[Colocation], new_colocations: list[Colocation], as_primary: bool) -> None:
+def insert_colocations_by_priority(colocations: list[Colocation], new_colocations: list[Colocation], as_primary: bool) -> None:
     if not colocations:
         colocations.extend(new_colocations)
         return
@@ -83,15 +83,15 @@ def add_colocations(colocations: list[Colocation], new_colocations: list[Colocat
 
 def colocations_as_primary(rsc: Resource) -> list[Colocation]:
     """Return every colocation in which `rsc` is the primary, including those of its parents and members."""
-    return _collect_colocations(rsc, rsc, [], as_primary=True)
+    return _collect_inherited_colocations(rsc, rsc, [], as_primary=True)
 
 
 def colocations_as_dependent(rsc: Resource) -> list[Colocation]:
     """Return every colocation in which `rsc` is the dependent, including those of its parents and members."""
-    return _collect_colocations(rsc, rsc, [], as_primary=False)
+    return _collect_inherited_colocations(rsc, rsc, [], as_primary=False)
 
 
-def _collect_colocations(
+def _collect_inherited_colocations(
     rsc: Resource, affected_rsc: Resource, colocations: list[Colocation], as_primary: bool
 ) -> list[Colocation]:
     """Add to the list `colocations` the colocations that `affected_rsc` inherits from `rsc`, and return the list.
@@ -117,12 +117,12 @@ def _collect_colocations(
                 if colocation.score == INFINITY:
                     insert_colocation_by_priority(colocations, colocation, as_primary)
     elif rsc.settled is None and (rsc.replicas is None or _inherits_bundle_colocations(rsc, affected_rsc)):
-        add_colocations(colocations, own, as_primary)
+        insert_colocations_by_priority(colocations, own, as_primary)
         if rsc.parent is not None:
-            _collect_colocations(rsc.parent, affected_rsc, colocations, as_primary)
+            _collect_inherited_colocations(rsc.parent, affected_rsc, colocations, as_primary)
         for member in rsc.children if is_group and rsc.colocated else ():
             if member is not affected_rsc:
-                _collect_colocations(member, affected_rsc, colocations, as_primary)
+                _collect_inherited_colocations(member, affected_rsc, colocations, as_primary)
     return colocations
 
 
@@ -189,10 +189,10 @@ def node_attribute(node: Node | None, attribute: str, rsc: Resource, assigned: b
     launcher = node.launcher
     if launcher is None or rsc.meta.get("container-attribute-target", "").lower() != "host":
         return node.attrs.get(attribute)
-    return _host_attribute(launcher, attribute, assigned)
+    return _attribute_of_hosting_node(launcher, attribute, assigned)
 
 
-def _host_attribute(launcher: Resource, attribute: str, assigned: bool) -> str | None:
+def _attribute_of_hosting_node(launcher: Resource, attribute: str, assigned: bool) -> str | None:
     """Return an attribute of the node that hosts the VM or container resource `launcher`.
 
     The host is the node to which `launcher` is assigned, or its current node if `assigned` is false.
@@ -215,13 +215,13 @@ def colocation_attribute_value(node: Node | None, attribute: str, rsc: Resource)
     bundle = rsc.bundle()
     inside = bundle is not None and bundle.replicas is not None and rsc.outermost_parent() is bundle.replicas.clone
     if node is not None and node.is_bundle_node and inside and node.launcher is not None:
-        value = _host_attribute(node.launcher, attribute, assigned=True)
+        value = _attribute_of_hosting_node(node.launcher, attribute, assigned=True)
     else:
         value = node_attribute(node, attribute, rsc)
     return ("" if node is None else "\0none") if value is None else value.lower()
 
 
-def colocation_values_by_node(cluster: Cluster, attribute: str, rsc: Resource) -> dict[Node, str]:
+def colocation_attribute_value_by_node(cluster: Cluster, attribute: str, rsc: Resource) -> dict[Node, str]:
     """Return each node's value of `attribute`, the node attribute that a colocation compares.
 
     The values of guest nodes depend on `rsc`. All other values are cached.
@@ -244,7 +244,7 @@ def _adjust_dependent_node_scores(cluster: Cluster, dependent: Resource, primary
     if primary.assigned is None and score < 0:
         return
     wanted = colocation_attribute_value(primary.assigned, colocation.node_attribute, primary)
-    values = colocation_values_by_node(cluster, colocation.node_attribute, dependent)
+    values = colocation_attribute_value_by_node(cluster, colocation.node_attribute, dependent)
     table = copy_allowed_nodes(dependent.allowed)
     for entry in table.values():
         if primary.assigned is None:
@@ -270,7 +270,7 @@ def _record_score_changes(cluster: Cluster, rsc: Resource, table: dict[str, Allo
         if change:
             change = entry.score if abs(entry.score) >= INFINITY else max(-INFINITY, min(INFINITY, change))
             sentence = f"{rsc.id} is colocated with {other.id} ({colocation.id})"
-            record_reason(cluster, rsc, entry.node, change, colocation.id, sentence)
+            record_score_reason(cluster, rsc, entry.node, change, colocation.id, sentence)
 
 
 def _adjust_promotion_priority(dependent: Resource, primary: Resource, colocation: Colocation) -> int:
@@ -323,7 +323,7 @@ def _best_score_by_attribute_value(cluster: Cluster, source: Resource, colocatio
                 else:
                     entry.score = add_scores(entry.score, points)
 
-    values = colocation_values_by_node(cluster, colocation.node_attribute, source)
+    values = colocation_attribute_value_by_node(cluster, colocation.node_attribute, source)
     best: dict[str, int] = {}
     for entry in table.values():
         if entry.node.is_available():
@@ -351,7 +351,7 @@ def _chained_colocation_factor(factor: float, chained: Colocation) -> float:
     return float32(float32(factor * chained.score) / INFINITY)
 
 
-def scores_with_cached_chain_added(
+def scores_plus_cached_colocation_scores(
     cluster: Cluster, table: dict[str, AllowedNode], source: Resource, colocation: Colocation, factor: float, nonnegative: bool
 ) -> dict[str, AllowedNode] | None:
     """Return a copy of the node scores `table`, with the node preferences of `source` and of all its dependents added.
@@ -450,7 +450,7 @@ def _score_deltas_of_one_resource(cluster: Cluster, source: Resource, colocation
     """Return how much `source` alone, without its dependents, adds to each node's score through `colocation`."""
     best = _best_score_by_attribute_value(cluster, source, colocation)
     found: ColocationDeltas = {}
-    for node, value in colocation_values_by_node(cluster, colocation.node_attribute, source).items():
+    for node, value in colocation_attribute_value_by_node(cluster, colocation.node_attribute, source).items():
         points = best.get(value, -INFINITY)
         added = (
             0
@@ -482,7 +482,7 @@ def _add_scores_of_matching_nodes(
     factor: float,
 ) -> None:
     best = _best_score_by_attribute_value(cluster, source, colocation)
-    values = colocation_values_by_node(cluster, colocation.node_attribute, walk.target)
+    values = colocation_attribute_value_by_node(cluster, colocation.node_attribute, walk.target)
     scaled_points: dict[int, int] = {}
     for entry in table.values():
         if entry.score == SCORE_WOULD_BE_NEGATIVE_MARKER:
@@ -506,7 +506,7 @@ def add_colocated_scores(
     if source.updating_nodes:
         return
     if walk.table is not None and colocation is not None and walk.active and not walk.this_with:
-        at_once = scores_with_cached_chain_added(cluster, walk.table, source, colocation, factor, walk.nonnegative)
+        at_once = scores_plus_cached_colocation_scores(cluster, walk.table, source, colocation, factor, walk.nonnegative)
         if at_once is not None:
             walk.table = at_once
             return
@@ -556,7 +556,7 @@ def accumulate_colocated_scores(
     return walk.table
 
 
-def add_dependent_scores(cluster: Cluster, colocation: Colocation, primary: Resource) -> None:
+def add_dependent_scores_to_primary(cluster: Cluster, colocation: Colocation, primary: Resource) -> None:
     """Add the node preferences of the dependent of `colocation` to its primary's scores."""
     if not can_dependent_influence_primary(colocation):
         return

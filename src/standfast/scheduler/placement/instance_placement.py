@@ -21,7 +21,7 @@ from standfast.scheduler.cluster_model import (
     Cluster,
     Colocation,
     ColocationScoreTraversal,
-    Location,
+    LocationScores,
     Node,
     Replica,
     Resource,
@@ -31,8 +31,8 @@ from standfast.scheduler.cluster_model import (
 )
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.colocation_constraints import new_colocation
-from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent, record_scores
-from standfast.scheduler.placement.choose_node import assign_resource, sorted_nodes, unassign_resource
+from standfast.scheduler.placement.assign_resources import apply_colocation_to_dependent, record_scores_for_display
+from standfast.scheduler.placement.choose_node import assign_resource, sort_allowed_nodes_and_record_ties, unassign_resource
 from standfast.scheduler.placement.colocation_scores import (
     accumulate_colocated_scores,
     can_dependent_influence_primary,
@@ -42,7 +42,13 @@ from standfast.scheduler.placement.colocation_scores import (
     colocations_as_primary,
 )
 from standfast.scheduler.placement.migration_threshold import is_migration_threshold_reached
-from standfast.scheduler.placement.score_changes import add_location_score, assign_score, ban, copy_allowed_nodes, discard_reasons
+from standfast.scheduler.placement.score_changes import (
+    add_location_score,
+    ban,
+    copy_allowed_nodes,
+    discard_score_reasons,
+    overwrite_score,
+)
 from standfast.scheduler.placement.stickiness_and_location_scores import apply_location
 from standfast.scheduler.unpack.history_entries import glib_merge_sort
 
@@ -56,10 +62,10 @@ def instance_number(rsc: Resource) -> int:
 def instances_in_assignment_order(cluster: Cluster, instances: list[Resource]) -> list[Resource]:
     """Return the instances in the order in which they should be assigned to nodes."""
 
-    return glib_merge_sort(instances, lambda a, b: compare_instances(cluster, a, b))
+    return glib_merge_sort(instances, lambda a, b: compare_instances_for_assignment(cluster, a, b))
 
 
-def _allowed_node_of_parent(instance: Resource, node: Node) -> AllowedNode | None:
+def _parent_score_entry_for_node(instance: Resource, node: Node) -> AllowedNode | None:
     """Return the score and instance count that the instance's clone or bundle has for `node`, or None if it has none."""
     owner = instance.parent or instance
     return owner.allowed.get(node.id)
@@ -78,7 +84,7 @@ def _compare_true_first(a: object, b: object) -> int:
     return int(bool(b)) - int(bool(a))
 
 
-def compare_instances(cluster: Cluster, a: Resource, b: Resource) -> int:
+def compare_instances_for_assignment(cluster: Cluster, a: Resource, b: Resource) -> int:
     """Compare two instances for assignment order. Return a negative number if `a` goes first.
 
     The criteria, in order: active on fewer nodes, allowed on its node, higher priority, on an available node, on a node with
@@ -100,7 +106,7 @@ def compare_instances(cluster: Cluster, a: Resource, b: Resource) -> int:
     if node_a.is_available() != node_b.is_available():
         return _compare_true_first(node_a.is_available(), node_b.is_available())
 
-    entry_a, entry_b = _allowed_node_of_parent(a, node_a), _allowed_node_of_parent(b, node_b)
+    entry_a, entry_b = _parent_score_entry_for_node(a, node_a), _parent_score_entry_for_node(b, node_b)
     if entry_a is None or entry_b is None:
         return _compare_true_first(entry_a is not None, entry_b is not None)
     if entry_a.count != entry_b.count:
@@ -143,7 +149,7 @@ def assign_instances(cluster: Cluster, clone: Resource, instances: list[Resource
     for instance in instances:
         if assigned >= total:
             break
-        current = _current_node_if_keepable(instance, optimal)
+        current = _current_node_if_instance_may_stay(instance, optimal)
         if current is not None and _try_assign_to_current_node(cluster, instance, current, per_node, total - assigned):
             assigned += 1
 
@@ -156,20 +162,20 @@ def assign_instances(cluster: Cluster, clone: Resource, instances: list[Resource
             assigned += 1
 
 
-def _current_node_if_keepable(instance: Resource, optimal_per_node: int) -> Node | None:
+def _current_node_if_instance_may_stay(instance: Resource, optimal_per_node: int) -> Node | None:
     if not instance.active_nodes or not instance.unassigned or instance.failed:
         return None
     node = current_node(instance)
     if node is None or not node.is_available() or node.score < 0:
         return None
-    entry = _allowed_node_of_parent(instance, node)
+    entry = _parent_score_entry_for_node(instance, node)
     return None if entry is not None and entry.count >= optimal_per_node else node
 
 
 def _may_instance_run_on_node(instance: Resource, node: Node, per_node: int) -> bool:
     if instance.removed or not node.is_available():
         return False
-    entry = _allowed_node_of_parent(instance, node)
+    entry = _parent_score_entry_for_node(instance, node)
     return entry is not None and entry.score >= 0 and entry.count < per_node
 
 
@@ -188,7 +194,7 @@ def _assign_instance(cluster: Cluster, instance: Resource, prefer: Node | None, 
 
 
 def _increment_instance_count(instance: Resource, node: Node | None) -> None:
-    entry = None if node is None else _allowed_node_of_parent(instance, node)
+    entry = None if node is None else _parent_score_entry_for_node(instance, node)
     if entry is not None:
         entry.count += 1
 
@@ -219,7 +225,7 @@ def _try_assign_to_current_node(
             break
         for part, table in zip(parts, saved, strict=True):
             part.allowed = copy_allowed_nodes(table)
-        discard_reasons(cluster, written, parts)
+        discard_score_reasons(cluster, written, parts)
         if chosen is None:
             instance.unassigned = True
             break
@@ -270,7 +276,7 @@ def _first_instance_on_nodes(
     return next((at[node] for node in nodes if node is not None and node in at), None)
 
 
-def compatible_instance(
+def find_instance_on_same_node(
     cluster: Cluster, match: Resource, clone: Resource, role: Role, current: bool, attribute: str | None = None
 ) -> Resource | None:
     """Return the instance of `clone` that is on the same node as the resource `match`, or None.
@@ -279,7 +285,9 @@ def compatible_instance(
     the same when they have the same value for that node attribute.
     """
     places = resource_nodes(match, current=current, assigned=not current)
-    nodes = places if len(places) == 1 else [entry.node for entry in sorted_nodes(cluster, match.allowed, None)]
+    nodes = (
+        places if len(places) == 1 else [entry.node for entry in sort_allowed_nodes_and_record_ties(cluster, match.allowed, None)]
+    )
     if attribute is None:
         return _first_instance_on_nodes(nodes, instances_of(clone), role, current)
     for node in nodes:
@@ -300,7 +308,7 @@ def assign_bundle(cluster: Cluster, bundle: Resource, prefer: Node | None, stop_
     """
     data = bundle.bundle_data()
     bundle.assigning = True
-    record_scores(cluster, bundle, "pcmk__bundle_assign")
+    record_scores_for_display(cluster, bundle, "pcmk__bundle_assign")
     assign_instances(cluster, bundle, instances_in_assignment_order(cluster, data.containers), data.max, data.per_host)
     for replica in data.all:
         _assign_replica(cluster, replica, prefer, stop_if_fail)
@@ -308,7 +316,7 @@ def assign_bundle(cluster: Cluster, bundle: Resource, prefer: Node | None, stop_
     if clone is not None:
         nodes = [replica.node for replica in data.all]
         for entry in clone.allowed.values():
-            assign_score(cluster, clone, entry, 0 if entry.node in nodes else -INFINITY, "bundle-node")
+            overwrite_score(cluster, clone, entry, 0 if entry.node in nodes else -INFINITY, "bundle-node")
         clone.variant_methods().assign(cluster, clone, prefer, stop_if_fail)
     bundle.assigning = bundle.unassigned = False
     return None
@@ -333,7 +341,7 @@ def _assign_replica(cluster: Cluster, replica: Replica, prefer: Node | None, sto
         if entry.node is not replica.node:
             ban(cluster, child, entry, "bundle-child")
         elif not is_migration_threshold_reached(cluster, child, entry.node):
-            assign_score(cluster, child, entry, INFINITY, "bundle-child")
+            overwrite_score(cluster, child, entry, INFINITY, "bundle-child")
 
     child.parent.assigning = True
     child.variant_methods().assign(cluster, child, replica.node, stop_if_fail)
@@ -357,7 +365,7 @@ def _container_to_colocate_with(cluster: Cluster, dependent: Resource, bundle: R
     nodes = (
         [chosen]
         if chosen is not None
-        else [_host_if_bundle_node(entry.node) for entry in sorted_nodes(cluster, dependent.allowed, None)]
+        else [_host_if_bundle_node(entry.node) for entry in sort_allowed_nodes_and_record_ties(cluster, dependent.allowed, None)]
     )
     return _first_instance_on_nodes(nodes, bundle.bundle_data().containers, Role.UNKNOWN, current=False)
 
@@ -387,11 +395,11 @@ def colocate_with_bundle(cluster: Cluster, dependent: Resource, bundle: Resource
         promoted = replica.child is not None and replica.child.next_role >= Role.PROMOTED
         if not has_flag_recursive(replica.container, "blocked") and (colocation.primary_role < Role.PROMOTED or promoted):
             hosts.append(assigned_node(replica.container))
-    restrict_to_nodes(cluster, dependent, hosts, colocation, bundle, "replica")
+    restrict_dependent_to_nodes(cluster, dependent, hosts, colocation, bundle, "replica")
     return 0
 
 
-def restrict_to_nodes(
+def restrict_dependent_to_nodes(
     cluster: Cluster,
     dependent: Resource,
     primary_nodes: list[Node | None],
@@ -409,7 +417,7 @@ def restrict_to_nodes(
             ban(cluster, dependent, entry, colocation.id, why)
 
 
-def apply_bundle_location(cluster: Cluster, bundle: Resource, location: Location) -> None:
+def apply_bundle_location(cluster: Cluster, bundle: Resource, location: LocationScores) -> None:
     """Apply a bundle's location constraint to the bundle's containers and IP addresses.
 
     If the constraint names a role, also apply it to the clone that runs inside the containers.

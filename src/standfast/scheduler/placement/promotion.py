@@ -31,9 +31,13 @@ from standfast.scheduler.placement.colocation_scores import (
     colocations_as_primary,
     node_attribute,
 )
-from standfast.scheduler.placement.instance_placement import compare_instances, compatible_instance, highest_role
+from standfast.scheduler.placement.instance_placement import (
+    compare_instances_for_assignment,
+    find_instance_on_same_node,
+    highest_role,
+)
 from standfast.scheduler.placement.score_changes import add_scores, add_to_score, ban, copy_allowed_nodes
-from standfast.scheduler.plan_result import Score
+from standfast.scheduler.plan_result import AllocationScore
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
 from standfast.scheduler.unpack.history_entries import glib_merge_sort
 
@@ -200,7 +204,7 @@ def _compare_for_promotion(cluster: Cluster, a: Resource, b: Resource) -> int:
     was_a, was_b = _was_last_recorded_primary(cluster, a), _was_last_recorded_primary(cluster, b)
     if was_a != was_b:
         return -1 if was_a else 1
-    return compare_instances(cluster, a, b)
+    return compare_instances_for_assignment(cluster, a, b)
 
 
 def _was_last_recorded_primary(cluster: Cluster, instance: Resource) -> bool:
@@ -250,7 +254,7 @@ def _set_instance_next_role(cluster: Cluster, clone: Resource, instance: Resourc
     shown = assigned_node(instance)
     where = "" if shown is None else shown.name
     if cluster.tells:
-        cluster.scores.append(Score("promotion", instance.id, where, instance.promotion_priority))
+        cluster.scores.append(AllocationScore("promotion", instance.id, where, instance.promotion_priority))
     place: AllowedNode | None = None
     if instance.promotion_priority >= 0 and (promoted_count < clone.clone_data().promoted_max or not clone.managed):
         place = _assigned_node_if_promotable(clone, instance)
@@ -306,7 +310,7 @@ def adjust_promotion_priority(cluster: Cluster, clone: Resource, dependent: Reso
     is mandatory, set the priority to -INFINITY.
     """
     role, attribute = colocation.primary_role, colocation.node_attribute
-    if compatible_instance(cluster, dependent, clone, role, current=False, attribute=attribute) is not None:
+    if find_instance_on_same_node(cluster, dependent, clone, role, current=False, attribute=attribute) is not None:
         dependent.priority = add_scores(dependent.priority, colocation.score)
         return colocation.score
     if colocation.score >= INFINITY:

@@ -45,7 +45,7 @@ SCORE_REASON_TEMPLATES = {
 }
 
 
-def record_reason(cluster: Cluster, rsc: Resource, node: Node, points: int, source: str, sentence: str = "") -> None:
+def record_score_reason(cluster: Cluster, rsc: Resource, node: Node, points: int, source: str, sentence: str = "") -> None:
     """Record the reason for a score change, unless `points` is 0 or this run does not collect reasons."""
     if points and cluster.tells:
         template = sentence or SCORE_REASON_TEMPLATES.get(source, "{rsc} on {node}: {source}")
@@ -56,7 +56,7 @@ def record_reason(cluster: Cluster, rsc: Resource, node: Node, points: int, sour
 def add_location_score(cluster: Cluster, rsc: Resource, node: Node | None, points: int, source: str) -> None:
     """Add `points` to the score of a resource and its members on `node`, or on every node if `node` is None."""
     for one in cluster.nodes if node is None else (node,):
-        _add_node_score(cluster, rsc, one, points, source)
+        _add_node_score_recursively(cluster, rsc, one, points, source)
     if node is None and points == -INFINITY:
         rsc.assigned = None
 
@@ -73,51 +73,51 @@ def allow_on_all_nodes(cluster: Cluster, rsc: Resource) -> None:
     for node in cluster.nodes:
         if node.id not in rsc.allowed and node.probe_mode != ProbeMode.NEVER:
             rsc.allowed[node.id] = AllowedNode(node, node.score, node.probe_mode)
-            record_reason(cluster, rsc, node, node.score, "node-score")
+            record_score_reason(cluster, rsc, node, node.score, "node-score")
 
 
-def _add_node_score(cluster: Cluster, rsc: Resource, node: Node, points: int, source: str) -> None:
+def _add_node_score_recursively(cluster: Cluster, rsc: Resource, node: Node, points: int, source: str) -> None:
     for child in rsc.children:
-        _add_node_score(cluster, child, node, points, source)
+        _add_node_score_recursively(cluster, child, node, points, source)
     entry = rsc.allowed.get(node.id)
     if entry is None:
         entry = rsc.allowed[node.id] = AllowedNode(node, node.score, node.probe_mode)
-        record_reason(cluster, rsc, node, node.score, "node-score")
+        record_score_reason(cluster, rsc, node, node.score, "node-score")
     entry.score = add_scores(entry.score, points)
-    record_reason(cluster, rsc, node, points, source)
+    record_score_reason(cluster, rsc, node, points, source)
 
 
 def ban_everywhere(cluster: Cluster, rsc: Resource, source: str) -> None:
     """Replace all of a resource's node scores with -INFINITY."""
     rsc.allowed = {node.id: AllowedNode(node, -INFINITY) for node in cluster.nodes}
     for node in cluster.nodes:
-        record_reason(cluster, rsc, node, -INFINITY, source)
+        record_score_reason(cluster, rsc, node, -INFINITY, source)
 
 
 def ban(cluster: Cluster, rsc: Resource, entry: AllowedNode, source: str, sentence: str = "") -> None:
     """Set a resource's score on one node to -INFINITY, and record the reason unless it was banned already."""
     if entry.score > -INFINITY:
         entry.score = -INFINITY
-        record_reason(cluster, rsc, entry.node, -INFINITY, source, sentence)
+        record_score_reason(cluster, rsc, entry.node, -INFINITY, source, sentence)
 
 
-def assign_score(cluster: Cluster, rsc: Resource, entry: AllowedNode, points: int, source: str) -> None:
+def overwrite_score(cluster: Cluster, rsc: Resource, entry: AllowedNode, points: int, source: str) -> None:
     """Overwrite a resource's score on one node, and discard the reasons recorded for the previous score."""
     if entry.score == points:
         return
     kept = [reason for reason in cluster.reasons if reason.resource != rsc.id or reason.node != entry.node.name]
     cluster.reasons[:] = kept
     entry.score = points
-    record_reason(cluster, rsc, entry.node, points, source)
+    record_score_reason(cluster, rsc, entry.node, points, source)
 
 
 def add_to_score(cluster: Cluster, rsc: Resource, entry: AllowedNode, points: int, source: str, sentence: str = "") -> None:
     """Add `points` to a resource's score on one node, and record the reason."""
     entry.score = add_scores(entry.score, points)
-    record_reason(cluster, rsc, entry.node, points, source, sentence)
+    record_score_reason(cluster, rsc, entry.node, points, source, sentence)
 
 
-def discard_reasons(cluster: Cluster, start_index: int, resources: Iterable[Resource]) -> None:
+def discard_score_reasons(cluster: Cluster, start_index: int, resources: Iterable[Resource]) -> None:
     """Remove the explanations of score changes that were rolled back from `cluster.reasons`.
 
     Only entries about `resources`, at `start_index` or later, are removed.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import get_action
+from standfast.scheduler.actions.action_table import get_or_create_action
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant
 from standfast.scheduler.cluster_options import ms_to_s, parse_int
 from standfast.scheduler.placement.score_changes import add_location_score
@@ -15,7 +15,7 @@ def apply_shutdown_lock(cluster: Cluster, rsc: Resource) -> None:
         return
     if rsc.lock_node is not None:
         if rsc.active_nodes:
-            get_action(cluster, rsc, "lrm_delete", rsc.lock_node, optional=False)
+            get_or_create_action(cluster, rsc, "lrm_delete", rsc.lock_node, optional=False)
             rsc.lock_node = None
             rsc.lock_time_s = 0
     elif len(rsc.active_nodes) == 1:

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from standfast.scheduler.cluster_model import AllowedNode, Cluster, Location, Node, Resource, primitives
+from standfast.scheduler.cluster_model import AllowedNode, Cluster, LocationScores, Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.flags_and_policies import ProbeMode
 from standfast.scheduler.placement.migration_threshold import ban_if_threshold_reached
-from standfast.scheduler.placement.score_changes import add_location_score, add_scores, ban, record_reason
+from standfast.scheduler.placement.score_changes import add_location_score, add_scores, ban, record_score_reason
 from standfast.scheduler.placement.shutdown_lock import apply_shutdown_lock
 
 
-def apply_group_location(cluster: Cluster, group: Resource, location: Location) -> None:
+def apply_group_location(cluster: Cluster, group: Resource, location: LocationScores) -> None:
     """Apply a location constraint to a group and its first member, or to every member if the group is not colocated."""
     apply_location(cluster, group, location)
     zeroed = replace(location, scores=[(node, 0) for node, _ in reversed(location.scores)], sentence="")
@@ -35,7 +35,7 @@ def set_initial_node_scores(cluster: Cluster) -> None:
         cluster.notes.current_subject = location.rsc.outermost_parent()
         location.rsc.variant_methods().apply_location(cluster, location.rsc, location)
 
-    planned = cluster.unskipped_resources()
+    planned = cluster.resources_to_plan()
     for rsc in cluster.iter_resources(planned):
         for leaf in primitives(rsc):
             _apply_stickiness(cluster, leaf)
@@ -49,7 +49,7 @@ def set_initial_node_scores(cluster: Cluster) -> None:
                 _apply_exclusive_discovery(cluster, rsc, node)
 
 
-def apply_location(cluster: Cluster, rsc: Resource, location: Location) -> None:
+def apply_location(cluster: Cluster, rsc: Resource, location: LocationScores) -> None:
     """Add one location constraint's scores to the resource's allowed nodes."""
     if location.role not in (Role.UNKNOWN, rsc.next_role):
         return
@@ -59,7 +59,7 @@ def apply_location(cluster: Cluster, rsc: Resource, location: Location) -> None:
             entry = rsc.allowed[node.id] = AllowedNode(node, points, node.probe_mode)
         else:
             entry.score = add_scores(entry.score, points)
-        record_reason(cluster, rsc, node, points, location.id, location.sentence)
+        record_score_reason(cluster, rsc, node, points, location.id, location.sentence)
         if entry.probe_mode < location.probe_mode:
             entry.probe_mode = location.probe_mode
             if location.probe_mode == ProbeMode.EXCLUSIVE:

@@ -6,10 +6,10 @@ With a placement-strategy other than default, a node needs enough capacity for a
 from __future__ import annotations
 
 from standfast.base.cib_values import INFINITY
-from standfast.scheduler.actions.action_table import new_ordering, pseudo_op
+from standfast.scheduler.actions.action_table import add_ordering, get_or_create_pseudo_action
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_model import AllowedNode, Cluster, ColocationScoreTraversal, Node, Op, Resource, Variant
-from standfast.scheduler.cluster_options import INT_MAX, node_name_sort_key, parse_int_or
+from standfast.scheduler.cluster_options import INT_MAX, node_name_sort_key, parse_int_or_default
 from standfast.scheduler.flags_and_policies import OPTIONAL, Order
 from standfast.scheduler.placement.colocation_scores import (
     ColocationEffect,
@@ -29,7 +29,7 @@ def uses_utilization(cluster: Cluster) -> bool:
 
 
 def _utilization_value(table: dict[str, str], name: str) -> int:
-    return max(-INT_MAX - 1, min(INT_MAX, parse_int_or(table.get(name), 0)))
+    return max(-INT_MAX - 1, min(INT_MAX, parse_int_or_default(table.get(name), 0)))
 
 
 def compare_capacities(a: Node, b: Node) -> int:
@@ -97,7 +97,7 @@ def _collect_mandatory_colocated(rsc: Resource, initial_rsc: Resource, colocated
             _collect_mandatory_colocated(dependent, initial_rsc, colocated)
 
 
-def _add_utilization(rsc: Resource, all_resources: list[Resource], needs: dict[str, str]) -> None:
+def _add_to_required_capacity(rsc: Resource, all_resources: list[Resource], needs: dict[str, str]) -> None:
     if not rsc.unassigned:
         return
     if rsc.variant == Variant.PRIMITIVE:
@@ -107,16 +107,16 @@ def _add_utilization(rsc: Resource, all_resources: list[Resource], needs: dict[s
         members = rsc.children if rsc.colocated or rsc.parent is not None else rsc.children[:1]
         for member in members:
             if member.unassigned and member not in all_resources:
-                _add_utilization(member, all_resources, needs)
+                _add_to_required_capacity(member, all_resources, needs)
     elif rsc.replicas is not None:
-        _add_utilization(rsc.replicas.all[0].container, all_resources, needs)
+        _add_to_required_capacity(rsc.replicas.all[0].container, all_resources, needs)
     else:
         listed = [c for c in rsc.children if c in all_resources or any(m in all_resources for m in c.children)]
         for child in listed:
             if child not in all_resources:
-                _add_utilization(child, all_resources, needs)
+                _add_to_required_capacity(child, all_resources, needs)
         if not listed and rsc.children:
-            _add_utilization(rsc.children[0], all_resources, needs)
+            _add_to_required_capacity(rsc.children[0], all_resources, needs)
 
 
 def ban_nodes_without_capacity(cluster: Cluster, rsc: Resource) -> Node | None:
@@ -129,7 +129,7 @@ def ban_nodes_without_capacity(cluster: Cluster, rsc: Resource) -> Node | None:
     _collect_mandatory_colocated(rsc, rsc, everything)
     needs: dict[str, str] = {}
     for one in everything:
-        _add_utilization(one, everything, needs)
+        _add_to_required_capacity(one, everything, needs)
     usable = [entry for entry in rsc.allowed.values() if entry.score >= 0 and entry.node.is_available()]
     fits = any(_has_capacity(entry.node, needs) for entry in usable)
     for entry in usable:
@@ -178,8 +178,8 @@ def sort_resources_for_assignment(cluster: Cluster, nodes: list[AllowedNode]) ->
     cluster.resources = glib_merge_sort(cluster.resources, compare)
 
 
-def _load_stopped_pseudo_action(cluster: Cluster, node: Node) -> Op:
-    op = pseudo_op(cluster, f"load_stopped_{node.name}")
+def _get_or_create_load_stopped_action(cluster: Cluster, node: Node) -> Op:
+    op = get_or_create_pseudo_action(cluster, f"load_stopped_{node.name}")
     if op.node is None:
         op.node = node
         op.flags &= ~OPTIONAL
@@ -189,8 +189,8 @@ def _load_stopped_pseudo_action(cluster: Cluster, node: Node) -> Op:
 def order_starts_after_capacity_freed(cluster: Cluster, rsc: Resource) -> None:
     """Order the resource's start on each node after the stops that free capacity on that node."""
     for node in rsc.active_nodes:
-        new_ordering(cluster, (rsc, "stop"), _load_stopped_pseudo_action(cluster, node), Order.IF_ON_SAME_NODE_OR_TARGET)
+        add_ordering(cluster, (rsc, "stop"), _get_or_create_load_stopped_action(cluster, node), Order.IF_ON_SAME_NODE_OR_TARGET)
     for entry in sorted(rsc.allowed.values(), key=lambda entry: node_name_sort_key(entry.node.name)):
-        point = _load_stopped_pseudo_action(cluster, entry.node)
-        new_ordering(cluster, point, (rsc, "start"), Order.IF_ON_SAME_NODE_OR_TARGET)
-        new_ordering(cluster, point, (rsc, "migrate_to"), Order.IF_ON_SAME_NODE_OR_TARGET)
+        point = _get_or_create_load_stopped_action(cluster, entry.node)
+        add_ordering(cluster, point, (rsc, "start"), Order.IF_ON_SAME_NODE_OR_TARGET)
+        add_ordering(cluster, point, (rsc, "migrate_to"), Order.IF_ON_SAME_NODE_OR_TARGET)

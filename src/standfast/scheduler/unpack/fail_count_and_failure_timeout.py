@@ -13,8 +13,8 @@ from lxml import etree
 from standfast.base.cib_values import parse_score
 from standfast.base.dataclass import dataclass
 from standfast.base.report import notice, warning
-from standfast.scheduler.actions.action_table import fence_op, get_action, order_actions
-from standfast.scheduler.actions.parameter_digests import compare_digest, needs_container_host_address
+from standfast.scheduler.actions.action_table import get_or_create_action, get_or_create_fencing_action, order_actions
+from standfast.scheduler.actions.parameter_digests import compare_history_digest_with_config, needs_container_host_address
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource
 from standfast.scheduler.cluster_options import interval_ms, ms_to_s, parse_int
 from standfast.scheduler.flags_and_policies import Order
@@ -113,9 +113,9 @@ def _is_failure_of_operation(resource_id: str, op: etree._Element, entry: Histor
     return entry.id == f"{resource_id}_{op.get('name')}_{interval}" and entry.rc != entry.target_rc
 
 
-def clear_failcount(cluster: Cluster, rsc: Resource, node: Node, reason: str) -> Op:
+def schedule_clear_failcount(cluster: Cluster, rsc: Resource, node: Node, reason: str) -> Op:
     """Schedule and return the action that clears a resource's fail count on a node."""
-    op = get_action(cluster, rsc, "clear_failcount", node, optional=False)
+    op = get_or_create_action(cluster, rsc, "clear_failcount", node, optional=False)
     op.meta["op_no_wait"] = "true"
     cluster.add_report(notice("scheduler.clear-failcount", f"the failures of {rsc.id} on {node.name} are cleared", reason))
     return op
@@ -147,14 +147,14 @@ def is_history_entry_expired(cluster: Cluster, rsc: Resource, node: Node, entry:
     elif expired and last_failure and rsc.reconnect_ms:
         reason = "reconnect interval is set"
 
-    if not expired and last_failure and entry.task in ("start", "monitor") and _params_changed(cluster, rsc, node, entry):
+    if not expired and last_failure and entry.task in ("start", "monitor") and _have_params_changed(cluster, rsc, node, entry):
         reason = "resource parameters have changed"
     if reason:
-        clear = clear_failcount(cluster, rsc, node, reason)
+        clear = schedule_clear_failcount(cluster, rsc, node, reason)
         behind = cluster.find_node(rsc.id) if rsc.reconnect_ms and cluster.fencing_enabled else None
         if behind is not None:
             # If the remote node must be fenced, clear the fail count only afterwards.
-            order_actions(fence_op(cluster, behind, optional=True), clear, Order.FIRST_IMPLIES_THEN)
+            order_actions(get_or_create_fencing_action(cluster, behind, optional=True), clear, Order.FIRST_IMPLIES_THEN)
 
     found_it = entry.is_probe and entry.rc in (e.RC_OK, e.RC_NOT_RUNNING, e.RC_PROMOTED, e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED)
     return expired and not found_it
@@ -172,8 +172,8 @@ def _must_keep_failure_until_fenced(cluster: Cluster, rsc: Resource, entry: Hist
     return behind is not None and not behind.remote_fenced
 
 
-def _params_changed(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
+def _have_params_changed(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> bool:
     if needs_container_host_address(cluster, rsc):
         cluster.deferred_checks.append((rsc, node, entry, False))
         return False
-    return compare_digest(cluster, rsc, node, entry).result not in ("unknown", "match")
+    return compare_history_digest_with_config(cluster, rsc, node, entry).result not in ("unknown", "match")

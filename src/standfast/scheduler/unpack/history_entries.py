@@ -12,7 +12,7 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.releases import CRM_DEBUG_ORIGIN
 from standfast.cib.cib_document import compact_xml
-from standfast.scheduler.cluster_options import UINT_MAX, parse_int, parse_int_or
+from standfast.scheduler.cluster_options import UINT_MAX, parse_int, parse_int_or_default
 
 T = TypeVar("T")
 
@@ -74,7 +74,7 @@ class HistoryEntry:
 def _expected_rc_from_transition_key(key: str | None) -> int:
     """Return the expected exit code from a transition key ("ACTION:TRANSITION:RC:UUID"), or -1 if it is missing or invalid."""
     parts = (key or "").split(":", 3)
-    return -1 if len(parts) < 4 else parse_int_or(parts[2], -1)
+    return -1 if len(parts) < 4 else parse_int_or_default(parts[2], -1)
 
 
 def _parse_transition_magic(magic: str | None) -> tuple[str, int] | None:
@@ -93,19 +93,19 @@ def _parse_transition_magic(magic: str | None) -> tuple[str, int] | None:
 def _read_entry(element: etree._Element) -> HistoryEntry:
     """Parse one `lrm_rsc_op`. Missing or invalid attributes get default values, so this never raises."""
     get = dict(element.items()).get  # Read all attributes at once, because one call into lxml is faster than twenty.
-    interval = parse_int_or(get("interval"), 0)
+    interval = parse_int_or_default(get("interval"), 0)
     return HistoryEntry(
         id=get("id") or "",
         task=get("operation") or "",
         interval_ms=interval if 0 <= interval <= UINT_MAX else 0,
-        call=parse_int_or(get("call-id"), -1),
+        call=parse_int_or_default(get("call-id"), -1),
         rc=parse_int(get("rc-code", "0")),  # A missing rc-code means success, as in Pacemaker up to 2.1.5. pcs relies on this.
         status=parse_int(get("op-status")),
         key=get("operation_key") or get("id") or "",
         has_key=get("operation_key") is not None,
         target_rc=_expected_rc_from_transition_key(get("transition-key")),
         transition=_parse_transition_magic(get("transition-magic")),
-        last_change_s=parse_int_or(get("last-rc-change"), -1),
+        last_change_s=parse_int_or_default(get("last-rc-change"), -1),
         on_node=get("on_node") or "",
         origin=get("crm-debug-origin"),
         exit_reason=get("exit-reason"),
@@ -302,7 +302,7 @@ class ParseCache:
         self._digests = {e: kept.get(e) or hashlib.sha256(compact_xml(e)).digest() for e in elements}
         return list(self._digests.values())
 
-    def retain_only_node_states(self, states: Iterable[etree._Element]) -> None:
+    def drop_node_states_except(self, states: Iterable[etree._Element]) -> None:
         """Drop the cached histories of every `node_state` element that is not in `states`."""
         wanted = set(states)
         for state in [state for state in self._states if state not in wanted]:

@@ -12,7 +12,7 @@ from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.cluster_model import Cluster, Node
-from standfast.scheduler.cluster_options import is_true, ms_to_s, parse_bool, parse_int, parse_int_or
+from standfast.scheduler.cluster_options import is_true, ms_to_s, parse_bool, parse_int, parse_int_or_default
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.unpack.unpack_nodes import (
     read_node_attributes,
@@ -52,7 +52,7 @@ def _unpack_node_state(cluster: Cluster, state: etree._Element) -> None:
         )
         return
     if node.kind == "remote":
-        node.remote_fenced = parse_int_or(state.get("node_fenced"), 0) > 0
+        node.remote_fenced = parse_int_or_default(state.get("node_fenced"), 0) > 0
         return
 
     read_node_attributes(cluster, state.find("transient_attributes"), node, overwrite=True)
@@ -71,12 +71,12 @@ def _unpack_node_state(cluster: Cluster, state: etree._Element) -> None:
 
     node.unclean = False
     node.seen = True
-    _determine_online(cluster, state, node)
+    _set_node_online_state(cluster, state, node)
     if not cluster.quorate and node.online and cluster.policy == QuorumPolicy.FENCE:
         fence_node(cluster, node, "cluster does not have quorum")
 
 
-def _determine_online(cluster: Cluster, state: etree._Element, node: Node) -> None:
+def _set_node_online_state(cluster: Cluster, state: etree._Element, node: Node) -> None:
     node.shutdown = node.attrs.get("shutdown") not in (None, "0")
     if not node.shutdown and (state.get("expected") or "").lower() == "member":
         node.expected_up = True
@@ -134,7 +134,7 @@ def _determine_online_with_fencing(
     join = state.get("join")
     if join == "banned":
         fence_node(cluster, node, "peer failed Pacemaker membership criteria")
-    elif _is_termination_requested(cluster, node):
+    elif _is_terminate_attribute_set(cluster, node):
         if member_since <= 0 and online_since <= 0 and join == "down":
             return False
         fence_node(cluster, node, "fencing was requested")
@@ -155,7 +155,7 @@ def _determine_online_with_fencing(
     return member_since > 0
 
 
-def _is_termination_requested(cluster: Cluster, node: Node) -> bool:
+def _is_terminate_attribute_set(cluster: Cluster, node: Node) -> bool:
     value = node.attrs.get("terminate")
     if value is None:
         return False

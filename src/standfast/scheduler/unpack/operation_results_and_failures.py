@@ -10,13 +10,13 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_CODE_DESCRIPTIONS
 from standfast.base.report import error, notice, warning
-from standfast.scheduler.actions.action_table import can_fence, get_action
+from standfast.scheduler.actions.action_table import can_fence, get_or_create_action
 from standfast.scheduler.actions.current_locations import active_node_count
 from standfast.scheduler.actions.on_fail_policy import parse_on_fail, role_after_failure
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config
 from standfast.scheduler.cluster_model import Cluster, FailedOperation, Node, Resource, Variant, self_and_ancestors
 from standfast.scheduler.cluster_options import Role
-from standfast.scheduler.flags_and_policies import MultipleActive, OnFail
+from standfast.scheduler.flags_and_policies import MultipleActivePolicy, OnFail
 from standfast.scheduler.placement.score_changes import add_location_score, ban_everywhere
 from standfast.scheduler.unpack import history_entries as e
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import is_history_entry_expired
@@ -57,7 +57,7 @@ class _InterpretedOperationResult:
 
 def unpack_history_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry, replay: HistoryReplayState) -> None:
     """Apply one history entry to the resource's state. Entries must be passed oldest first."""
-    result = _validate_entry(cluster, rsc, node, entry)
+    result = _interpret_entry_if_valid(cluster, rsc, node, entry)
     if result is None:
         return
 
@@ -72,14 +72,16 @@ def unpack_history_entry(cluster: Cluster, rsc: Resource, node: Node, entry: His
     elif result.status == e.PENDING:
         _apply_pending_operation(cluster, result, replay)
     elif result.status == e.DONE:
-        _apply_success(cluster, result, result.rc, replay)
+        _apply_successful_operation(cluster, result, result.rc, replay)
     elif result.status == e.NOT_INSTALLED:
         _apply_missing_agent_failure(cluster, result, replay)
     else:
         _apply_error_result(cluster, result, replay)
 
 
-def _validate_entry(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> _InterpretedOperationResult | None:
+def _interpret_entry_if_valid(
+    cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry
+) -> _InterpretedOperationResult | None:
     of_whom = f"for {rsc.id} on {node.name}"
     if not entry.id:
         cluster.add_report(error("scheduler.history", f"Ignoring resource history entry {of_whom} without ID"))
@@ -113,7 +115,7 @@ def _remap_operation_result(
     if result.rc in (e.RC_DEGRADED, e.RC_DEGRADED_PROMOTED):
         result.rc = e.RC_OK if result.rc == e.RC_DEGRADED else e.RC_PROMOTED
         if not expired and (not result.node.shutdown or result.node.online):
-            _record_failure(cluster, result)
+            _record_failure_for_status(cluster, result)
     if result.is_masked_probe_failure:
         result.status, result.rc = e.DONE, e.RC_NOT_RUNNING
     if result.status in (e.NO_FENCE_DEVICE, e.NO_SECRETS):
@@ -206,8 +208,8 @@ def _treat_failed_probe_as_not_running(
     cluster.add_report(
         notice("scheduler.probe", f"the probe of {rsc.id} on {node.name} counts as 'not running'", f"rc {original_rc}")
     )
-    _apply_success(cluster, result, result.entry.target_rc, replay)
-    _record_failure(cluster, result)
+    _apply_successful_operation(cluster, result, result.entry.target_rc, replay)
+    _record_failure_for_status(cluster, result)
     add_location_score(cluster, ban, node, -INFINITY, "masked-probe-failure")
 
 
@@ -225,7 +227,7 @@ def _apply_pending_operation(cluster: Cluster, result: _InterpretedOperationResu
     elif entry.task == "migrate_to" and result.node.unclean:
         target = cluster.find_node(entry.migrate_target)
         if target is not None:
-            get_action(cluster, rsc, "stop", target, optional=False)
+            get_or_create_action(cluster, rsc, "stop", target, optional=False)
     if not rsc.pending_action and not entry.is_probe:
         rsc.pending_action = entry.task
         rsc.pending_node = result.node
@@ -236,7 +238,9 @@ def _set_default_active_role(rsc: Resource) -> None:
     rsc.role = Role.UNPROMOTED if rsc.outermost_parent().promotable else Role.STARTED
 
 
-def _apply_success(cluster: Cluster, result: _InterpretedOperationResult, rc: int, replay: HistoryReplayState) -> None:
+def _apply_successful_operation(
+    cluster: Cluster, result: _InterpretedOperationResult, rc: int, replay: HistoryReplayState
+) -> None:
     """Update the resource's role after a successful operation, and clear an earlier failure that the success resolves."""
     rsc, entry = result.rsc, result.entry
     clears = False
@@ -286,7 +290,7 @@ def _apply_missing_agent_failure(cluster: Cluster, result: _InterpretedOperation
         replay.on_fail = OnFail.BAN
     parent = result.rsc if result.rsc.unique else result.rsc.outermost_parent()
     add_location_score(cluster, parent, result.node, -INFINITY, "hard-error")
-    _apply_failure(cluster, result, on_fail, role, replay)
+    _apply_failed_operation(cluster, result, on_fail, role, replay)
 
 
 def _apply_error_result(cluster: Cluster, result: _InterpretedOperationResult, replay: HistoryReplayState) -> None:
@@ -298,14 +302,14 @@ def _apply_error_result(cluster: Cluster, result: _InterpretedOperationResult, r
     on_fail, role = _failure_policy(cluster, result)
     with_container = on_fail == OnFail.RESTART_CONTAINER and result.entry.task == "stop"
     if on_fail == OnFail.IGNORE or with_container:
-        _apply_success(cluster, result, result.entry.target_rc, replay)
+        _apply_successful_operation(cluster, result, result.entry.target_rc, replay)
         rsc.ignore_failure = True
-        _record_failure(cluster, result)
+        _record_failure_for_status(cluster, result)
         if with_container and replay.on_fail <= OnFail.RESTART:
             replay.on_fail = on_fail
         return
 
-    _apply_failure(cluster, result, on_fail, role, replay)
+    _apply_failed_operation(cluster, result, on_fail, role, replay)
     parent = rsc if rsc.unique else rsc.outermost_parent()
     if result.status == e.ERROR_HARD:
         add_location_score(cluster, parent, result.node, -INFINITY, "hard-error")
@@ -324,7 +328,7 @@ def _result_text(result: _InterpretedOperationResult) -> str:
     return f"{text}: {result.entry.exit_reason}" if result.entry.exit_reason else text
 
 
-def _apply_failure(
+def _apply_failed_operation(
     cluster: Cluster, result: _InterpretedOperationResult, on_fail: OnFail, role: Role, replay: HistoryReplayState
 ) -> None:
     rsc, node, entry = result.rsc, result.node, result.entry
@@ -332,7 +336,7 @@ def _apply_failure(
         task = "probe" if entry.is_probe else entry.task
         what = f"Unexpected result ({_result_text(result)}) was recorded for {task} of {rsc.id} on {node.name}"
         cluster.add_report(warning("scheduler.failure", what))
-        _record_failure(cluster, result)
+        _record_failure_for_status(cluster, result)
 
     replay.last_failure = entry
     replay.on_fail = max(replay.on_fail, on_fail)
@@ -360,7 +364,7 @@ def _apply_failure(
         ban_everywhere(cluster, rsc if parent.unique else parent, "on-fail")
 
 
-def _record_failure(cluster: Cluster, result: _InterpretedOperationResult) -> None:
+def _record_failure_for_status(cluster: Cluster, result: _InterpretedOperationResult) -> None:
     """Record a failed operation for status output, once per operation and node."""
     if result.node.online and not any(old.entry.key == result.entry.key and old.node is result.node for old in cluster.failures):
         cluster.failures.append(FailedOperation(result.entry, result.node, result.rsc))
@@ -528,17 +532,17 @@ def mark_active_on_node(cluster: Cluster, rsc: Resource, node: Node, failed: boo
         return
 
     if rsc.variant == Variant.PRIMITIVE and active_node_count(rsc) > 1:
-        _apply_multiple_active(cluster, rsc)
+        _apply_multiple_active_policy(cluster, rsc)
     if rsc.parent is not None:
         mark_active_on_node(cluster, rsc.parent, node, failed=False)
 
 
-def _apply_multiple_active(cluster: Cluster, rsc: Resource) -> None:
-    if rsc.multiple_active == MultipleActive.STOP_ONLY:
+def _apply_multiple_active_policy(cluster: Cluster, rsc: Resource) -> None:
+    if rsc.multiple_active == MultipleActivePolicy.STOP_ONLY:
         ban_everywhere(cluster, rsc, "multiple-active")
-    elif rsc.multiple_active == MultipleActive.BLOCK:
+    elif rsc.multiple_active == MultipleActivePolicy.BLOCK:
         parent = rsc.parent
-        together = parent is not None and parent.variant != Variant.CLONE and parent.multiple_active == MultipleActive.BLOCK
+        together = parent is not None and parent.variant != Variant.CLONE and parent.multiple_active == MultipleActivePolicy.BLOCK
         for one in (rsc, *(parent.children if parent is not None and together else ())):
             one.managed = False
             one.blocked = True

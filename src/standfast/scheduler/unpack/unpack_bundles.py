@@ -18,9 +18,9 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.report import error
 from standfast.scheduler.cluster_model import AllowedNode, BundleData, Cluster, Replica, Resource, walk_resources
-from standfast.scheduler.cluster_options import parse_bool, parse_int_or
+from standfast.scheduler.cluster_options import parse_bool, parse_int_or_default
 from standfast.scheduler.flags_and_policies import ProbeMode
-from standfast.scheduler.placement.score_changes import assign_score, ban
+from standfast.scheduler.placement.score_changes import ban, overwrite_score
 from standfast.scheduler.unpack.unpack_nodes import add_node, add_nvpair_set, add_op_element, remote_connection_primitive_xml
 
 MAX_REPLICAS = 1000
@@ -28,7 +28,7 @@ REMOTE_PORT = "3121"
 REMOTE_AUTHKEY_PATH = "/etc/pacemaker/authkey"
 BUNDLE_LOG_DIRECTORY = "/var/log/pacemaker/bundles"
 PACEMAKER_REMOTED_PATH = "/usr/sbin/pacemaker-remoted"
-INNER_RESOURCE_GUEST_NODE_SCORE = 500
+PRIMITIVE_ON_BUNDLE_NODE_SCORE = 500
 
 UnpackResource = Callable[[Cluster, Any, Resource], Resource | None]
 """The type of the callback that unpacks an XML element as a child of the given parent resource."""
@@ -73,11 +73,13 @@ def unpack_bundle(cluster: Cluster, bundle: Resource, unpack_resource: UnpackRes
     if container is None:
         return False
 
-    promoted_max = max(0, parse_int_or(container.get("promoted-max"), 0))
+    promoted_max = max(0, parse_int_or_default(container.get("promoted-max"), 0))
     replicas = (
-        promoted_max if container.get("replicas") is None and promoted_max > 0 else parse_int_or(container.get("replicas"), 1)
+        promoted_max
+        if container.get("replicas") is None and promoted_max > 0
+        else parse_int_or_default(container.get("replicas"), 1)
     )
-    replicas, per_host = max(1, min(MAX_REPLICAS, replicas)), max(1, parse_int_or(container.get("replicas-per-host"), 1))
+    replicas, per_host = max(1, min(MAX_REPLICAS, replicas)), max(1, parse_int_or_default(container.get("replicas-per-host"), 1))
     config = _BundleConfig(bundle, unpack_resource, str(container.tag), container, bundle.xml.find("network"), replicas, per_host)
     if config.per_host == 1:
         bundle.unique = False
@@ -91,7 +93,7 @@ def unpack_bundle(cluster: Cluster, bundle: Resource, unpack_resource: UnpackRes
             what = f"Cannot control {bundle.id} inside {primitive.get('id')} without either ip-range-start or control-port"
             return _report_invalid_bundle(cluster, bundle, what)
         data.per_host = config.per_host
-        if not _unpack_clone(cluster, config, data, primitive):
+        if not _create_implicit_clone(cluster, config, data, primitive):
             return False
 
     if not _make_replicas(cluster, config, data):
@@ -144,7 +146,7 @@ def _read_mounts(cluster: Cluster, config: _BundleConfig) -> None:
             cluster.add_report(error("scheduler.bundle", f"Invalid mount directive {name}", where=name))
 
 
-def _unpack_clone(cluster: Cluster, config: _BundleConfig, data: BundleData, primitive: etree._Element) -> bool:
+def _create_implicit_clone(cluster: Cluster, config: _BundleConfig, data: BundleData, primitive: etree._Element) -> bool:
     """Create the implicit clone of the bundle's primitive, with one instance per replica. Return False if it is invalid."""
     bundle = config.bundle
     element = etree.Element("clone", id=f"{bundle.id}-{'master' if data.promoted_max else 'clone'}")
@@ -320,10 +322,10 @@ def _create_replica_connection(cluster: Cluster, config: _BundleConfig, replica:
     entry = AllowedNode(node, 0, ProbeMode.EXCLUSIVE)
     cluster.reasons[:] = [reason for reason in cluster.reasons if reason.resource != child.id]
     child.allowed = {node.id: entry}
-    assign_score(cluster, child, entry, INNER_RESOURCE_GUEST_NODE_SCORE, "bundle-child")
+    overwrite_score(cluster, child, entry, PRIMITIVE_ON_BUNDLE_NODE_SCORE, "bundle-child")
     if child.parent is not None:
         own = child.parent.allowed[node.id] = AllowedNode(node, 0, ProbeMode.EXCLUSIVE)
-        assign_score(cluster, child.parent, own, -INFINITY, "bundle-node")
+        overwrite_score(cluster, child.parent, own, -INFINITY, "bundle-node")
 
     connection = _add_implicit_resource(cluster, config, element)
     if connection is None:

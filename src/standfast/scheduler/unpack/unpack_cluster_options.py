@@ -14,7 +14,7 @@ from standfast.scheduler.cluster_options import (
     is_true,
 )
 from standfast.scheduler.flags_and_policies import QuorumPolicy
-from standfast.scheduler.no_quorum_policy import _derive_quorum_policy
+from standfast.scheduler.no_quorum_policy import _set_quorum_policy_from_option
 from standfast.scheduler.node_health import _set_health_colour_scores
 from standfast.scheduler.rules import RuleContext, collect_nvpairs
 
@@ -56,7 +56,7 @@ def unpack_options_and_defaults(cluster: Cluster) -> None:
             what = f"Support for the {name} cluster property is deprecated and will be removed (and behave as true)"
             cluster.add_report(warning("scheduler.deprecated", f"{what} in a future release.{hint}"))
 
-    _derive_quorum_policy(cluster)
+    _set_quorum_policy_from_option(cluster)
     _set_health_colour_scores(cluster)
     if not cluster.quorate and cluster.policy != QuorumPolicy.IGNORE:
         cluster.add_report(warning("scheduler.no-quorum", "Fencing and resource management disabled due to lack of quorum"))

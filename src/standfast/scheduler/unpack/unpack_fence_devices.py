@@ -13,7 +13,7 @@ from standfast.scheduler.actions.action_table import (
 )
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, primitives, self_and_ancestors
-from standfast.scheduler.cluster_options import Role, interval_ms, parse_int_or
+from standfast.scheduler.cluster_options import Role, interval_ms, parse_int_or_default
 from standfast.scheduler.placement.score_changes import add_scores
 
 FENCING_LEVELS_MAX = 1024
@@ -61,7 +61,7 @@ def _parameter_pairs(params: dict[str, str]) -> tuple[tuple[str, str], ...]:
 def _fencing_levels(cluster: Cluster) -> tuple[FenceLevel, ...]:
     found = []
     for element in list(cluster.root.iterfind("configuration/fencing-topology/fencing-level"))[:FENCING_LEVELS_MAX]:
-        index = parse_int_or(element.get("index", ""), 0)
+        index = parse_int_or_default(element.get("index", ""), 0)
         kind = next((k for k in ("target", "target-pattern", "target-attribute") if element.get(k) is not None), "")
         if not kind or not 1 <= index <= FENCING_LEVEL_INDEX_MAX:
             continue

@@ -18,7 +18,7 @@ from standfast.scheduler.cluster_options import (
     is_true,
     node_name_sort_key,
     parse_bool,
-    parse_int_or,
+    parse_int_or_default,
 )
 from standfast.scheduler.constraints.resource_references import resource_by_id
 from standfast.scheduler.rules import RuleContext, collect_nvpairs
@@ -200,13 +200,13 @@ def link_to_container_resource(cluster: Cluster, rsc: Resource) -> None:
         launcher = resource_by_id(cluster, name)
         if launcher is None:
             cluster.add_report(error("scheduler.resource", f"Resource {leaf.id}: Unknown container {name}", where=leaf.id))
-        elif not _is_or_hosts_resource(leaf, launcher):
+        elif not _is_same_resource_or_container_of(leaf, launcher):
             leaf.launcher = launcher
             if leaf not in launcher.launched:
                 launcher.launched.append(leaf)
 
 
-def _is_or_hosts_resource(rsc: Resource, other: Resource) -> bool:
+def _is_same_resource_or_container_of(rsc: Resource, other: Resource) -> bool:
     """Return True if `other` is `rsc`, or runs inside the VM or container `rsc` at any depth.
 
     The caller uses this to keep `container` meta-attributes from forming a cycle.
@@ -266,7 +266,7 @@ def determine_remote_node_online(node: Node) -> None:
 
 def read_remote_state(cluster: Cluster, node: Node, node_state: etree._Element) -> None:
     """Read a Pacemaker Remote node's attributes and its standby, maintenance and shutdown modes from its `node_state`."""
-    node.remote_maintenance = parse_int_or(node_state.get("node_in_maintenance"), 0) > 0
+    node.remote_maintenance = parse_int_or_default(node_state.get("node_in_maintenance"), 0) > 0
     if not node.remote_reset:
         node.unclean = False
         node.seen = True

@@ -17,10 +17,10 @@ from standfast.scheduler.cluster_options import (
     interval_ms,
     is_true,
     parse_bool,
-    parse_int_or,
+    parse_int_or_default,
     parse_role,
 )
-from standfast.scheduler.flags_and_policies import CloneData, MultipleActive, QuorumPolicy
+from standfast.scheduler.flags_and_policies import CloneData, MultipleActivePolicy, QuorumPolicy
 from standfast.scheduler.placement.score_changes import add_location_score, allow_on_all_nodes
 from standfast.scheduler.rules import RuleContext, collect_nvpairs, find_element_by_id, resolve_id_ref
 from standfast.scheduler.unpack.unpack_bundles import unpack_bundle
@@ -42,7 +42,7 @@ VARIANT_BY_XML_TAG = {
 CLONE_INSTANCES_MAX = 1000
 
 
-_MULTIPLE_ACTIVE_BY_NAME = {policy.name.lower(): policy for policy in MultipleActive}
+_MULTIPLE_ACTIVE_BY_NAME = {policy.name.lower(): policy for policy in MultipleActivePolicy}
 
 
 def unpack_resources(cluster: Cluster) -> None:
@@ -75,7 +75,7 @@ def unpack_resources(cluster: Cluster) -> None:
                 what = f"Ignoring <{element.tag}> resource '{rsc_id}' because configuration is invalid"
                 cluster.add_report(error("scheduler.resource", what, where=rsc_id))
 
-    for rsc in cluster.iter_resources(cluster.unskipped_resources()):
+    for rsc in cluster.iter_resources(cluster.resources_to_plan()):
         link_to_container_resource(cluster, rsc)
         link_connection_to_remote_node(cluster, rsc)
 
@@ -192,7 +192,7 @@ def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
 
     def number(default: int, *names: str) -> int:
         value = next((meta[name] for name in names if name in meta), None)
-        return default if value is None else max(0, min(CLONE_INSTANCES_MAX, parse_int_or(value, 0)))
+        return default if value is None else max(0, min(CLONE_INSTANCES_MAX, parse_int_or_default(value, 0)))
 
     data = CloneData(child, number(max(1, len(cluster.nodes)), "clone-max"), number(1, "clone-node-max"))
     if clone.promotable:
@@ -347,7 +347,7 @@ def _set_resource_flags(cluster: Cluster, rsc: Resource) -> None:
         rsc.migratable = True
     managed = meta.get("is-managed")
     if managed is not None and managed.lower() == "default":
-        _warn_value_default_is_deprecated(cluster, rsc, "is-managed")
+        _warn_literal_default_is_deprecated(cluster, rsc, "is-managed")
     elif managed is not None:
         rsc.managed = is_true(managed)
 
@@ -357,7 +357,7 @@ def _set_resource_flags(cluster: Cluster, rsc: Resource) -> None:
 
     if rsc.outermost_parent().variant == Variant.CLONE:
         unique = meta.get("globally-unique")
-        rsc.unique = is_true(unique) if unique is not None else parse_int_or(meta.get("clone-node-max"), 1) > 1
+        rsc.unique = is_true(unique) if unique is not None else parse_int_or_default(meta.get("clone-node-max"), 1) > 1
         rsc.promotable = is_true(meta.get("promotable"))
 
 
@@ -378,7 +378,7 @@ def _set_resource_policies(cluster: Cluster, rsc: Resource) -> None:
     if value is not None and value.lower() not in _MULTIPLE_ACTIVE_BY_NAME:
         what = f'{value} is not a valid value for multiple-active, using default of "stop_start"'
         cluster.add_report(warning("scheduler.meta", what, where=rsc.id))
-    rsc.multiple_active = _MULTIPLE_ACTIVE_BY_NAME.get((value or "").lower(), MultipleActive.STOP_START)
+    rsc.multiple_active = _MULTIPLE_ACTIVE_BY_NAME.get((value or "").lower(), MultipleActivePolicy.STOP_START)
     rsc.priority = _meta_attribute_score(cluster, rsc, "priority", 0)
     rsc.stickiness = _meta_attribute_score(cluster, rsc, "resource-stickiness", 0)
     rsc.ban_after_failures = _meta_attribute_score(cluster, rsc, "migration-threshold", INFINITY)
@@ -390,7 +390,7 @@ def _set_resource_policies(cluster: Cluster, rsc: Resource) -> None:
 def _meta_attribute_score(cluster: Cluster, rsc: Resource, name: str, default: int) -> int:
     text = rsc.meta.get(name)
     if text is not None and text.lower() == "default" and name != "priority":
-        _warn_value_default_is_deprecated(cluster, rsc, name)
+        _warn_literal_default_is_deprecated(cluster, rsc, name)
         return default
     value = parse_score(text, default, cluster.health_scores)
     if value is None:
@@ -405,7 +405,7 @@ def _warn_invalid_meta_value(cluster: Cluster, rsc: Resource, name: str, value: 
     cluster.add_report(warning("scheduler.meta", what, where=rsc.id))
 
 
-def _warn_value_default_is_deprecated(cluster: Cluster, rsc: Resource, name: str) -> None:
+def _warn_literal_default_is_deprecated(cluster: Cluster, rsc: Resource, name: str) -> None:
     what = f"Support for setting {name} to the explicit value 'default' is deprecated and will be removed in a future release"
     cluster.add_report(warning("scheduler.deprecated", f"{what} (just leave it unset)", where=rsc.id))
 
@@ -446,7 +446,7 @@ def target_role(cluster: Cluster, rsc: Resource) -> Role | None:
     if value is None or value.lower() == "started":
         return None
     if value.lower() == "default":
-        _warn_value_default_is_deprecated(cluster, rsc, "target-role")
+        _warn_literal_default_is_deprecated(cluster, rsc, "target-role")
         return None
 
     role = parse_role(value)
@@ -466,7 +466,7 @@ def target_role(cluster: Cluster, rsc: Resource) -> Role | None:
     return role
 
 
-def is_disabled(rsc: Resource) -> bool:
+def is_disabled_by_target_role(rsc: Resource) -> bool:
     """Return True if target-role keeps the resource stopped, or keeps a promotable resource unpromoted."""
     role = parse_role(rsc.meta.get("target-role"))
     return role == Role.STOPPED or (role == Role.UNPROMOTED and rsc.outermost_parent().promotable)

@@ -6,7 +6,7 @@ from lxml import etree
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import error, notice
-from standfast.scheduler.actions.action_table import fence_node, find_actions, get_action
+from standfast.scheduler.actions.action_table import fence_node, find_actions, get_or_create_action
 from standfast.scheduler.actions.current_locations import current_node, resource_nodes
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, op_key, primitives
 from standfast.scheduler.cluster_options import Role, is_true, ms_to_s, parse_int
@@ -48,10 +48,10 @@ def unpack_status(cluster: Cluster) -> None:
     """
     section = cluster.root.find("status")
     states = [] if section is None else list(section.iterchildren("node_state"))
-    cluster.known.retain_only_node_states(states)
+    cluster.known.drop_node_states_except(states)
     for state in states:
         _unpack_node_state(cluster, state)
-        _read_node_history(cluster, state)
+        _parse_node_history_entries(cluster, state)
 
     # A cluster-wide error or warning forbids later scheduler runs to save time by skipping unchanged resources.
     # The reports made up to here are harmless, because every run repeats them, so reset the count of such reports.
@@ -63,7 +63,7 @@ def unpack_status(cluster: Cluster) -> None:
     for container in reversed(cluster.stop_needed):
         node = current_node(container)
         if node is not None:
-            get_action(cluster, container, "stop", node, optional=False)
+            get_or_create_action(cluster, container, "stop", node, optional=False)
 
     for node in cluster.nodes:
         if node.kind != "remote":
@@ -157,7 +157,7 @@ def _simple_primitives_by_id(cluster: Cluster) -> dict[str | None, Resource]:
     }
 
 
-def _read_node_history(cluster: Cluster, state: etree._Element) -> None:
+def _parse_node_history_entries(cluster: Cluster, state: etree._Element) -> None:
     """Parse a node's operation history entries without applying them to the resources' state.
 
     The histories of all nodes must be parsed before any is applied, for two reasons. A live migration has entries on two
@@ -189,7 +189,7 @@ def _unpack_resource_history(cluster: Cluster, node: Node, history: ResourceHist
         # The scheduler keeps notes on each resource, so that later runs can skip the resource if it is unchanged.
         # A resource that is no longer configured is never skipped, so a dummy name suffices for its notes.
         cluster.notes.current_subject = "removed"
-        rsc = _create_removed_resource(cluster, element) if entries else None
+        rsc = _create_orphan_resource(cluster, element) if entries else None
         if rsc is None:
             return None
 
@@ -202,7 +202,7 @@ def _unpack_resource_history(cluster: Cluster, node: Node, history: ResourceHist
     for entry in history.ordered:
         unpack_history_entry(cluster, rsc, node, entry, walk)
     if history.has_recurring:
-        _add_running_monitors(cluster, rsc, node, history)
+        _create_actions_for_running_monitors(cluster, rsc, node, history)
     _update_state_after_history(cluster, rsc, node, walk.on_fail)
     role = target_role(cluster, rsc)
     if role is not None and (rsc.next_role == Role.UNKNOWN or role < rsc.next_role):
@@ -281,7 +281,7 @@ def _choose_anonymous_instance(cluster: Cluster, node: Node, clone: Resource, na
     return found
 
 
-def _create_removed_resource(cluster: Cluster, element: etree._Element) -> Resource | None:
+def _create_orphan_resource(cluster: Cluster, element: etree._Element) -> Resource | None:
     """Create a resource that exists only in the history. It will be stopped unless stop-removed-resources is false."""
     rsc = unpack_resource(cluster, etree.Element("primitive", dict(element.items())), None, removed=True)
     if rsc is None:
@@ -307,18 +307,18 @@ def _unpack_shutdown_lock(cluster: Cluster, element: etree._Element, rsc: Resour
         return
     limit_ms = cluster.shutdown_lock_ms
     if limit_ms > 0 and cluster.is_time_reached(when + ms_to_s(limit_ms) + 1):
-        get_action(cluster, rsc, "lrm_delete", node, optional=False)
+        get_or_create_action(cluster, rsc, "lrm_delete", node, optional=False)
     else:
         rsc.lock_node = node
         rsc.lock_time_s = when
 
 
-def _add_running_monitors(cluster: Cluster, rsc: Resource, node: Node, history: ResourceHistory) -> None:
+def _create_actions_for_running_monitors(cluster: Cluster, rsc: Resource, node: Node, history: ResourceHistory) -> None:
     """Create an optional action for each recurring operation that already runs, so that the scheduler does not start it again."""
     start, stop = history.active_range
     for entry in history.ordered[stop + 1 if start < stop else max(start, 0) :] if node.online else ():
         if entry.interval_ms and entry.raw_status != "-1" and not history.is_failure_of_cancelled_operation(entry):
-            get_action(cluster, rsc, entry.task, node, optional=True, interval_ms=entry.interval_ms)
+            get_or_create_action(cluster, rsc, entry.task, node, optional=True, interval_ms=entry.interval_ms)
 
 
 def _update_state_after_history(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail) -> None:
@@ -331,7 +331,7 @@ def _update_state_after_history(cluster: Cluster, rsc: Resource, node: Node, on_
             probed = None if probed.unique else probed.parent
 
     if active and not node.online and not node.maintenance and rsc.managed:
-        _handle_active_on_lost_node(cluster, rsc, node)
+        _handle_resource_active_on_lost_node(cluster, rsc, node)
     effective = OnFail.IGNORE if node.unclean else on_fail
     _apply_on_fail(cluster, rsc, node, effective, active)
     if rsc.failed and rsc.connection:
@@ -360,7 +360,7 @@ def _update_state_after_history(cluster: Cluster, rsc: Resource, node: Node, on_
         rsc.role = Role.STARTED
 
 
-def _handle_active_on_lost_node(cluster: Cluster, rsc: Resource, node: Node) -> None:
+def _handle_resource_active_on_lost_node(cluster: Cluster, rsc: Resource, node: Node) -> None:
     """Handle a resource that is recorded as active on an offline node, by fencing that node or recovering the guest."""
     if node.launcher is not None:
         rsc.failed = rsc.stop_if_failed = True
@@ -378,7 +378,7 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
     match on_fail:
         case OnFail.DEMOTE:
             rsc.failed = True
-            get_action(cluster, rsc, "demote", node, optional=False)
+            get_or_create_action(cluster, rsc, "demote", node, optional=False)
         case OnFail.FENCE:
             fence_node(cluster, node, f"{rsc.id} failed there")
         case OnFail.STANDBY:
@@ -396,23 +396,23 @@ def _apply_on_fail(cluster: Cluster, rsc: Resource, node: Node, on_fail: OnFail,
         case OnFail.RESTART:
             if active:
                 rsc.failed = rsc.stop_if_failed = True
-                get_action(cluster, rsc, "stop", node, optional=False)
+                get_or_create_action(cluster, rsc, "stop", node, optional=False)
         case OnFail.RESTART_CONTAINER:
-            _restart_container(cluster, rsc, node, active)
+            _schedule_container_restart(cluster, rsc, node, active)
         case OnFail.RESET_REMOTE:
             _recover_remote_connection(cluster, rsc, node, active)
 
 
-def _restart_container(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
+def _schedule_container_restart(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
     rsc.failed = rsc.stop_if_failed = True
     if rsc.launcher is not None and rsc.bundle() is not None:
         # Only note that the bundle's container must stop, because the node that runs the container is not known yet.
         # That node may differ from the node that runs the bundle's remote connection.
         cluster.stop_needed.append(rsc.launcher)
     elif rsc.launcher is not None:
-        get_action(cluster, rsc.launcher, "stop", node, optional=False)
+        get_or_create_action(cluster, rsc.launcher, "stop", node, optional=False)
     elif active:
-        get_action(cluster, rsc, "stop", node, optional=False)
+        get_or_create_action(cluster, rsc, "stop", node, optional=False)
 
 
 def _recover_remote_connection(cluster: Cluster, rsc: Resource, node: Node, active: bool) -> None:
@@ -421,6 +421,6 @@ def _recover_remote_connection(cluster: Cluster, rsc: Resource, node: Node, acti
     if cluster.fencing_enabled and behind is not None and behind.is_remote and not behind.remote_fenced:
         fence_node(cluster, behind, "remote connection is unrecoverable")
     if active:
-        get_action(cluster, rsc, "stop", node, optional=False)
+        get_or_create_action(cluster, rsc, "stop", node, optional=False)
     if rsc.reconnect_ms:
         rsc.next_role = Role.STOPPED

@@ -40,7 +40,7 @@ def resources_stopped_by_deletion(session: CommandContext, edit: EditState, name
     return session.cluster.running_managed_resources() & involved if involved else frozenset()
 
 
-def stop_before_deletion(session: CommandContext, edit: EditState, running: Collection[str]) -> None:
+def stop_resources_before_deletion(session: CommandContext, edit: EditState, running: Collection[str]) -> None:
     """Stop the resources in `running` on the live cluster, and wait until they have stopped, so that they can be deleted.
 
     Also set target-role=Stopped in the uncommitted `edit`, so that it matches the cluster. Unmanaged resources only get a
@@ -80,11 +80,11 @@ def removed_resources(edit: EditState) -> dict[str, ConfigObject]:
         {item.ident: item for item in configuration.objects() if item.keyword in RESOURCE_KEYWORDS}
         for configuration in (edit.base, edit.now)
     )
-    kept = {_failover_ip(item) for item in after.values()} - {""}
-    return {ident: item for ident, item in before.items() if ident not in after and _failover_ip(item) not in kept}
+    kept = {_failover_ip_address_of(item) for item in after.values()} - {""}
+    return {ident: item for ident, item in before.items() if ident not in after and _failover_ip_address_of(item) not in kept}
 
 
-def _failover_ip(item: ConfigObject) -> str:
+def _failover_ip_address_of(item: ConfigObject) -> str:
     """Return the resource's IP address if it is a failover IP, otherwise ""."""
     if item.element.get("type") != FAILOVER_IP[2]:
         return ""

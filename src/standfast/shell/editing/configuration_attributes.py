@@ -22,7 +22,7 @@ from standfast.base.quoting import quoted
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
-from standfast.compat.xml_text import option_set_location
+from standfast.compat.xml_text import location_of_option_set
 from standfast.crm_language.configuration import Configuration, outermost_container, parent_resource, used_ids
 from standfast.crm_language.resource_attributes import AttributeSelector, delete_nvpair, matching_nvpairs, set_or_add_nvpair
 
@@ -30,7 +30,7 @@ META_ATTRIBUTES_TAG = "meta_attributes"
 INSTANCE_ATTRIBUTES_TAG = "instance_attributes"
 UTILIZATION_TAG = "utilization"
 
-STOPPED_OR_UNMANAGED_VALUES = {"maintenance": "true", "is-managed": "false", "target-role": "Stopped"}
+META_VALUES_THAT_STOP_OR_UNMANAGE = {"maintenance": "true", "is-managed": "false", "target-role": "Stopped"}
 """The meta attributes and values with which an administrator stops a resource or takes it out of the cluster's control."""
 
 _IS_ID_USED_XPATH = etree.XPath("boolean(//*[@id=$ident])")
@@ -44,7 +44,7 @@ def require_resource(configuration: Configuration, name: str) -> etree._Element:
     return found
 
 
-def node_name(configuration: Configuration, name_or_id: str) -> str:
+def require_node_name(configuration: Configuration, name_or_id: str) -> str:
     """Return the configured name of the node with this id or name (in any case). Raise Refused (exit code 105) if unknown."""
     for known in configuration.node_names():
         if known.lower() == name_or_id.lower():
@@ -75,7 +75,7 @@ def set_cluster_property(configuration: Configuration, name: str, value: str) ->
 
     If no set has the option, add it to the set with the highest precedence.
     """
-    section, place = configuration.section("crm_config"), option_set_location("crm_config")
+    section, place = configuration.section("crm_config"), location_of_option_set("crm_config")
     found = [pair for each in names_of_option(name) for pair in matching_nvpairs(section, AttributeSelector(place.set_tag, each))]
     set_or_add_nvpair(
         section, found, AttributeSelector(place.set_tag, name, place.set_id), value, partial(unused_xml_id, configuration)
@@ -120,7 +120,7 @@ def set_meta_recursively(
         own = get_attribute(inner, META_ATTRIBUTES_TAG, attribute)
         if own is None or own == value:
             continue
-        if _is_stopped_or_unmanaged_by(inner, attribute) and not is_forced:
+        if _does_attribute_stop_or_unmanage(inner, attribute) and not is_forced:
             notes.append(
                 f"{inner.get('id')} keeps its own {attribute}={own}: {_command_to_reset_meta_attribute(inner, attribute)}"
             )
@@ -145,7 +145,7 @@ def _maintenance_override_notes(element: etree._Element, attribute: str, value: 
         return []
     notes = []
     for found in (element, *element.iterdescendants("primitive", "group"), *_meta_attribute_ancestors(element)):
-        if _is_stopped_or_unmanaged_by(found, other):
+        if _does_attribute_stop_or_unmanage(found, other):
             shown = f"{other}={get_attribute(found, META_ATTRIBUTES_TAG, other)}"
             if is_forced and found.tag != "rsc_defaults":
                 remove_attribute(found, META_ATTRIBUTES_TAG, other)
@@ -165,7 +165,7 @@ def _notes_on_unmanaged_state(element: etree._Element) -> list[str]:
         f"{found.get('id') or 'rsc_defaults'} has {name}={get_attribute(found, META_ATTRIBUTES_TAG, name)}:"
         f" the cluster neither starts nor stops {element.get('id')} before {_command_to_reset_meta_attribute(found, name)}"
         for found, name in reasons
-        if _is_stopped_or_unmanaged_by(found, name)
+        if _does_attribute_stop_or_unmanage(found, name)
     ]
 
 
@@ -178,12 +178,12 @@ def _command_to_reset_meta_attribute(element: etree._Element, attribute: str) ->
     return "crm resource " + verb.format(element.get("id"))
 
 
-def _is_stopped_or_unmanaged_by(element: etree._Element, attribute: str) -> bool:
+def _does_attribute_stop_or_unmanage(element: etree._Element, attribute: str) -> bool:
     """Return True if this attribute of the element makes the resource stopped, unmanaged or in maintenance."""
     value = get_attribute(element, META_ATTRIBUTES_TAG, attribute)
-    if value is None or attribute not in STOPPED_OR_UNMANAGED_VALUES:
+    if value is None or attribute not in META_VALUES_THAT_STOP_OR_UNMANAGE:
         return False
-    alone = STOPPED_OR_UNMANAGED_VALUES[attribute]
+    alone = META_VALUES_THAT_STOP_OR_UNMANAGE[attribute]
     return value == alone if attribute == "target-role" else is_true(value) is is_true(alone)
 
 
@@ -195,11 +195,11 @@ def _meta_attribute_ancestors(element: etree._Element) -> Iterator[etree._Elemen
     yield from element.getroottree().getroot().iterfind(".//rsc_defaults")
 
 
-def cluster_override_note(configuration: Configuration, attribute: str, value: str) -> str:
+def note_if_cluster_option_overrides(configuration: Configuration, attribute: str, value: str) -> str:
     """Return a note if a cluster option such as `maintenance-mode` prevents the change from taking effect, otherwise ""."""
     section = configuration.configuration.find("crm_config")
     options = (
-        {} if section is None else merge_attribute_sets(sets_without_rules(section), option_set_location("crm_config").set_id)
+        {} if section is None else merge_attribute_sets(sets_without_rules(section), location_of_option_set("crm_config").set_id)
     )
     if is_true(options.get("maintenance-mode", "")):
         return "maintenance-mode is on: nothing is started, stopped or monitored until `crm maintenance off`"

@@ -18,7 +18,7 @@ from standfast.host.sbd_host import is_watcher_running
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.own_networks import primary_ipv4_addresses
-from standfast.shell.levels.corosync import has_third_vote, is_two_node, read_cluster_config
+from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node, read_cluster_config
 
 HOSTS = "/etc/hosts"
 HOSTS_FILE_BYTES_MAX = 1 << 20
@@ -39,7 +39,7 @@ def faults(configuration: Configuration, only_ids: Collection[str] | None = None
     options = [item.ident for item in configuration.objects() if item.keyword == "property"]
     if only_ids is not None and not set(options) & set(only_ids):
         return found
-    return (*found, *watchdog_fencing_errors(configuration.root, has_third_vote=has_third_vote()))
+    return (*found, *watchdog_fencing_errors(configuration.root, has_third_vote=has_tie_breaking_quorum_device()))
 
 
 def problems_of_new_object(configuration: Configuration, ident: str) -> tuple[Report, ...]:

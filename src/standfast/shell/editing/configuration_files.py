@@ -25,24 +25,24 @@ from standfast.shell.command_files import file_name_for_messages, read_file
 from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import Output, coloured_configuration
 
-FILTER_TIMEOUT_S = 60
+FILTER_COMMAND_TIMEOUT_S = 60
 
 Json = dict[str, Any]
 
 _KEYWORD_BY_SET_TAG = {"instance_attributes": "params", "meta_attributes": "meta", "utilization": "utilization"}
 
 
-def definitions_of_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
+def read_definitions_from_file(file_name: str, output: Output, *, is_xml: bool | None = None) -> tuple[Definition, ...]:
     """Parse a file of crm text or XML into definitions. If `is_xml` is None, detect the format. Raise Refused on errors."""
     data, source = read_file(file_name), file_name_for_messages(file_name)
     text, notes = decode_text_file(data, source)
     output.print_reports(notes)
     if is_xml is None:
         is_xml = text.lstrip().startswith("<")
-    return definitions_of_xml(data, source) if is_xml else parse_text(text, source, providers)
+    return parse_xml_definitions(data, source) if is_xml else parse_text(text, source, providers)
 
 
-def definitions_of_xml(data: bytes, source: str) -> tuple[Definition, ...]:
+def parse_xml_definitions(data: bytes, source: str) -> tuple[Definition, ...]:
     """Parse a `<cib>` or `<configuration>` document into one definition for each top-level object."""
     if len(data) > XML_BYTES_MAX:
         what = f"{source} has {len(data)} bytes of XML, {XML_BYTES_MAX} are allowed"
@@ -76,7 +76,7 @@ def definitions_of_xml(data: bytes, source: str) -> tuple[Definition, ...]:
 
 def configuration_updated_from_file(root: etree._Element, file_name: str, output: Output) -> etree._Element:
     """Return the `<configuration>` element that results from applying `load update FILE` to the CIB `root`."""
-    definitions = definitions_of_file(file_name, output)
+    definitions = read_definitions_from_file(file_name, output)
     return editing.load(Configuration(root), definitions, editing.LoadMethod.UPDATE, (), frozenset())[0].configuration
 
 
@@ -91,15 +91,15 @@ def run_editor(path: str) -> None:
         raise Refused(error("shell.editor", f"the editor {editor!r} ended with {code}", "", "nothing was changed"))
 
 
-def run_filter(text: str, program: str) -> str:
+def pipe_through_command(text: str, program: str) -> str:
     """Pipe `text` through a shell command and return the output. Raise Refused if the command fails or times out."""
     try:
         done = subprocess.run(
-            ("/bin/sh", "-c", program), input=text.encode(), capture_output=True, check=False, timeout=FILTER_TIMEOUT_S
+            ("/bin/sh", "-c", program), input=text.encode(), capture_output=True, check=False, timeout=FILTER_COMMAND_TIMEOUT_S
         )
     except subprocess.TimeoutExpired as slow:
         raise Refused(
-            error("shell.filter", f"{program} took longer than {FILTER_TIMEOUT_S} s", "", "nothing was changed")
+            error("shell.filter", f"{program} took longer than {FILTER_COMMAND_TIMEOUT_S} s", "", "nothing was changed")
         ) from slow
     if done.returncode != 0:
         why = done.stderr.decode(errors="replace").strip() or f"it ended with {done.returncode}"

@@ -194,7 +194,7 @@ def set_value_at_path(configuration: Configuration, path: str, value: str) -> No
     Normally only an existing value can be changed. An operation's OCF_CHECK_LEVEL and its standard attributes, such as
     `timeout`, can also be added.
     """
-    item, steps = _split_path(configuration, path)
+    item, steps = _split_dotted_path(configuration, path)
     if len(steps) == 1:
         pairs = [pair for pair in item.element.iter("nvpair") if pair.get("name") == steps[0]]
         _require_single_match(pairs, path, item).set("value", value)
@@ -210,7 +210,7 @@ def set_value_at_path(configuration: Configuration, path: str, value: str) -> No
         _require_single_match([], path, item)
 
 
-def _split_path(configuration: Configuration, path: str) -> tuple[ConfigObject, list[str]]:
+def _split_dotted_path(configuration: Configuration, path: str) -> tuple[ConfigObject, list[str]]:
     """Split a dotted path into the object that it starts with and the remaining components. Object ids may contain dots."""
     words = path.split(".")
     for length in range(len(words) - 1, 0, -1):

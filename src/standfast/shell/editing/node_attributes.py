@@ -12,13 +12,13 @@ from typing import Any
 from standfast.base.cib_values import INFINITY
 from standfast.base.report import Refused, error
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager
+from standfast.cli.manager_client import ManagerClient
 from standfast.compat.xml_text import AttributeSetLocation
 from standfast.shell.running_cluster import RunningCluster
 
 
-class _BatchingManagerAdapter(Manager):
-    """A `Manager` client that collects CIB changes and sends them together, instead of sending each at once.
+class _BatchingManagerAdapter(ManagerClient):
+    """A `ManagerClient` client that collects CIB changes and sends them together, instead of sending each at once.
 
     The shell passes this client to the node attribute code that it shares with `crm_attribute`. Batching matters for standby:
     if nodes entered standby one by one, resources could move to a node that is about to follow.
@@ -108,7 +108,7 @@ class FailCounts(NodeAttributes):
             raise Refused(
                 error("shell.fail-count", f"{resource} does not have one fail count there", why, "crm status failcounts")
             )
-        sets.update_attributes(self._manager, self._attribute_location(node), found, str(value))
+        sets.update_matched_attributes(self._manager, self._attribute_location(node), found, str(value))
         self._manager.send()
 
     def _fail_count_attributes(self, node: str, resource: str) -> list[sets.FoundAttribute]:

@@ -40,7 +40,7 @@ def constraint_lines(configuration: Configuration, name: str) -> Iterator[str]:
     crm_resource omits, follow as crm statements.
     """
     found = configuration.constraints()[::-1]
-    locations = [line for item in found if item.keyword == "location" for line in _format_location(item.element, name)]
+    locations = [line for item in found if item.keyword == "location" for line in _location_constraint_lines(item.element, name)]
     if locations:
         yield "Locations:"
         yield from locations
@@ -56,7 +56,7 @@ def constraint_lines(configuration: Configuration, name: str) -> Iterator[str]:
             yield format_statement(item.keyword, item.element)
 
 
-def _format_location(element: etree._Element, name: str) -> Iterator[str]:
+def _location_constraint_lines(element: etree._Element, name: str) -> Iterator[str]:
     pattern = element.get("rsc-pattern")
     if name not in referenced_resource_ids(element) and not (pattern and _matches_rsc_pattern(pattern, name)):
         return
@@ -128,7 +128,7 @@ def parse_trace_arguments(words: Sequence[str]) -> TracedOperations | None:
     return TracedOperations(words[0], operation, interval, folder) if operation or not interval else None
 
 
-def trace(configuration: Configuration, selection: TracedOperations) -> None:
+def enable_tracing(configuration: Configuration, selection: TracedOperations) -> None:
     """Enable tracing for the selected operations, adding any that are not configured.
 
     Raise Refused for a missing recurring monitor, because adding one would make the cluster run it.
@@ -144,7 +144,7 @@ def trace(configuration: Configuration, selection: TracedOperations) -> None:
         if name == "monitor" and not is_probe:
             what = f"{selection.resource} has no monitor" + (f" every {selection.interval}" if selection.interval else "")
             raise Refused(error("shell.no-operation", what, "", f"crm configure show {quoted(selection.resource)}"))
-        found.append(_new_operation(configuration, element, name))
+        found.append(_add_operation_element(configuration, element, name))
 
     if not selection.operation:  # As in crmsh, tracing a whole resource puts the added <op> elements first.
         element.find("operations")[:] = [*found[known:], *found[:known]]  # type: ignore[index]
@@ -154,7 +154,7 @@ def trace(configuration: Configuration, selection: TracedOperations) -> None:
             set_attribute(configuration, op, INSTANCE_ATTRIBUTES_TAG, FOLDER, selection.folder)
 
 
-def untrace(configuration: Configuration, selection: TracedOperations) -> bool:
+def disable_tracing(configuration: Configuration, selection: TracedOperations) -> bool:
     """Disable tracing, and remove operations that were added only for it. Return False if nothing was traced."""
     found = [
         op
@@ -190,7 +190,7 @@ def _matching_operations(element: etree._Element, selection: TracedOperations) -
             yield op
 
 
-def _new_operation(configuration: Configuration, element: etree._Element, name: str) -> etree._Element:
+def _add_operation_element(configuration: Configuration, element: etree._Element, name: str) -> etree._Element:
     holder = element.find("operations")
     if holder is None:
         holder = etree.SubElement(element, "operations")

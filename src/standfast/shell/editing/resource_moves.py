@@ -14,13 +14,13 @@ from standfast.crm_language import move_constraints as constraints
 from standfast.crm_language.configuration import Configuration, outermost_container
 from standfast.crm_language.move_constraints import MoveOrBanRequest, end_of_lifetime, is_lifetime
 from standfast.shell.command_table import split_flags, usage_error
-from standfast.shell.editing.configuration_attributes import node_name
+from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.editing.configuration_attributes import require_resource as find_resource
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
 
-PROMOTED = "promoted"
+PROMOTED_ROLE = "promoted"
 
 
 class _MoveArguments(NamedTuple):
@@ -73,7 +73,7 @@ def clear_move_constraints(session: CommandContext, words: Sequence[str], usage:
         raise usage_error(usage)
     configuration = session.cluster.configuration()
     names = dict.fromkeys((resource_id_to_constrain(configuration, words[0]), words[0]))
-    node = node_name(configuration, words[1]) if len(words) == 2 else ""
+    node = require_node_name(configuration, words[1]) if len(words) == 2 else ""
     gone: list[str] = []
 
     def alter(document: Configuration) -> None:
@@ -110,7 +110,7 @@ def _parse_arguments(session: CommandContext, configuration: Configuration, word
     lifetime = rest.pop() if rest and is_lifetime(rest[-1]) and rest[-1] not in configuration.node_names() else ""
     if len(rest) > 1:
         raise usage_error(usage, f"{rest[1]!r} is not a lifetime such as PT5M")
-    node = node_name(configuration, rest[0]) if rest else ""
+    node = require_node_name(configuration, rest[0]) if rest else ""
 
     until = end_of_lifetime(lifetime, int(session.now_s()), may_be_date=True) if lifetime else ""
     if until:
@@ -176,7 +176,7 @@ def _write_constraints(session: CommandContext, request: MoveOrBanRequest) -> bo
     def alter(document: Configuration) -> None:
         section = document.section("constraints")
         found = constraints.move_and_ban_constraints(section)
-        _remove_constraints(document, request.superseded_ids(found))
+        _remove_constraints(document, request.superseded_constraint_ids(found))
         section.extend(deepcopy(made))
 
     done = session.change(alter, follows=True)
@@ -217,7 +217,7 @@ def _report_move_result(session: CommandContext, resource: str, node: str) -> bo
     if node in nodes:
         session.output.info(f"{resource} is {role} on {node}")
         return True
-    where = f"it is {f'{role} ' if role == PROMOTED else ''}on {', '.join(nodes)}" if nodes else "it is not running"
+    where = f"it is {f'{role} ' if role == PROMOTED_ROLE else ''}on {', '.join(nodes)}" if nodes else "it is not running"
     session.output.say(error("shell.not-moved", f"{resource} did not move to {node}", where, "crm status; crm resource scores"))
     return False
 
@@ -226,4 +226,4 @@ def _current_role_and_nodes(session: CommandContext, resource: str) -> tuple[str
     """Return the resource's role and nodes: its promoted instances if there are any, otherwise its running instances."""
     places = session.cluster.promotion_by_active_node(resource)
     promoted = [node for node, is_promoted in places.items() if is_promoted]
-    return (PROMOTED, promoted) if promoted else ("running", list(places))
+    return (PROMOTED_ROLE, promoted) if promoted else ("running", list(places))

@@ -25,11 +25,11 @@ from standfast.base.exit_codes import (
 )
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error, notice, warning
-from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretKey
+from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId
 from standfast.client.local_files import selected_cib_file
 from standfast.host.secret_files import (
+    CIB_PLACEHOLDER,
     FOLDER,
-    MARK,
     SecretChecksumMismatch,
     SecretMissing,
     delete_secret,
@@ -58,22 +58,22 @@ class ResourceSecrets:
     def set(self, owner: str, name: str, value: str) -> None:
         """Store a secret value on all nodes, and put a reference to it in the CIB."""
         present = self._value_in_cib(owner, name)
-        if present not in (None, MARK, value):
+        if present not in (None, CIB_PLACEHOLDER, value):
             what = f"{name} of {owner} has another value in the configuration"
             remedy = f"crm resource secret {quoted(owner)} stash {quoted(name)}"
             raise Refused(error("secret.other-value", what, "", remedy), exit_code=EXIT_CONFIG)
         self._store_secret_within_limits(owner, name, value)
-        self._set_cib_value(owner, name, MARK)
+        self._set_cib_value(owner, name, CIB_PLACEHOLDER)
 
     def stash(self, resource: str, name: str) -> None:
         """Move a parameter's value from the CIB into secret files on all nodes."""
         present = self._value_in_cib(resource, name)
         if present is None:
             raise _not_found_error(f"{resource} has no {name} in the configuration")
-        if present == MARK:
+        if present == CIB_PLACEHOLDER:
             raise Refused(error("secret.exists", f"{name} of {resource} is already a secret"), exit_code=EXIT_EXISTS)
         self._store_secret_within_limits(resource, name, present)
-        self._set_cib_value(resource, name, MARK)
+        self._set_cib_value(resource, name, CIB_PLACEHOLDER)
 
     def unstash(self, resource: str, name: str) -> None:
         """Put a secret's value back into the CIB, and delete its files."""
@@ -83,7 +83,7 @@ class ResourceSecrets:
 
     def get(self, owner: str, name: str) -> str:
         """Return the secret's value on this host. Raise Refused if it is missing, or (exit code 104) if its checksum is wrong."""
-        if self._uses_cib and self._value_in_cib(owner, name) != MARK:
+        if self._uses_cib and self._value_in_cib(owner, name) != CIB_PLACEHOLDER:
             what = f"{name} of {owner} is not a secret"
             raise Refused(
                 error("secret.none", what, "", f"crm resource param {quoted(owner)} show {quoted(name)}"), exit_code=EXIT_CONFIG
@@ -108,11 +108,11 @@ class ResourceSecrets:
 
     def sync(self) -> bool:
         """Copy all secrets of this host to the other online nodes. Return False if some node will not get them."""
-        with self._convert_file_errors():
+        with self._raise_file_errors_as_refused():
             values = {key: read_secret(self._folder, *key) for key in self._local_secrets()}
         return not self._store_secrets_on_all_nodes(values)
 
-    def _local_secrets(self) -> list[SecretKey]:
+    def _local_secrets(self) -> list[SecretParameterId]:
         return [key for key, version in stored_secret_versions(self._folder).items() if not version.is_deleted]
 
     def _value_in_cib(self, resource: str, name: str) -> str | None:
@@ -133,7 +133,7 @@ class ResourceSecrets:
 
     def _store_secret_within_limits(self, resource: str, name: str, value: str) -> None:
         """Write a secret on this node and hand it to the other nodes. Raise Refused if it exceeds a limit."""
-        key = SecretKey(resource, name)
+        key = SecretParameterId(resource, name)
         if len(value.encode(errors="surrogateescape")) > SECRET_BYTES_MAX:
             what = f"the value of {name} is longer than {SECRET_BYTES_MAX} bytes"
             raise Refused(error("secret.limit", what, "", "keep it in a file that the agent reads"), exit_code=EXIT_USAGE)
@@ -142,18 +142,18 @@ class ResourceSecrets:
             raise Refused(error("secret.limit", what, "", "cibsecret delete RESOURCE PARAMETER"), exit_code=EXIT_CONFIG)
         self._store_secrets_on_all_nodes({key: value})
 
-    def _store_secrets_on_all_nodes(self, values: dict[SecretKey, str]) -> tuple[str, ...]:
+    def _store_secrets_on_all_nodes(self, values: dict[SecretParameterId, str]) -> tuple[str, ...]:
         """Store these secret values on all online nodes, replacing older ones. Return the nodes that did not receive them."""
         # Each secret has a version number, and the newest version wins.
         # Receive the other nodes' versions first, so that the value written here gets a higher number than all of them.
         self._wait_for_secret_exchange()
-        with self._convert_file_errors():
+        with self._raise_file_errors_as_refused():
             files = [file for key, value in values.items() for file in write_secret(self._folder, *key, value)]
         if not files:
             return ()
         state = self._wait_for_secret_exchange()
         held = state["held"] if state["is_shared"] else {}
-        served = [node for node, keys in held.items() if set(values) <= {SecretKey(*key) for key in keys}]
+        served = [node for node, keys in held.items() if set(values) <= {SecretParameterId(*key) for key in keys}]
 
         def copy(nodes: tuple[str, ...]) -> list[NodeResult]:
             quoted_folders = " ".join(shlex.quote(str(folder)) for folder in dict.fromkeys(file.parent for file in files))
@@ -168,7 +168,7 @@ class ResourceSecrets:
 
     def _delete_files(self, resource: str, name: str) -> None:
         self._wait_for_secret_exchange()
-        with self._convert_file_errors():
+        with self._raise_file_errors_as_refused():
             quoted_files = " ".join(shlex.quote(str(file)) for file in delete_secret(self._folder, resource, name))
         state = self._wait_for_secret_exchange()
         served = list(state["held"]) if state["is_shared"] else []
@@ -194,7 +194,7 @@ class ResourceSecrets:
             return {"is_shared": False, "held": {}}
 
     @contextlib.contextmanager
-    def _convert_file_errors(self) -> Iterator[None]:
+    def _raise_file_errors_as_refused(self) -> Iterator[None]:
         """Return a context in which an error in accessing the secret files is raised as Refused."""
         try:
             yield

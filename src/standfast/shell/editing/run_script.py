@@ -43,7 +43,7 @@ STEP_TITLES = {
 
 SCRIPT_BYTES_MAX = 1024 * 1024
 BUILTIN_SCRIPTS_DIR = os.path.join(os.path.dirname(__file__), "scripts")
-MAIN = "main.yml"
+SCRIPT_MAIN_FILE_NAME = "main.yml"
 
 
 def step_title(step: ScriptStep) -> str:
@@ -58,13 +58,13 @@ def check(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bo
             continue
         definitions = parse_text(step.text, name, providers)
         try:
-            add_definitions(level, definitions, is_forced=session.options.is_forced)
+            add_definitions_to_pending_edit(level, definitions, is_forced=session.options.is_forced)
         except Refused as refused:
             if refused.exit_code != EXIT_DISCONNECTED:
                 raise
             session.output.info("the cluster is not running here, so only the syntax was checked")
             return True
-    reports = level.check_changes() if session.edit is not None else ()
+    reports = level.problems_in_pending_edit() if session.edit is not None else ()
     session.output.print_reports(reports)
     level.discard_pending_state()
     return not any(report.severity is Severity.ERROR for report in reports)
@@ -91,7 +91,7 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
         raise Refused(error("script.by-hand", "nothing was configured", why, "when it is done, crm -F"))
 
     for step in steps:
-        if step.kind == "cib" and not _configure(session, step.text, name):
+        if step.kind == "cib" and not _commit_script_configuration(session, step.text, name):
             return False
         if step.kind == "crm":
             from_root = Session(session.output, session.cluster, session.options, session.now_s)
@@ -101,11 +101,11 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
     return True
 
 
-def _configure(session: CommandContext, text: str, name: str) -> bool:
+def _commit_script_configuration(session: CommandContext, text: str, name: str) -> bool:
     """Load and commit a script's configuration text. Existing objects are not changed unless the user forces it."""
     level = ConfigureLevel(session)
     try:
-        add_definitions(level, parse_text(text, name, providers), is_forced=session.options.is_forced)
+        add_definitions_to_pending_edit(level, parse_text(text, name, providers), is_forced=session.options.is_forced)
         if level.leave():
             return True
     except Refused:
@@ -115,7 +115,7 @@ def _configure(session: CommandContext, text: str, name: str) -> bool:
     return False
 
 
-def add_definitions(
+def add_definitions_to_pending_edit(
     level: ConfigureLevel, definitions: Sequence[Definition], *, is_forced: bool, remedy: str = "choose another id=, or crm -F"
 ) -> None:
     """Add definitions to the pending edit. Raise Refused if that would change an existing object, unless `is_forced` is set."""
@@ -169,7 +169,9 @@ class ScriptFiles:
             return self._paths[name], name
         if os.path.isfile(name):
             stem = os.path.splitext(os.path.basename(name))[0]
-            return name, os.path.basename(os.path.dirname(os.path.abspath(name))) if f"{stem}.yml" == MAIN else stem
+            return name, os.path.basename(
+                os.path.dirname(os.path.abspath(name))
+            ) if f"{stem}.yml" == SCRIPT_MAIN_FILE_NAME else stem
         near = [known for known in self._paths if name and known.startswith(name)]
         if len(near) == 1:
             return self._paths[near[0]], near[0]
@@ -183,7 +185,7 @@ def _scripts_in(folder: str) -> list[tuple[str, str]]:
         entries = sorted(os.listdir(folder))
     except OSError:
         return []
-    folders = [(name, os.path.join(folder, name, MAIN)) for name in entries]
+    folders = [(name, os.path.join(folder, name, SCRIPT_MAIN_FILE_NAME)) for name in entries]
     files = [(name.removesuffix(".yml"), os.path.join(folder, name)) for name in entries if name.endswith(".yml")]
     return [(name, path) for name, path in (*folders, *files) if os.path.isfile(path)]
 

@@ -24,20 +24,20 @@ from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_disk_full
 from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.config.corosync_conf_edit import set_value
 from standfast.crm_language.configuration_check import check
-from standfast.diagnosis.cluster_findings import Finding, findings
+from standfast.diagnosis.cluster_findings import Finding, find_cluster_problems
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.host.secret_files import load_cluster_key
 from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.command_context import CommandContext
 from standfast.shell.hosts.other_nodes import (
-    chosen_nodes,
     copy_file_to_nodes,
     is_engine_running,
     print_node_results,
     run_command_on_nodes,
+    selected_nodes_and_local_name,
 )
 from standfast.shell.levels.corosync import (
-    has_third_vote,
+    has_tie_breaking_quorum_device,
     is_two_node,
     parse_conf_without_dns,
     read_cluster_config,
@@ -88,7 +88,7 @@ def _configured_node_names(session: CommandContext) -> tuple[Sequence[str], str]
         raise Refused(error("shell.file", "corosync.conf cannot be read", fault.strerror or str(fault))) from fault
     nameless = [str(node.id) for node in nodes if not node.name]
     if nameless and is_engine_running():
-        return chosen_nodes(session.cluster, ())
+        return selected_nodes_and_local_name(session.cluster, ())
     if nameless:
         what = f"node {', '.join(nameless)} has no name in corosync.conf, so it cannot be reached by name"
         raise Refused(error("shell.no-name", what, "", "add name: to each node of the nodelist"))
@@ -115,7 +115,7 @@ def rename_cluster(session: CommandContext, name: str) -> bool:
         what = "the quorum device knows the cluster by its name"
         raise Refused(error("cluster.renamed", what, "so does its certificate", remedy))
 
-    nodes, local = chosen_nodes(session.cluster, ()) if is_up else _configured_node_names(session)
+    nodes, local = selected_nodes_and_local_name(session.cluster, ()) if is_up else _configured_node_names(session)
     if not print_node_results(session, [done for done in run_command_on_nodes(nodes, local, "true") if done.code]):
         raise Refused(error("cluster.renamed", "nothing was changed", "a node with the old name could not talk to the others"))
 
@@ -236,7 +236,9 @@ def run_health_checks(session: CommandContext) -> tuple[list[Finding], tuple[Rep
     status = session.cluster.status()
     situation = cluster_state_from_json(status["situation"])
     engine = engine_status_with_peer_traffic(session)
-    wrong = list(findings(status, situation, engine, session.cluster.cib, current_readiness_findings(session, status)))
+    wrong = list(
+        find_cluster_problems(status, situation, engine, session.cluster.cib, current_readiness_findings(session, status))
+    )
     device = engine.get("device")
     if device and device["fault"]:
         wrong.append(Finding(qdevice_summary_line(device), "start it there, before a node is lost: then its vote decides"))
@@ -248,10 +250,10 @@ def run_health_checks(session: CommandContext) -> tuple[list[Finding], tuple[Rep
         *local_link_problems(),
         *network_reports(configuration.root, _link_ports()),
         *(each for each in (authkey_faults() if engine.get("port") else ()) if each.code in AUTHKEY_PERMISSION_REPORT_CODES),
-        *(() if status["local_node"] in status.get("without_journal", {}) else state_disk_faults()),
-        *data_disk_faults(configuration.root),
+        *(() if status["local_node"] in status.get("without_journal", {}) else state_directory_disk_faults()),
+        *database_disk_faults(configuration.root),
         *check(configuration, cached_metadata, is_two_node=is_two_node, is_watched=is_watcher_running),
-        *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
+        *sbd_faults(configuration.root, has_third_vote=has_tie_breaking_quorum_device()),
     )
     return wrong, reports
 
@@ -290,7 +292,7 @@ def _link_ports() -> set[int]:
         return set()
 
 
-def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
+def state_directory_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     """Return an error if the disk that holds the state directory is full or read-only.
 
     The log may not mention this fault, because the same fault can prevent the log from being written.
@@ -304,7 +306,7 @@ def state_disk_faults(folder: str = STATE_DIR) -> tuple[Report, ...]:
     return (error("health.disk-full", f"the disk under {folder} is full", why, f"free space: df {quoted(folder)}"),)
 
 
-def data_disk_faults(configuration: Element) -> Iterator[Report]:
+def database_disk_faults(configuration: Element) -> Iterator[Report]:
     """Yield one error for each full disk that holds the data of a configured database.
 
     A database server exits when its disk is full, and its agent reports a misleading cause. PostgreSQL's agent, for example,

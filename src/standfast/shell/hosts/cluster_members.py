@@ -26,7 +26,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE, STATE_DIR
-from standfast.config.cluster_config import DEFAULT_FIRST_LINK_PORT, KEYFILE, NodeConfig
+from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, DEFAULT_FIRST_LINK_PORT, NodeConfig
 from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, without_node
 from standfast.crm_language.configuration_check import split_brain_warning
 from standfast.host.sbd_host import is_watcher_running
@@ -45,7 +45,7 @@ from standfast.shell.levels.corosync import (
     parse_conf_without_dns,
     read_cluster_config,
     read_corosync_conf,
-    require_cluster_host,
+    require_host_in_a_cluster,
 )
 from standfast.shell.shell_output import unreadable_file_error, unwritable_file_error
 from standfast.shell.wait_for_cluster import wait_until_idle
@@ -58,7 +58,7 @@ JOURNAL_FILE = "journal"
 runtime/manager/manager_process.py writes the file.
 """
 LOG_FILE = "/var/log/corosync/corosync.log"
-START_S_MAX = 60.0
+MEMBERSHIP_WAIT_TIMEOUT_S = 60.0
 _LOOPBACK_PREFIX = "127."
 
 
@@ -103,7 +103,7 @@ def _existing_cluster_files() -> list[str]:
 
     Debian's default corosync.conf, which lists only 127.0.0.1, does not count.
     """
-    found = [f"there is a key, {KEYFILE}"] if os.path.exists(KEYFILE) else []
+    found = [f"there is a key, {DEFAULT_AUTHKEY_PATH}"] if os.path.exists(DEFAULT_AUTHKEY_PATH) else []
     try:
         config = read_cluster_config()
     except FileNotFoundError:
@@ -127,10 +127,10 @@ def write_config_and_start(session: CommandContext, corosync_conf: str, authkey:
     _back_up_old_state(session)
     try:
         public = 0o644 if authkey else 0o600  # Without an authkey file, corosync.conf contains the key, so only root may read it.
-        for path, data, mode in ((CONFIG_FILE, corosync_conf.encode(), public), (KEYFILE, authkey, 0o400)):
+        for path, data, mode in ((CONFIG_FILE, corosync_conf.encode(), public), (DEFAULT_AUTHKEY_PATH, authkey, 0o400)):
             if data:
                 os.makedirs(os.path.dirname(path), exist_ok=True)
-                _write(path, data, mode)
+                _write_file_atomically(path, data, mode)
         os.makedirs(os.path.dirname(LOG_FILE), exist_ok=True)
         os.makedirs(STATE_DIR, mode=0o750, exist_ok=True)
         Path(STATE_DIR, UNFINISHED_SETUP_FILE).touch()
@@ -157,7 +157,7 @@ def start_daemons_and_wait(session: CommandContext) -> None:
     _wait_until_member(session)
 
 
-def _write(path: str, data: bytes, mode: int) -> None:
+def _write_file_atomically(path: str, data: bytes, mode: int) -> None:
     aside = f"{path}.new"
     with contextlib.suppress(FileNotFoundError):
         os.unlink(aside)
@@ -195,14 +195,16 @@ def _start_daemons() -> None:
 
 
 def _wait_until_member(session: CommandContext) -> None:
-    until_s = time.monotonic() + START_S_MAX
+    until_s = time.monotonic() + MEMBERSHIP_WAIT_TIMEOUT_S
     while time.monotonic() < until_s:
         with contextlib.suppress(Refused):
             if session.cluster.status()["local_state"] == "active":
                 return
         time.sleep(0.1)
-    what = f"the files are written, but this host did not join the cluster within {START_S_MAX:g} s"
-    raise Refused(error("cluster.not-started", what, node_services.exit_reason(), "crm corosync log; crm cluster status"))
+    what = f"the files are written, but this host did not join the cluster within {MEMBERSHIP_WAIT_TIMEOUT_S:g} s"
+    raise Refused(
+        error("cluster.not-started", what, node_services.background_node_exit_reason(), "crm corosync log; crm cluster status")
+    )
 
 
 def host_name() -> str:
@@ -218,7 +220,7 @@ HOST_ID_FILE = "/etc/corosync/host-id"
 If the reply to a join request is lost and the host asks again, the cluster recognises the host by this id.
 """
 
-TOKEN_BYTES_MAX = 4096
+JOIN_TOKEN_BYTES_MAX = 4096
 DATAGRAM_BYTES_MAX = 65_535
 
 
@@ -288,14 +290,14 @@ def _read_token_text(file: str) -> str:
     if file and file != "-":
         try:
             with open(file, encoding="utf-8", errors="replace") as source:
-                return source.read(TOKEN_BYTES_MAX)
+                return source.read(JOIN_TOKEN_BYTES_MAX)
         except OSError as fault:
             raise unreadable_file_error(file, fault) from fault
     if sys.stdin.isatty():
         with contextlib.suppress(EOFError):
             return getpass.getpass("Token (crm cluster invite on a member prints one): ")
         return ""
-    return sys.stdin.read(TOKEN_BYTES_MAX)
+    return sys.stdin.read(JOIN_TOKEN_BYTES_MAX)
 
 
 def _fetch_join_token_over_ssh(member: str) -> str:
@@ -366,7 +368,7 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
 
     Each host gets its own join token. The token is sent on standard input, so that `ps` cannot show it.
     """
-    require_cluster_host()
+    require_host_in_a_cluster()
     local = host_name()
     are_in = True
     for host in dict.fromkeys(hosts):
@@ -388,7 +390,7 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
 
 
 def issue_join_token(session: CommandContext, count: int = 1, ttl_s: int = DEFAULT_TOKEN_TTL_S) -> bool:
-    require_cluster_host()
+    require_host_in_a_cluster()
     with Connection("engine") as engine:
         answer = engine.call("engine.invite", count=count, ttl_s=ttl_s)
     if session.options.wants_json:
@@ -411,14 +413,14 @@ def _format_duration(seconds: int) -> str:
 # ---- Removing a node ----
 
 
-LEAVE_TIMEOUT_S = 15.0
+EXPELLED_NODE_LEAVE_TIMEOUT_S = 15.0
 
 
 def remove_nodes(session: CommandContext, names: Sequence[str], *, is_agreed: bool) -> bool:
     """Remove nodes one at a time, after validating all names. If `is_agreed` is set, do not ask for confirmation."""
     listed = [name for name in names if not _is_removal_unfinished(session, name)]
     for name in listed:
-        _plan_removal(session, name)
+        _plan_node_removal(session, name)
     for name in dict.fromkeys(names):
         if name not in listed:
             _delete_node_from_cib(session, name)
@@ -436,7 +438,7 @@ def _is_removal_unfinished(session: CommandContext, name: str) -> bool:
     return False
 
 
-def _plan_removal(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
+def _plan_node_removal(session: CommandContext, name: str) -> tuple[NodeConfig, str, str]:
     """Check that the node `name` can be removed, and raise Refused if not.
 
     Return the node's nodelist entry, its name, and the text of corosync.conf without the node.
@@ -456,7 +458,7 @@ def _plan_removal(session: CommandContext, name: str) -> tuple[NodeConfig, str, 
 
 def _remove_node(session: CommandContext, name: str, *, is_agreed: bool) -> bool:
     """Move a node's resources away, make it leave the cluster, and delete it from the configuration of all members."""
-    node, name, after = _plan_removal(session, name)
+    node, name, after = _plan_node_removal(session, name)
     if _is_member(node.id):
         if not is_agreed and session.output.answer(f"Stop everything on {name} and remove it") is False:
             return False
@@ -485,8 +487,10 @@ def _is_member(node: int) -> bool:
 def _expel_node(node: int, name: str) -> None:
     with Connection("engine") as engine:
         engine.call("engine.adjust", adjust="kill", node=node, value=KILL_REASON_NODE_REMOVED)
-    until_s = time.monotonic() + LEAVE_TIMEOUT_S
+    until_s = time.monotonic() + EXPELLED_NODE_LEAVE_TIMEOUT_S
     while _is_member(node):
         if time.monotonic() > until_s:
-            raise Refused(error("cluster.not-left", f"{name} has not left within {LEAVE_TIMEOUT_S:g} s", "", "stop it there"))
+            raise Refused(
+                error("cluster.not-left", f"{name} has not left within {EXPELLED_NODE_LEAVE_TIMEOUT_S:g} s", "", "stop it there")
+            )
         time.sleep(0.1)

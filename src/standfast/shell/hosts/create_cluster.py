@@ -15,7 +15,7 @@ from standfast.base.durations import parse_ms
 from standfast.base.report import Refused, error
 from standfast.client.local_files import CONFIG_FILE
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT
-from standfast.config.cluster_config import KEYFILE, LINKS_MAX
+from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, LINKS_MAX
 from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language.format_objects import format_name_value
 from standfast.crm_language.statement_parser import parse_text
@@ -28,7 +28,7 @@ from standfast.shell.levels.corosync import read_cluster_config, read_corosync_c
 DEFAULT_CLUSTER_NAME = "hacluster"
 """The default name of a new cluster, the same as in crmsh."""
 
-FAILOVER_IP_TIMEOUT_S = 20.0
+FAILOVER_IP_START_TIMEOUT_S = 20.0
 _CLUSTER_NAME_PATTERN = re.compile(r"[A-Za-z0-9_.-]{1,63}")
 
 COROSYNC_CONF_TEMPLATE = """\
@@ -59,7 +59,7 @@ INITIAL_CRM_CONFIGURATION = """\
 property stonith-enabled=false
 rsc_defaults resource-stickiness=1000
 """
-FAILOVER_IP_TEMPLATE = "primitive ha-vip IPaddr2 params ip={address} cidr_netmask={prefix} op monitor interval=10s\n"
+FAILOVER_IP_CRM_TEMPLATE = "primitive ha-vip IPaddr2 params ip={address} cidr_netmask={prefix} op monitor interval=10s\n"
 
 PATRONI_CHECK_URLS = {"patroni": "http://127.0.0.1:8008/primary", "patroni-replica": "http://127.0.0.1:8008/replica"}
 """Patroni's REST endpoints, which return 200 on the leader or on a replica respectively, and otherwise 503.
@@ -113,7 +113,7 @@ def create(session: CommandContext, first: InitialFailoverIp, links: Sequence[st
     if is_unfinished:
         cluster_members.start_daemons_and_wait(session)
         session.output.write(f"The cluster {cluster} is already running: adding what is missing.")
-        _configure(session, wanted and _with_prefix_length(wanted, vip, own_networks()), first.followed)
+        _commit_initial_configuration(session, wanted and _with_prefix_length(wanted, vip, own_networks()), first.followed)
         return True
 
     if wanted is not None and wanted.ip in [each.ip for each in own_networks()]:
@@ -129,8 +129,8 @@ def create(session: CommandContext, first: InitialFailoverIp, links: Sequence[st
         return False
 
     cluster_members.write_config_and_start(session, initial_corosync_conf(cluster, name, own), os.urandom(KEY_BYTES_DEFAULT))
-    write(f"The cluster is running. Its key is {KEYFILE}, its configuration {CONFIG_FILE}.")
-    _configure(session, wanted, first.followed)
+    write(f"The cluster is running. Its key is {DEFAULT_AUTHKEY_PATH}, its configuration {CONFIG_FILE}.")
+    _commit_initial_configuration(session, wanted, first.followed)
     return True
 
 
@@ -191,7 +191,9 @@ def _parse_failover_ip(text: str) -> Interface | None:
         raise Refused(error("cluster.vip", what, "", "for example, --vip 172.16.0.100/24")) from None
 
 
-def _configure(session: CommandContext, vip: Interface | None, health_check: FailoverIpHealthCheck | None) -> None:
+def _commit_initial_configuration(
+    session: CommandContext, vip: Interface | None, health_check: FailoverIpHealthCheck | None
+) -> None:
     """Commit a new cluster's initial configuration, keeping existing settings, and wait for its failover IP to come up.
 
     The failover IP and its health check are both optional.
@@ -204,21 +206,21 @@ def _configure(session: CommandContext, vip: Interface | None, health_check: Fai
     edit = EditState(session.cluster.configuration())
     text = "" if "stonith-enabled" in options_by_pacemaker2_name(edit.now.root) else INITIAL_CRM_CONFIGURATION
     if vip is not None and edit.now.find_resource("ha-vip") is None:
-        text += FAILOVER_IP_TEMPLATE.format(address=vip.ip, prefix=vip.network.prefixlen)
+        text += FAILOVER_IP_CRM_TEMPLATE.format(address=vip.ip, prefix=vip.network.prefixlen)
         text += health_check.configuration("ha-vip", "ha-vip-check") if health_check is not None else ""
     if text:
         edit.replace(editing.load(edit.now, parse_text(text, "init", providers), editing.LoadMethod.UPDATE, (), frozenset()))
         edit.commit(session.cluster)
     if vip is None:
         return
-    until_s = time.monotonic() + FAILOVER_IP_TIMEOUT_S
+    until_s = time.monotonic() + FAILOVER_IP_START_TIMEOUT_S
     while time.monotonic() < until_s:
         if is_local_address(str(vip.ip)):
             session.output.write(f"{vip.ip} is served here.")
             return
         time.sleep(0.05)
     session.output.warn(
-        f"{vip.ip} is configured, but not up after {FAILOVER_IP_TIMEOUT_S:g} s", "crm status; crm resource why ha-vip"
+        f"{vip.ip} is configured, but not up after {FAILOVER_IP_START_TIMEOUT_S:g} s", "crm status; crm resource why ha-vip"
     )
 
 

@@ -11,7 +11,7 @@ import time
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from standfast.base.exit_codes import EXIT_PRIVILEGES
+from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import engine_status
@@ -33,10 +33,10 @@ UNITS_BY_ENGINE = {
 SBD_UNIT = "sbd.service"
 """The systemd unit of SBD. If it is enabled, the manager's unit depends on it."""
 
-STOP_TIMEOUT_S = 120.0
+NODE_STOP_TIMEOUT_S = 120.0
 """How long the shell waits for a node to stop. The node continues to shut down after this timeout."""
 
-START_S_MAX = 10.0
+NODE_START_TIMEOUT_S = 10.0
 EARLY_EXIT_WAIT_S = 1.0
 """How long to wait for an early error exit of a newly started node whose IP address is not configured yet.
 
@@ -49,7 +49,7 @@ _ERROR_LINE_PATTERN = re.compile(r".{15} (?:error|crit|alert|emerg)\w* +\[(?!LOG
 _MISSING_UNIT_MESSAGES = ("not found", "not loaded", "does not exist")
 """What systemctl says after the name of a unit that is not installed, for start, stop and enable."""
 
-LOG_BYTES_MAX = 32 * 1024 * 1024
+LOG_TAIL_READ_BYTES_MAX = 32 * 1024 * 1024
 _LOG_DATE_PATTERN = re.compile(r"([A-Z][a-z]{2}) +(\d{1,2}) (\d\d):(\d\d):(\d\d)")
 
 
@@ -116,14 +116,14 @@ def start_background_node() -> None:
         _pid_file().write_text(f"{pid}\n", encoding="ascii")
     except OSError as fault:
         raise Refused(error("shell.start", f"{command} cannot be started", fault.strerror or str(fault))) from fault
-    from standfast.config.nodelist import NO_ADDRESS_CODE
+    from standfast.config.nodelist import HOST_LACKS_ADDRESS_REPORT_CODE
     from standfast.host.host_interfaces import local_link_problems
 
-    is_waiting = any(fault.code == NO_ADDRESS_CODE for fault in local_link_problems())
-    until_s = time.monotonic() + (EARLY_EXIT_WAIT_S if is_waiting else START_S_MAX)
+    is_waiting = any(fault.code == HOST_LACKS_ADDRESS_REPORT_CODE for fault in local_link_problems())
+    until_s = time.monotonic() + (EARLY_EXIT_WAIT_S if is_waiting else NODE_START_TIMEOUT_S)
     while time.monotonic() < until_s and not (_background_node_pid() and is_engine_running()):
         if os.waitpid(pid, os.WNOHANG)[0]:
-            raise Refused(error("shell.start", "the node has exited again", exit_reason()))
+            raise Refused(error("shell.start", "the node has exited again", background_node_exit_reason()))
         time.sleep(0.01)
 
 
@@ -142,11 +142,13 @@ def stop_background_node() -> None:
         return
     except PermissionError as fault:
         what = "only root may stop this node"
-        raise Refused(error("shell.not-root", what, "", "sudo crm cluster stop"), exit_code=EXIT_PRIVILEGES) from fault
-    until_s = time.monotonic() + STOP_TIMEOUT_S
+        raise Refused(
+            error("shell.not-root", what, "", "sudo crm cluster stop"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
+        ) from fault
+    until_s = time.monotonic() + NODE_STOP_TIMEOUT_S
     while _background_node_pid():
         if time.monotonic() > until_s:
-            what = f"the node is still stopping after {STOP_TIMEOUT_S:g} s"
+            what = f"the node is still stopping after {NODE_STOP_TIMEOUT_S:g} s"
             remedy = "crm status shows what it is waiting for; run this again to keep waiting"
             raise Refused(error("shell.not-stopped", what, "", remedy))
         time.sleep(0.1)
@@ -172,7 +174,7 @@ def kill_hung_manager(pid: int) -> None:
         return
     except OSError as fault:
         raise Refused(error("shell.manager-hangs", what, fault.strerror or str(fault), "run this as root")) from fault
-    until_s = time.monotonic() + START_S_MAX
+    until_s = time.monotonic() + NODE_START_TIMEOUT_S
     while hung_manager_pid() == pid:
         if time.monotonic() > until_s:
             remedy = f"cat /proc/{pid}/stack and dmesg show for what; repair that, or reboot this host"
@@ -180,7 +182,7 @@ def kill_hung_manager(pid: int) -> None:
         time.sleep(0.1)
 
 
-def exit_reason() -> str:
+def background_node_exit_reason() -> str:
     """Return the errors in the background node's log, which explain why it exited. If there are none, return the last line."""
     try:
         lines = _log_path().read_text(errors="replace").strip().splitlines()
@@ -211,7 +213,7 @@ def _log_path() -> Path:
     return Path(RUN_DIR, "node.log")
 
 
-def log_lines(since_s: int, now_s: int) -> list[str]:
+def read_cluster_log_since(since_s: int, now_s: int) -> list[str]:
     """Return the lines of the cluster's log file that were written since the Unix time `since_s`.
 
     Only the end of the file is read. Raise Refused if there is no readable log file.
@@ -223,15 +225,15 @@ def log_lines(since_s: int, now_s: int) -> list[str]:
     try:
         with open(target.logfile, "rb") as file:
             size = file.seek(0, 2)
-            file.seek(max(0, size - LOG_BYTES_MAX))
-            lines = file.read(LOG_BYTES_MAX).decode(errors="replace").splitlines()
+            file.seek(max(0, size - LOG_TAIL_READ_BYTES_MAX))
+            lines = file.read(LOG_TAIL_READ_BYTES_MAX).decode(errors="replace").splitlines()
     except OSError as fault:
         why = fault.strerror or str(fault)
         raise Refused(error("shell.no-log", f"{target.logfile} cannot be read", why, "as root")) from fault
-    return log_lines_since(lines, since_s, now_s)
+    return filter_log_lines_since(lines, since_s, now_s)
 
 
-def log_lines_since(lines: list[str], since_s: int, now_s: int) -> list[str]:
+def filter_log_lines_since(lines: list[str], since_s: int, now_s: int) -> list[str]:
     """Return the log `lines`, starting at the first one that was logged at or after the Unix time `since_s`.
 
     Log timestamps have no year. Each is taken to be the most recent such date that is not after `now_s`.

@@ -15,18 +15,18 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
-from standfast.base.quoting import quoted_words
+from standfast.base.quoting import shell_quote_and_join
 from standfast.base.report import Refused, Report, error, notice, warning
 from standfast.base.unknown_names import did_you_mean
 from standfast.client.cloud_worker_client import CloudWorker
 from standfast.client.local_files import CONFIG_FILE
-from standfast.compat.xml_text import option_set_location, set_attribute_xml
+from standfast.compat.xml_text import build_attribute_update_xml, location_of_option_set
 from standfast.openstack import cloud_reports, neutron_api, wanted_addresses
 from standfast.openstack.cloud_reports import CloudCache, api_outage_report
 from standfast.openstack.cloud_survey import CloudSnapshot, ReconcileResult, read_cloud_snapshot, reconcile_until_stable
 from standfast.openstack.neutron_api import ResponseVerdict, classify_response, is_single_address
 from standfast.openstack.openstack_doctor import Finding, describe_cloud, diagnose_cloud, overlapping_allowed_networks
-from standfast.openstack.openstack_effects import HttpRequest, Reply
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredNode, DesiredState
 from standfast.shell.hosts.own_networks import own_addresses
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 DEFAULT_CLUSTER_UDP_PORT = 5405
-MIN_PREFIX_LENGTH = 8
+PREFIX_LENGTH_WITHOUT_FORCE_MIN = 8
 """The shortest network prefix that `crm openstack` accepts without --force.
 
 A shorter one is probably a mistake, because no site plausibly routes more than 10.0.0.0/8 or fd00::/8.
@@ -51,7 +51,7 @@ class CloudRequestSender(Protocol):
 
     calls: int
 
-    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[Reply, ...]:
+    def ask(self, batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
         """Send a batch of HTTP requests to the cloud, and return their replies."""
 
 
@@ -115,14 +115,14 @@ def resolve_addresses(desired: DesiredState, words: Sequence[str]) -> tuple[Desi
     return tuple(items)
 
 
-def check_source_addresses(items: Sequence[DesiredAddress], *, is_forced: bool) -> None:
+def require_valid_source_addresses(items: Sequence[DesiredAddress], *, is_forced: bool) -> None:
     """Raise Refused for an address that no host may send from, such as a multicast or loopback address.
 
     Unless `is_forced` is set, also refuse a network that is larger than a /8.
     """
     for item in items:
         network = ip_network(item.address)
-        if network.prefixlen < MIN_PREFIX_LENGTH:
+        if network.prefixlen < PREFIX_LENGTH_WITHOUT_FORCE_MIN:
             if not is_forced:
                 what = f"{item.address} lets each node send from any address in it, no matter who owns it"
                 remedy = "name the network that the nodes route; or force it: crm -F openstack allow ..."
@@ -175,12 +175,12 @@ def query_cloud_state(worker: CloudRequestSender, desired: DesiredState, *, is_d
     return found
 
 
-def findings(desired: DesiredState, snapshot: CloudSnapshot) -> list[Finding]:
+def find_cloud_problems(desired: DesiredState, snapshot: CloudSnapshot) -> list[Finding]:
     """Return the problems that `crm openstack doctor` lists: the differences between the cloud and what the cluster needs.
 
     The check also uses this host's addresses and the cluster's UDP ports.
     """
-    return diagnose_cloud(desired, snapshot, _udp_ports(), own_addresses())
+    return diagnose_cloud(desired, snapshot, _cluster_udp_ports(), own_addresses())
 
 
 def describe_cloud_type(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
@@ -190,7 +190,7 @@ def describe_cloud_type(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
     return describe_cloud(desired, snapshot, has_third_vote=has_third_vote)
 
 
-def set_property_operations(root: _Element, name: str, value: str) -> list[dict[str, object]]:
+def cib_operations_to_set_property(root: _Element, name: str, value: str) -> list[dict[str, object]]:
     """Return the CIB operations that set the cluster property `name` to `value`, or delete it if `value` is empty.
 
     An existing property is changed in every property set that contains it.
@@ -200,8 +200,10 @@ def set_property_operations(root: _Element, name: str, value: str) -> list[dict[
     if not value:
         where = "/cib/configuration/crm_config//nvpair"
         return [{"kind": "delete", "xpath": f"{where}[@name='{name}']", "multiple": True}] if pairs else []
-    place = option_set_location("crm_config")
-    xmls = [set_attribute_xml(place, name, value, set_id=set_id, own_id=own_id) for set_id, own_id in pairs or [("", "")]]
+    place = location_of_option_set("crm_config")
+    xmls = [
+        build_attribute_update_xml(place, name, value, set_id=set_id, own_id=own_id) for set_id, own_id in pairs or [("", "")]
+    ]
     return [{"kind": "modify", "scope": place.scope, "xml": xml, "allow_create": True} for xml in xmls]
 
 
@@ -213,7 +215,7 @@ def is_address_in(address: str, addresses: Sequence[str]) -> bool:
         return False
 
 
-def security_rule_creation_report(request: HttpRequest, reply: Reply) -> Report:
+def security_rule_creation_report(request: HttpRequest, reply: HttpReply) -> Report:
     """Return a report on the outcome of a request to create a security group rule."""
     rule = (request.body or {}).get("security_group_rule", {})
     what = f"UDP port {rule.get('port_range_min')} in security group {rule.get('security_group_id')}"
@@ -232,7 +234,7 @@ def open_cloud_worker(cloud: str) -> CloudWorker:
     return CloudWorker(cloud)
 
 
-def run_request_generator(worker: CloudRequestSender, steps: Generator[tuple[HttpRequest, ...], tuple[Reply, ...], T]) -> T:
+def run_request_generator(worker: CloudRequestSender, steps: Generator[tuple[HttpRequest, ...], tuple[HttpReply, ...], T]) -> T:
     """Run a generator that yields request batches, sending the replies back to it. Return the generator's result."""
     try:
         batch = next(steps)
@@ -254,7 +256,7 @@ def _local_cluster_config() -> ClusterConfig | None:
         return None
 
 
-def _udp_ports() -> tuple[int, ...]:
+def _cluster_udp_ports() -> tuple[int, ...]:
     """Return the UDP ports that the cluster's nodes use, according to corosync.conf or Corosync's default."""
     config = _local_cluster_config()
     if config is None:
@@ -287,7 +289,7 @@ def status_text(status: Json) -> str:
     if not status["addresses"]:
         lines.append("  none: crm configure primitive ha-vip IPaddr2 params ip=ADDRESS")
     for item in status["leftovers"]:
-        remedy = f"crm openstack revoke {quoted_words(item['addresses'])}"
+        remedy = f"crm openstack revoke {shell_quote_and_join(item['addresses'])}"
         lines.append(
             f"  * {', '.join(item['addresses'])}: port {item['port']} is left over, no resource has the address ({remedy})"
         )

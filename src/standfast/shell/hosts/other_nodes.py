@@ -23,7 +23,7 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.running_cluster import RunningCluster
 
 SSH_CONNECT_TIMEOUT_S = 10
-COMMAND_TIMEOUT_S = 600
+NODE_COMMAND_TIMEOUT_S = 600
 PARALLEL_NODES_MAX = 16
 _SSH_COMMAND = ("ssh", "-o", "BatchMode=yes", "-o", f"ConnectTimeout={SSH_CONNECT_TIMEOUT_S}")
 
@@ -39,7 +39,9 @@ class NodeResult(NamedTuple):
     err: str
 
 
-def chosen_nodes(cluster: RunningCluster, names: Sequence[str], *, without_local: bool = False) -> tuple[tuple[str, ...], str]:
+def selected_nodes_and_local_name(
+    cluster: RunningCluster, names: Sequence[str], *, without_local: bool = False
+) -> tuple[tuple[str, ...], str]:
     """Return the named nodes (all nodes if none are named) and this host's node name. Raise Refused for an unknown node."""
     status = cluster.status()
     local = str(status["local_node"])
@@ -75,25 +77,25 @@ def _run_on_nodes_in_parallel(nodes: Sequence[str], run_on_node: Callable[[str],
 
 def _run_process_for_node(node: str, argv: Sequence[str], stdin: bytes = b"") -> NodeResult:
     try:
-        done = subprocess.run(argv, check=False, capture_output=True, input=stdin, timeout=COMMAND_TIMEOUT_S)
+        done = subprocess.run(argv, check=False, capture_output=True, input=stdin, timeout=NODE_COMMAND_TIMEOUT_S)
     except FileNotFoundError:
         raise Refused(error("shell.ssh", f"{argv[0]} is not installed here", "", "apt-get install openssh-client")) from None
     except subprocess.TimeoutExpired:
-        return NodeResult(node, EXIT_TIMEOUT, b"", f"it took longer than {COMMAND_TIMEOUT_S} s")
+        return NodeResult(node, EXIT_TIMEOUT, b"", f"it took longer than {NODE_COMMAND_TIMEOUT_S} s")
     return NodeResult(node, done.returncode, done.stdout, done.stderr.decode(errors="replace").strip())
 
 
 def copy_file(session: CommandContext, path: str, node_names: Sequence[str]) -> bool:
     if not os.path.isfile(path):
         raise Refused(error("shell.file", f"there is no file {path} here"))
-    nodes, _ = chosen_nodes(session.cluster, node_names, without_local=True)
+    nodes, _ = selected_nodes_and_local_name(session.cluster, node_names, without_local=True)
     return print_node_results(session, copy_file_to_nodes(nodes, os.path.abspath(path)))
 
 
 def print_file_differences(session: CommandContext, path: str, words: Sequence[str]) -> bool:
     """Print how a file on the other nodes differs from this host's copy. With --checksum, print each copy's SHA-256."""
     names = [word for word in words if word != "--checksum"]
-    nodes, local = chosen_nodes(session.cluster, names)
+    nodes, local = selected_nodes_and_local_name(session.cluster, names)
     found = run_command_on_nodes((*nodes, *([local] if local and local not in nodes else [])), local, f"cat {shlex.quote(path)}")
     files = {done.node: done.out for done in sorted(found, key=lambda done: done.node != local) if not done.code}
     compare_file_copies(session, path, files, wants_checksum=len(names) < len(words))
@@ -147,7 +149,7 @@ def replace_corosync_conf_on_members(session: CommandContext, text: str, confirm
 def diff_corosync_conf_on_members(session: CommandContext, path: str, text: str, words: Sequence[str]) -> bool:
     """Print how the other members' corosync.conf differs from this host's `text`. With --checksum, print each SHA-256."""
     names = [word for word in words if word != "--checksum"]
-    chosen, local = chosen_nodes(session.cluster, names, without_local=True)
+    chosen, local = selected_nodes_and_local_name(session.cluster, names, without_local=True)
     ids = {str(node["id"]): str(node["name"]) for node in session.cluster.status()["situation"]["nodes"]}
     with Connection("engine") as engine:
         answers = {ids.get(str(each["node"]), ""): each for each in engine.call("engine.files")["files"]}

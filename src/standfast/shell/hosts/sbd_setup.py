@@ -46,7 +46,7 @@ from standfast.config.service_defaults import SBD_DISKS_MAX, SbdSettings, parse_
 from standfast.crm_language import configuration_edit
 from standfast.crm_language.configuration import Configuration
 from standfast.host import sbd_command
-from standfast.host.sbd_disk import is_in_use
+from standfast.host.sbd_disk import is_disk_in_use
 from standfast.host.sbd_host import (
     CLUSTERLABS_WATCHER,
     STANDFAST_WATCHER,
@@ -64,8 +64,8 @@ from standfast.shell.editing.configuration_attributes import (
     set_cluster_property,
 )
 from standfast.shell.editing.configure_session import EditState
-from standfast.shell.hosts.other_nodes import NodeResult, chosen_nodes, run_command_on_nodes
-from standfast.shell.levels.corosync import has_third_vote, read_cluster_config
+from standfast.shell.hosts.other_nodes import NodeResult, run_command_on_nodes, selected_nodes_and_local_name
+from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, read_cluster_config
 from standfast.shell.running_cluster import RunningCluster
 
 SBD_FENCE_DEVICE_ID = "stonith-sbd"
@@ -80,19 +80,19 @@ The delay need not last until the peer has reset. A node fences nobody once a fe
 """
 DEFAULT_DISK_TIMEOUTS = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
 """The timeouts for a new SBD disk, in seconds. They are below the defaults of `sbd create`, so that failover takes under 15 s."""
-WATCHDOG_REPORT_TIMEOUT_S = 15.0
+WATCHDOG_ACTIVATION_TIMEOUT_S = 15.0
 """How long to wait for every host to report that its watchdog is active."""
 SOFTDOG_DEVICES = ("/dev/watchdog", "/dev/watchdog0")
 """The watchdog devices that the softdog kernel module creates on a host without a hardware watchdog."""
 
 SOFTWARE_WATCHDOG = "softdog"
 _FIND_SETTINGS_SCRIPT = "file=/etc/default/sbd; [ -e $file ] || file=/etc/sysconfig/sbd"
-_SOURCE_SETTINGS_SCRIPT = f"{_FIND_SETTINGS_SCRIPT}; set -a; [ ! -e $file ] || . $file; set +a"
+_EXPORT_SETTINGS_SCRIPT = f"{_FIND_SETTINGS_SCRIPT}; set -a; [ ! -e $file ] || . $file; set +a"
 _WATCHER_RUNNING_SHELL_TEST = (
     "pid=$(cat /run/sbd.pid 2>/dev/null) && "
     f"grep -qx -e {STANDFAST_WATCHER} -e {CLUSTERLABS_WATCHER} /proc/$((pid))/comm 2>/dev/null"
 )
-_START_SCRIPT_TEMPLATE = """%s
+_START_WATCHER_SCRIPT_TEMPLATE = """%s
 watchdog=${SBD_WATCHDOG_DEV:-/dev/watchdog}
 if [ ! -e "$watchdog" ]; then
   modprobe %s 2>/dev/null && echo %s >/etc/modules-load.d/watchdog.conf
@@ -123,7 +123,7 @@ READ_SETTINGS_SCRIPT = f"""{_FIND_SETTINGS_SCRIPT}; [ -e $file ] || file=/etc/de
 echo $file; [ ! -e $file ] || cat $file
 """
 """A shell script that prints the path of the host's SBD settings file, followed by its contents if it exists."""
-SBD_STATUS_SCRIPT = f"""{_SOURCE_SETTINGS_SCRIPT}
+SBD_STATUS_SCRIPT = f"""{_EXPORT_SETTINGS_SCRIPT}
 watchdog=${{SBD_WATCHDOG_DEV:-/dev/watchdog}}
 [ -e "$watchdog" ] || watchdog="$watchdog, which is not there"
 echo "$watchdog"
@@ -146,7 +146,7 @@ def set_up_sbd_with_disks(session: CommandContext, disks: Sequence[str], watchdo
 
     `watchdog` is the path of a watchdog device, the name of a kernel module, or "" to keep the current watchdog.
     """
-    check_disks(disks)
+    require_valid_sbd_disks(disks)
     if not write_missing_sbd_headers(session, disks, is_agreed=is_agreed):
         return False
     _start_watchers(session, disks, watchdog)
@@ -162,7 +162,7 @@ def set_up_sbd_with_disks(session: CommandContext, disks: Sequence[str], watchdo
 def set_up_diskless_sbd(session: CommandContext, watchdog: str) -> bool:
     """Set up diskless SBD: a host that loses quorum is reset by its watchdog, and the other hosts wait for that timeout."""
     hosts = all_hosts(session.cluster)
-    if len(hosts.names) < 3 and not has_third_vote():
+    if len(hosts.names) < 3 and not has_tie_breaking_quorum_device():
         why = "two nodes that lose each other would both be reset, since neither has a majority"
         remedy = "a third node, a third vote (docs/third-vote.md), or a disk: crm cluster init sbd -s DISK"
         raise Refused(error("sbd.two-nodes", "watchdogs alone cannot fence in this cluster", why, remedy))
@@ -172,11 +172,11 @@ def set_up_diskless_sbd(session: CommandContext, watchdog: str) -> bool:
         set_cluster_property(configuration, "stonith-watchdog-timeout", str(AUTOMATIC_WATCHDOG_TIMEOUT))
         set_cluster_property(configuration, "stonith-enabled", "true")
 
-    until_s = time.monotonic() + WATCHDOG_REPORT_TIMEOUT_S
+    until_s = time.monotonic() + WATCHDOG_ACTIVATION_TIMEOUT_S
     while True:  # wait until every host reports an active watchdog
         after = session.cluster.configuration().copy()
         rely(after)
-        wrong = tuple(watchdog_fencing_errors(after.root, has_third_vote=has_third_vote()))
+        wrong = tuple(watchdog_fencing_errors(after.root, has_third_vote=has_tie_breaking_quorum_device()))
         if not wrong:
             break
         if time.monotonic() > until_s:
@@ -219,7 +219,7 @@ def _report_unreachable_hosts(session: CommandContext, names: Sequence[str], dis
     A host counts as set up if it has a mailbox on all `disks`. For diskless SBD, the CIB must show its watchdog.
     """
     if disks:
-        done = set.intersection(*map(sbd_command.mailbox_owners, disks))
+        done = set.intersection(*map(sbd_command.nodes_with_sbd_slot, disks))
     else:
         done = {name.lower() for name in nodes_with_watchdog_reset(session.cluster.configuration().root)}
     for name in names:
@@ -270,7 +270,7 @@ def sbd_self_fencing_warning(leaving_nodes: Sequence[str]) -> Report | None:
         settings = read_settings()
         if not settings.devices:
             return _diskless_reset_warning(names, settings)
-        disks = sbd_command.read_disks(settings.devices)
+        disks = sbd_command.read_timeouts_of_disks(settings.devices)
     except Refused:
         return None  # If the setup cannot be checked, give no warning, so that the nodes can still be stopped.
     lost = [disk.path for disk in disks if disk.fault]
@@ -295,7 +295,7 @@ def _diskless_reset_warning(names: str, settings: SbdSettings) -> Report | None:
     return warning("sbd.reset-by-stop", f"{names} will be reset", why, remedy)
 
 
-def check_disks(disks: Sequence[str]) -> None:
+def require_valid_sbd_disks(disks: Sequence[str]) -> None:
     """Raise Refused unless `disks` names one to three distinct block devices."""
     if not 0 < len(disks) <= SBD_DISKS_MAX:
         raise Refused(error("sbd.disks", f"SBD takes one to {SBD_DISKS_MAX} disks, not {len(disks)}", "", "one, or three"))
@@ -328,7 +328,7 @@ def write_missing_sbd_headers(session: CommandContext, disks: Sequence[str], *, 
         except Refused as refused:
             if refused.reports[0].code in ("sbd.not-installed", "sbd.no-answer"):
                 raise
-            if is_in_use(path):
+            if is_disk_in_use(path):
                 what = f"{path} is in use: mounted, or a part of another disk"
                 raise Refused(
                     error("sbd.disk-in-use", what, "", "lsblk shows what uses it; SBD needs a disk of its own")
@@ -346,7 +346,7 @@ def write_missing_sbd_headers(session: CommandContext, disks: Sequence[str], *, 
         return False
 
     for path in bare:
-        sbd_command.create_disk(path, times)
+        sbd_command.initialize_sbd_disk(path, times)
         session.output.info(f"{path} is an SBD disk now")
 
     return True
@@ -438,7 +438,7 @@ class ClusterHostNames(NamedTuple):
 
 def all_hosts(cluster: RunningCluster) -> ClusterHostNames:
     """Return all nodes of the cluster, online or not. Raise Refused if the cluster is not running."""
-    return ClusterHostNames(*chosen_nodes(cluster, ()))
+    return ClusterHostNames(*selected_nodes_and_local_name(cluster, ()))
 
 
 def watcher_start_script(driver: str = SOFTWARE_WATCHDOG) -> str:
@@ -447,8 +447,8 @@ def watcher_start_script(driver: str = SOFTWARE_WATCHDOG) -> str:
     `driver` is the kernel module to load if the watchdog device is missing. On a systemd host whose cluster is stopped, the
     script only enables the unit.
     """
-    return _START_SCRIPT_TEMPLATE % (
-        _SOURCE_SETTINGS_SCRIPT,
+    return _START_WATCHER_SCRIPT_TEMPLATE % (
+        _EXPORT_SETTINGS_SCRIPT,
         driver,
         driver,
         driver,

@@ -10,7 +10,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.diagnosis.cluster_findings import Finding
 from standfast.diagnosis.explain.explanation import Advice
-from standfast.host.secret_files import FOLDER, MARK
+from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -24,7 +24,7 @@ def secret_findings(session: CommandContext, root: etree._Element) -> list[Findi
         (primitive.get("id", ""), name)
         for primitive in root.iterfind(".//resources//primitive")
         for name, value in parameters_of(primitive).items()
-        if value == MARK
+        if value == CIB_PLACEHOLDER
     ]
     if not needed:
         return []

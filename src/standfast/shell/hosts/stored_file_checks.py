@@ -13,13 +13,13 @@ from standfast.base.report import Refused, error
 from standfast.cib.journal import JOURNAL_BYTES_MAX
 from standfast.client.local_files import STATE_DIR
 from standfast.diagnosis.cluster_findings import Finding
-from standfast.diagnosis.damaged_files import JOURNAL_FILE, READERS, VIEW_SEQUENCE_FILE, is_damaged
+from standfast.diagnosis.damaged_files import JOURNAL_FILE, MEMBERSHIP_NUMBER_FILE, READERS, is_damaged
 from standfast.diagnosis.explain.explanation import Advice
 from standfast.shell.levels.corosync import read_cluster_config
 from standfast.shell.past_decisions import SavedSchedulerInputs, read_scheduler_input
 
 START_COMMAND = "crm cluster start"
-SCHEDULER_INPUTS_TRIED_MAX = 20
+RECOVERY_SCHEDULER_INPUTS_MAX = 20
 """How many of the newest saved scheduler inputs are searched for an intact copy of a lost configuration."""
 
 
@@ -32,7 +32,7 @@ def diagnose_damaged_state_files(
     `is_alone` says that the cluster has no other node. By default, that is read from corosync.conf.
     """
     journal = folder / JOURNAL_FILE
-    view_numbers = folder / VIEW_SEQUENCE_FILE
+    view_numbers = folder / MEMBERSHIP_NUMBER_FILE
     damaged = [folder / name for name in READERS if _is_damaged(folder, name)]
     is_lost = not is_running and _is_missing_or_empty(journal)
     if not damaged and not is_lost:
@@ -55,7 +55,7 @@ def diagnose_damaged_state_files(
             first.append("make sure that another node runs, so that this node gets the configuration from there")
         if journal in damaged and is_alone and backup is None:
             first.append("find your backup of the configuration, because this node will start with an empty one")
-        advice = Advice("; ".join(first), (*map(_move_aside_command, damaged), *_start_commands(folder, backup)))
+        advice = Advice("; ".join(first), (*map(_move_aside_command, damaged), *_commands_to_start_node_again(folder, backup)))
     consequence = "this node will not start again" if is_running else "this node cannot start"
     reasons = {journal: "the CIB journal holds the configuration"}
     return [
@@ -98,7 +98,7 @@ def _has_no_peers() -> bool:
 
 def _newest_scheduler_input(folder: Path) -> Path | None:
     """Return the newest intact scheduler input, which holds a recent configuration."""
-    for path in reversed(SavedSchedulerInputs(folder / "pengine").files[-SCHEDULER_INPUTS_TRIED_MAX:]):
+    for path in reversed(SavedSchedulerInputs(folder / "pengine").files[-RECOVERY_SCHEDULER_INPUTS_MAX:]):
         try:
             if read_scheduler_input(path):
                 return path
@@ -111,7 +111,7 @@ def _move_aside_command(path: Path) -> str:
     return f"mv {quoted(path)} {quoted(path.with_suffix('.damaged'))}"
 
 
-def _start_commands(folder: Path, backup: Path | None) -> tuple[str, ...]:
+def _commands_to_start_node_again(folder: Path, backup: Path | None) -> tuple[str, ...]:
     """Return the shell commands that a user should run to start the node again.
 
     If `backup` names a saved scheduler input, the commands also restore the configuration from that file.

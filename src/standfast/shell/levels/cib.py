@@ -12,7 +12,7 @@ from itertools import count
 
 from lxml import etree
 
-from standfast.base.cib_values import FALSE, is_true
+from standfast.base.cib_values import FALSE_SPELLINGS, is_true
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.client import shadow_cibs
@@ -109,7 +109,7 @@ class CibLevel(Level):
         from standfast.compat.cib_text import patch_text
 
         with closing(connect_ignoring_shadow_cib(CALL_TIMEOUT_S)) as cluster:
-            changes = shadow_cibs.difference(self._given_or_current_shadow_name(()), cluster)
+            changes = shadow_cibs.diff_against_cluster(self._given_or_current_shadow_name(()), cluster)
         self.output.write(patch_text(etree.fromstring(changes.encode())) if changes else "")
         return True
 
@@ -222,7 +222,7 @@ class CibStatusLevel(Level):
             why = "its nodes say what their status is"
             raise Refused(error("shell.live-status", "the status cannot be saved to the running cluster", why, "save FILE"))
         edit = self.session.edit
-        supposed_status.save(found, target, edit.now.configuration if edit is not None else None)
+        supposed_status.save_simulated_status(found, target, edit.now.configuration if edit is not None else None)
         self.output.info(f"saved to {target}")
         return True
 
@@ -273,7 +273,7 @@ class CibStatusLevel(Level):
 
     @command("quorum yes|no", "suppose that this partition has quorum, or has none", completes=("yes_no",))
     def do_quorum(self, call: CommandCall) -> bool:
-        if len(call.words) != 1 or not (is_true(call.words[0]) or call.words[0].lower() in FALSE):
+        if len(call.words) != 1 or not (is_true(call.words[0]) or call.words[0].lower() in FALSE_SPELLINGS):
             raise usage_error("quorum yes|no")
         has_quorum = is_true(call.words[0])
         return self._inject_events(f"quorum {'yes' if has_quorum else 'no'}", quorum="1" if has_quorum else "0")
@@ -306,7 +306,7 @@ class CibStatusLevel(Level):
             remedy = "type cibstatus, and the commands there: simulate shows what follows; or crm what-if"
             self.output.warn("this was only a simulation: nothing in the cluster changes", remedy)
         else:
-            supposed_status.save(found, found.origin)
+            supposed_status.save_simulated_status(found, found.origin)
         return True
 
     @command(

@@ -16,11 +16,19 @@ from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR
 from standfast.host.node_lock import is_node_running, refuse_if_remote_daemon_runs
 from standfast.shell.command_context import run_tool
-from standfast.shell.command_table import CommandCall, Level, command, exactly_one, one_or_more, read_options, usage_error
+from standfast.shell.command_table import (
+    CommandCall,
+    Level,
+    command,
+    exactly_one,
+    one_or_more,
+    parse_command_options,
+    usage_error,
+)
 from standfast.shell.hosts import node_services, other_nodes
 from standfast.shell.hosts.node_services import NODE_SYSTEMD_UNITS, UNITS_BY_ENGINE, control_systemd_unit, run_systemctl
-from standfast.shell.hosts.other_nodes import chosen_nodes, is_engine_running, run_command_on_nodes
-from standfast.shell.levels.corosync import CorosyncLevel, read_cluster_config, require_cluster_host
+from standfast.shell.hosts.other_nodes import is_engine_running, run_command_on_nodes, selected_nodes_and_local_name
+from standfast.shell.levels.corosync import CorosyncLevel, read_cluster_config, require_host_in_a_cluster
 
 if TYPE_CHECKING:
     from standfast.shell.crmsh_options import SbdArguments
@@ -60,7 +68,7 @@ class ClusterLevel(Level):
     @command("status", "show whether this node's services run, and the links")
     def do_status(self, _call: CommandCall) -> bool:
         """Print the state of this node's services, followed by the link status from `corosync-cfgtool -s`."""
-        require_cluster_host()
+        require_host_in_a_cluster()
         is_running = is_engine_running()
         if node_services.has_systemd():
             self.output.write("Name                      Active     Enabled")
@@ -81,7 +89,7 @@ class ClusterLevel(Level):
         if call.words:
             return self._run_on_nodes("start", call)
         from standfast.host.host_interfaces import local_link_problems
-        from standfast.shell.hosts.all_nodes import state_disk_faults
+        from standfast.shell.hosts.all_nodes import state_directory_disk_faults
 
         refuse_if_remote_daemon_runs(Path(RUN_DIR))
         is_running = all(run_systemctl("is-active", unit, is_quiet=True)[0] == 0 for unit in _systemd_units())
@@ -91,7 +99,7 @@ class ClusterLevel(Level):
             self.output.info("The cluster stack already started on this node")
         else:
             self._control_systemd_units("start", _systemd_units())
-        self.output.print_reports((*state_disk_faults(), *local_link_problems()))
+        self.output.print_reports((*state_directory_disk_faults(), *local_link_problems()))
         return True
 
     @command(
@@ -215,9 +223,9 @@ class ClusterLevel(Level):
             what = "fencing by watchdogs alone needs at least three nodes"
             raise Refused(error("cluster.one-node", what, "", "crm cluster init; join the others; then crm cluster init sbd -S"))
         if sbd.disks:
-            from standfast.shell.hosts.sbd_setup import check_disks
+            from standfast.shell.hosts.sbd_setup import require_valid_sbd_disks
 
-            check_disks(sbd.disks)
+            require_valid_sbd_disks(sbd.disks)
         vip = InitialFailoverIp(wanted.vip, health_check_from_options(wanted.check))
         if not create(self.session, vip, wanted.links, wanted.name, is_agreed=is_agreed):
             return False
@@ -266,7 +274,7 @@ class ClusterLevel(Level):
         from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S
         from standfast.shell.hosts.cluster_members import issue_join_token
 
-        given = read_options(self.table["invite"].usage, call.words, ("--count", "--ttl"))
+        given = parse_command_options(self.table["invite"].usage, call.words, ("--count", "--ttl"))
         count, ttl_ms = given.get("--count", "1"), parse_ms(given.get("--ttl", f"{DEFAULT_TOKEN_TTL_S}s"))
         if not count.isdecimal() or ttl_ms is None:
             raise usage_error(self.table["invite"].usage, "Expected a number of hosts, and a time such as 30m or 48h")
@@ -349,7 +357,7 @@ class ClusterLevel(Level):
         takes=one_or_more("a command"),
     )
     def do_run(self, call: CommandCall) -> bool:
-        nodes, local = chosen_nodes(self.cluster, call.words[1:])
+        nodes, local = selected_nodes_and_local_name(self.cluster, call.words[1:])
         return other_nodes.print_node_results(self.session, run_command_on_nodes(nodes, local, call.words[0]))
 
     @command(
@@ -375,7 +383,7 @@ class ClusterLevel(Level):
         """Show the progress of a rolling upgrade without changing anything. The procedure is in docs/operations.md."""
         from standfast.shell.hosts.all_nodes import show_releases
 
-        require_cluster_host()
+        require_host_in_a_cluster()
         return show_releases(self.session)
 
     @command(

@@ -20,7 +20,7 @@ from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language import configuration_text
 from standfast.crm_language.configuration import ConfigObject
 from standfast.crm_language.configuration_check import parameters_of
-from standfast.crm_language.format_objects import name_for_secret_masking
+from standfast.crm_language.format_objects import name_that_decides_masking
 from standfast.crm_language.grammar_tables import DEFAULT_ID_BY_KEYWORD, PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import statement_from_words
 from standfast.crm_language.option_names import PROPERTIES, closest_option_name
@@ -41,12 +41,12 @@ from standfast.shell.command_table import (
 )
 from standfast.shell.editing import commit_checks
 from standfast.shell.editing.configuration_files import (
-    definitions_of_file,
-    definitions_of_xml,
     object_json,
+    parse_xml_definitions,
+    pipe_through_command,
     print_configuration,
+    read_definitions_from_file,
     run_editor,
-    run_filter,
     upgrade_cib_schema,
 )
 from standfast.shell.editing.configure_session import (
@@ -165,7 +165,7 @@ class ConfigureLevel(Level):
     def _without_missing_members(self, definition: Definition) -> Definition:
         """Drop nonexistent members from a group or tag definition if --force is set, and return the definition."""
         if self.is_forced:
-            definition, notices = editing.without_missing_members(self.edit.now, definition)
+            definition, notices = editing.drop_missing_group_members(self.edit.now, definition)
             self.output.print_reports(notices)
         return definition
 
@@ -215,7 +215,7 @@ class ConfigureLevel(Level):
             raise usage_error("delete [-f|--force] ID...", "Expected at least one object")
         running = self._running_resources(names)
         if running and is_forced:
-            commit_checks.stop_before_deletion(self.session, self.edit, running)
+            commit_checks.stop_resources_before_deletion(self.session, self.edit, running)
             running = frozenset()
         notices = self.edit.replace(editing.delete(self.edit.now, names, running, is_forced))
         self.output.print_reports(notices)
@@ -281,7 +281,9 @@ class ConfigureLevel(Level):
         else:
             pairs = [pair for item in objects for pair in item.element.iter("nvpair", "recipient")]
             write_file(
-                name, text, is_secret=any(secret_spans(name_for_secret_masking(pair), pair.get("value") or "") for pair in pairs)
+                name,
+                text,
+                is_secret=any(secret_spans(name_that_decides_masking(pair), pair.get("value") or "") for pair in pairs),
             )
         return True
 
@@ -344,7 +346,7 @@ class ConfigureLevel(Level):
         words = [word for word in call.words if word != "xml"]
         if len(words) != 2 or words[0] not in LOAD_METHODS:
             raise usage_error("load [xml] update|replace|push FILE|-")
-        definitions = definitions_of_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
+        definitions = read_definitions_from_file(words[1], self.output, is_xml=True if "xml" in call.words else None)
         method = editing.LoadMethod(words[0])
         if not definitions and method is not editing.LoadMethod.UPDATE:
             what = f"{words[1]} defines no object, and {method.value} would delete every other one"
@@ -390,7 +392,7 @@ class ConfigureLevel(Level):
         """Pipe the selected objects, one per line, through the shell command PROGRAM, and replace them with its output."""
         objects, text, is_xml = self._selected_objects(call.words[1:])
         text = text if is_xml else text.replace(" \\\n\t", " ")
-        changed = run_filter(text, call.words[0])
+        changed = pipe_through_command(text, call.words[0])
         if changed != text:
             self._apply_edited_text(changed, objects, is_xml=is_xml)
         return True
@@ -410,7 +412,7 @@ class ConfigureLevel(Level):
         return objects, text, is_xml
 
     def _apply_edited_text(self, text: str, objects: Sequence[ConfigObject], *, is_xml: bool) -> None:
-        definitions = definitions_of_xml(text.encode(), "edit") if is_xml else parse_text(text, "edit", providers)
+        definitions = parse_xml_definitions(text.encode(), "edit") if is_xml else parse_text(text, "edit", providers)
         running = frozenset() if self.is_forced else self._running_resources([item.ident for item in objects])
         changed = editing.load(self.edit.now, definitions, editing.LoadMethod.EDIT, objects, running)
         self.output.print_reports(self.edit.replace(changed))
@@ -554,7 +556,7 @@ class ConfigureLevel(Level):
         edit = self.edit
         output = self.output
         missing = edit.apply_deferred_definitions()
-        reports = (*missing, *self.check_changes())
+        reports = (*missing, *self.problems_in_pending_edit())
         output.print_reports(reports, "configure")
         has_errors = any(report.severity is Severity.ERROR for report in reports)
         if has_errors and is_forced:
@@ -572,7 +574,7 @@ class ConfigureLevel(Level):
         commit_checks.warn_of_running_orphans(self.session, gone)
         return done and not missing
 
-    def check_changes(self) -> tuple[Report, ...]:
+    def problems_in_pending_edit(self) -> tuple[Report, ...]:
         """Return the errors and warnings that committing the pending edit would report."""
         from standfast.shell.editing.configuration_faults import problems_after_change
 

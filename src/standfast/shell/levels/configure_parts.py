@@ -32,7 +32,7 @@ from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import read_commands
 from standfast.shell.command_table import CommandCall, Level, command, one_or_more, split_flags, split_output_option, usage_error
 from standfast.shell.editing.configuration_files import run_editor
-from standfast.shell.editing.run_script import ScriptFiles, add_definitions
+from standfast.shell.editing.run_script import ScriptFiles, add_definitions_to_pending_edit
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.manual_agent_actions import agent_name
 from standfast.shell.preferences import user_preferences_path
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from standfast.cib.merge_conflicts import ConflictRecord
 
 
-_SHARED_SET_TAGS = ("instance_attributes", "meta_attributes")
+_SHAREABLE_ATTRIBUTE_SET_TAGS = ("instance_attributes", "meta_attributes")
 ID_SUFFIX_NUMBER_MAX = 10_000
 
 _NEW_USAGE = "new [FORM] TEMPLATE... [params NAME=VALUE...]"
@@ -76,14 +76,16 @@ class AssistLevel(Level):
 
         name = _unused_id(edit.now, f"template-{(elements[0].get('type') or '').lower()}-")
         words = ["rsc_template", name, agents.pop()]
-        for kind, keyword in zip(_SHARED_SET_TAGS, ("params", "meta"), strict=True):
+        for kind, keyword in zip(_SHAREABLE_ATTRIBUTE_SET_TAGS, ("params", "meta"), strict=True):
             pairs = [f"{key}={value}" for key, value in _shared_name_value_pairs(elements, kind)]
             words += [keyword, *pairs] if pairs else []
 
         edit.add(parse(statement_from_words(words), providers))
         after = edit.now.copy()
         for element in (_find_primitive(after, item.get("id") or "") for item in elements):
-            _attach_template(element, name, {kind: dict(_shared_name_value_pairs(elements, kind)) for kind in _SHARED_SET_TAGS})
+            _attach_template(
+                element, name, {kind: dict(_shared_name_value_pairs(elements, kind)) for kind in _SHAREABLE_ATTRIBUTE_SET_TAGS}
+            )
         edit.now = after
         self.output.info(f"template {name} created: commit to apply it")
         return True
@@ -147,7 +149,7 @@ def _attach_template(element: etree._Element, template: str, shared: dict[str, d
                 element.remove(found)
 
 
-class ConflictsLevel(Level):
+class OverruledChangesLevel(Level):
     """The commands of `crm configure conflicts`, which take effect immediately, without a commit.
 
     If both sides of a network split changed the same setting, one change is overruled when they merge. These commands handle
@@ -278,7 +280,7 @@ class TemplateLevel(Level):
         form, *templates = names
         if os.path.exists(_form_path(form)):
             raise Refused(error("template.exists", f"form {form} already exists", "", f"template delete {form}"))
-        _write(
+        _create_form_file(
             form,
             _build_parameter_form(form, [files.load(name) for name in templates], dict(value.split("=", 1) for value in values)),
         )
@@ -318,7 +320,9 @@ class TemplateLevel(Level):
             changed = editing.load(configure.edit.now, definitions, editing.LoadMethod.REPLACE, (), running)
             self.output.print_reports(configure.edit.replace(changed))
         else:
-            add_definitions(configure, definitions, is_forced=method == "update", remedy="template apply update changes it")
+            add_definitions_to_pending_edit(
+                configure, definitions, is_forced=method == "update", remedy="template apply update changes it"
+            )
         return True
 
     @command("delete FORM [force]", "delete a form", completes=("form", "force"), destructive=True)
@@ -351,7 +355,7 @@ class TemplateLevel(Level):
         """
         text = read_commands(_form_path(name), self.output)
         if cluster_script.TEMPLATE_BODY_MARKER in text:
-            return (ScriptStep("cib", cluster_script.expand_template_form(text, name)),)
+            return (ScriptStep("cib", cluster_script.expand_crmsh_template(text, name)),)
         found = [
             step for script, given in _parse_parameter_form(text, name, self.files) for step in expand_script_steps(script, given)
         ]
@@ -436,7 +440,7 @@ def saved_form_names() -> list[str]:
         return []
 
 
-def _write(name: str, text: str) -> None:
+def _create_form_file(name: str, text: str) -> None:
     try:
         os.makedirs(_forms_directory(), mode=0o700, exist_ok=True)
         # Only the owner may read the file, because its parameters may include passwords.

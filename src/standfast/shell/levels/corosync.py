@@ -17,7 +17,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.cluster_config import FILE_BYTES_MAX, LINKS_MAX, ClusterConfig, Section, parse_section_tree
+from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, LINKS_MAX, ClusterConfig, Section, parse_section_tree
 from standfast.config.corosync_conf_edit import CHANGE_CONFIRM_TIMEOUT_S_MAX, set_value, with_node_added, without_node
 from standfast.config.known_keys import SECTIONS
 from standfast.config.nodelist import is_host_name
@@ -25,7 +25,7 @@ from standfast.shell.command_context import run_tool
 from standfast.shell.command_table import CommandCall, Level, command, exactly_one, usage_error
 from standfast.shell.editing.configuration_files import run_editor
 from standfast.shell.hosts import other_nodes
-from standfast.shell.hosts.other_nodes import chosen_nodes, run_command_on_nodes
+from standfast.shell.hosts.other_nodes import run_command_on_nodes, selected_nodes_and_local_name
 from standfast.shell.preferences import Preferences
 from standfast.shell.shell_output import unreadable_file_error, unwritable_file_error
 
@@ -46,7 +46,7 @@ _STATUS_USAGE = "status [ring|quorum|qdevice|qnetd|cpg]"
 def read_cluster_config() -> ClusterConfig:
     """Return this host's parsed corosync.conf. Raise Refused if it is invalid, or OSError if it cannot be read."""
     with open(CONFIG_FILE, "rb") as file:
-        return parse_conf_without_dns(read_all_within_limit(file, FILE_BYTES_MAX))
+        return parse_conf_without_dns(read_all_within_limit(file, COROSYNC_CONF_BYTES_MAX))
 
 
 def parse_conf_without_dns(text: bytes | str) -> ClusterConfig:
@@ -65,7 +65,7 @@ def read_corosync_conf() -> str:
     """Return the text of this host's corosync.conf. Raise Refused if it is missing or unreadable."""
     try:
         with open(CONFIG_FILE, "rb") as file:
-            data = read_all_within_limit(file, FILE_BYTES_MAX)
+            data = read_all_within_limit(file, COROSYNC_CONF_BYTES_MAX)
         return io.TextIOWrapper(io.BytesIO(data), encoding="utf-8", errors="replace").read()
     except FileNotFoundError:
         remedy = "crm cluster init creates one, crm cluster join joins one"
@@ -87,7 +87,7 @@ def write_corosync_conf(text: str) -> None:
         raise unwritable_file_error(CONFIG_FILE, fault) from fault
 
 
-def require_cluster_host() -> None:
+def require_host_in_a_cluster() -> None:
     """Raise Refused if this host belongs to no cluster.
 
     Without this check, a later error would advise the user to start a cluster that does not exist.
@@ -127,7 +127,7 @@ def is_two_node() -> bool:
         return False
 
 
-def has_third_vote() -> bool:
+def has_tie_breaking_quorum_device() -> bool:
     """Return True if this host's corosync.conf configures a quorum device that breaks ties between two nodes."""
     try:
         device = read_cluster_config().quorum.device
@@ -204,7 +204,7 @@ class CorosyncLevel(Level):
 
         With --confirm, the change is rolled back automatically unless it is confirmed in time.
         """
-        words, confirm_s = _split_confirm_option(self.table["set"].usage, call.words)
+        words, confirm_s = _extract_confirm_option(self.table["set"].usage, call.words)
         if not 1 <= len(words) <= 2:
             raise usage_error(self.table["set"].usage, "Expected a path such as totem.token")
         return self.install_config(set_value(read_corosync_conf(), words[0], words[1] if len(words) == 2 else None), confirm_s)
@@ -245,7 +245,7 @@ class CorosyncLevel(Level):
     @command("edit [--confirm SECONDS]", "edit corosync.conf of all nodes with $EDITOR")
     def do_edit(self, call: CommandCall) -> bool:
         """Edit corosync.conf in the user's editor. The change applies only if the text is valid and every member accepts it."""
-        words, confirm_s = _split_confirm_option(self.table["edit"].usage, call.words)
+        words, confirm_s = _extract_confirm_option(self.table["edit"].usage, call.words)
         if words:
             raise usage_error(self.table["edit"].usage)
 
@@ -273,7 +273,7 @@ class CorosyncLevel(Level):
 
     @command("pull NODE", "copy corosync.conf from another node", completes=("node",), takes=exactly_one("a node"))
     def do_pull(self, call: CommandCall) -> bool:
-        nodes, local = chosen_nodes(self.cluster, call.words)
+        nodes, local = selected_nodes_and_local_name(self.cluster, call.words)
         (done,) = run_command_on_nodes(nodes, local, f"cat {shlex.quote(CONFIG_FILE)}")
         return (
             other_nodes.print_node_results(self.session, [done])
@@ -332,7 +332,7 @@ class CorosyncLevel(Level):
         return run_tool("corosync_cfgtool", "-R") == 0
 
 
-def _split_confirm_option(usage: str, words: Sequence[str]) -> tuple[list[str], int]:
+def _extract_confirm_option(usage: str, words: Sequence[str]) -> tuple[list[str], int]:
     """Remove `--confirm SECONDS` from the words. Return the remaining words, and the seconds or 0."""
     if "--confirm" not in words:
         return list(words), 0
@@ -358,14 +358,14 @@ class LinkLevel(Level):
     def do_show(self, _call: CommandCall) -> bool:
         """Print the links as configured in corosync.conf. `crm corosync status` shows which of them are up."""
         text = read_corosync_conf()
-        self.output.write(_links_text(text, self._node_names(text)))
+        self.output.write(_links_text(text, self._node_ids_and_names(text)))
         return True
 
     @command("add NODE=ADDRESS... [options NAME=VALUE...]", "add a link, on which each node has an address", completes=("none",))
     def do_add(self, call: CommandCall) -> bool:
         """Add a link, as in `add n1=10.0.0.1 n2=10.0.0.2 options knet_link_priority=2`."""
         text = read_corosync_conf()
-        return self._install_config(_conf_with_link_added(text, self._node_names(text), call.words))
+        return self._install_config(_conf_with_link_added(text, self._node_ids_and_names(text), call.words))
 
     @command(
         "update LINK [NODE=ADDRESS...] [options NAME=[VALUE]...]",
@@ -377,7 +377,7 @@ class LinkLevel(Level):
         if len(call.words) < 2:
             raise usage_error(self.table["update"].usage)
         text = read_corosync_conf()
-        names, link = self._node_names(text), _require_link_number(text, call.words[0])
+        names, link = self._node_ids_and_names(text), _require_link_number(text, call.words[0])
         addresses, options = _parse_link_arguments(call.words[1:])
         return self._install_config(
             _conf_with_link_options(_conf_with_link_addresses(text, names, link, addresses), link, options)
@@ -387,7 +387,7 @@ class LinkLevel(Level):
     def do_remove(self, call: CommandCall) -> bool:
         return self._install_config(_conf_without_link(read_corosync_conf(), call.words[0]))
 
-    def _node_names(self, text: str) -> list[_NodeIdAndName]:
+    def _node_ids_and_names(self, text: str) -> list[_NodeIdAndName]:
         """Return the id and name of each node in the nodelist. Names that corosync.conf lacks come from the running cluster."""
         known: dict[str, str] = {}
         with contextlib.suppress(Refused):

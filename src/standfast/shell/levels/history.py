@@ -27,9 +27,9 @@ from standfast.history.history_entries import Entry
 from standfast.history.history_text import (
     availability_table_text,
     describe_entry,
-    events_text,
     failover_details_text,
     failover_table_text,
+    format_entries_with_times,
     without_duplicates,
 )
 from standfast.shell import past_decisions
@@ -39,7 +39,7 @@ from standfast.shell.command_table import (
     CommandCall,
     Level,
     command,
-    read_options,
+    parse_command_options,
     split_output_option,
     usage_error,
 )
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
 _TRANSITION_USAGE = (
     "transition [PE] [nograph] [v...] [scores] [utilization] [actions]\ntransition log [PE]\ntransition save [PE [DRAFT]]"
 )
-EVENTS_SHOWN = 20
-LOG_LINES_SHOWN = 50
+EVENTS_SHOWN_BY_DEFAULT = 20
+LOG_LINES_SHOWN_BY_DEFAULT = 50
 _TIME_UNITS = ("day", "week", "month", "hour", "minute")
 
 
@@ -74,7 +74,10 @@ class HistoryLevel(Level):
         """
         since_us, is_json = self._parse_options_and_reject_arguments(call, "events")
         self._print_events(
-            self._read_history_entries(is_json=is_json), since_us, is_json=is_json, last=0 if since_us else EVENTS_SHOWN
+            self._read_history_entries(is_json=is_json),
+            since_us,
+            is_json=is_json,
+            last=0 if since_us else EVENTS_SHOWN_BY_DEFAULT,
         )
         if not is_json:
             self._print_current_problems()
@@ -83,14 +86,14 @@ class HistoryLevel(Level):
     def _print_current_problems(self) -> None:
         """Print the cluster's current problems and their remedies, if there are any."""
         from standfast.api.status_json import cluster_state_from_json
-        from standfast.diagnosis.cluster_findings import findings
+        from standfast.diagnosis.cluster_findings import find_cluster_problems
         from standfast.shell.hosts.all_nodes import engine_status_with_peer_traffic
 
         try:
             status = self.cluster.status()
         except Refused:
             return  # the manager is not running, so only the history file is available
-        found = findings(
+        found = find_cluster_problems(
             status, cluster_state_from_json(status["situation"]), engine_status_with_peer_traffic(self.session), self.cluster.cib
         )
         lines = [f"  {finding.what}\n    what to do: {finding.remedy}" for finding in found]
@@ -156,7 +159,7 @@ class HistoryLevel(Level):
         number = [word for word in words[:1] if not word.startswith("-")]
         if sum(word.startswith("--with") for word in words) > 1:
             raise usage_error(self.table["replay"].usage, "one thing is changed at a time")
-        change = read_options(self.table["replay"].usage, words[len(number) :], ("--with",)).get("--with", "")
+        change = parse_command_options(self.table["replay"].usage, words[len(number) :], ("--with",)).get("--with", "")
         entries = self._read_history_entries(is_json=is_json)
         chosen = _selected_failover(entries, number)
         root, origin = self._cib_for_failover(entries, chosen)
@@ -205,16 +208,16 @@ class HistoryLevel(Level):
     @command("log [NODE...] [--since TIME]", "lines of the log, of this node or of others (by ssh)", completes=("node",))
     def do_log(self, call: CommandCall) -> bool:
         """Print the last 50 log lines, or all lines since TIME, of this node or the named nodes."""
-        from standfast.shell.hosts.node_services import log_lines
+        from standfast.shell.hosts.node_services import read_cluster_log_since
 
         words, since_us, _ = self._parse_common_options(call, "log")
         if not words:
-            lines = log_lines(since_us // US_PER_S, int(self.session.now_s()))
-            self.output.write("\n".join(lines if since_us else lines[-LOG_LINES_SHOWN:]))
+            lines = read_cluster_log_since(since_us // US_PER_S, int(self.session.now_s()))
+            self.output.write("\n".join(lines if since_us else lines[-LOG_LINES_SHOWN_BY_DEFAULT:]))
             return True
-        from standfast.shell.hosts.other_nodes import chosen_nodes, run_command_on_nodes
+        from standfast.shell.hosts.other_nodes import run_command_on_nodes, selected_nodes_and_local_name
 
-        nodes, local = chosen_nodes(self.cluster, words)
+        nodes, local = selected_nodes_and_local_name(self.cluster, words)
         flag = f" --since {since_us // US_PER_S}" if since_us else ""
         done = run_command_on_nodes(nodes, local, f"crm history log{flag}")
         self.output.write("".join(item.out.decode(errors="replace") for item in done))
@@ -253,10 +256,10 @@ class HistoryLevel(Level):
         if call.words[:1] in ((), ("--since",)):
             return self.do_transitions(call)
 
-        from standfast.shell.simulate_command import WORDS, simulate
+        from standfast.shell.simulate_command import SIMULATE_KEYWORDS, simulate
 
         verb = call.words[0] if call.words[:1] in (("log",), ("save",)) else ""
-        names = [word for word in call.words[bool(verb) :] if verb or not (word in WORDS or re.fullmatch("v+", word))]
+        names = [word for word in call.words[bool(verb) :] if verb or not (word in SIMULATE_KEYWORDS or re.fullmatch("v+", word))]
         if len(names) > (2 if verb == "save" else 1):
             raise usage_error(_TRANSITION_USAGE.replace("\n", ", or "))
         path = past_decisions.saved_input_path(names[0] if names else "")
@@ -414,7 +417,7 @@ class HistoryLevel(Level):
             return True
         told = [entry for entry in without_duplicates(entries) if entry.at_us >= since_us][-last:]
         if told:
-            self.output.write(events_text(told, self._time_formatter()))
+            self.output.write(format_entries_with_times(told, self._time_formatter()))
         else:
             self.output.info("nothing is recorded" + (" since then" if since_us else ""))
         return True

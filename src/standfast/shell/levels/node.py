@@ -13,11 +13,11 @@ from standfast.crm_language.configuration import Configuration
 from standfast.crm_language.format_objects import FormatContext, format_nvpair
 from standfast.shell.command_table import CommandCall, Level, command, exactly_one, split_flags, split_output_option, usage_error
 from standfast.shell.editing import configuration_attributes
-from standfast.shell.editing.configuration_attributes import node_name
+from standfast.shell.editing.configuration_attributes import require_node_name
 from standfast.shell.editing.node_attributes import NodeAttributes
 from standfast.shell.why_and_what_if import confirm_node_is_off
 
-LIFETIMES = ("reboot", "forever")
+STANDBY_LIFETIMES = ("reboot", "forever")
 _ATTRIBUTE_USAGE_TEMPLATE = "{0} NODE set NAME VALUE\n{0} NODE delete NAME\n{0} NODE show NAME"
 
 
@@ -32,7 +32,7 @@ class NodeLevel(Level):
         words, form = split_output_option(call.words)
         root = self.cluster.cib()
         configuration = Configuration(root)
-        wanted = [node_name(configuration, name) for name in words] or sorted(configuration.node_names())
+        wanted = [require_node_name(configuration, name) for name in words] or sorted(configuration.node_names())
         shown = [self._describe_node(root, configuration, name) for name in wanted]
         if form == "json" or self.session.options.wants_json:
             self.session.write_json(shown)
@@ -55,7 +55,7 @@ class NodeLevel(Level):
         cluster.
         """
         words, _ = split_flags(call.words, "--all")
-        lifetime = words.pop() if words and words[-1] in LIFETIMES else "forever"
+        lifetime = words.pop() if words and words[-1] in STANDBY_LIFETIMES else "forever"
         names = self._target_nodes(words, is_all=len(words) < len(call.words) and "--all" in call.words)
         where = NodeAttributes(self.cluster, "status" if lifetime == "reboot" else "nodes")
         done = self.session.run_and_wait(lambda: where.put(names, "standby", "on"), follows=True)
@@ -123,7 +123,7 @@ class NodeLevel(Level):
     @command("server [NODE...]", "show a node's address: the server of a remote node, otherwise its name", completes=("node",))
     def do_server(self, call: CommandCall) -> bool:
         configuration = self.cluster.configuration()
-        for name in [node_name(configuration, word) for word in call.words] or configuration.node_names():
+        for name in [require_node_name(configuration, word) for word in call.words] or configuration.node_names():
             remote = configuration.find(name)
             server = (
                 configuration_attributes.get_attribute(remote.element, configuration_attributes.INSTANCE_ATTRIBUTES_TAG, "server")
@@ -161,7 +161,7 @@ class NodeLevel(Level):
         if len(words) < 3 or words[1] not in ("set", "delete", "show") or (words[1] == "set") != (len(words) == 4):
             raise usage_error(_ATTRIBUTE_USAGE_TEMPLATE.format(call.name).replace("\n", " | "))
         given, verb, key = words[:3]
-        name = node_name(self.cluster.configuration(), given)
+        name = require_node_name(self.cluster.configuration(), given)
         if verb == "show":
             found = attributes.get(name, key)
             if found is None:
@@ -185,7 +185,7 @@ class NodeLevel(Level):
         if is_all:
             return list(configuration.node_names())
         local = words or [str(self.cluster.status()["local_node"]) or os.uname().nodename]
-        return [node_name(configuration, name) for name in local]
+        return [require_node_name(configuration, name) for name in local]
 
     def _describe_node(self, root: etree._Element, configuration: Configuration, name: str) -> dict[str, Any]:
         found = configuration.find_node(name)

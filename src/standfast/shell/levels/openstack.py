@@ -64,7 +64,7 @@ class OpenStackLevel(Level):
         words, form = split_output_option(call.words)
         left, found, root = self._read_desired_state(words, call.name)
         items = work.resolve_addresses(found, left)
-        work.check_source_addresses(items, is_forced=self.session.options.is_forced)
+        work.require_valid_source_addresses(items, is_forced=self.session.options.is_forced)
         with self.open_worker(found.cloud) as worker:
             self.session.output.print_reports(
                 work.check_subnet_overlap(worker, found, items, is_forced=self.session.options.is_forced)
@@ -126,11 +126,11 @@ class OpenStackLevel(Level):
         changes: list[Report] = []
         with self.open_worker(found.cloud) as worker:
             survey = work.query_cloud_state(worker, found, is_deep=True)
-            listed, kind = work.findings(found, survey), work.describe_cloud_type(found, survey)
+            listed, kind = work.find_cloud_problems(found, survey), work.describe_cloud_type(found, survey)
             if wants_fix and any(finding.mend for finding in listed):
                 changes = self._apply_safe_repairs(worker, found, listed, root)
                 _, found, root = self._read_desired_state(words, call.name)
-                listed = work.findings(found, work.query_cloud_state(worker, found, is_deep=True))
+                listed = work.find_cloud_problems(found, work.query_cloud_state(worker, found, is_deep=True))
 
         reports = [finding.report for finding in listed]
         is_good = not any(report.severity in (Severity.ERROR, Severity.WARNING) for report in reports)
@@ -177,7 +177,9 @@ class OpenStackLevel(Level):
         """
         if root is None or wanted_addresses.cluster_property(root, wanted_addresses.ID):
             return desired
-        self.session.cluster.apply(work.set_property_operations(root, wanted_addresses.ID, secrets.token_hex(CLUSTER_ID_BYTES)))
+        self.session.cluster.apply(
+            work.cib_operations_to_set_property(root, wanted_addresses.ID, secrets.token_hex(CLUSTER_ID_BYTES))
+        )
         again = wanted_addresses.read_desired_state(self.session.cluster.cib(), cloud=desired.cloud)
         return replace(desired, cluster=again.cluster) if again is not None else desired
 
@@ -204,7 +206,7 @@ class OpenStackLevel(Level):
         listed = wanted_addresses.cluster_property(root, wanted_addresses.ALLOW).replace(",", " ").split()
         after = modify(listed)
         if after != listed:
-            self.session.cluster.apply(work.set_property_operations(root, wanted_addresses.ALLOW, " ".join(after)))
+            self.session.cluster.apply(work.cib_operations_to_set_property(root, wanted_addresses.ALLOW, " ".join(after)))
 
     def _apply_safe_repairs(self, worker: Any, desired: DesiredState, findings: Sequence[Finding], root: Any) -> list[Report]:
         """Repair the problems in `findings` that can be fixed without affecting other users of the cloud.
@@ -223,7 +225,7 @@ class OpenStackLevel(Level):
             done = work.reconcile_cloud_state(worker, self._with_cluster_id(desired, root))
             changes += [*done.changes, *done.troubles]
         if root is not None and any(finding.mend == "dvr" for finding in findings):
-            self.session.cluster.apply(work.set_property_operations(root, wanted_addresses.DVR, "true"))
+            self.session.cluster.apply(work.cib_operations_to_set_property(root, wanted_addresses.DVR, "true"))
             changes.append(Report("openstack.property", Severity.NOTICE, "openstack-dvr=true is set"))
         return changes
 

@@ -26,7 +26,7 @@ class RaLevel(Level):
         """Print the agent classes. The `ocf` line also lists its providers, as in `ocf / heartbeat pacemaker`."""
         from standfast.host import installed_agents
 
-        for name in installed_agents.classes():
+        for name in installed_agents.list_agent_classes():
             found = installed_agents.providers() if name == "ocf" else ()
             self.output.write(f"{name} / {' '.join(found)}" if found else name)
         return True

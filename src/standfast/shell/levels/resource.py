@@ -102,7 +102,7 @@ class ResourceLevel(Level):
 
         words, form = split_output_option(call.words)
         words, is_full = split_flags(words, "full", "--full")
-        words, at = _split_option(words, "--at")
+        words, at = _extract_option_value(words, "--at")
         if len(words) != 1:
             raise usage_error("why RSC [--at TIME] [full]")
         return explain_resource_placement(
@@ -131,12 +131,12 @@ class ResourceLevel(Level):
     @command("start RSC...", "let resources run (target-role=Started)", completes=("resource",))
     def do_start(self, call: CommandCall) -> bool:
         """Set target-role=Started on resources. For a cloned resource, the attribute is set on the clone."""
-        return self._set_meta(self._resource_arguments(call), "target-role", "Started", follows=True)
+        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Started", follows=True)
 
     @command("stop RSC...", "stop resources (target-role=Stopped)", completes=("resource",), destructive=True)
     def do_stop(self, call: CommandCall) -> bool:
         """Set target-role=Stopped on resources, so that they stay stopped until the user starts them."""
-        return self._set_meta(self._resource_arguments(call), "target-role", "Stopped", follows=True)
+        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Stopped", follows=True)
 
     @command("restart RSC...", "stop resources, wait, start them again", completes=("resource",), destructive=True)
     def do_restart(self, call: CommandCall) -> bool:
@@ -146,11 +146,11 @@ class ResourceLevel(Level):
         for name in names:
             configuration_attributes.require_resource(configuration, name)  # check all names before stopping anything
         self.output.info(f"ordering {', '.join(names)} to stop")
-        if not self._set_meta(names, "target-role", "Stopped", follows=True):
+        if not self._set_meta_attribute(names, "target-role", "Stopped", follows=True):
             return False
         has_rested = self.cluster.wait()
         self.output.info(f"ordering {', '.join(names)} to start")
-        return self._set_meta(names, "target-role", "Started", follows=True) and has_rested
+        return self._set_meta_attribute(names, "target-role", "Started", follows=True) and has_rested
 
     @command("promote RSC", "promote a promotable clone", completes=("resource",), takes=exactly_one())
     def do_promote(self, call: CommandCall) -> bool:
@@ -162,18 +162,18 @@ class ResourceLevel(Level):
 
     @command("manage RSC...", "let the cluster start, stop and recover resources", completes=("resource",))
     def do_manage(self, call: CommandCall) -> bool:
-        return self._set_meta(self._resource_arguments(call), "is-managed", "true")
+        return self._set_meta_attribute(self._resource_arguments(call), "is-managed", "true")
 
     @command("unmanage RSC...", "stop managing resources; they are still monitored", completes=("resource",))
     def do_unmanage(self, call: CommandCall) -> bool:
-        return self._set_meta(self._resource_arguments(call), "is-managed", "false")
+        return self._set_meta_attribute(self._resource_arguments(call), "is-managed", "false")
 
     @command("maintenance RSC [on|off]", "stop managing and monitoring a resource", completes=("resource", "on_off"))
     def do_maintenance(self, call: CommandCall) -> bool:
         switch = call.words[1].lower() if len(call.words) == 2 else "on"
         if not 1 <= len(call.words) <= 2 or switch not in ("on", "off", "true", "false"):
             raise usage_error("maintenance RSC [on|off|true|false]")
-        return self._set_meta(call.words[:1], "maintenance", "false" if switch in ("off", "false") else "true")
+        return self._set_meta_attribute(call.words[:1], "maintenance", "false" if switch in ("off", "false") else "true")
 
     @command(
         "move RSC [NODE] [LIFETIME] [force]",
@@ -204,13 +204,13 @@ class ResourceLevel(Level):
     @command("cleanup [RSC] [NODE] [force]", "clear failures and probe again", completes=("resource", "node"))
     def do_cleanup(self, call: CommandCall) -> bool:
         """Clear the failures of resources. Naming a member cleans up its whole group or clone, unless `force` is given."""
-        return self._clean_up(call, refresh=False)
+        return self._clean_up_or_refresh_resources(call, refresh=False)
 
     @command(
         "refresh [RSC] [NODE] [force]", "clear the operation history and probe again", "reprobe", completes=("resource", "node")
     )
     def do_refresh(self, call: CommandCall) -> bool:
-        return self._clean_up(call, refresh=True)
+        return self._clean_up_or_refresh_resources(call, refresh=True)
 
     @command(
         "failcount RSC show NODE\nfailcount RSC set NODE VALUE\nfailcount RSC delete NODE",
@@ -226,7 +226,7 @@ class ResourceLevel(Level):
 
         configuration = self.cluster.configuration()
         configuration_attributes.require_resource(configuration, words[0])
-        node, counts = configuration_attributes.node_name(configuration, words[2]), FailCounts(self.cluster)
+        node, counts = configuration_attributes.require_node_name(configuration, words[2]), FailCounts(self.cluster)
         if words[1] == "show":
             value = counts.total(node, words[0])
             text = "INFINITY" if value >= INFINITY else str(value)
@@ -319,12 +319,12 @@ class ResourceLevel(Level):
         """Enable tracing of an agent's operations to files in DIR or the default directory. `probe` means a monitor with
         interval 0.
         """
-        from standfast.shell.editing.resource_inspection import TRACE_FOLDER, parse_trace_arguments, trace
+        from standfast.shell.editing.resource_inspection import TRACE_FOLDER, enable_tracing, parse_trace_arguments
 
         wanted = parse_trace_arguments(call.words)
         if wanted is None:
             raise usage_error(f"{call.name} RSC [OPERATION] [INTERVAL] [DIR]")
-        done = self.session.change(lambda configuration: trace(configuration, wanted))
+        done = self.session.change(lambda configuration: enable_tracing(configuration, wanted))
         what = f"steps are written to {wanted.folder or TRACE_FOLDER} from the next {wanted.operation or 'operation'} on"
         self.output.info(f"{what}; crm resource untrace {quoted(wanted.resource)} ends it")
         return done
@@ -332,13 +332,13 @@ class ResourceLevel(Level):
     @command("untrace RSC [OPERATION] [INTERVAL]", "stop tracing", completes=("resource", "agent_action"))
     def do_untrace(self, call: CommandCall) -> bool:
         """Disable tracing of the named operation, or of all operations of the resource."""
-        from standfast.shell.editing.resource_inspection import parse_trace_arguments, untrace
+        from standfast.shell.editing.resource_inspection import disable_tracing, parse_trace_arguments
 
         wanted = parse_trace_arguments(call.words)
         if wanted is None or wanted.folder:
             raise usage_error(f"{call.name} RSC [OPERATION] [INTERVAL]")
         found: list[bool] = []
-        done = self.session.change(lambda configuration: found.append(untrace(configuration, wanted)))
+        done = self.session.change(lambda configuration: found.append(disable_tracing(configuration, wanted)))
         if not found[-1]:
             self.output.info(f"{wanted.resource} was not traced")
         return done
@@ -348,7 +348,7 @@ class ResourceLevel(Level):
             raise usage_error(self.find(call.name)[0].usage, "Expected at least one resource as argument")
         return call.words
 
-    def _set_meta(self, names: Sequence[str], attribute: str, value: str, *, follows: bool = False) -> bool:
+    def _set_meta_attribute(self, names: Sequence[str], attribute: str, value: str, *, follows: bool = False) -> bool:
         notes: list[str] = []
         obstacles: list[str] = []
         is_forced = self.is_forced
@@ -361,7 +361,7 @@ class ResourceLevel(Level):
                     configuration, name, attribute, value, is_forced=is_forced
                 )
             ]
-            obstacles[:] = [configuration_attributes.cluster_override_note(configuration, attribute, value)]
+            obstacles[:] = [configuration_attributes.note_if_cluster_option_overrides(configuration, attribute, value)]
 
         done = self.session.change(alter, follows=follows)
         for note in notes:
@@ -382,7 +382,7 @@ class ResourceLevel(Level):
 
         return self.session.change(alter, follows=True)
 
-    def _clean_up(self, call: CommandCall, *, refresh: bool) -> bool:
+    def _clean_up_or_refresh_resources(self, call: CommandCall, *, refresh: bool) -> bool:
         words, is_forced = split_flags(call.words, "force", "--force")
         if len(words) > 2:
             raise usage_error(f"{call.name} [RSC] [NODE] [force]")
@@ -401,7 +401,7 @@ class ResourceLevel(Level):
         return done
 
 
-def _split_option(words: Sequence[str], name: str) -> tuple[list[str], str]:
+def _extract_option_value(words: Sequence[str], name: str) -> tuple[list[str], str]:
     """Remove the option `NAME VALUE` or `NAME=VALUE` from the words. Return the remaining words, and the value or ""."""
     left: list[str] = []
     value = ""

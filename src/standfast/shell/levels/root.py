@@ -80,12 +80,12 @@ class RootLevel(Level):
         The exit code is that of a monitoring plugin: 0 healthy, 1 needs attention, 2 a service is down, 3 the cluster cannot
         be queried.
         """
-        from standfast.shell.doctor import OK, doctor
+        from standfast.shell.doctor import OK, run_doctor_command
 
         words, form = split_output_option(call.words)
         if words or form == "xml":
             raise usage_error("doctor [-o json]")
-        self.session.custom_exit_code = doctor(
+        self.session.custom_exit_code = run_doctor_command(
             self.session, is_json=form == "json" or (not form and self.session.options.wants_json)
         )
         return self.session.custom_exit_code == OK
@@ -100,7 +100,7 @@ class RootLevel(Level):
         from standfast.host.sbd_host import is_watcher_running
         from standfast.shell.agent_lookup import cached_metadata
         from standfast.shell.editing.configuration_faults import is_ipv6_router
-        from standfast.shell.levels.corosync import has_third_vote, is_two_node
+        from standfast.shell.levels.corosync import has_tie_breaking_quorum_device, is_two_node
 
         configuration = self.cluster.configuration()
         reports = [
@@ -111,7 +111,7 @@ class RootLevel(Level):
                 is_watched=is_watcher_running,
                 is_ipv6_router=is_ipv6_router,
             ),
-            *sbd_faults(configuration.root, has_third_vote=has_third_vote()),
+            *sbd_faults(configuration.root, has_third_vote=has_tie_breaking_quorum_device()),
             *missing_data_protection_warnings(configuration),
         ]
         if risk := split_brain_warning(configuration.root, is_two_node=is_two_node()):

@@ -10,9 +10,9 @@ from standfast.base.primitive_settings import fencing_devices
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.compat.sbd_times import (
-    SetDeviceTimeout,
-    SetDiskTimeouts,
-    SetTimeoutProperty,
+    ClusterPropertyTimeoutFix,
+    FenceDeviceTimeoutFix,
+    SbdDiskTimeoutsFix,
     TimeoutFix,
     fencing_timeout_ms,
     min_fencing_timeout_s,
@@ -21,7 +21,7 @@ from standfast.compat.sbd_times import (
     watchdog_timeout_s,
 )
 from standfast.config.service_defaults import (
-    crashdump_timeout_of,
+    configured_crashdump_timeout_s,
     parse_environment_file,
     variables_to_disable_crashdump,
     variables_to_enable_crashdump,
@@ -37,7 +37,7 @@ from standfast.shell.editing.configuration_attributes import (
 )
 from standfast.shell.editing.configure_session import EditState
 from standfast.shell.hosts import sbd_setup
-from standfast.shell.levels.corosync import has_third_vote
+from standfast.shell.levels.corosync import has_tie_breaking_quorum_device
 
 CRASHDUMP_TIMEOUT_OPTION = "crashdump-watchdog-timeout"
 MINIMUM_SECONDS_BY_TIMEOUT = {
@@ -48,7 +48,7 @@ MINIMUM_SECONDS_BY_TIMEOUT = {
     CRASHDUMP_TIMEOUT_OPTION: 1,
 }
 """The minimum value, in seconds, of each SBD timeout. The crash dump timeout is stored on each host, the others on the disks."""
-AUTOMATIC_FIXES_MAX = 10
+AUTOMATIC_TIMEOUT_FIXES_MAX = 10
 WATCHDOG_DEVICE_OPTION = "watchdog-device"
 CONFIGURE_SHOW_SECTIONS = ("disk_metadata", "sysconfig", "property")
 _SBD_CLUSTER_PROPERTIES = ("have-watchdog", "stonith-enabled", "stonith-timeout", "stonith-watchdog-timeout")
@@ -86,22 +86,24 @@ class SbdLevel(Level):
             sbd_setup.raise_if_any_host_failed(started, "sbd does not start everywhere")
         applied: list[TimeoutFix] = []
         # Repeat, because one fix may require another. For example, a longer msgwait needs a longer stonith-timeout.
-        while len(applied) < AUTOMATIC_FIXES_MAX:
-            faults = sbd_command.sbd_faults_with_fixes(self.cluster.configuration().root, has_third_vote=has_third_vote())
+        while len(applied) < AUTOMATIC_TIMEOUT_FIXES_MAX:
+            faults = sbd_command.sbd_faults_with_fixes(
+                self.cluster.configuration().root, has_third_vote=has_tie_breaking_quorum_device()
+            )
             fix = next((each.fix for each in faults if each.fix is not None and each.fix not in applied), None)
             if fix is None:
                 break
             applied.append(fix)
             self.output.write(fix.command())
-            self._apply_fix(fix)
+            self._apply_timeout_fix(fix)
 
-    def _apply_fix(self, fix: TimeoutFix) -> None:
+    def _apply_timeout_fix(self, fix: TimeoutFix) -> None:
         match fix:
-            case SetDiskTimeouts():
+            case SbdDiskTimeoutsFix():
                 self.do_configure(CommandCall("configure", fix.arguments()))
-            case SetTimeoutProperty(name, seconds):
+            case ClusterPropertyTimeoutFix(name, seconds):
                 self.session.change(lambda configuration: set_cluster_property(configuration, name, str(seconds)))
-            case SetDeviceTimeout(device, name, seconds):
+            case FenceDeviceTimeoutFix(device, name, seconds):
                 self.session.change(
                     lambda found: set_attribute(
                         found, require_resource(found, device), INSTANCE_ATTRIBUTES_TAG, name, str(seconds)
@@ -116,7 +118,7 @@ class SbdLevel(Level):
         """Implement `cluster health sbd`: check the hosts, disks and timeouts, and return True if all are in order."""
         runs_everywhere = self.do_status(CommandCall("status", ()))
         root = self.cluster.configuration().root
-        faults = sbd_command.sbd_faults(root, has_third_vote=has_third_vote())
+        faults = sbd_command.sbd_faults(root, has_third_vote=has_tie_breaking_quorum_device())
         self.output.print_reports(faults)
         is_used = self._is_sbd_in_use()
         if not is_used:
@@ -160,7 +162,7 @@ class SbdLevel(Level):
         if call.words[0] == "add":
             _require_readable_disks([disk for disk in before if disk not in disks], disks, is_only=len(before) == 1)
             after = [*before, *(disk for disk in disks if disk not in before)]
-            sbd_setup.check_disks(after)
+            sbd_setup.require_valid_sbd_disks(after)
             if not sbd_setup.write_missing_sbd_headers(self.session, after, is_agreed=self.is_forced):
                 return False
         else:
@@ -235,8 +237,8 @@ class SbdLevel(Level):
 
         def change(hosts: sbd_setup.ClusterHostNames, undo: ExitStack) -> None:
             for disk in disks if timeouts_s else ():
-                undo.callback(sbd_command.create_disk, disk, before[disk])
-                sbd_command.create_disk(disk, new)
+                undo.callback(sbd_command.initialize_sbd_disk, disk, before[disk])
+                sbd_command.initialize_sbd_disk(disk, new)
             if watchdog_device:
                 sbd_setup.update_settings_files(hosts, lambda _: {"SBD_WATCHDOG_DEV": watchdog_device}, undo)
             if CRASHDUMP_TIMEOUT_OPTION in timeouts_s:
@@ -258,7 +260,7 @@ class SbdLevel(Level):
     @staticmethod
     def _crashdump_timeout_s() -> int:
         file = settings_file()
-        return crashdump_timeout_of(parse_environment_file(file.read_text(errors="replace"))) if file is not None else 0
+        return configured_crashdump_timeout_s(parse_environment_file(file.read_text(errors="replace"))) if file is not None else 0
 
     def _warn_if_no_crash_kernel(self, hosts: sbd_setup.ClusterHostNames) -> None:
         without = [done.node for done in sbd_setup.run_on_hosts(hosts, "grep -qx 1 /sys/kernel/kexec_crash_loaded") if done.code]

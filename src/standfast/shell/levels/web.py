@@ -16,7 +16,7 @@ from standfast.shell.hosts.node_services import control_systemd_unit
 
 WEB_SYSTEMD_UNIT = "standfast-web.service"
 OPTIONS_FILE = Path("/etc/default/standfast-web")
-CERTIFICATE = Path("/etc/standfast/web.pem")
+CERTIFICATE_FILE = Path("/etc/standfast/web.pem")
 
 
 class WebLevel(Level):
@@ -42,7 +42,7 @@ class WebLevel(Level):
 
     @command("status", "show whether the page is on, where, and who is logged in")
     def do_status(self, _call: CommandCall) -> bool:
-        answer = web_page.query_status()
+        answer = web_page.query_web_service_status()
         self.output.write(f"The page of this node is on: {answer['address']}")
         if answer["fingerprint"]:
             self.output.write(f"SHA-256 of its certificate: {answer['fingerprint']}")
@@ -72,10 +72,10 @@ class WebLevel(Level):
         """Save the web interface's listen address. For a non-loopback address, also create a certificate if there is none."""
         host, port = parse_host_and_port(address)
         try:
-            if not is_loopback(host) and not CERTIFICATE.exists():
+            if not is_loopback(host) and not CERTIFICATE_FILE.exists():
                 names = dict.fromkeys((socket.getfqdn(), socket.gethostname(), host))
-                make_certificate(CERTIFICATE, tuple(names), datetime.now(UTC))
-                self.output.info(f"made {CERTIFICATE}; you can replace it with your own certificate and key")
+                make_certificate(CERTIFICATE_FILE, tuple(names), datetime.now(UTC))
+                self.output.info(f"made {CERTIFICATE_FILE}; you can replace it with your own certificate and key")
             shown = f"[{host}]" if ":" in host else host
             OPTIONS_FILE.write_text(f'OPTIONS="--listen {shown}:{port}"\n')
         except OSError as fault:

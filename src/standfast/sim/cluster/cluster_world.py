@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from standfast.agents.ip.ip_effects import IpInput, NeighbourHeard
+from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, IpInput
 from standfast.base.effects import TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -246,7 +246,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
 
     def _deliver_arp_event(self, node: NodeId, event: IpInput) -> None:
         machine = self.machines[node]
-        if not isinstance(event, NeighbourHeard) or event.ip in machine.kernel.watched:
+        if not isinstance(event, ArpOrNdpFrameReceived) or event.ip in machine.kernel.watched:
             machine.keeper.handle_or_queue_event(event)
 
     def cut_off(self, host: EngineHost) -> str:

@@ -19,8 +19,8 @@ from standfast.sim.simulated_engine import SimulationWorld
 
 CLIENT_PING_INTERVAL_US = 250 * US_PER_MS
 CLIENT_ARP_CACHE_STALE_US = 10 * US_PER_S
-FIRST_CLIENT_PORT = 100
-FOREIGN_HOST_PORT = 99
+FIRST_CLIENT_SWITCH_PORT = 100
+FOREIGN_HOST_SWITCH_PORT = 99
 STALE_NEIGHBOUR_AGE_S = 60
 FOREIGN_HOST_MAC = b"\xaa\x00\x00\x00\x00\x01"
 GATEWAY_MAC = b"\xaa\x00\x00\x00\x00\x02"
@@ -50,7 +50,7 @@ class FailoverIpClient:
 
     @property
     def ip(self) -> str:
-        return f"172.16.0.{200 + self.id - FIRST_CLIENT_PORT}"
+        return f"172.16.0.{200 + self.id - FIRST_CLIENT_SWITCH_PORT}"
 
 
 @dataclass(slots=True)
@@ -160,12 +160,12 @@ class NetworkSegment:
         """
         seen, is_on = self._seen.get(address), self._kernels[node].is_reachable
         if self.switch == "proxy" and target_mac in (b"", GATEWAY_MAC) and is_on:
-            self._deliver_later(node, ip.NeighbourHeard(NIC, address, GATEWAY_MAC, "reply"))
+            self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, GATEWAY_MAC, "reply"))
             if target_mac:
-                self._deliver_later(node, ip.NeighbourHeard(NIC, address, target_mac, "proxy"))
+                self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, target_mac, "proxy"))
         remembers = self.switch in ("stale", "ovn") or (self.switch == "suppress" and not target_mac)
         if remembers and is_on and seen is not None and seen != node:
-            self._deliver_later(node, ip.NeighbourHeard(NIC, address, mac_of(seen), "reply"))
+            self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(seen), "reply"))
             if not target_mac:
                 return  # The switch has answered the ARP request itself, and does not forward it to the hosts.
         if target_mac:
@@ -175,11 +175,11 @@ class NetworkSegment:
             if other == node or not self.can_deliver(node, other) or self._is_frame_lost():
                 continue
             if address in kernel.watched:
-                self._deliver_later(other, ip.NeighbourHeard(NIC, address, mac_of(node), "probe"))
+                self._deliver_later(other, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(node), "probe"))
             if address in kernel.held and self.can_deliver(other, node) and not self._is_frame_lost():
-                self._deliver_later(node, ip.NeighbourHeard(NIC, address, mac_of(other), "reply"))
-        if address == self.stranger and self.can_deliver(node, FOREIGN_HOST_PORT):
-            self._deliver_later(node, ip.NeighbourHeard(NIC, address, FOREIGN_HOST_MAC, "reply"))
+                self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(other), "reply"))
+        if address == self.stranger and self.can_deliver(node, FOREIGN_HOST_SWITCH_PORT):
+            self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, FOREIGN_HOST_MAC, "reply"))
 
     def _send_unicast_probe(self, node: NodeId, address: str, target_mac: bytes) -> None:
         for other, kernel in self._kernels.items():
@@ -190,13 +190,13 @@ class NetworkSegment:
                 and not self._is_frame_lost()
             ):
                 if self.switch not in ("stale", "ovn"):
-                    self._deliver_later(node, ip.NeighbourHeard(NIC, address, target_mac, "reply"))
+                    self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, target_mac, "reply"))
                 if other not in self.firewalled:
-                    self._deliver_later(node, ip.NeighbourHeard(NIC, address, target_mac, "echo"))
+                    self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, target_mac, "echo"))
                 elif address in kernel.watched:
-                    self._deliver_later(other, ip.NeighbourHeard(NIC, address, mac_of(node), "probe"))
-        if target_mac == FOREIGN_HOST_MAC and address == self.stranger and self.can_deliver(node, FOREIGN_HOST_PORT):
-            self._deliver_later(node, ip.NeighbourHeard(NIC, address, FOREIGN_HOST_MAC, "reply"))
+                    self._deliver_later(other, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(node), "probe"))
+        if target_mac == FOREIGN_HOST_MAC and address == self.stranger and self.can_deliver(node, FOREIGN_HOST_SWITCH_PORT):
+            self._deliver_later(node, ip.ArpOrNdpFrameReceived(NIC, address, FOREIGN_HOST_MAC, "reply"))
 
     def announce(self, node: NodeId, address: str) -> None:
         """Send a gratuitous ARP for `address` from `node`."""
@@ -204,12 +204,12 @@ class NetworkSegment:
         self.announced[address, node] = self._world.now_us
         for other, kernel in self._kernels.items():
             if other != node and address in kernel.watched and self.can_deliver(node, other) and not self._is_frame_lost():
-                self._deliver_later(other, ip.NeighbourHeard(NIC, address, mac_of(node), "announcement"))
+                self._deliver_later(other, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(node), "announcement"))
         for client in self.clients.values():
             if self._pinged in ("", address) and self.can_deliver(node, client.id) and not self._is_frame_lost():
                 client.cached, client.silent_us = int(node), None
 
-    def broadcast_pinged_neighbours(self, node: NodeId, effect: ip.ShareWitnesses) -> None:
+    def broadcast_list_of_pinged_neighbours(self, node: NodeId, effect: ip.ShareWitnesses) -> None:
         """Tell the other nodes, by Ethernet broadcast, which neighbours `node` pings to check its own connectivity.
 
         The frame is not an IP packet, so it is dropped if the segment simulates a cloud network with port security.
@@ -256,7 +256,7 @@ class NetworkSegment:
                 continue
             asked_us = survey.asked_us.setdefault(address, self._world.now_us)
             if self.can_deliver(node, port) and self.can_deliver(port, node) and not self._is_survey_reply_lost(survey):
-                survey.was_silent |= self._world.now_us - asked_us >= ip.SURVEY_REPLY_TIME_MS * US_PER_MS
+                survey.was_silent |= self._world.now_us - asked_us >= ip.EXPECTED_ARP_REPLY_TIME_MS * US_PER_MS
                 survey.answered.append(address)
         if first and (survey.answered or (survey.mirrored and not survey.effect.is_strict)):
             self._at(0 if survey.effect.ends_at_first_answer else 20 * US_PER_MS, lambda: self._finish_survey(node, survey))
@@ -302,8 +302,8 @@ class NetworkSegment:
         # The node answers for that address on this segment too, because Linux answers ARP on any interface.
         if address.startswith("10."):
             return number if number in self._kernels else None
-        if number >= FIRST_CLIENT_PORT * 2 and number - FIRST_CLIENT_PORT in self.clients:
-            return number - FIRST_CLIENT_PORT
+        if number >= FIRST_CLIENT_SWITCH_PORT * 2 and number - FIRST_CLIENT_SWITCH_PORT in self.clients:
+            return number - FIRST_CLIENT_SWITCH_PORT
         node = NodeId(number - 10)
         return node if address.startswith("172.16.") and node in self._kernels else None
 
@@ -316,7 +316,7 @@ class NetworkSegment:
         """Create `count` clients that periodically ping `address`."""
         self._pinged = address
         for n in range(count):
-            client = FailoverIpClient(FIRST_CLIENT_PORT + n)
+            client = FailoverIpClient(FIRST_CLIENT_SWITCH_PORT + n)
             self.clients[client.id] = client
             self._at(self._chance.below(CLIENT_PING_INTERVAL_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
@@ -326,7 +326,7 @@ class NetworkSegment:
         """
         contacts = self._kernels[node].contacts
         if client_ip not in contacts:
-            self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighboursRead(NIC, self.neighbours_of(node))))
+            self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighbourTableReceived(NIC, self.neighbours_of(node))))
         contacts[client_ip] = self._world.now_us
 
     def _ping(self, client: FailoverIpClient, address: str) -> None:

@@ -18,7 +18,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, Entropy, NodeId
-from standfast.base.operations import AgentExited, KillAgent, NativeOperationDone, NativeResourceChanged, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, NativeOperationDone, NativeResourceStateChanged, RunAgent
 from standfast.base.report import LogReport, Refused, Report, error
 from standfast.cib.journal import RecoveredRecord, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -28,7 +28,7 @@ from standfast.engine.engine_effects import Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor import executor_effects as ex
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
-from standfast.processes.manager import ManagerEventRouter, NodeSettings
+from standfast.processes.manager import ManagerEventRouter, ManagerStartupSettings
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_kernel import DiskFault, PendingWrite, SimulatedDisk, SimulatedKernel
 from standfast.sim.cluster.simulated_processes import (
@@ -44,7 +44,7 @@ from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 IPC_LATENCY_US = 40
 """The latency of a message between two processes on the same host."""
 
-RETRY_INTERVAL_US = 50 * US_PER_MS
+ENGINE_RECONNECT_INTERVAL_US = 50 * US_PER_MS
 FAILED_DISK_RETRY_INTERVAL_US = 5 * US_PER_S
 QUEUED_EVENTS_MAX = 100_000
 PARALLEL_OPERATIONS_MAX = 4
@@ -128,7 +128,7 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
     def perform(self, effects: tuple[Effect, ...]) -> None:
         self._effects.extend(effects)
         while self._effects and not self.is_paused:
-            self._perform_next()
+            self._perform_next_effect()
 
     def tell(self, report: Report) -> None:
         """Log a report. This does nothing unless a subclass overrides it."""
@@ -159,12 +159,12 @@ class SimulatedProcess(ABC, Generic[Event, Effect]):
     def _step(self, event: Event | TimerFired) -> None:
         self.perform(self._decide(event))
 
-    def _perform_next(self) -> None:
+    def _perform_next_effect(self) -> None:
         self._perform_one(self._effects.popleft())
 
     def _handle_queued_events(self) -> None:
         while self._queue and not self.is_paused:
-            if waiting_us := self.processor.wait_for_cpu_us(self.world.now_us):
+            if waiting_us := self.processor.delay_until_cpu_is_free_us(self.world.now_us):
                 if not self._is_waiting:
                     self._is_waiting = True
                     self._schedule(waiting_us, self._on_cpu_available)
@@ -246,7 +246,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 
     def _perform_one(self, effect: KeeperEffect) -> None:
         match effect:
-            case NativeOperationDone() | NativeResourceChanged() | ip.TakeoverExpected() | ip.ClusterLinkState():
+            case NativeOperationDone() | NativeResourceStateChanged() | ip.TakeoverExpected() | ip.ClusterLinkState():
                 self._manager.deliver_soon(effect)
             case SetTimer():
                 self._arm_timer(effect)
@@ -263,30 +263,30 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
         kernel, segment = self.kernel, self.world.segment
         match effect:
             case ip.PutAddress():
-                if reason := kernel.put_address(effect):
-                    self.deliver_soon(ip.KernelRefused(effect, reason))
+                if reason := kernel.add_or_renew_address(effect):
+                    self.deliver_soon(ip.KernelRequestRefused(effect, reason))
             case ip.DropAddress(_, address, _):
                 kernel.drop_address(address)
                 self.deliver_soon(NetworkChange())
             case ip.RestoreRoute(route):
-                kernel.put_route(route)
+                kernel.add_route(route)
             case ip.ReadNetworkState():
                 self.deliver_soon(NetworkChange())
             case ip.SendAddressProbe(_, address, to):
                 segment.send_arp_probe(self.id, address, to)
             case ip.SurveyReachability():
                 segment.start_neighbour_survey(self.id, effect)
-            case ip.Announce(_, address, _):
+            case ip.AnnounceAddress(_, address, _):
                 segment.announce(self.id, address)
-            case ip.ReadNeighbours(interface):
-                self.deliver_soon(ip.NeighboursRead(interface, segment.neighbours_of(self.id)))
+            case ip.ReadNeighbourTable(interface):
+                self.deliver_soon(ip.NeighbourTableReceived(interface, segment.neighbours_of(self.id)))
             case ip.SendHandoverSignal(_, address, signal) if address not in kernel.held:
                 segment.broadcast_handover_signal(self.id, signal)
             case ip.ShareWitnesses():
-                segment.broadcast_pinged_neighbours(self.id, effect)
-            case ip.WatchAddressFrames(_, address, True):
+                segment.broadcast_list_of_pinged_neighbours(self.id, effect)
+            case ip.SetArpAndNdpListening(_, address, True):
                 kernel.watched[address] = None
-            case ip.WatchAddressFrames(_, address, False):
+            case ip.SetArpAndNdpListening(_, address, False):
                 kernel.watched.pop(address, None)
 
 
@@ -304,7 +304,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.name = world.name_of(host.id)
         self.kernel.changed = self._on_kernel_network_changed
         self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
-        self.agents = SimulatedAgents(world.at, self._agent_exited)
+        self.agents = SimulatedAgents(world.at, self._on_agent_exited)
         self.units: dict[str, str] = {}
         self.keeper = SimulatedKeeper(self)
         self.scheduler = SimulatedScheduler()
@@ -338,7 +338,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.refusal = ""
         self.scheduler = self._new_scheduler()
         session, level = int.from_bytes(self.world.entropy(8), "big"), self.world.newest_level(self.id)
-        settings = NodeSettings(
+        settings = ManagerStartupSettings(
             self.id, self.name, f"{self.id}-{self.life}-{session:x}", "sim", PARALLEL_OPERATIONS_MAX, newest_level=level
         )
         self.node = self._new_event_router(settings, ReplicatedCib(self.id, session, recovered))
@@ -366,7 +366,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.is_engine_leaving = False
         if self.is_running:
             self.deliver_soon(fx.EngineLost("the engine closed it"))
-            self._schedule(RETRY_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=True))
+            self._schedule(ENGINE_RECONNECT_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=True))
 
     def on_engine_event(self, event: ClientEvent) -> None:
         self.deliver_soon(fx.EngineEvent(event))
@@ -383,7 +383,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     def _new_scheduler(self) -> SimulatedScheduler:
         return SimulatedScheduler()
 
-    def _new_event_router(self, settings: NodeSettings, cib: ReplicatedCib) -> ManagerEventRouter:
+    def _new_event_router(self, settings: ManagerStartupSettings, cib: ReplicatedCib) -> ManagerEventRouter:
         return ManagerEventRouter(settings, cib)
 
     def _read_journal(self) -> RecoveredRecord | None:
@@ -401,7 +401,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.on_engine_event(Congested(congested=False))
             self.world.attach(self.id)
         else:
-            self._schedule(RETRY_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=is_reconnect))
+            self._schedule(ENGINE_RECONNECT_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=is_reconnect))
 
     def _on_resumed(self) -> None:
         self._send_held_messages()
@@ -411,7 +411,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.keeper.deliver_soon(NetworkChange())
         self.world.segment.changed()
 
-    def _agent_exited(self, incarnation: int, event: AgentExited) -> None:
+    def _on_agent_exited(self, incarnation: int, event: AgentExited) -> None:
         if incarnation == self.life:
             self.handle_or_queue_event(event)
 
@@ -442,7 +442,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.handle_or_queue_event(CheckResult(run, is_good=True))
             case RunAgent():
                 self.agents.run(self.life, effect)
-            case ex.RunUnit():
+            case ex.RunSystemdJob():
                 unit, action = effect.unit.removesuffix(".service"), "monitor" if effect.verb == "status" else effect.verb
                 self.agents.begin_agent_action(AgentProcess(effect.run, self.life, self.units.get(unit, unit), action))
             case KillAgent():
@@ -479,7 +479,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         if not self.is_running or not self.disk.pending_writes:
             return
         if self.is_frozen or (self.is_paused and not self.disk.is_working):
-            self._schedule(RETRY_INTERVAL_US, self._on_journal_write_done)
+            self._schedule(ENGINE_RECONNECT_INTERVAL_US, self._on_journal_write_done)
         elif fault := self.disk.complete_write():
             held = tuple(self._held)
             self._held.clear()

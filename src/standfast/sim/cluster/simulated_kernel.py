@@ -74,7 +74,7 @@ class SimulatedKernel:
         """True if the kernel is running and its network port passes frames."""
         return self.is_running and self.carrier and self.is_forwarded
 
-    def put_address(self, effect: ip.PutAddress) -> str:
+    def add_or_renew_address(self, effect: ip.PutAddress) -> str:
         """Add or renew an address. Return an error message, or "" on success."""
         if effect.ip in self.refused:
             return "the kernel refuses it (rehearsed)"
@@ -105,7 +105,7 @@ class SimulatedKernel:
         connected = ip.RouteWithSourceAddress(NETWORK, permanent_address_of(self.host.id), is_connected=True, is_hosts_own=True)
         return {NETWORK: connected, DEFAULT: ip.RouteWithSourceAddress(DEFAULT, "", is_connected=False, is_hosts_own=True)}
 
-    def put_route(self, route: ip.RouteWithSourceAddress) -> None:
+    def add_route(self, route: ip.RouteWithSourceAddress) -> None:
         """Add a route. Like Linux, reject it if the host lacks its source address or cannot reach its gateway."""
         if route.source in ("", permanent_address_of(self.host.id), *self.held) and (
             route.is_connected or NETWORK in self.routes
@@ -140,13 +140,13 @@ class SimulatedKernel:
             if held.ends_us is not None:
                 self._expire_address_if_due(address, held.put)
 
-    def unplug(self) -> None:
+    def unplug_cable(self) -> None:
         """Simulate the loss of carrier, which on Linux also flushes the neighbour table."""
         self.carrier = self.is_forwarded = False
         self.contacts.clear()
         self.changed()
 
-    def plug_in(self, forwarding_delay_ms: int, on_forwarding: Callable[[], None]) -> None:
+    def plug_in_cable(self, forwarding_delay_ms: int, on_forwarding: Callable[[], None]) -> None:
         """Simulate plugging the network cable back in.
 
         The carrier returns immediately. After `forwarding_delay_ms` the switch port begins to forward frames and

@@ -25,12 +25,12 @@ from standfast.scheduler.plan_result import Plan
 FULL_CPU_PER_MILLE = 1000
 """The CPU share, in per mille, of a process that has a whole CPU to itself."""
 
-CIB_CHANGE_COST_US = 650
+CIB_CHANGE_CPU_TIME_US = 650
 """The CPU time for a message from another manager, which almost always changes the CIB."""
 
 EVENT_US: dict[type, int] = {AgentExited: 500, fx.PlanMade: 4_000, fx.ClientRequested: 900, TimerFired: 200}
 EFFECT_US: dict[type, int] = {RunAgent: 3_000}
-DEFAULT_EVENT_COST_US = 100
+DEFAULT_EVENT_CPU_TIME_US = 100
 """The simulated CPU time for handling an event whose type has no specific cost."""
 
 NEGLIGIBLE_BACKLOG_US = 1_000
@@ -43,9 +43,9 @@ A shorter delay would have no visible effect.
 def manager_cpu_cost_us(event: fx.NodeInput, effects: tuple[fx.NodeEffect, ...]) -> int:
     """Return the CPU time that a manager spends on one event and its effects."""
     if type(event) is fx.EngineEvent:
-        work_us = CIB_CHANGE_COST_US if type(event.event) is Delivered else DEFAULT_EVENT_COST_US
+        work_us = CIB_CHANGE_CPU_TIME_US if type(event.event) is Delivered else DEFAULT_EVENT_CPU_TIME_US
     else:
-        work_us = EVENT_US.get(type(event), DEFAULT_EVENT_COST_US)
+        work_us = EVENT_US.get(type(event), DEFAULT_EVENT_CPU_TIME_US)
     for effect in effects:
         work_us += EFFECT_US.get(type(effect), 0)
     return work_us
@@ -68,7 +68,7 @@ class SimulatedCpuBacklog:
         """Add `work_us` of CPU time to the process's backlog."""
         self.free_us = max(self.free_us, now_us) + self.duration_of_work_us(work_us)
 
-    def wait_for_cpu_us(self, now_us: int) -> int:
+    def delay_until_cpu_is_free_us(self, now_us: int) -> int:
         """Return how long the process's next event must wait for the CPU, or 0 if it can be handled immediately."""
         behind_us = self.free_us - now_us
         return behind_us if behind_us > NEGLIGIBLE_BACKLOG_US else 0

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.cli.foreground_daemon import exec_standfast_daemon
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text
 from standfast.compat.corosync_text import COROSYNC_VERSION
 
 HELP = """\
@@ -32,8 +32,8 @@ _OPTIONS = (
 _VERSION = f"Corosync Cluster Engine, version '{COROSYNC_VERSION}'\nStandfast {__version__} takes its place.\n"
 
 
-@entry_point_with_fixed_help("corosync", HELP, _OPTIONS, version=_VERSION)
-def main(options: Options, _: Sequence[str]) -> int:
+@entry_point_with_static_help_text("corosync", HELP, _OPTIONS, version=_VERSION)
+def main(options: ParsedOptions, _: Sequence[str]) -> int:
     if "foreground" in options and "test" not in options:
         exec_standfast_daemon("engine", "--supervised", *(("--config", options.value("file")) if "file" in options else ()))
     if "test" not in options:

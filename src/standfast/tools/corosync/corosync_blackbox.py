@@ -9,11 +9,11 @@ from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR
 from standfast.base.report import Refused
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help, print_error_reports, say
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text, print_error_reports, say
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status
-from standfast.tools.pacemaker.crm_report import log_text
+from standfast.tools.pacemaker.crm_report import read_cluster_log
 
 HELP = """\
 usage: corosync-blackbox [-h]
@@ -24,8 +24,8 @@ LOG_PERIOD_SHOWN_S = 86_400
 NAME = "corosync-blackbox"
 
 
-@entry_point_with_fixed_help(NAME, HELP, (option("help", "h", "help"),), exit_code=EXIT_ERROR)
-def main(_options: Options, _argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text(NAME, HELP, (option("help", "h", "help"),), exit_code=EXIT_ERROR)
+def main(_options: ParsedOptions, _argv: Sequence[str]) -> int:
     code = 0
     try:
         with connect("Failed to initialize the cmap API. Error CS_ERR_LIBRARY") as engine:
@@ -35,5 +35,5 @@ def main(_options: Options, _argv: Sequence[str]) -> int:
         print_error_reports(NAME, refused.reports)
         code = refused.exit_code
     now_s = int(time.time())
-    say(log_text((now_s - LOG_PERIOD_SHOWN_S, now_s), now_s))
+    say(read_cluster_log((now_s - LOG_PERIOD_SHOWN_S, now_s), now_s))
     return code

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status, parse_number
 
@@ -47,7 +47,7 @@ _BAD_NODE_ID_MESSAGE = "The nodeid was not valid, try a positive number"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("corosync-cfgtool", _run_cfgtool, argv)
+    return run_tool_with_raw_arguments("corosync-cfgtool", _run_cfgtool, argv)
 
 
 def _run_cfgtool(argv: Sequence[str]) -> int:
@@ -65,9 +65,9 @@ def _run_cfgtool(argv: Sequence[str]) -> int:
         if action == "links":
             say(corosync_text.links_text(engine_status(engine), brief="brief" in options, only=options.value("interface")))
         elif action == "nodes":
-            say(corosync_text.nodes_text(engine_status(engine)))
+            say(corosync_text.cfgtool_nodes_text(engine_status(engine)))
         elif action == "address":
-            text = corosync_text.addresses_text(engine_status(engine), node)
+            text = corosync_text.cfgtool_addresses_text(engine_status(engine), node)
             if text is None:
                 sys.stderr.write(f"Could not get node address for nodeid {node}\n")
                 return EXIT_ERROR

@@ -10,8 +10,8 @@ import sys
 from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help, say
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text, say
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status
 
@@ -35,8 +35,8 @@ _SETTABLE_KEYS = {"quorum.cancel_wait_for_all": "cancel_wait_for_all", "quorum.e
 _UNSUPPORTED_OPTIONS = {"d": "deleting", "D": "deleting", "p": "loading", "C": "clearing", "t": "tracking", "T": "tracking"}
 
 
-@entry_point_with_fixed_help("corosync-cmapctl", HELP, _OPTIONS, exit_code=EXIT_ERROR)
-def main(options: Options, _: Sequence[str]) -> int:
+@entry_point_with_static_help_text("corosync-cmapctl", HELP, _OPTIONS, exit_code=EXIT_ERROR)
+def main(options: ParsedOptions, _: Sequence[str]) -> int:
     which = options.value("m", "icmap")
     if which not in {"icmap", "default", "stats"}:
         return _print_failure("invalid map name, must be 'default', 'icmap' or 'stats'")

@@ -10,15 +10,15 @@ import os
 import sys
 from collections.abc import Sequence
 
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help, say
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text, say
 from standfast.config.authkey_check import KEY_BYTES_DEFAULT, KEY_BYTES_MAX, KEY_BYTES_MIN
-from standfast.config.cluster_config import KEYFILE
+from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH
 
 HELP = f"""\
 Usage: corosync-keygen [-k <keyfile>] [-s size] [-r <randomfile>] [-l] [-h]
      -k / --key-file=<filename> -  Write to the specified keyfile
-            instead of the default {KEYFILE}.
+            instead of the default {DEFAULT_AUTHKEY_PATH}.
      -r / --random-file -  Random number source file. Default is
             /dev/urandom, which never waits.
      -l / --less-secure - Not used, option is kept only
@@ -38,12 +38,12 @@ _OPTIONS = (
 EXIT_ARGUMENT, EXIT_CREATE, EXIT_MODE, EXIT_WRITE = 1, 2, 3, 4
 
 
-@entry_point_with_fixed_help("corosync-keygen", HELP, _OPTIONS, exit_code=EXIT_ARGUMENT)
-def main(options: Options, _: Sequence[str]) -> int:
+@entry_point_with_static_help_text("corosync-keygen", HELP, _OPTIONS, exit_code=EXIT_ARGUMENT)
+def main(options: ParsedOptions, _: Sequence[str]) -> int:
     size = options.value("size", str(KEY_BYTES_DEFAULT))
     if not (size.isdecimal() and size.isascii() and KEY_BYTES_MIN <= int(size) <= KEY_BYTES_MAX):
         return _print_failure(EXIT_ARGUMENT, f"Unsupported key size (supported <{KEY_BYTES_MIN},{KEY_BYTES_MAX}>)")
-    path, source = options.value("file", KEYFILE), options.value("random", "/dev/urandom")
+    path, source = options.value("file", DEFAULT_AUTHKEY_PATH), options.value("random", "/dev/urandom")
     say("Corosync Cluster Engine Authentication key generator.\n")
     say(f"Gathering {int(size) * 8} bits for key from {source}.\n")
     try:
@@ -53,7 +53,7 @@ def main(options: Options, _: Sequence[str]) -> int:
     if len(key) < int(size):
         return _print_failure(EXIT_ARGUMENT, f"Could not read {source}: it has only {len(key)} bytes")
     say(f"Writing corosync key to {path}.\n")
-    return _write(path, key)
+    return _write_key_file(path, key)
 
 
 def _read_random(source: str, size: int) -> bytes:
@@ -65,11 +65,11 @@ def _read_random(source: str, size: int) -> bytes:
     return key
 
 
-def _write(path: str, key: bytes) -> int:
+def _write_key_file(path: str, key: bytes) -> int:
     """Write the key file atomically, and return the exit code. The default directory is created if it is missing."""
     aside = f"{path}.new.{os.getpid()}"
     try:
-        if path == KEYFILE:
+        if path == DEFAULT_AUTHKEY_PATH:
             os.makedirs(os.path.dirname(path), exist_ok=True)
         fd = os.open(aside, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC, 0o400)
     except OSError as fault:

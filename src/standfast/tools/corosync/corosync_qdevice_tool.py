@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 
 from standfast.cli.option_parser import option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.compat.corosync_text import qdevice_status_text
 from standfast.tools.corosync.engine_client import connect, engine_status
 
@@ -20,7 +20,7 @@ _OPTIONS = (*(option(letter, letter) for letter in "Hsv"), option("h", "h", "hel
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("corosync-qdevice-tool", _run_qdevice_tool, argv)
+    return run_tool_with_raw_arguments("corosync-qdevice-tool", _run_qdevice_tool, argv)
 
 
 def _run_qdevice_tool(argv: Sequence[str]) -> int:

@@ -7,13 +7,13 @@ import time
 from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_ERROR
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help, say
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text, say
 from standfast.compat import corosync_text
 from standfast.tools.corosync.engine_client import connect, engine_status, parse_number
 
 EXIT_NOT_QUORATE = 2
-MONITOR_POLL_S = 0.5
+MONITOR_POLL_INTERVAL_S = 0.5
 
 HELP = """\
 usage:
@@ -44,8 +44,8 @@ _OPTIONS = (
 )
 
 
-@entry_point_with_fixed_help("corosync-quorumtool", HELP, _OPTIONS, exit_code=EXIT_ERROR)
-def main(options: Options, _: Sequence[str]) -> int:
+@entry_point_with_static_help_text("corosync-quorumtool", HELP, _OPTIONS, exit_code=EXIT_ERROR)
+def main(options: ParsedOptions, _: Sequence[str]) -> int:
     if "V" in options:
         say(f"corosync-quorumtool version: {corosync_text.COROSYNC_VERSION}\n")
         return 0
@@ -58,7 +58,7 @@ def main(options: Options, _: Sequence[str]) -> int:
     return _run_action(options, table)
 
 
-def _run_action(options: Options, table: corosync_text.MemberTableOptions) -> int:
+def _run_action(options: ParsedOptions, table: corosync_text.MemberTableOptions) -> int:
     action = options.last(("s", "m", "l", "v", "e", "f", "W")) or "s"
     votes = 0
     if action == "e":
@@ -74,7 +74,7 @@ def _run_action(options: Options, table: corosync_text.MemberTableOptions) -> in
     with connect("Cannot initialize CMAP service") as engine:
         status = engine_status(engine)
         if action == "l":
-            say(corosync_text.members_text(status, table))
+            say(corosync_text.quorumtool_members_text(status, table))
             return 0
         if action in {"e", "v", "W"}:
             verb = {"e": "expected_votes", "v": "votes", "W": "cancel_wait_for_all"}[action]
@@ -89,5 +89,5 @@ def _run_action(options: Options, table: corosync_text.MemberTableOptions) -> in
                 sys.stdout.flush()
             if action == "s":
                 return 0 if status["quorum"]["quorate"] else EXIT_NOT_QUORATE
-            time.sleep(MONITOR_POLL_S)
+            time.sleep(MONITOR_POLL_INTERVAL_S)
             status = engine_status(engine)

@@ -18,19 +18,19 @@ from standfast import scheduler
 from standfast.base.exit_codes import (
     EXIT_CONFIG,
     EXIT_DISCONNECTED,
+    EXIT_INSUFFICIENT_PRIVILEGES,
     EXIT_IO,
     EXIT_NO_INPUT,
-    EXIT_PRIVILEGES,
-    EXIT_TEMPORARY,
+    EXIT_TEMPORARY_FAILURE,
     EXIT_USAGE,
 )
 from standfast.base.report import Refused, Report, Severity, error
-from standfast.cli.option_parser import Options, option, parse_options
-from standfast.cli.tool_runner import run_tool, say
+from standfast.cli.option_parser import ParsedOptions, option, parse_options
+from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE
-from standfast.config.cluster_config import FILE_BYTES_MAX, ClusterConfig
+from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.diagnosis.migration_check import NodeFacts, check_migration_to_pacemaker, check_migration_to_standfast
+from standfast.diagnosis.migration_check import MigrationCheckInput, check_migration_to_pacemaker, check_migration_to_standfast
 from standfast.diagnosis.migration_state import is_cib_empty
 from standfast.host import sbd_host
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
@@ -39,8 +39,8 @@ from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.hosts.node_services import has_systemd, run_systemctl
 from standfast.tools.config_check import authkey_faults
 from standfast.tools.migrate import apt_commands
-from standfast.tools.migrate.move import SAVED_CIB, Move
-from standfast.tools.migrate.stacks import Pacemaker, Stack, Standfast
+from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration
+from standfast.tools.migrate.stacks import ClusterStack, Pacemaker, Standfast
 
 HELP = """\
 usage: standfast migrate --check [--back]
@@ -73,7 +73,7 @@ _OPTIONS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_tool("standfast migrate", _run_migration_command, argv)
+    return run_tool_with_raw_arguments("standfast migrate", _run_migration_command, argv)
 
 
 def _run_migration_command(argv: Sequence[str]) -> int:
@@ -84,15 +84,17 @@ def _run_migration_command(argv: Sequence[str]) -> int:
     timeout_s = _parse_timeout_option_s(options)
     packages = _package_paths(options)
     if os.geteuid() != 0:
-        raise Refused(error("migrate.root", "only root can read the key and the cluster's state"), exit_code=EXIT_PRIVILEGES)
+        raise Refused(
+            error("migrate.root", "only root can read the key and the cluster's state"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
+        )
     try:
         config = _read_config()
     except Refused as refused:
         say(format_findings(refused.reports))
         return EXIT_CONFIG
 
-    source: Stack = Pacemaker(config)
-    target: Stack = Standfast(config)
+    source: ClusterStack = Pacemaker(config)
+    target: ClusterStack = Standfast(config)
     if "back" in options:
         source, target = target, source
     if "check" in options:
@@ -104,7 +106,7 @@ def _run_migration_command(argv: Sequence[str]) -> int:
         raise Refused(error("migrate.io", "the move was interrupted", str(fault), remedy), exit_code=EXIT_IO) from None
 
 
-def _check_migration(source: Stack, target: Stack, config: ClusterConfig) -> int:
+def _check_migration(source: ClusterStack, target: ClusterStack, config: ClusterConfig) -> int:
     if not source.is_running():
         why = f"{target.title} already runs here" if target.is_running() else "the check needs the running cluster's state"
         raise Refused(error("migrate.not-running", f"{source.title} is not running", why), exit_code=EXIT_DISCONNECTED)
@@ -119,7 +121,7 @@ def _check_migration(source: Stack, target: Stack, config: ClusterConfig) -> int
 
 
 def _migrate_node(
-    source: Stack, target: Stack, config: ClusterConfig, install: str, packages: Sequence[str], timeout_s: int
+    source: ClusterStack, target: ClusterStack, config: ClusterConfig, install: str, packages: Sequence[str], timeout_s: int
 ) -> int:
     _take_migration_lock()
     is_back = isinstance(target, Pacemaker)
@@ -135,7 +137,7 @@ def _migrate_node(
         raise _usage_error("Standfast is not installed, and no package is named", "standfast migrate ./dist/*.deb")
 
     if source.is_running():
-        is_undoing = SAVED_CIB.exists() and is_cib_empty(source.cib())
+        is_undoing = UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(source.cib())
         findings = [] if is_undoing else _migration_check_findings(source, config)
         say(format_findings([report for report in findings if report.severity is not Severity.NOTICE]))
         if any(report.severity is Severity.ERROR for report in findings):
@@ -143,13 +145,15 @@ def _migrate_node(
             return EXIT_CONFIG
         _run_package_command(download, "nothing was changed")
     _import_lazy_modules()
-    Move(source, target, partial(_run_package_command, install, "remove the cause, then repeat this command"), timeout_s).run()
+    NodeMigration(
+        source, target, partial(_run_package_command, install, "remove the cause, then repeat this command"), timeout_s
+    ).run()
     return 0
 
 
-def _migration_check_findings(source: Stack, config: ClusterConfig) -> list[Report]:
+def _migration_check_findings(source: ClusterStack, config: ClusterConfig) -> list[Report]:
     now_s = int(time.time())
-    facts = NodeFacts(
+    facts = MigrationCheckInput(
         cib=source.cib(),
         config=config,
         now_s=now_s,
@@ -193,21 +197,21 @@ def _finding_lines(report: Report) -> list[str]:
 def _read_config() -> ClusterConfig:
     try:
         with open(CONFIG_FILE, "rb") as file:
-            data = file.read(FILE_BYTES_MAX + 1)
+            data = file.read(COROSYNC_CONF_BYTES_MAX + 1)
     except OSError as fault:
         remedy = "run this on a node of the cluster"
         raise Refused(error("config.unreadable", f"{CONFIG_FILE} cannot be read", fault.strerror or "", remedy)) from None
     return parse_config(data, CONFIG_FILE, resolve_host_name, local_source_address)
 
 
-def _parse_timeout_option_s(options: Options) -> int:
+def _parse_timeout_option_s(options: ParsedOptions) -> int:
     text = options.value("timeout", str(DEFAULT_MIGRATION_TIMEOUT_S)).removesuffix("s")
     if not (text.isascii() and text.isdecimal() and len(text) < 10 and int(text) > 0):
         raise _usage_error(f"--timeout cannot be {options.value('timeout')!r}", "give a number of seconds")
     return int(text)
 
 
-def _package_paths(options: Options) -> list[str]:
+def _package_paths(options: ParsedOptions) -> list[str]:
     """Return the absolute paths of the package files named on the command line.
 
     apt-get would mistake a relative path for the name of a package in a repository.
@@ -227,7 +231,9 @@ def _take_migration_lock() -> None:
     try:
         fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
-        raise Refused(error("migrate.twice", "standfast migrate is already running here"), exit_code=EXIT_TEMPORARY) from None
+        raise Refused(
+            error("migrate.twice", "standfast migrate is already running here"), exit_code=EXIT_TEMPORARY_FAILURE
+        ) from None
 
 
 def _import_lazy_modules() -> None:

@@ -20,22 +20,22 @@ from standfast.base.exit_codes import EXIT_NO_INPUT, EXIT_TIMEOUT, EXIT_UNSAFE
 from standfast.base.report import Refused, error
 from standfast.diagnosis import migration_state as state
 from standfast.scheduler.plan_result import Change
-from standfast.tools.migrate.stacks import Stack, parse_cib, stored_pacemaker_cib
+from standfast.tools.migrate.stacks import ClusterStack, parse_cib, stored_pacemaker_cib
 
 FOLDER = Path("/var/lib/standfast-migration")
-SAVED_CIB = FOLDER / "cib.xml"
+UNFINISHED_MIGRATION_CIB_PATH = FOLDER / "cib.xml"
 """The file in which a migration saves the CIB of the old cluster software, to load it into the new one.
 
 The file exists only while a migration is unfinished.
 """
-LAST_CIB = FOLDER / "last-cib.xml"
-SAVED_STATUS = Path("/run/standfast-migration.xml")
+FINISHED_MIGRATION_CIB_PATH = FOLDER / "last-cib.xml"
+SAVED_CIB_STATUS_PATH = Path("/run/standfast-migration.xml")
 """A copy of the CIB with its status section, from which a migration restores this node's transient attributes.
 
 The file is in /run, because transient attributes must not survive a reboot.
 """
-POLL_S = 0.5
-SETTLE_S = 30.0
+POLL_INTERVAL_S = 0.5
+NON_DISRUPTIVE_PLAN_TIMEOUT_S = 30.0
 """How long a migration waits for the new cluster's plan to become harmless, before it gives up ending maintenance mode.
 
 At first the scheduler may plan to interrupt resources, because agents publish their node attributes late (5 s for ping). The
@@ -43,7 +43,7 @@ wait starts once the new cluster software has probed all resources.
 """
 
 
-class Move:
+class NodeMigration:
     """The migration of this node from the cluster stack `source` to `target`, such as from Pacemaker to Standfast.
 
     The callback `install` replaces the packages while neither stack runs. The migration guarantees the following:
@@ -54,7 +54,7 @@ class Move:
     - No file of either stack is deleted.
     """
 
-    def __init__(self, source: Stack, target: Stack, install: Callable[[], None], timeout_s: float) -> None:
+    def __init__(self, source: ClusterStack, target: ClusterStack, install: Callable[[], None], timeout_s: float) -> None:
         self._source = source
         self._target = target
         self._install = install
@@ -65,13 +65,13 @@ class Move:
         """Carry out the remaining steps of this node's migration. Raise Refused if one fails; running it again is safe."""
         # Do not replace the cluster software if the node already runs the target stack and no migration is unfinished.
         # Installing the packages again could restart the running daemons.
-        if self._source.is_running() or SAVED_CIB.exists() or not self._target.is_running():
+        if self._source.is_running() or UNFINISHED_MIGRATION_CIB_PATH.exists() or not self._target.is_running():
             self._replace_stack()
         self._poll_until_done(self._try_to_load_saved_cib)
         self._poll_until_done(self._try_to_end_maintenance)
-        if SAVED_CIB.exists():
-            SAVED_CIB.replace(LAST_CIB)
-        SAVED_STATUS.unlink(missing_ok=True)
+        if UNFINISHED_MIGRATION_CIB_PATH.exists():
+            UNFINISHED_MIGRATION_CIB_PATH.replace(FINISHED_MIGRATION_CIB_PATH)
+        SAVED_CIB_STATUS_PATH.unlink(missing_ok=True)
         if state.is_in_maintenance(self._target.cib()):
             _print_progress(f"{self._target.title} runs the cluster. It stays in maintenance mode, as it was before.")
         else:
@@ -103,7 +103,7 @@ class Move:
             # Keep the CIB file that this unfinished migration saved, because it still holds the real configuration.
             return
         if not state.migration_marker(cib):
-            source.set_option(state.MIGRATION_MARKER_OPTION, state.migration_marker_to_set(cib))
+            source.set_option(state.MIGRATION_MARKER_OPTION, state.choose_migration_marker(cib))
         if not state.is_in_maintenance(cib):
             _print_progress("Putting the cluster into maintenance mode: there is no failover until all nodes have moved")
             source.set_option(state.MAINTENANCE_MODE_OPTION, "true")
@@ -117,8 +117,8 @@ class Move:
             why = "a rule, another set of properties or an administrator turned it off again"
             remedy = "keep one maintenance-mode without a rule, then repeat this command"
             raise Refused(error("migrate.managed", "maintenance mode is off", why, remedy), exit_code=EXIT_UNSAFE)
-        _write(SAVED_STATUS, cib)
-        _write(SAVED_CIB, cib)
+        _write_cib_atomically(SAVED_CIB_STATUS_PATH, cib)
+        _write_cib_atomically(UNFINISHED_MIGRATION_CIB_PATH, cib)
 
     def _try_to_load_saved_cib(self) -> str:
         """Take the next step towards loading the saved CIB into the new cluster software.
@@ -143,14 +143,14 @@ class Move:
             target.set_attribute(state.SAVED_CIB_VERSION_ATTRIBUTE, state.saved_cib_version_text(saved))
         if any(name not in offers for name in state.members(saved)):
             return "all nodes to offer their configuration: this command must be running on each"
-        loading_node = state.node_that_loads_cib(offers)
+        loading_node = state.node_with_newest_saved_cib(offers)
         if loading_node == node:
-            target.load(state.cib_for_new_stack(saved, cib))
+            target.load(state.build_cib_for_new_stack(saved, cib))
         return f"{loading_node} to load the configuration"
 
     def _restore_transient_attributes(self, node: str) -> None:
-        if SAVED_STATUS.exists():
-            before = parse_cib(SAVED_STATUS.read_bytes(), str(SAVED_STATUS))
+        if SAVED_CIB_STATUS_PATH.exists():
+            before = parse_cib(SAVED_CIB_STATUS_PATH.read_bytes(), str(SAVED_CIB_STATUS_PATH))
             for name, value in state.transient_attributes_to_migrate(before, node).items():
                 self._target.set_attribute(name, value)
 
@@ -171,12 +171,12 @@ class Move:
         if policy := state.saved_quorum_policy(cib):
             target.set_option(state.QUORUM_POLICY_OPTION, policy)
             target.delete_option(state.SAVED_QUORUM_POLICY_OPTION)
-        if state.migration_marker(cib) == state.MARKER_END_MAINTENANCE and state.is_in_maintenance(cib):
+        if state.migration_marker(cib) == state.END_MAINTENANCE_AFTER_MIGRATION and state.is_in_maintenance(cib):
             now_s = int(time.time())
             changes = state.changes_if_maintenance_ends(cib, now_s, time.localtime(now_s).tm_gmtoff)
             if self._would_interrupt_resources(changes):
                 return "the agents to publish their attributes"
-            planned = ", ".join(map(state.change_text, changes)) or "every resource stays where it is"
+            planned = ", ".join(map(state.format_planned_change, changes)) or "every resource stays where it is"
             _print_progress(f"Ending maintenance mode: {planned}")
             target.set_option(state.MAINTENANCE_MODE_OPTION, "false")
         target.delete_option(state.MIGRATION_MARKER_OPTION)
@@ -199,14 +199,14 @@ class Move:
         do.
 
         The caller should wait and ask again, because the plan may improve once the agents have published their node
-        attributes. Raise Refused if the plan has not improved in time, after SETTLE_S at the latest.
+        attributes. Raise Refused if the plan has not improved in time, after NON_DISRUPTIVE_PLAN_TIMEOUT_S at the latest.
         """
-        disruptive = [state.change_text(change) for change in changes if state.is_disruptive(change)]
+        disruptive = [state.format_planned_change(change) for change in changes if state.is_disruptive(change)]
         if not disruptive:
             return False
         if self._disruptive_since_s is None:
             self._disruptive_since_s = time.monotonic()
-        if time.monotonic() - self._disruptive_since_s < min(SETTLE_S, self._timeout_s / 2):
+        if time.monotonic() - self._disruptive_since_s < min(NON_DISRUPTIVE_PLAN_TIMEOUT_S, self._timeout_s / 2):
             return True
         what = f"{self._target.title} runs, but the cluster stays in maintenance mode"
         why = f"ending it would {', '.join(disruptive)}"
@@ -239,7 +239,7 @@ class Move:
             if awaited != printed:
                 _print_progress(f"Waiting for {awaited}")
                 printed = awaited
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
 
 
 def _waiting_message(plural_noun: str, names: list[str]) -> str:
@@ -251,8 +251,8 @@ def _saved_cib() -> Element:
 
     Raise Refused if there is neither.
     """
-    if SAVED_CIB.exists():
-        return parse_cib(SAVED_CIB.read_bytes(), str(SAVED_CIB))
+    if UNFINISHED_MIGRATION_CIB_PATH.exists():
+        return parse_cib(UNFINISHED_MIGRATION_CIB_PATH.read_bytes(), str(UNFINISHED_MIGRATION_CIB_PATH))
     stored = stored_pacemaker_cib()
     if stored is None or state.is_cib_empty(stored):
         remedy = "start the cluster on this node, then repeat this command"
@@ -268,11 +268,11 @@ def _save_pacemaker_cib_if_newer() -> None:
     stored = stored_pacemaker_cib()
     if stored is None or state.is_cib_empty(stored):
         return
-    if not SAVED_CIB.exists() or state.version(stored) > state.version(_saved_cib()):
-        _write(SAVED_CIB, stored)
+    if not UNFINISHED_MIGRATION_CIB_PATH.exists() or state.version(stored) > state.version(_saved_cib()):
+        _write_cib_atomically(UNFINISHED_MIGRATION_CIB_PATH, stored)
 
 
-def _back_up_stale_state_files(stack: Stack) -> None:
+def _back_up_stale_state_files(stack: ClusterStack) -> None:
     """Move aside the state files left from an earlier run of this cluster stack.
 
     The stack would otherwise start with the stale configuration in those files, in which maintenance mode might be off.
@@ -285,7 +285,7 @@ def _back_up_stale_state_files(stack: Stack) -> None:
         _print_progress(f"Moved {stack.title}'s earlier files to {folder}")
 
 
-def _write(path: Path, cib: Element) -> None:
+def _write_cib_atomically(path: Path, cib: Element) -> None:
     """Write a CIB atomically. Only root may read it, because it can hold passwords."""
     path.parent.mkdir(mode=0o700, exist_ok=True)
     temporary = path.with_suffix(".new")

@@ -30,7 +30,7 @@ It is generous because Pacemaker's tools block until a coordinator (DC) is elect
 _SAFE_XML_PARSER = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
 
 
-class Stack:
+class ClusterStack:
     """Base class for controlling Pacemaker or Standfast on this host during a migration. Every method is safe to repeat."""
 
     title = ""
@@ -95,7 +95,7 @@ class Stack:
         return done.stdout
 
 
-class Pacemaker(Stack):
+class Pacemaker(ClusterStack):
     """Controls Pacemaker and Corosync on this host during a migration.
 
     If Standfast is configured to run on top of Corosync, `stop` stops only Pacemaker.
@@ -136,7 +136,7 @@ class Pacemaker(Stack):
         self.call("cibadmin", "--replace", "--scope=configuration", "--xml-pipe", stdin=etree.tostring(cib))
 
 
-class Standfast(Stack):
+class Standfast(ClusterStack):
     """Controls Standfast on this host during a migration.
 
     It calls the command-line tools of the installation that runs this code, which may be a source checkout.
@@ -202,7 +202,7 @@ def _stop_daemon(name: str, unit: str) -> None:
         for pid in pids_by_process_name(name):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
-    until_s = time.monotonic() + node_services.STOP_TIMEOUT_S
+    until_s = time.monotonic() + node_services.NODE_STOP_TIMEOUT_S
     while pids_by_process_name(name):
         if time.monotonic() > until_s:
             report = error("migrate.not-stopped", f"{name} is still running", "", "stop it, then repeat this command")

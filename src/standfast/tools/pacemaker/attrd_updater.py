@@ -6,9 +6,9 @@ from __future__ import annotations
 
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.xml_text import elements, xpath_literal
 from standfast.tools.pacemaker.attribute_dampening import (
     DAMPENED_ATTRIBUTE_PREFIX,
@@ -19,7 +19,7 @@ from standfast.tools.pacemaker.attribute_dampening import (
 
 _WRITE_COMMANDS = ("update", "update-both", "delete", "delay-only")
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "attrd_updater",
     "Show and change transient node attributes, which last until the node leaves the cluster.",
     {
@@ -53,7 +53,7 @@ COMMAND = Command(
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     command = options.last((*_WRITE_COMMANDS, "query", "refresh"))
     name, pattern = options.value("name"), options.value("pattern")
     wrong = ""
@@ -68,7 +68,7 @@ def main(options: Options, output: Output) -> int:
 
     if wrong:
         raise refusal("attrd_updater.usage", wrong, "", "attrd_updater -n NAME -U VALUE", exit_code=EXIT_USAGE)
-    manager = Manager("attrd_updater")
+    manager = ManagerClient("attrd_updater")
     if command in {"refresh", "delay-only"}:
         return 0
     if command == "query":
@@ -83,10 +83,10 @@ def main(options: Options, output: Output) -> int:
 
     value = options.value(command)
     if pattern:
-        sets.update_attributes(manager, place, found, value)
+        sets.update_matched_attributes(manager, place, found, value)
         return 0
 
-    value = sets.expand_increment(found[0].value if found else "", value)
+    value = sets.expand_increment_syntax(found[0].value if found else "", value)
     if found and found[0].value == value:
         return 0
 
@@ -99,7 +99,7 @@ def main(options: Options, output: Output) -> int:
     return 0
 
 
-def _print_attribute_values(manager: Manager, options: Options, output: Output) -> int:
+def _print_attribute_values(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector) -> int:
     """Print an attribute's value on this node, the -N node or all nodes. Return exit code 78 if it is not set there."""
     name = options.value("name")
     if "all" in options:
@@ -115,10 +115,10 @@ def _print_attribute_values(manager: Manager, options: Options, output: Output) 
     return 0
 
 
-def _attribute_values_on_node(manager: Manager, node: str, name: str) -> list[str]:
+def _attribute_values_on_node(manager: ManagerClient, node: str, name: str) -> list[str]:
     """Return an attribute's values on one node, using a narrow query that skips the node's resource history."""
     place = f"/cib/status/node_state[@uname={xpath_literal(node)}]/transient_attributes/*/nvpair[@name={xpath_literal(name)}]"
-    found = [attributes.get("value", "") for tag, attributes in elements(manager.matching_xml(place)) if tag == "nvpair"]
+    found = [attributes.get("value", "") for tag, attributes in elements(manager.query_xml_by_xpath(place)) if tag == "nvpair"]
     if found:
         return found
     # The node name may differ in upper or lower case, so retry with the spelling from the configuration.

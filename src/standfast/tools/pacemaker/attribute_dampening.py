@@ -12,7 +12,7 @@ import os
 import time
 
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager, delete_operation
+from standfast.cli.manager_client import ManagerClient, make_delete_operation
 from standfast.compat.xml_text import AttributeSetLocation, elements, transient_attribute_location, xpath_literal
 
 TYPE_CHECKING = False
@@ -45,9 +45,9 @@ def dampening_delay_s(text: str) -> float:
     return min(delay_s, int(timeout_ms) / 1000 * DAMPENING_TO_TIMEOUT_RATIO_MAX) if timeout_ms.isdecimal() else delay_s
 
 
-def attribute_values_by_node(manager: Manager, name: str) -> list[tuple[str, str, str]]:
+def attribute_values_by_node(manager: ManagerClient, name: str) -> list[tuple[str, str, str]]:
     """Return (node name, value, node id) for each node that has the transient attribute."""
-    xml = manager.matching_xml("/cib/status")
+    xml = manager.query_xml_by_xpath("/cib/status")
     found: list[tuple[str, str, str]] = []
     node = node_id = ""
     for tag, attributes in elements(xml):
@@ -58,7 +58,9 @@ def attribute_values_by_node(manager: Manager, name: str) -> list[tuple[str, str
     return found
 
 
-def _set_attribute_after_delay(manager: Manager, location: AttributeSetLocation, name: str, value: str, delay_s: float) -> None:
+def _set_attribute_after_delay(
+    manager: ManagerClient, location: AttributeSetLocation, name: str, value: str, delay_s: float
+) -> None:
     """Set a node attribute after a delay, so that the changes of several nodes take effect together.
 
     Each node first stores its new value under a temporary name, and waits for `delay_s` seconds. The node that stored its
@@ -76,6 +78,6 @@ def _set_attribute_after_delay(manager: Manager, location: AttributeSetLocation,
         theirs = transient_attribute_location(node, node_id)
         matches = sets.find(manager, theirs, sets.AttributeFilter(name))
         operations.append(sets.cib_operation_to_set_attribute(theirs, name, wanted, matches))
-        operations.append(delete_operation(f"{theirs.path}/nvpair[@name={xpath_literal(waiting)}]"))
+        operations.append(make_delete_operation(f"{theirs.path}/nvpair[@name={xpath_literal(waiting)}]"))
     if operations:
         manager.apply(*operations)

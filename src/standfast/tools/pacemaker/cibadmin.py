@@ -9,23 +9,31 @@ import re
 import sys
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.exit_codes import EXIT_CONFIG, EXIT_DATA, EXIT_EXISTS, EXIT_NO_SUCH_OBJECT, EXIT_UNSAFE, EXIT_USAGE, refusal
+from standfast.base.exit_codes import (
+    EXIT_CONFIG,
+    EXIT_DATA_ERROR,
+    EXIT_EXISTS,
+    EXIT_NO_SUCH_OBJECT,
+    EXIT_UNSAFE,
+    EXIT_USAGE,
+    refusal,
+)
 from standfast.base.report import Refused, error
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
-from standfast.compat.xml_text import elements, tag, xpath_literal
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
+from standfast.compat.xml_text import elements, format_tag, xpath_literal
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
 
 DEFAULT_TIMEOUT_S = 60.0
-SCOPES = (
+SECTION_SCOPES = (
     "configuration", "nodes", "resources", "constraints", "crm_config", "rsc_defaults", "op_defaults",
     "acls", "fencing-topology", "tags", "alerts", "status",
 )  # fmt: skip
-KNOWN_SCOPES = {"", "cib", "all", *SCOPES}
+KNOWN_SCOPES = {"", "cib", "all", *SECTION_SCOPES}
 _MESSAGE_BY_EXIT_CODE = {
     4: "Permission denied",
     78: "Update does not conform to the configured schema",
@@ -37,7 +45,7 @@ _MESSAGE_BY_EXIT_CODE = {
 }
 """Pacemaker's error message for each exit code. Scripts and users search for these exact words."""
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "cibadmin",
     "Read and change the cluster's configuration (the CIB) as XML.",
     {
@@ -62,7 +70,7 @@ COMMAND = Command(
             option("pipe", "p", "xml-pipe", text="read the XML from standard input"),
         ),
         "Further options": (
-            option("scope", "o", "scope", "obj_type", value="SECTION", text=f"one of: {', '.join(SCOPES)}"),
+            option("scope", "o", "scope", "obj_type", value="SECTION", text=f"one of: {', '.join(SECTION_SCOPES)}"),
             option("xpath", "A", "xpath", value="XPATH", text="the elements that an XPath selects, instead of --scope",
                    if_empty=EXIT_NO_SUCH_OBJECT),
             option("allow-create", "c", "allow-create", text="with --modify: add what is missing"),
@@ -102,10 +110,10 @@ _DANGEROUS_COMMAND_MESSAGE = (
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     if options.rest:
         what = f"non-option ARGV-elements: {' '.join(options.rest)}"
-        remedy = next((f"a section is chosen by -o {word}" for word in options.rest if word in SCOPES), "")
+        remedy = next((f"a section is chosen by -o {word}" for word in options.rest if word in SECTION_SCOPES), "")
         raise refusal("cibadmin.usage", what, "", remedy, exit_code=EXIT_USAGE)
     command = options.last(_COMMANDS)
     if not command:
@@ -119,13 +127,13 @@ def main(options: Options, output: Output) -> int:
     if command in {"md5", "md5-versioned"}:
         return _print_cib_digest(options, output, is_versioned=command == "md5-versioned")
     if command != "query" and options.value("scope") not in KNOWN_SCOPES:
-        what, remedy = f"the scope {options.value('scope')!r} is not known", "one of: " + " ".join(SCOPES)
+        what, remedy = f"the scope {options.value('scope')!r} is not known", "one of: " + " ".join(SECTION_SCOPES)
         raise refusal("cibadmin.scope", what, "", remedy, exit_code=EXIT_USAGE)
     if command in {"erase", "upgrade", "delete-all"} and "force" not in options:
         raise refusal("cibadmin.force", _DANGEROUS_COMMAND_MESSAGE, exit_code=EXIT_UNSAFE)
     from standfast.tools.time_text import parse_time_option_s
 
-    manager = Manager("cibadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S))
+    manager = ManagerClient("cibadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S))
     manager.user = options.value("user") or manager.user
     try:
         if command == "query":
@@ -150,14 +158,14 @@ def main(options: Options, output: Output) -> int:
 # ---- Reading ----
 
 
-def _print_xml(output: Output, xml: str) -> None:
+def _print_xml(output: ToolOutputCollector, xml: str) -> None:
     if output.tree is None:
         output.say(xml if xml.endswith("\n") else xml + "\n")
     else:
         output.tree.add_cdata_element("output", xml)
 
 
-def _query_cib(manager: Manager, options: Options, output: Output) -> int:
+def _query_cib(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector) -> int:
     if "access" in options:
         from standfast.client.cib_file import acl_caller_for_user
         from standfast.compat.cib_text import render_cib_with_permissions
@@ -179,13 +187,13 @@ def _query_cib(manager: Manager, options: Options, output: Output) -> int:
     elif "alone" in options:
         # --no-children: print only the outermost element with its attributes, such as the version in `<cib>`.
         name, attributes = next(elements(xml))
-        _print_xml(output, tag(name, dict(attributes)))
+        _print_xml(output, format_tag(name, dict(attributes)))
     else:
         _print_xml(output, xml)
     return 0
 
 
-def _print_cib_digest(options: Options, output: Output, *, is_versioned: bool) -> int:
+def _print_cib_digest(options: ParsedOptions, output: ToolOutputCollector, *, is_versioned: bool) -> int:
     """Print the MD5 digest of the input XML, as Pacemaker computes it (lib/common/digest.c).
 
     `is_versioned` selects the digest that Pacemaker uses in patches (v2), instead of the one for files on disk (v1).
@@ -206,7 +214,7 @@ def _print_cib_digest(options: Options, output: Output, *, is_versioned: bool) -
 # ---- Changing ----
 
 
-def _upgrade_cib_schema(manager: Manager, output: Output) -> int:
+def _upgrade_cib_schema(manager: ManagerClient, output: ToolOutputCollector) -> int:
     """Upgrade the CIB to the current schema, unless it is already up to date."""
     from lxml import etree
 
@@ -225,7 +233,7 @@ def _upgrade_cib_schema(manager: Manager, output: Output) -> int:
     return 0
 
 
-def _cib_operation(command: str, options: Options) -> dict[str, Any]:
+def _cib_operation(command: str, options: ParsedOptions) -> dict[str, Any]:
     operation: dict[str, Any] = {"kind": "delete" if command == "delete-all" else command}
     if "scope" in options:
         operation["scope"] = options.value("scope")
@@ -239,11 +247,11 @@ def _cib_operation(command: str, options: Options) -> dict[str, Any]:
     if command in {"create", "modify"}:
         operation["xml"] = _NUM_UPDATES_PATTERN.sub(r"\1", operation["xml"], count=1)
         if "text" in options:
-            operation["xml"] = _with_closing_tags(operation["xml"])
+            operation["xml"] = _append_missing_closing_tags(operation["xml"])
     return operation
 
 
-def _xpath_of_modified_element(manager: Manager, xpath: str, xml: str) -> str:
+def _xpath_of_modified_element(manager: ManagerClient, xpath: str, xml: str) -> str:
     """Return the XPath of the element that `cibadmin --modify --xpath` should change: the one with the tag and id of `xml`.
 
     The user's `xpath` may select that element itself, and is then returned unchanged. Otherwise it is extended to search among
@@ -273,7 +281,7 @@ def _parse_xml(xml: str) -> Element:
     return parse_xml(xml.encode(), "input")
 
 
-def _read_input_xml(options: Options) -> str:
+def _read_input_xml(options: ParsedOptions) -> str:
     """Return the input XML from --xml-text, --xml-file or --xml-pipe. Raise Refused if it is missing or unreadable."""
     source = options.last(("text", "file", "pipe"))
     if source == "text":
@@ -296,7 +304,7 @@ def _read_input_xml(options: Options) -> str:
         raise refusal("cibadmin.input", "the input is not UTF-8", exit_code=EXIT_CONFIG) from None
 
 
-def _with_closing_tags(xml: str) -> str:
+def _append_missing_closing_tags(xml: str) -> str:
     """Return the XML with any missing closing tags appended, because Pacemaker's parser tolerates their absence."""
     from xml.parsers import expat
 
@@ -314,7 +322,7 @@ def _with_closing_tags(xml: str) -> str:
 
 def _require_nonempty_xml(xml: str) -> str:
     if not xml.strip():
-        raise refusal("cib.not-xml", "the input is empty", "", "it has to be XML", exit_code=EXIT_DATA)
+        raise refusal("cib.not-xml", "the input is empty", "", "it has to be XML", exit_code=EXIT_DATA_ERROR)
     return xml
 
 

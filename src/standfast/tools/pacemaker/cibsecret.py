@@ -6,10 +6,10 @@ import sys
 from collections.abc import Sequence
 
 from standfast.base.secret_versions import SECRET_BYTES_MAX
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import run_command_with_own_output
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import run_tool_that_prints_directly
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "cibsecret",
     "Keep the value of a sensitive parameter in files that only root can read, and not in the configuration, where every member "
     "of haclient can. The other nodes get the value over the cluster's encrypted links (with Corosync or etcd: over ssh).",
@@ -29,10 +29,10 @@ COMMAND = Command(
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_command_with_own_output(COMMAND, _run_cibsecret, argv)
+    return run_tool_that_prints_directly(COMMAND, _run_cibsecret, argv)
 
 
-def _run_cibsecret(options: Options, _: Sequence[str]) -> int:
+def _run_cibsecret(options: ParsedOptions, _: Sequence[str]) -> int:
     from standfast.shell.editing.resource_secrets import run_secret_command
     from standfast.shell.shell_output import Output
     from standfast.shell.shell_session import Session

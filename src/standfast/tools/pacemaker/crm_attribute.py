@@ -6,16 +6,16 @@ import os
 
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import AGENT_RESOURCE_ID_ENV_VAR, Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import AGENT_RESOURCE_ID_ENV_VAR, ToolOutputCollector, tool_entry_point
 from standfast.compat.xml_text import AttributeSetLocation
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from standfast.base.report import Refused
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_attribute",
     "Show and change cluster options and attributes of nodes.",
     {
@@ -65,7 +65,7 @@ Examples:
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     if "list-options" in options:
         from standfast.tools.pacemaker.daemon_metadata import list_options
 
@@ -80,7 +80,7 @@ def main(options: Options, output: Output) -> int:
     wanted = sets.AttributeFilter(name, options.value("set"), options.value("id"), options.value("pattern"))
     if action != "query" and not (name or wanted.nvpair_id or wanted.pattern):
         raise _usage_error("an attribute name or pattern is needed", "-n NAME or -P REGEX")
-    manager = Manager("crm_attribute")
+    manager = ManagerClient("crm_attribute")
     section = _selected_cib_section(options)
     if wanted.pattern and action != "query" and section not in {"nodes", "status"}:
         what = "Error: pattern can only be used with query, or with till-reboot update or delete"
@@ -95,7 +95,7 @@ def main(options: Options, output: Output) -> int:
         if manager.file or place.scope != "status":
             output.say("".join(f"{sets.deletion_message(place, match)}\n" for match in matches))
     elif wanted.pattern:
-        sets.update_attributes(manager, place, matches, options.value("update"))
+        sets.update_matched_attributes(manager, place, matches, options.value("update"))
     else:
         sets.update(manager, place, name, options.value("update"), matches, wanted.set_id, wanted.nvpair_id)
         if section == "crm_config" and not wanted.nvpair_id:
@@ -104,7 +104,7 @@ def main(options: Options, output: Output) -> int:
 
 
 def _update_option_aliases(
-    manager: Manager, location: AttributeSetLocation, attribute_filter: sets.AttributeFilter, value: str
+    manager: ManagerClient, location: AttributeSetLocation, attribute_filter: sets.AttributeFilter, value: str
 ) -> None:
     """Set `value` under the other name of a renamed cluster option too, if the CIB contains that name.
 
@@ -114,12 +114,12 @@ def _update_option_aliases(
 
     for other in names_of_option(attribute_filter.name):
         if other != attribute_filter.name:
-            sets.update_attributes(
+            sets.update_matched_attributes(
                 manager, location, sets.find(manager, location, sets.AttributeFilter(other, attribute_filter.set_id)), value
             )
 
 
-def _selected_cib_section(options: Options) -> str:
+def _selected_cib_section(options: ParsedOptions) -> str:
     """Return the CIB section that --type, --lifetime and the other options select. The default is `crm_config`."""
     section, lifetime = options.value("type"), options.value("lifetime")
     on_node = "node" in options or "promotion" in options or "utilization" in options or bool(lifetime)
@@ -132,7 +132,9 @@ def _selected_cib_section(options: Options) -> str:
     return section or "crm_config"
 
 
-def _print_attributes(location: AttributeSetLocation, matches: list[sets.FoundAttribute], name: str, output: Output) -> int:
+def _print_attributes(
+    location: AttributeSetLocation, matches: list[sets.FoundAttribute], name: str, output: ToolOutputCollector
+) -> int:
     if not matches and "default" in output.options and "pattern" not in output.options:
         matches = [sets.FoundAttribute("", name, output.options.value("default"), "")]
     if not matches and "pattern" in output.options and location.scope == "nodes":

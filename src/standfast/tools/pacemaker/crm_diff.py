@@ -14,12 +14,18 @@ from collections.abc import Sequence
 from lxml import etree
 from lxml.etree import _Element as Element
 
-from standfast.base.exit_codes import EXIT_DATA, EXIT_ERROR, EXIT_USAGE, refusal
+from standfast.base.exit_codes import EXIT_DATA_ERROR, EXIT_ERROR, EXIT_USAGE, refusal
 from standfast.base.report import Refused
-from standfast.cib.cib_diff import element_patchset, patch_element
+from standfast.cib.cib_diff import make_patchset_between_elements, patch_element
 from standfast.cib.cib_document import VERSION_COUNTERS, pacemaker_digest
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import OUTPUT_OPTIONS, VERSION, check_output_options, entry_point_with_fixed_help, write_output
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import (
+    OUTPUT_OPTIONS,
+    VERSION,
+    check_output_options,
+    entry_point_with_static_help_text,
+    write_output,
+)
 from standfast.tools.xml_input import parse_or_none, read_xml_file, stdin_bytes
 
 EXIT_DIFFERENT = 1
@@ -51,8 +57,8 @@ _OPTIONS = (
 )
 
 
-@entry_point_with_fixed_help("crm_diff", HELP, _OPTIONS, version=f"{VERSION}\n")
-def main(options: Options, argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text("crm_diff", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     check_output_options("crm_diff", options)
 
     is_xml = options.value("form", "text") == "xml"
@@ -78,7 +84,7 @@ def main(options: Options, argv: Sequence[str]) -> int:
     return code
 
 
-def _diff_or_patch(options: Options, is_xml: bool) -> tuple[int, Element | None]:
+def _diff_or_patch(options: ParsedOptions, is_xml: bool) -> tuple[int, Element | None]:
     """Compute the diff or apply the patch. Return the exit code and the XML to print, or raise Refused for bad input."""
     if "patch" in options and "no-version" in options:
         sys.stderr.write("warning: -u/--no-version ignored with -p/--patch\n")
@@ -92,7 +98,7 @@ def _diff_or_patch(options: Options, is_xml: bool) -> tuple[int, Element | None]
     for element, name, plain in ((first, "first", "original"), (second, "second", "patch" if is_patch else "new")):
         if element is None:
             what = f"Failed to parse {plain} XML" if is_xml else f"Could not parse the {name} XML fragment"
-            raise _diff_error(what, EXIT_DATA)
+            raise _diff_error(what, EXIT_DATA_ERROR)
 
     assert first is not None
     assert second is not None
@@ -107,7 +113,7 @@ def _diff_error(message: str, exit_code: int) -> Refused:
     return refusal("diff.input", message, exit_code=exit_code)
 
 
-def _read_input_xml(options: Options, option_keys: tuple[str, ...], ordinal: str, *, comments: bool) -> Element | None:
+def _read_input_xml(options: ParsedOptions, option_keys: tuple[str, ...], ordinal: str, *, comments: bool) -> Element | None:
     chosen = options.last(option_keys)
     if chosen.endswith("string"):
         return parse_or_none(options.value(chosen).encode(), comments=comments)
@@ -118,7 +124,7 @@ def _read_input_xml(options: Options, option_keys: tuple[str, ...], ordinal: str
         return parse_or_none(read_xml_file(options.value(chosen)), comments=comments) if chosen else None
     except OSError as fault:
         if fault.errno == errno.EFBIG:
-            raise _diff_error(f"{options.value(chosen)} cannot be read: {fault.strerror}", EXIT_DATA) from None
+            raise _diff_error(f"{options.value(chosen)} cannot be read: {fault.strerror}", EXIT_DATA_ERROR) from None
         return None
 
 
@@ -128,7 +134,7 @@ def _create_patch(original: Element, changed: Element, *, is_cib: bool, no_versi
             value = original.get(counter)
             if value is not None:
                 changed.set(counter, value)
-    patchset = element_patchset(original, changed, with_digest=is_cib)
+    patchset = make_patchset_between_elements(original, changed, with_digest=is_cib)
     if patchset is not None and no_version:
         for version in patchset.findall("version"):
             patchset.remove(version)
@@ -148,7 +154,7 @@ def _apply_patch(original: Element, patch: Element, *, is_cib: bool) -> Element:
     try:
         patch_element(original, patch, check=is_cib)
     except Refused as refused:
-        code = EXIT_ERROR if refused.exit_code == EXIT_DATA else refused.exit_code
+        code = EXIT_ERROR if refused.exit_code == EXIT_DATA_ERROR else refused.exit_code
         raise _diff_error(f"Could not apply patch: {refused.reports[0].as_one_line()}", code) from None
     for stand_in in list(original.iter(_COMMENT_PLACEHOLDER_TAG)):
         _replace_element(stand_in, etree.Comment(stand_in.get("text")))

@@ -6,11 +6,11 @@ import errno
 import os
 
 from standfast.base.exit_codes import EXIT_USAGE, refusal
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
-from standfast.compat.exit_codes import EXIT_NAMES, exit_text
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
+from standfast.compat.exit_codes import EXIT_NAMES, exit_code_description
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_error",
     "Explain what an exit code or a return code of Pacemaker means.",
     {
@@ -27,7 +27,7 @@ COMMAND = Command(
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     table = _selected_error_codes(options)
     with_names = "name" in options
     if "list" in options or not options.rest:
@@ -105,10 +105,10 @@ Each code shares its message with the newer pcmk_rc_* code of the same name.
 """
 
 
-def _selected_error_codes(options: Options) -> list[tuple[int, str, str]]:
+def _selected_error_codes(options: ParsedOptions) -> list[tuple[int, str, str]]:
     """Return (number, name, message) for each code of the kind that the options select."""
     if "exit" in options:
-        return [(code, f"CRM_EX_{name}", exit_text(code)) for code, name in EXIT_NAMES.items()]
+        return [(code, f"CRM_EX_{name}", exit_code_description(code)) for code, name in EXIT_NAMES.items()]
     system = [(0, "pcmk_rc_ok", "OK"), *((code, name, os.strerror(code)) for code, name in sorted(errno.errorcode.items()))]
     if "rc" in options:
         return [*reversed([(-1001 - at, f"pcmk_rc_{name}", text) for at, (name, text) in enumerate(_PCMK_RC_CODES)]), *system]

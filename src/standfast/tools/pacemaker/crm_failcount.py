@@ -5,12 +5,12 @@ from __future__ import annotations
 from standfast.base.cib_values import INFINITY
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.xml_text import xpath_literal
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_failcount",
     "Show or clear the fail count of a resource on a node.",
     {
@@ -38,7 +38,7 @@ _ZERO_INTERVALS = ("", "0", "0s", "0ms")
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     # `-v 0` is the legacy way to delete a fail count.
     action = "delete" if options.value("value") == "0" else options.last(("query", "delete"))
     resource = options.value("resource")
@@ -47,7 +47,7 @@ def main(options: Options, output: Output) -> int:
         raise refusal("crm_failcount.usage", what, "", "crm_failcount -G -r ID", exit_code=EXIT_USAGE)
     if options.value("interval") not in _ZERO_INTERVALS and not _interval_ms(options):
         output.print_error("warning: Unrecognized interval, using 0")
-    manager = Manager("crm_failcount")
+    manager = ManagerClient("crm_failcount")
     node = options.value("node") or sets.local_node(manager)
     if action == "delete" and not manager.file:
         operation = options.value("operation")
@@ -75,7 +75,7 @@ def main(options: Options, output: Output) -> int:
     return 0
 
 
-def _is_matching_fail_count(name: str, options: Options) -> bool:
+def _is_matching_fail_count(name: str, options: ParsedOptions) -> bool:
     """Return True if the attribute is a fail count for the selected resource and operation.
 
     Such attributes are named `fail-count-RSC#OPERATION_INTERVALMS`, or `fail-count-RSC` if set by hand or by old versions.
@@ -84,12 +84,12 @@ def _is_matching_fail_count(name: str, options: Options) -> bool:
     return resource == options.value("resource") and _operation_suffix(options) in {"", f"#{operation}"}
 
 
-def _operation_suffix(options: Options) -> str:
+def _operation_suffix(options: ParsedOptions) -> str:
     """Return the attribute name suffix `#OPERATION_INTERVALMS` for -n and -I, or "" if no operation was given."""
     return f"#{options.value('operation')}_{_interval_ms(options)}" if options.value("operation") else ""
 
 
-def _interval_ms(options: Options) -> int:
+def _interval_ms(options: ParsedOptions) -> int:
     """Return the interval given with -I in milliseconds, or 0 if it is absent or invalid."""
     if options.value("interval") in _ZERO_INTERVALS:
         return 0

@@ -6,11 +6,11 @@ It is short for `crm_attribute --promotion`.
 from __future__ import annotations
 
 from standfast.base.exit_codes import EXIT_USAGE
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.tools.pacemaker import crm_attribute
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_master",
     "Show and change the promotion score of a resource on this node; the agent of a promotable resource calls it.",
     {
@@ -36,7 +36,7 @@ _OPTIONS_WITHOUT_VALUE = ("query", "delete", "quiet")
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:  # noqa: ARG001
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:  # noqa: ARG001
     words = [f"--promotion={options.value('resource')}"]
     for key, value in options.given:
         if key in _FORWARDED_OPTIONS:

@@ -21,15 +21,15 @@ from typing import Any
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Report, error
-from standfast.cli.manager_client import Manager, report_if_disconnected
-from standfast.cli.option_parser import Command, Options, option
+from standfast.cli.manager_client import ManagerClient, report_if_disconnected
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
 from standfast.cli.terminal_guard import CLEAR_SCREEN, write_control_sequences
-from standfast.cli.tool_runner import print_error_reports, run_command_with_own_output, say
+from standfast.cli.tool_runner import print_error_reports, run_tool_that_prints_directly, say
 from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import CIB_FILE_VARIABLE, selected_cib_file
 from standfast.compat.status_text import render_one_line_status, render_status_text
 from standfast.compat.status_text_parts import StatusDisplayOptions
-from standfast.host.own_links import link_faults_if_degraded
+from standfast.host.own_links import link_faults_if_cluster_degraded
 from standfast.tools.time_text import parse_time_option_s
 
 SUMMARY_SECTIONS = ("stack", "dc", "times", "counts", "maint-mode")
@@ -43,7 +43,7 @@ SECTIONS: dict[str, tuple[str, ...]] = {
 }  # fmt: skip
 """The names that --include and --exclude accept, each mapped to the output sections that it selects."""
 DEFAULT_SECTIONS = frozenset({*SUMMARY_SECTIONS, "nodes", "resources", "failures"})
-ALL = frozenset(name for names in SECTIONS.values() for name in names)
+ALL_SECTIONS = frozenset(name for names in SECTIONS.values() for name in names)
 _SECTIONS_BY_OPTION = {
     "attributes": "attributes",
     "fail_counts": "failcounts",
@@ -60,12 +60,12 @@ EXTERNAL_AGENT_TIMEOUT_S = 300.0
 RECONNECT_INTERVAL_S = 2.0
 _XML_FORMATS = ("xml", "legacy")
 
-SCHEMA_WITH_NEW_NAMES = "/usr/share/pacemaker/api/crm_mon-2.42.rng"
+SCHEMA_PATH_WITH_NEW_OPTION_NAMES = "/usr/share/pacemaker/api/crm_mon-2.42.rng"
 """The path of a Pacemaker schema file. If the file exists, crm_mon uses Pacemaker's newer attribute names in its XML.
 
 pcs validates crm_mon's XML against the installed schemas. This schema requires the newer names; earlier ones forbid them.
 """
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_mon",
     "Show the status of the cluster: nodes, resources, failures; once or continuously.",
     {
@@ -128,10 +128,10 @@ Examples:
 )  # fmt: skip
 
 
-def _display_options_from(options: Options, *, is_xml: bool, is_live: bool) -> StatusDisplayOptions:
+def _display_options_from(options: ParsedOptions, *, is_xml: bool, is_live: bool) -> StatusDisplayOptions:
     """Return the display settings that the command-line options select. Raise Refused (exit code 64) for an unknown section."""
     level = _fence_history_level(options, 3 if is_xml else 1)
-    shown, bans = _sections(options, level, is_xml=is_xml)
+    shown, bans = _shown_sections_and_ban_prefix(options, level, is_xml=is_xml)
     kinds = shown & {*FENCING_SECTIONS}
     return StatusDisplayOptions(
         by_node="by_node" in options,
@@ -140,7 +140,7 @@ def _display_options_from(options: Options, *, is_xml: bool, is_live: bool) -> S
         descriptions="description" in options,
         inactive="inactive" in options or is_xml,
         timing="timing" in options or is_xml,
-        new_option_names=is_xml and os.path.exists(SCHEMA_WITH_NEW_NAMES),
+        new_option_names=is_xml and os.path.exists(SCHEMA_PATH_WITH_NEW_OPTION_NAMES),
         headers=bool(shown & {*SUMMARY_SECTIONS}),
         left_out=frozenset({*SUMMARY_SECTIONS} - shown),
         fail_counts="failcounts" in shown,
@@ -159,12 +159,12 @@ def _display_options_from(options: Options, *, is_xml: bool, is_live: bool) -> S
     )
 
 
-def _sections(options: Options, fence_history_level: int, *, is_xml: bool) -> tuple[set[str], str]:
+def _shown_sections_and_ban_prefix(options: ParsedOptions, fence_history_level: int, *, is_xml: bool) -> tuple[set[str], str]:
     """Return the status sections to show, and the prefix that a ban constraint's id must have to be listed.
 
     Later command-line options override earlier ones.
     """
-    shown = {*(ALL if is_xml else DEFAULT_SECTIONS)} - {*FENCING_SECTIONS} | {
+    shown = {*(ALL_SECTIONS if is_xml else DEFAULT_SECTIONS)} - {*FENCING_SECTIONS} | {
         *FENCING_SECTIONS[: {0: 0, 1: 2}.get(fence_history_level, 3)]
     }
     if "quiet" in options:
@@ -184,7 +184,7 @@ def _sections(options: Options, fence_history_level: int, *, is_xml: bool) -> tu
                 shown = set() if word == "none" else shown | _expand_section_names(word.partition(":")[0], is_xml=is_xml)
         elif key == "exclude":
             for word in value.split(","):
-                shown = {*ALL} if word == "none" else shown - _expand_section_names(word, is_xml=True)
+                shown = {*ALL_SECTIONS} if word == "none" else shown - _expand_section_names(word, is_xml=True)
     return shown, bans
 
 
@@ -192,9 +192,9 @@ def _expand_section_names(words: str, *, is_xml: bool) -> set[str]:
     found: set[str] = set()
     for word in words.split(","):
         if word == "all":
-            found |= ALL if is_xml else ALL - {"options"}
+            found |= ALL_SECTIONS if is_xml else ALL_SECTIONS - {"options"}
         elif word in {"default", "defaults"}:
-            found |= ALL if is_xml else DEFAULT_SECTIONS
+            found |= ALL_SECTIONS if is_xml else DEFAULT_SECTIONS
         elif word.lower() in SECTIONS:
             found |= {*SECTIONS[word.lower()]}
         else:
@@ -203,7 +203,7 @@ def _expand_section_names(words: str, *, is_xml: bool) -> set[str]:
     return found
 
 
-def _fence_history_level(options: Options, default: int) -> int:
+def _fence_history_level(options: ParsedOptions, default: int) -> int:
     if "history" not in options:
         return default
     text = options.value("history") or "2"
@@ -213,10 +213,10 @@ def _fence_history_level(options: Options, default: int) -> int:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    return run_command_with_own_output(COMMAND, _run_crm_mon, argv)
+    return run_tool_that_prints_directly(COMMAND, _run_crm_mon, argv)
 
 
-def _run_crm_mon(options: Options, words: Sequence[str]) -> int:
+def _run_crm_mon(options: ParsedOptions, words: Sequence[str]) -> int:
     if "file" in options:
         os.environ[CIB_FILE_VARIABLE] = options.value("file")
     form = _output_format(options)
@@ -233,11 +233,11 @@ def _run_crm_mon(options: Options, words: Sequence[str]) -> int:
         return refused.exit_code
     interval_s = max(REFRESH_INTERVAL_S_MIN, parse_time_option_s(options.value("interval"), DEFAULT_REFRESH_INTERVAL_S))
     if "daemon" in options or "agent" in options:
-        return watch(options, interval_s, path, lambda: write_status(picture.draw()[0], path))
+        return watch(options, interval_s, path, lambda: write_status(picture.fetch_and_render_status()[0], path))
     is_once = bool({"once", "simple", "cgi"} & {key for key, _ in options.given}) or form in _XML_FORMATS
     is_repeated = not is_once and (sys.stdout.isatty() if path in {"", "-"} else "interval" in options)
     while True:
-        text, code = picture.draw(refresh_s=round(interval_s) if is_repeated else 0)
+        text, code = picture.fetch_and_render_status(refresh_s=round(interval_s) if is_repeated else 0)
         write_status(text, path, clear=is_repeated)
         print_error_reports("crm_mon", picture.faults)
         if not is_repeated:
@@ -245,7 +245,7 @@ def _run_crm_mon(options: Options, words: Sequence[str]) -> int:
         time.sleep(interval_s)
 
 
-def _output_format(options: Options) -> str:
+def _output_format(options: ParsedOptions) -> str:
     if "legacy" in options:
         return "legacy"
     if "cgi" in options or "html-file" in options:
@@ -258,7 +258,7 @@ def _output_format(options: Options) -> str:
 class StatusRenderer:
     """Renders the cluster's current status in the format, and with the sections, that the options select."""
 
-    def __init__(self, options: Options, form: str, request: str) -> None:
+    def __init__(self, options: ParsedOptions, form: str, request: str) -> None:
         """Prepare to render the status as the options select. Raise Refused (exit code 64) for an unknown section."""
         self._options = options
         self._form = form
@@ -272,11 +272,11 @@ class StatusRenderer:
             options, is_xml=form in _XML_FORMATS, is_live=not selected_cib_file()
         )
 
-    def draw(self, refresh_s: int = 0) -> tuple[str, int]:
+    def fetch_and_render_status(self, refresh_s: int = 0) -> tuple[str, int]:
         """Fetch and render the status, and return the text and the exit code. Raise Refused if the cluster cannot be reached."""
         is_simple = "simple" in self._options
         try:
-            status = Manager("crm_mon").call("status")
+            status = ManagerClient("crm_mon").call("status")
         except Refused as refused:
             if self._form == "xml" and refused.exit_code == EXIT_DISCONNECTED:
                 from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
@@ -301,12 +301,12 @@ class StatusRenderer:
             return render_xml(status, self._request, self._view, legacy=self._form == "legacy"), 0
         text = render_status_text(status, self._view)
         if self._form != "html":
-            self.faults = (*link_faults_if_degraded(status), *_network_faults(status))
+            self.faults = (*link_faults_if_cluster_degraded(status), *_network_faults(status))
             return text, 0
-        from standfast.compat.status_text import TITLE, render_html
+        from standfast.compat.status_text import DEFAULT_HTML_TITLE, render_html
 
         header = "Content-Type: text/html\n\n" if "cgi" in self._options else ""
-        title, stylesheet = self._options.value("title", TITLE), self._options.value("stylesheet")
+        title, stylesheet = self._options.value("title", DEFAULT_HTML_TITLE), self._options.value("stylesheet")
         return header + render_html(text, refresh_s, title, stylesheet), 0
 
 
@@ -315,9 +315,9 @@ def _network_faults(status: Mapping[str, Any]) -> tuple[Report, ...]:
     if selected_cib_file() or (status["quorate"] and all(node["online"] for node in status["situation"]["nodes"])):
         return ()
     from standfast.client.daemon_connection import engine_status
-    from standfast.diagnosis.fault_reports import network_fault_reports, no_quorum_policy_from_status, node_names
+    from standfast.diagnosis.fault_reports import network_fault_reports, no_quorum_policy_from_status, node_name_by_id
 
-    return network_fault_reports(engine_status(), node_names(status), no_quorum_policy_from_status(status))
+    return network_fault_reports(engine_status(), node_name_by_id(status), no_quorum_policy_from_status(status))
 
 
 def write_status(text: str, path: str, *, clear: bool = False) -> None:
@@ -341,7 +341,7 @@ def write_status(text: str, path: str, *, clear: bool = False) -> None:
         raise Refused(report, exit_code=EXIT_ERROR) from None
 
 
-def watch(options: Options, interval_s: float, path: str, draw: Callable[[], None]) -> int:
+def watch(options: ParsedOptions, interval_s: float, path: str, draw: Callable[[], None]) -> int:
     """Redraw the status at each interval and pass events to the -E program, until the process is killed.
 
     Raise Refused (exit code 64) if -d is given with neither an output file nor a program.
@@ -363,7 +363,7 @@ def watch(options: Options, interval_s: float, path: str, draw: Callable[[], Non
         time.sleep(min(interval_s, RECONNECT_INTERVAL_S))
 
 
-def _forward_events_until(deadline: float, agent: str, options: Options) -> None:
+def _forward_events_until(deadline: float, agent: str, options: ParsedOptions) -> None:
     """Wait until `deadline`, and meanwhile run the --external-agent program `agent` for each relevant cluster event."""
     if not agent:
         time.sleep(max(0.0, deadline - time.monotonic()))

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import os
 
-from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, import_refused_class, refusal
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, Output, tool_entry_point
+from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, lazy_import_refused_exception, refusal
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, ToolOutputCollector, tool_entry_point
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
 
-    from standfast.cli.manager_client import Manager
+    from standfast.cli.manager_client import ManagerClient
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_node",
     "Show the nodes of the cluster as it sees them.",
     {
@@ -39,7 +39,7 @@ _QUERY_COMMANDS = ("name", "id", "list", "partition", "quorum", "for")
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     action = options.last((*_QUERY_COMMANDS, "remove"))
     if not action:
         raise refusal("crm_node.usage", "a command is needed", "", "crm_node -n, -l, -q, ...", exit_code=EXIT_USAGE)
@@ -47,9 +47,9 @@ def main(options: Options, output: Output) -> int:
     if action == "name" and here:  # a resource agent has its node's name in the environment
         output.item(here, "node-info", uname=here)
         return 0
-    from standfast.cli.manager_client import Manager
+    from standfast.cli.manager_client import ManagerClient
 
-    manager = Manager("crm_node")
+    manager = ManagerClient("crm_node")
     if action == "remove":
         _forget_node(manager, _resolve_node_name(manager, options.value("remove")), is_forced="force" in options)
     elif action in {"name", "id"} and not manager.file:
@@ -60,25 +60,25 @@ def main(options: Options, output: Output) -> int:
     return 0
 
 
-def _forget_node(manager: Manager, name: str, *, is_forced: bool) -> None:
+def _forget_node(manager: ManagerClient, name: str, *, is_forced: bool) -> None:
     """Make the cluster forget a node. With --force, a node that is already gone is no error, as in Pacemaker.
 
     pcs needs that tolerance. It first reloads corosync.conf, which already removes the node, and only then runs this command.
     """
     try:
         manager.call("node.forget", node=name)
-    except import_refused_class() as refused:
+    except lazy_import_refused_exception() as refused:
         if not is_forced or manager.file or refused.exit_code != EXIT_NO_SUCH_OBJECT:
             raise
 
 
-def _resolve_node_name(manager: Manager, name_or_id: str) -> str:
+def _resolve_node_name(manager: ManagerClient, name_or_id: str) -> str:
     """Return the name of the node that `name_or_id` identifies by name or numeric id."""
     nodes = manager.call("status")["situation"]["nodes"] if name_or_id.isdecimal() else ()
     return next((str(node["name"]) for node in nodes if str(node["id"]) == name_or_id), name_or_id)
 
 
-def _print_query_result(action: str, options: Options, status: Mapping[str, Any], output: Output) -> None:
+def _print_query_result(action: str, options: ParsedOptions, status: Mapping[str, Any], output: ToolOutputCollector) -> None:
     nodes = sorted((node for node in status["situation"]["nodes"] if node["kind"] == "member"), key=lambda node: node["name"])
     if action == "quorum":
         output.item(str(int(status["quorate"])), "cluster-info", quorum="true" if status["quorate"] else "false")

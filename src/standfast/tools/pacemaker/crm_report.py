@@ -28,11 +28,11 @@ from pathlib import Path
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.base.posix_regex import compile_posix_regex
-from standfast.base.quoting import quoted, quoted_words
+from standfast.base.quoting import quoted, shell_quote_and_join
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.base.report import Refused, error, warning
-from standfast.cli.option_parser import Options, option, parse_options
-from standfast.cli.tool_runner import print_error_reports, run_tool, say
+from standfast.cli.option_parser import ParsedOptions, option, parse_options
+from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
 from standfast.client.local_files import CONFIG_FILE
 from standfast.shell.past_decisions import SavedSchedulerInputs, parse_time, read_scheduler_input
 from standfast.tools.pacemaker.pacemakerd import FEATURES
@@ -94,7 +94,7 @@ COMMANDS_BY_FILE: dict[str, tuple[str, ...]] = {
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Create the report archive. Return 1 if any node is missing from it."""
-    return run_tool("crm_report", _create_report, list(sys.argv[1:] if argv is None else argv))
+    return run_tool_with_raw_arguments("crm_report", _create_report, list(sys.argv[1:] if argv is None else argv))
 
 
 def _create_report(argv: Sequence[str]) -> int:
@@ -130,12 +130,12 @@ def _create_report(argv: Sequence[str]) -> int:
         return _save_report(top, Path(name), missing, options)
 
 
-def _split_option_values(options: Options, key: str) -> list[str]:
+def _split_option_values(options: ParsedOptions, key: str) -> list[str]:
     """Return all values of a repeatable option, splitting each at whitespace."""
     return [word for value in options.values(key) for word in value.split()]
 
 
-def _extra_files(options: Options) -> list[str]:
+def _extra_files(options: ParsedOptions) -> list[str]:
     """Return the paths of the extra files that the user wants in the report (options -l and -E).
 
     An option's value may list several paths separated by spaces. A value that names an existing file is not split.
@@ -161,7 +161,7 @@ def collect_local_node_files(folder: Path, period: tuple[int, int], now_s: int, 
     texts = {name: _command_output(command) for name, command in commands.items()}
     with contextlib.suppress(OSError):
         texts["corosync.conf"] = Path(CONFIG_FILE).read_text(errors="replace")
-    texts["ha-log.txt"] = log_text(period, now_s)
+    texts["ha-log.txt"] = read_cluster_log(period, now_s)
     secrets.remember_secrets(texts.get("cib.xml", ""))
     # The saved scheduler inputs are older CIBs, and may contain passwords that have since been changed.
     # Collect them first, so that `secrets` learns those passwords and also masks them in the logs.
@@ -215,25 +215,25 @@ def _command_output(command: Sequence[str]) -> str:
     return (done.stdout + done.stderr).decode(errors="replace")
 
 
-def log_text(period: tuple[int, int], now_s: int) -> str:
+def read_cluster_log(period: tuple[int, int], now_s: int) -> str:
     """Return this node's cluster log from the file named in corosync.conf, or otherwise from the systemd journal."""
-    from standfast.shell.hosts.node_services import log_lines
+    from standfast.shell.hosts.node_services import read_cluster_log_since
 
     try:
-        return "\n".join(log_lines(period[0], now_s)) + "\n"
+        return "\n".join(read_cluster_log_since(period[0], now_s)) + "\n"
     except Refused:
         units = ("-u", "standfast", "-u", "standfast-engine")
         return _command_output(("journalctl", "--no-pager", *units, f"--since=@{period[0]}", f"--until=@{period[1]}"))
 
 
-def _collect_other_nodes(report_dir: Path, local_node: str, options: Options, period: tuple[int, int]) -> list[str]:
+def _collect_other_nodes(report_dir: Path, local_node: str, options: ParsedOptions, period: tuple[int, int]) -> list[str]:
     """Collect the other nodes' reports over ssh, and return the names of the nodes that failed."""
-    from standfast.shell.hosts.other_nodes import chosen_nodes, run_command_on_nodes
+    from standfast.shell.hosts.other_nodes import run_command_on_nodes, selected_nodes_and_local_name
     from standfast.shell.running_cluster import RunningCluster
 
     named = " ".join(options.values("nodes")).replace(",", " ").split()
     try:
-        nodes, local = chosen_nodes(RunningCluster(), named)
+        nodes, local = selected_nodes_and_local_name(RunningCluster(), named)
     except Refused as refused:
         if not named:
             print_error_reports("crm_report", refused.reports)
@@ -271,7 +271,7 @@ def _extract_archive_safely(archive: tarfile.TarFile, report_dir: Path) -> None:
 def _write_description(report_dir: Path, period: tuple[int, int], argv: Sequence[str]) -> None:
     """Write description.txt, which records the report's command, period and host."""
     dates = " to ".join(time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(second)) for second in period)
-    words = f"crm_report {quoted_words(argv)}\n{dates}\nmade on {platform.node()} with Standfast {__version__}\n"
+    words = f"crm_report {shell_quote_and_join(argv)}\n{dates}\nmade on {platform.node()} with Standfast {__version__}\n"
     (report_dir / DESCRIPTION_FILE).write_text(words + "\nPlease describe the problem here.\n")
 
 
@@ -289,7 +289,7 @@ def _write_analysis(report_dir: Path, missing: Sequence[str], error_pattern: re.
     (report_dir / "analysis.txt").write_text("\n".join(lines) + "\n")
 
 
-def _save_report(report_dir: Path, target: Path, missing: Sequence[str], options: Options) -> int:
+def _save_report(report_dir: Path, target: Path, missing: Sequence[str], options: ParsedOptions) -> int:
     as_folder = "folder" in options
     path = target if as_folder else target.with_name(f"{target.name}.tar.bz2")
     if path.exists():
@@ -304,7 +304,7 @@ def _save_report(report_dir: Path, target: Path, missing: Sequence[str], options
     return EXIT_INCOMPLETE if missing else 0
 
 
-def _delete_older_report(path: Path, options: Options) -> None:
+def _delete_older_report(path: Path, options: ParsedOptions) -> None:
     """Delete the existing report at `path`, to make room for the new one.
 
     Raise Refused if the user did not pass --replace, or if `path` is a directory that is not a report.

@@ -6,8 +6,8 @@ Its output and exit codes match Pacemaker 2.1.5.
 from __future__ import annotations
 
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_ERROR, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 TYPE_CHECKING = False
@@ -90,7 +90,7 @@ _ADDITIONAL_OPTIONS = (
     option("force", "f", "force",
            text="only the resource that is named, not what it belongs to; move even to the node where it runs"),
 )  # fmt: skip
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_resource",
     "Show resources, move them, change their parameters, clean up after failures.",
     {
@@ -157,7 +157,7 @@ _COMMANDS_WITH_ARGUMENTS = ("digests", "force-check", "force-start", "force-stop
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     command = options.last(tuple(_HANDLER_NAME_BY_COMMAND)) or "list"
     _check_option_conflicts(options, command)
     asked = CrmResourceInvocation(options, output, waits=command in {"wait", "restart"})
@@ -171,7 +171,7 @@ def main(options: Options, output: Output) -> int:
     return functions[name](asked)
 
 
-def _check_option_conflicts(options: Options, command: str) -> None:
+def _check_option_conflicts(options: ParsedOptions, command: str) -> None:
     """Raise Refused (exit code 64) if the options conflict with each other or with the command."""
     wrong = ""
     if options.rest and command not in _COMMANDS_WITH_ARGUMENTS:

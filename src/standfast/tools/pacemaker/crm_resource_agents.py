@@ -14,7 +14,7 @@ _STANDARDS = ("ocf", "lsb", "service", "systemd", "stonith")
 
 
 def print_standards(invocation: CrmResourceInvocation) -> int:
-    known = installed_agents.classes()
+    known = installed_agents.list_agent_classes()
     found = [name for name in _STANDARDS if name in known]
     if invocation.output.tree is not None:
         invocation.output.tree.add_list("standards", found)
@@ -39,11 +39,11 @@ def print_agents_of_standard(invocation: CrmResourceInvocation) -> int:
     """Print the agents of a standard, or of one provider. Raise Refused (exit code 1) if there are none."""
     standard, _, provider = invocation.options.value("agents").partition(":")
     found: Sequence[str] = ()
-    if standard in installed_agents.classes():
+    if standard in installed_agents.list_agent_classes():
         found = installed_agents.list_agents(standard, provider)
     if not found:
         what = f"No agents found for standard '{standard}'" + (f" and provider '{provider}'" if provider else "")
-        raise Refused(error("agents.class", what, "", f"one of: {', '.join(installed_agents.classes())}"))
+        raise Refused(error("agents.class", what, "", f"one of: {', '.join(installed_agents.list_agent_classes())}"))
     return _print_names(invocation, found, "agent", standard=standard, provider=provider or None)
 
 

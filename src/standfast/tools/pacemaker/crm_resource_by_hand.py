@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 
 from standfast.base.exit_codes import EXIT_UNIMPLEMENTED, EXIT_UNSAFE, EXIT_USAGE, refusal
-from standfast.compat.exit_codes import exit_text, ocf_exit_code_text
-from standfast.executor.exit_status import REASON_PREFIX
+from standfast.compat.exit_codes import exit_code_description, ocf_exit_code_text
+from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host.agent_action import ActionResult, run_action_capturing_output
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
 from standfast.scheduler.cluster_model import Resource, Variant
@@ -42,7 +42,7 @@ def run(asked: CrmResourceInvocation) -> int:
     )
     _print_action_result(asked, command, name, agent, overrides, ended)
     if ended.code:
-        asked.output.print_error(f"crm_resource: Error performing operation: {exit_text(ended.code)}")
+        asked.output.print_error(f"crm_resource: Error performing operation: {exit_code_description(ended.code)}")
     return ended.code
 
 
@@ -57,9 +57,9 @@ def _agent_from_options(invocation: CrmResourceInvocation) -> str:
     elif not standard or not agent:
         wrong = "--class is required with --agent" if agent else "--agent is required with --class"
     if not wrong:
-        from standfast.host.installed_agents import classes, list_agents
+        from standfast.host.installed_agents import list_agent_classes, list_agents
 
-        if standard not in classes() or agent not in list_agents(standard, provider):
+        if standard not in list_agent_classes() or agent not in list_agents(standard, provider):
             wrong = f"{':'.join(part for part in (standard, provider, agent) if part)} is not a known resource agent"
     if wrong:
         raise refusal("crm_resource.usage", wrong, exit_code=EXIT_USAGE)
@@ -90,7 +90,9 @@ def _target_primitive(invocation: CrmResourceInvocation, command: str) -> Resour
 def _print_action_result(
     invocation: CrmResourceInvocation, command: str, name: str, agent: str, overrides: dict[str, str], result: ActionResult
 ) -> None:
-    reasons = [line.removeprefix(REASON_PREFIX) for line in result.stderr.splitlines() if line.startswith(REASON_PREFIX)]
+    reasons = [
+        line.removeprefix(EXIT_REASON_PREFIX) for line in result.stderr.splitlines() if line.startswith(EXIT_REASON_PREFIX)
+    ]
     for key, value in overrides.items():
         whose = f" for '{name}'" if name else ""
         invocation.output.say(f"Overriding the cluster configuration{whose} with '{key}' = '{value}'\n")

@@ -12,7 +12,7 @@ import sys
 from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation
 
 FOLDER = "/usr/sbin"
-DEADLINE_S = 10
+METADATA_TIMEOUT_S = 10
 KILL_GRACE_S = 1
 FENCE_AGENT_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C"}
 
@@ -43,12 +43,12 @@ def _read_fence_agent_metadata(agent: str) -> str:
     reader, writer = os.pipe()
     null = os.open(os.devnull, os.O_RDWR)
     streams = [(os.POSIX_SPAWN_DUP2, stream, number) for number, stream in enumerate((null, writer, null))]
-    words = ["timeout", f"--kill-after={KILL_GRACE_S}", str(DEADLINE_S), agent, "-o", "metadata"]
+    words = ["timeout", f"--kill-after={KILL_GRACE_S}", str(METADATA_TIMEOUT_S), agent, "-o", "metadata"]
     pid = os.posix_spawnp(words[0], words, FENCE_AGENT_ENVIRONMENT, file_actions=streams)
     os.close(writer)
     os.close(null)
     parts = []
-    while select.select([reader], [], [], DEADLINE_S + 2 * KILL_GRACE_S)[0] and (part := os.read(reader, 1 << 16)):
+    while select.select([reader], [], [], METADATA_TIMEOUT_S + 2 * KILL_GRACE_S)[0] and (part := os.read(reader, 1 << 16)):
         parts.append(part)
     os.close(reader)
     return b"".join(parts).decode(errors="replace") if os.waitpid(pid, 0)[1] == 0 else ""

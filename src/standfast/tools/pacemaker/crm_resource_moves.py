@@ -13,7 +13,7 @@ from lxml import etree
 from standfast.base.cluster_status import ResourceStatus
 from standfast.base.exit_codes import EXIT_EXISTS, EXIT_MULTIPLE_MATCHES, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
-from standfast.cli.manager_client import Manager, delete_operation, modify_operation
+from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation
 from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import move_constraints as constraints
 from standfast.crm_language.move_constraints import MoveOrBanConstraint, MoveOrBanRequest, end_of_lifetime
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 _LOCATIONS_XPATH = "/cib/configuration/constraints/rsc_location"
 
 
-def existing_move_and_ban_constraints(manager: Manager) -> list[MoveOrBanConstraint]:
+def existing_move_and_ban_constraints(manager: ManagerClient) -> list[MoveOrBanConstraint]:
     """Return all location constraints that earlier moves and bans created."""
-    xml = manager.matching_xml("/cib/configuration/constraints")
+    xml = manager.query_xml_by_xpath("/cib/configuration/constraints")
     return constraints.move_and_ban_constraints(etree.fromstring(xml.encode()) if xml else None)
 
 
@@ -46,7 +46,7 @@ def move(asked: CrmResourceInvocation) -> int:
         asked.output.say_unless_quiet(f"Ignoring --promoted option: {asked.name} is not promotable\n")
         role = "Started"
 
-    left = constraints.nodes_to_move_away_from(_is_promoted_by_active_node(resource), role)
+    left = constraints.nodes_to_move_away_from(_promoted_flag_by_active_node(resource), role)
     if len(left) > 1 and resource.kind != "clone":
         what = f"{asked.name} is active on {len(left)} nodes"
         raise refusal("crm_resource.several", what, "", "--ban says where it must not be", exit_code=EXIT_MULTIPLE_MATCHES)
@@ -67,7 +67,7 @@ def ban(invocation: CrmResourceInvocation) -> int:
     Without -N, raise Refused (exit code 64) unless the resource runs on exactly one node.
     """
     node, resource = invocation.node(), invocation.resource(may_be_instance=False)
-    places = _is_promoted_by_active_node(resource)
+    places = _promoted_flag_by_active_node(resource)
     nodes = [node] if node else constraints.nodes_to_move_away_from(places)
     if len(nodes) != 1:
         what = f"Resource '{invocation.name}' not moved: active in {len(places)} locations"
@@ -98,7 +98,7 @@ def clear(asked: CrmResourceInvocation) -> int:
 # ---- Constraints ----
 
 
-def _is_promoted_by_active_node(resource: ResourceStatus) -> dict[str, bool]:
+def _promoted_flag_by_active_node(resource: ResourceStatus) -> dict[str, bool]:
     """Return {node name: is promoted there} for each node on which the resource, or one of its members, is active."""
     places = dict.fromkeys(active_node_names(resource), False)
     for leaf in flatten_resources((resource,)):
@@ -127,8 +127,10 @@ def _write_constraints(invocation: CrmResourceInvocation, placement: MoveOrBanRe
         if constraint.get("id") == constraints.ban_constraint_id(placement.resource, placement.off):
             _warn_of_ban(invocation, placement)
 
-    removals = map(_delete_constraint_operation, placement.superseded_ids(existing_move_and_ban_constraints(invocation.manager)))
-    additions = (modify_operation("constraints", etree.tostring(constraint, encoding="unicode")) for constraint in made)
+    removals = map(
+        _delete_constraint_operation, placement.superseded_constraint_ids(existing_move_and_ban_constraints(invocation.manager))
+    )
+    additions = (make_modify_operation("constraints", etree.tostring(constraint, encoding="unicode")) for constraint in made)
     invocation.manager.apply(*removals, *additions)
     return 0
 
@@ -146,7 +148,7 @@ def _warn_of_ban(invocation: CrmResourceInvocation, placement: MoveOrBanRequest)
 
 
 def _delete_constraint_operation(constraint_id: str) -> Operation:
-    return delete_operation(f"{_LOCATIONS_XPATH}[@id={xpath_literal(constraint_id)}]")
+    return make_delete_operation(f"{_LOCATIONS_XPATH}[@id={xpath_literal(constraint_id)}]")
 
 
 def _lifetime_end(invocation: CrmResourceInvocation) -> str:

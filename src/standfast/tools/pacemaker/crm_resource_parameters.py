@@ -11,7 +11,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.exit_codes import EXIT_USAGE, refusal
-from standfast.cli.manager_client import delete_operation, modify_operation, nested_xml
+from standfast.cli.manager_client import make_delete_operation, make_modify_operation, nested_xml
 from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import resource_attributes as attributes
 from standfast.crm_language.resource_attributes import AttributeSelector, ChangedNvpair, Tell
@@ -87,7 +87,7 @@ def set_value(invocation: CrmResourceInvocation) -> int:
     resource, kind = invocation.scheduler_resource(), _attribute_set_tag(invocation)
     if not kind:
         element = ((str(resource.xml.tag), {"id": resource.xml_id, name: value}),)
-        invocation.manager.apply(modify_operation("resources", nested_xml(*element)))
+        invocation.manager.apply(make_modify_operation("resources", nested_xml(*element)))
         invocation.output.say_unless_quiet(f"Set attribute: name={name} value={value}\n")
         return 0
     written: list[ChangedNvpair] = []
@@ -130,7 +130,7 @@ def _cib_operation_for_nvpair(pair: ChangedNvpair) -> Operation:
     holder = pair.element.getparent()
     assert holder is not None
     levels = [(str(level.tag), {"id": str(level.get("id"))}) for level in (pair.owner, holder)]
-    return modify_operation(
+    return make_modify_operation(
         "resources", nested_xml(*levels, ("nvpair", {str(key): str(text) for key, text in pair.element.attrib.items()}))
     )
 
@@ -165,7 +165,7 @@ def delete_value(invocation: CrmResourceInvocation) -> int:
     )
     if deleted:
         ids = [xpath_literal(str(pair.element.get("id"))) for pair in deleted]
-        invocation.manager.apply(*(delete_operation(f"{_RESOURCES_XPATH}//nvpair[@id={ident}]") for ident in ids))
+        invocation.manager.apply(*(make_delete_operation(f"{_RESOURCES_XPATH}//nvpair[@id={ident}]") for ident in ids))
     invocation.output.say_unless_quiet("".join(pair.line("Deleted") + "\n" for pair in deleted))
     return 0
 

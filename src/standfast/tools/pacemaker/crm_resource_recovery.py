@@ -10,12 +10,12 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.cluster_status import ResourceStatus
-from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_TEMPORARY, EXIT_TIMEOUT, EXIT_USAGE, refusal
+from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_TEMPORARY_FAILURE, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.cib.element_lookup import resource_ids_affected_by_cleanup
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager, delete_operation, modify_operation, nested_xml
+from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation, nested_xml
 from standfast.compat.xml_text import AttributeSetLocation, transient_attribute_location, xpath_literal
 from standfast.crm_language.move_constraints import MoveOrBanRequest, ban_constraint_id, resource_refresh_output_lines
 from standfast.scheduler.cluster_options import interval_ms
@@ -135,16 +135,19 @@ def fail(asked: CrmResourceInvocation) -> int:
         **_FAILED_OP_ATTRIBUTES,
     }
     levels = (("node_state", {"id": node_id, "uname": node}), ("lrm", {"id": node_id}))
-    found = modify_operation(
+    found = make_modify_operation(
         "status", nested_xml(*levels, ("lrm_resources", {}), ("lrm_resource", {"id": name}), ("lrm_rsc_op", entry))
     )
     asked.manager.apply(
-        found, *_fail_count_operations(asked.manager, transient_attribute_location(node, node_id), f"{name}#asyncmon_0", now_s)
+        found,
+        *_build_fail_count_increment(asked.manager, transient_attribute_location(node, node_id), f"{name}#asyncmon_0", now_s),
     )
     return 0
 
 
-def _fail_count_operations(manager: Manager, location: AttributeSetLocation, operation: str, now_s: int) -> list[Operation]:
+def _build_fail_count_increment(
+    manager: ManagerClient, location: AttributeSetLocation, operation: str, now_s: int
+) -> list[Operation]:
     """Return CIB operations that increment a fail count and set the matching last-failure time.
 
     `operation` names the failed operation as `RESOURCE#ACTION_INTERVAL`.
@@ -153,7 +156,7 @@ def _fail_count_operations(manager: Manager, location: AttributeSetLocation, ope
         sets.find(manager, location, sets.AttributeFilter(f"{word}-{operation}")) for word in ("fail-count", "last-failure")
     )
     old = count[0].value if count else "0"
-    value = old if old == "INFINITY" else sets.expand_increment(old, "value++")
+    value = old if old == "INFINITY" else sets.expand_increment_syntax(old, "value++")
     return [
         sets.cib_operation_to_set_attribute(location, f"fail-count-{operation}", value, count),
         sets.cib_operation_to_set_attribute(location, f"last-failure-{operation}", str(now_s), last),
@@ -184,7 +187,7 @@ def restart(invocation: CrmResourceInvocation) -> int:
         raise refusal("crm_resource.not-running", what, exit_code=EXIT_NO_SUCH_OBJECT)
     if not resource.managed or resource.maintenance:
         report = error("crm_resource.unmanaged", "Unmanaged resources cannot be restarted.", "", "crm resource manage ID")
-        raise Refused(report, exit_code=EXIT_TEMPORARY)
+        raise Refused(report, exit_code=EXIT_TEMPORARY_FAILURE)
 
     until = time.monotonic() + invocation.wait_s
     before = _active_resource_node_pairs(invocation.cluster_state.resources)
@@ -244,7 +247,7 @@ def _temporary_ban_operations(resource: ResourceStatus, node: str) -> TemporaryS
     (ban,) = MoveOrBanRequest(resource.id, off=node).constraints()
     place = f"/cib/configuration/constraints/rsc_location[@id={xpath_literal(ban_constraint_id(resource.id, node))}]"
     return TemporaryStopOperations(
-        (modify_operation("constraints", etree.tostring(ban, encoding="unicode")),), (delete_operation(place),)
+        (make_modify_operation("constraints", etree.tostring(ban, encoding="unicode")),), (make_delete_operation(place),)
     )
 
 
@@ -257,19 +260,22 @@ def _temporary_stop_operations(invocation: CrmResourceInvocation, resource: Reso
         item for item in invocation.cluster.root.iterfind("configuration/resources//*") if item.get("id") == resource.id
     )
     pairs = [pair for pair in element.iter("nvpair") if pair.get("name") == "target-role"]
-    begin = [_set_target_role_operation(pair, "Stopped") for pair in pairs]
-    end = [_set_target_role_operation(pair, str(pair.get("value"))) for pair in pairs]
+    begin = [_build_target_role_change(pair, "Stopped") for pair in pairs]
+    end = [_build_target_role_change(pair, str(pair.get("value"))) for pair in pairs]
     if not any(pair.getparent() is not None and pair.getparent().getparent() is element for pair in pairs):  # type: ignore[union-attr]
         place = f"{resource.id}-meta_attributes"
         made = {"id": f"{place}-target-role", "name": "target-role", "value": "Stopped"}
         levels = ((str(element.tag), {"id": resource.id}), ("meta_attributes", {"id": place}), ("nvpair", made))
-        begin.append(modify_operation("resources", nested_xml(*levels)))
+        begin.append(make_modify_operation("resources", nested_xml(*levels)))
         sets = f"/cib/configuration/resources//meta_attributes[@id={xpath_literal(place)}]"
-        end += [delete_operation(f"{sets}/nvpair[@id={xpath_literal(made['id'])}]"), delete_operation(f"{sets}[not(nvpair)]")]
+        end += [
+            make_delete_operation(f"{sets}/nvpair[@id={xpath_literal(made['id'])}]"),
+            make_delete_operation(f"{sets}[not(nvpair)]"),
+        ]
     return TemporaryStopOperations(tuple(begin), tuple(end))
 
 
-def _set_target_role_operation(nvpair: Element, value: str) -> Operation:
+def _build_target_role_change(nvpair: Element, value: str) -> Operation:
     """Return a CIB operation that sets the existing target-role nvpair `nvpair` to `value`.
 
     The operation's XML nests the nvpair in its ancestors, which tells the CIB where to find it.
@@ -279,7 +285,7 @@ def _set_target_role_operation(nvpair: Element, value: str) -> Operation:
     while place is not None and place.tag != "resources":
         levels.insert(0, (str(place.tag), {"id": str(place.get("id"))}))
         place = place.getparent()
-    return modify_operation("resources", nested_xml(*levels))
+    return make_modify_operation("resources", nested_xml(*levels))
 
 
 # ---- Waiting and deleting ----
@@ -302,7 +308,7 @@ def delete_resource(invocation: CrmResourceInvocation) -> int:
     place = f"[@id={xpath_literal(invocation.name)}]"
     kinds = [kind for kind, _ in invocation.manager.find_elements(f"/cib/configuration/resources//*{place}")]
     if element in kinds:
-        invocation.manager.apply(delete_operation(f"/cib/configuration/resources//{element}{place}"))
+        invocation.manager.apply(make_delete_operation(f"/cib/configuration/resources//{element}{place}"))
     else:
         why = f"it is a {kinds[0]}" if kinds else "there is no resource of that name"
         invocation.output.print_error(f"Nothing was deleted: no {element} {invocation.name}, {why}")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from standfast.base.exit_codes import EXIT_INVALID, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Options
-from standfast.cli.tool_runner import Output
+from standfast.base.exit_codes import EXIT_INVALID_PARAMETER, EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import ParsedOptions
+from standfast.cli.tool_runner import ToolOutputCollector
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ DEFAULT_WAIT_TIMEOUT_S = 3600.0
 class CrmResourceInvocation:
     """One invocation of crm_resource. Cluster data is fetched on first use and then cached."""
 
-    def __init__(self, options: Options, output: Output, *, waits: bool) -> None:
+    def __init__(self, options: ParsedOptions, output: ToolOutputCollector, *, waits: bool) -> None:
         self.options = options
         self.output = output
         self.wait_s = DEFAULT_WAIT_TIMEOUT_S
@@ -44,7 +44,9 @@ class CrmResourceInvocation:
             from standfast.tools.time_text import parse_time_option_s
 
             self.wait_s = parse_time_option_s(options.value("timeout"), DEFAULT_WAIT_TIMEOUT_S)
-        self.manager = Manager("crm_resource", timeout_s=self.wait_s + 10 if waits else 60.0, file=options.value("file") or None)
+        self.manager = ManagerClient(
+            "crm_resource", timeout_s=self.wait_s + 10 if waits else 60.0, file=options.value("file") or None
+        )
         self.name = options.value("resource")
         """The resource id given with -r, or ""."""
         self.is_forced = "force" in options
@@ -87,7 +89,7 @@ class CrmResourceInvocation:
         instances = (child.id for top in self.cluster_state.resources for child in top.children if ":" in child.id)
         if not may_be_instance and self.name in instances:
             what = f"Cannot operate on clone resource instance '{self.name}'"
-            raise refusal("crm_resource.instance", what, "", "name the clone", exit_code=EXIT_INVALID)
+            raise refusal("crm_resource.instance", what, "", "name the clone", exit_code=EXIT_INVALID_PARAMETER)
         return found
 
     def find_resource_in(self, resources: Iterable[T]) -> T:

@@ -7,10 +7,16 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from standfast.base.exit_codes import EXIT_DATA, EXIT_USAGE, refusal
+from standfast.base.exit_codes import EXIT_DATA_ERROR, EXIT_USAGE, refusal
 from standfast.base.report import Refused
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import OUTPUT_OPTIONS, VERSION, check_output_options, entry_point_with_fixed_help, write_output
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import (
+    OUTPUT_OPTIONS,
+    VERSION,
+    check_output_options,
+    entry_point_with_static_help_text,
+    write_output,
+)
 from standfast.tools.xml_input import parse_or_none, read_live_cib_bytes, stdin_bytes
 
 if TYPE_CHECKING:
@@ -37,8 +43,8 @@ _OPTIONS = (
 )
 
 
-@entry_point_with_fixed_help("crm_rule", HELP, _OPTIONS, version=f"{VERSION}\n")
-def main(options: Options, argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text("crm_rule", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     check_output_options("crm_rule", options)
 
     answers: list[tuple[str, RuleCheckResult]] = []
@@ -65,26 +71,26 @@ def main(options: Options, argv: Sequence[str]) -> int:
     return code
 
 
-def _check_rules(options: Options, answers: list[tuple[str, RuleCheckResult]]) -> int:
+def _check_rules(options: ParsedOptions, answers: list[tuple[str, RuleCheckResult]]) -> int:
     if "check" not in options:
         raise _rule_error("No mode operation given", EXIT_USAGE)
     rules = options.values("rule")
     if not rules:
         raise _rule_error("--check requires use of --rule=", EXIT_USAGE)
     from standfast.scheduler.iso8601_dates import parse_date
-    from standfast.scheduler.rules import RuleCheckCode, check_rule
+    from standfast.scheduler.rules import RuleCheckCode, check_if_rule_is_in_effect
 
     now_s = parse_date(options.value("date")) if "date" in options else int(time.time())
     if now_s is None:
-        raise _rule_error(f"Invalid date specified: '{options.value('date')}'", EXIT_DATA)
+        raise _rule_error(f"Invalid date specified: '{options.value('date')}'", EXIT_DATA_ERROR)
     root = _read_input_cib(options)
-    answers.extend((rule, check_rule(root, rule, now_s)) for rule in rules)
+    answers.extend((rule, check_if_rule_is_in_effect(root, rule, now_s)) for rule in rules)
     # As in Pacemaker, the exit code is the result of the last rule on the command line.
     # Rules with a date_spec that are in effect do not count for the exit code.
     return next((int(a.effect) for _, a in reversed(answers) if a.effect is not RuleCheckCode.IN_EFFECT or not a.is_spec), 0)
 
 
-def _read_input_cib(options: Options) -> Element:
+def _read_input_cib(options: ParsedOptions) -> Element:
     if options.value("text") == "-":
         root, failure = parse_or_none(stdin_bytes()), "Couldn't parse input from STDIN"
     elif "text" in options:
@@ -92,7 +98,7 @@ def _read_input_cib(options: Options) -> Element:
     else:
         root, failure = parse_or_none(read_live_cib_bytes("crm_rule")), "Couldn't parse the live CIB"
     if root is None:
-        raise _rule_error(failure, EXIT_DATA)
+        raise _rule_error(failure, EXIT_DATA_ERROR)
     return root
 
 

@@ -11,14 +11,14 @@ import sys
 
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_NOT_CONFIGURED, EXIT_SYSTEM_FILE_ERROR, EXIT_USAGE, refusal
 from standfast.base.report import Refused
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.client import shadow_cibs
 from standfast.client.local_files import CIB_FILE_VARIABLE, CIB_SHADOW_VARIABLE, shadow_path
 
 EXIT_DIFFERENT = 1
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_shadow",
     "Work on a draft of the configuration (a shadow CIB). While CIB_shadow names it, every tool reads and changes the draft "
     "instead of the cluster.",
@@ -50,22 +50,22 @@ Example:
   crm_shadow --create test; crm configure ...; crm_simulate -LR; crm_shadow --commit test --force""",
 )
 _QUERY_COMMANDS = ("which", "display", "diff", "file", "edit")
-_COMMANDS = ("create", "create-empty", "commit", "delete", "reset", "switch")
+_NON_QUERY_COMMANDS = ("create", "create-empty", "commit", "delete", "reset", "switch")
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
-    action = options.last((*_QUERY_COMMANDS, *_COMMANDS))
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
+    action = options.last((*_QUERY_COMMANDS, *_NON_QUERY_COMMANDS))
     if not action or options.rest:
         what = f"{options.rest[0]!r} is not understood" if options.rest else "a query or command is required"
         raise refusal("crm_shadow.usage", what, "", "--help lists them", exit_code=EXIT_USAGE)
-    cluster = Manager("crm_shadow", file=os.environ.get(CIB_FILE_VARIABLE, ""))
+    cluster = ManagerClient("crm_shadow", file=os.environ.get(CIB_FILE_VARIABLE, ""))
     if action in _QUERY_COMMANDS:
         return _print_query_result(action, cluster, output)
     return _run_command(action, options.value(action), cluster, output)
 
 
-def _print_query_result(action: str, cluster: Manager, output: Output) -> int:
+def _print_query_result(action: str, cluster: ManagerClient, output: ToolOutputCollector) -> int:
     name = os.environ.get(CIB_SHADOW_VARIABLE, "")
     if not name:
         what = "No active shadow configuration defined"
@@ -77,13 +77,13 @@ def _print_query_result(action: str, cluster: Manager, output: Output) -> int:
     elif action == "edit":
         return _open_shadow_in_editor(name)
     else:
-        text = shadow_cibs.read(name) if action == "display" else shadow_cibs.difference(name, cluster)
+        text = shadow_cibs.read(name) if action == "display" else shadow_cibs.diff_against_cluster(name, cluster)
         _print_shadow_cib(output, name, text, is_patch=action == "diff")
         return EXIT_DIFFERENT if action == "diff" and text else 0
     return 0
 
 
-def _print_shadow_cib(output: Output, name: str, text: str, *, is_patch: bool) -> None:
+def _print_shadow_cib(output: ToolOutputCollector, name: str, text: str, *, is_patch: bool) -> None:
     """Print `text`, which is a shadow CIB's XML or, with `is_patch`, its difference from the live CIB.
 
     XML output embeds the text unchanged. Text output shows a patch as a list of changes.
@@ -115,7 +115,7 @@ def _open_shadow_in_editor(name: str) -> int:
         ) from None
 
 
-def _run_command(action: str, name: str, cluster: Manager, output: Output) -> int:
+def _run_command(action: str, name: str, cluster: ManagerClient, output: ToolOutputCollector) -> int:
     force = "force" in output.options
     is_other = os.environ.get(CIB_SHADOW_VARIABLE, name) != name
     # Commit and delete need --force, and so does resetting a shadow CIB other than the active one.
@@ -164,14 +164,14 @@ def _force_required_error(action: str, name: str) -> Refused:
     return refusal("crm_shadow.force", what, "" if active == name else other, remedy, exit_code=EXIT_USAGE)
 
 
-def _print_instruction(output: Output, text: str) -> None:
+def _print_instruction(output: ToolOutputCollector, text: str) -> None:
     if output.tree is None:
         output.say(f"{text}\n")
     else:
         output.tree.text("instruction", text)
 
 
-def _start_shadow_shell(name: str, output: Output, message: str) -> int:
+def _start_shadow_shell(name: str, output: ToolOutputCollector, message: str) -> int:
     """Start a shell in which all tools use the shadow CIB `name`.
 
     Without a terminal, or with --batch, print the `export` command that selects it instead.

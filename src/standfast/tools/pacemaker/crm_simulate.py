@@ -16,17 +16,17 @@ from typing import TYPE_CHECKING
 from standfast.base.exit_codes import (
     EXIT_CANNOT_CREATE,
     EXIT_CONFIG,
-    EXIT_DATA,
+    EXIT_DATA_ERROR,
     EXIT_ERROR,
+    EXIT_INSUFFICIENT_PRIVILEGES,
     EXIT_IO,
     EXIT_NO_SUCH_OBJECT,
-    EXIT_PRIVILEGES,
     EXIT_USAGE,
     refusal,
 )
 from standfast.base.report import Refused, Report, Severity, error
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import entry_point_with_fixed_help, say
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import entry_point_with_static_help_text, say
 from standfast.client.cib_file import read_xml_file, read_xml_stream
 from standfast.client.local_files import selected_cib_file
 from standfast.tools.xml_output import write_xml_file
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
     from lxml import etree
 
     from standfast.compat.simulation_text import SimulateOptions
-    from standfast.scheduler.simulate import Simulation
+    from standfast.scheduler.simulate import SimulationResult
 
-REPEAT_MAX = 10_000
+REPEAT_COUNT_MAX = 10_000
 VERBOSITY_BY_SEVERITY = {Severity.ERROR: 1, Severity.WARNING: 2, Severity.NOTICE: 3}
 """The number of -V options needed to show scheduler messages of each severity."""
 VERSION = "Pacemaker 2.1.5\nWritten by Andrew Beekhof and the Pacemaker project contributors\n"
@@ -100,8 +100,8 @@ _OPTIONS = (
 )
 
 
-@entry_point_with_fixed_help("crm_simulate", HELP, _OPTIONS, version=VERSION)
-def main(options: Options, argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text("crm_simulate", HELP, _OPTIONS, version=VERSION)
+def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     form = options.value("output-as", "text")
     if form not in {"text", "xml", "none"}:
         sys.stderr.write(f"Error creating output format {form}: Unknown output format\n")
@@ -120,11 +120,11 @@ def main(options: Options, argv: Sequence[str]) -> int:
     if options.value("output-to") in {"", "-"}:
         say(text)
     else:
-        _write(options.value("output-to"), text, 0)
+        _write_output_file(options.value("output-to"), text, 0)
     return code
 
 
-def _run_simulation(options: Options, output_format: str, request: str) -> tuple[int, str]:
+def _run_simulation(options: ParsedOptions, output_format: str, request: str) -> tuple[int, str]:
     """Run one simulation, and return the exit code and the text to print."""
     source = _cib_source(options)
     home = source or selected_cib_file()
@@ -148,8 +148,8 @@ def _run_simulation(options: Options, output_format: str, request: str) -> tuple
     return code, simulation_output_text(found, asked) if output_format == "text" else ""
 
 
-def _simulation_options(options: Options, source: str, output_format: str) -> SimulateOptions:
-    from standfast.compat.simulation_text import EventsToInject, OutputParts, SimulateOptions
+def _simulation_options(options: ParsedOptions, source: str, output_format: str) -> SimulateOptions:
+    from standfast.compat.simulation_text import EventsToInject, OptionalOutputFlags, SimulateOptions
 
     events = {field: tuple(options.values(name)) for name, (_, field) in _EVENT_OPTIONS.items()}
     is_run = bool({"simulate", "in-place", "op-fail"} & {key for key, _ in options.given})
@@ -161,7 +161,7 @@ def _simulation_options(options: Options, source: str, output_format: str) -> Si
         run=is_run,
         date=options.value("set-datetime"),
         is_saved=bool(source),
-        wanted=OutputParts("show-scores" in options, "show-utilization" in options, "quiet" in options),
+        wanted=OptionalOutputFlags("show-scores" in options, "show-utilization" in options, "quiet" in options),
         attributes="show-attrs" in options,
         failures="show-failcounts" in options,
         as_xml=output_format == "xml",
@@ -171,7 +171,7 @@ def _simulation_options(options: Options, source: str, output_format: str) -> Si
 # ---- Reading ----
 
 
-def _cib_source(options: Options) -> str:
+def _cib_source(options: ParsedOptions) -> str:
     """Return the source of the input CIB: a file name, "-" for standard input, or "" for the running cluster."""
     chosen = options.last(("live-check", "xml-file", "xml-pipe"))
     if chosen == "xml-file" and not options.value(chosen):
@@ -213,54 +213,56 @@ def _read_source_bytes(source: str) -> bytes:
         return read_xml_stream(sys.stdin.buffer)
     if path:
         return read_xml_file(path)
-    from standfast.cli.manager_client import Manager
+    from standfast.cli.manager_client import ManagerClient
 
-    xml: str = Manager("crm_simulate").call("cib.query")["xml"]
+    xml: str = ManagerClient("crm_simulate").call("cib.query")["xml"]
     return xml.encode()
 
 
 def _unreadable_input_error(why: str) -> Refused:
-    return refusal("simulate.input", "Could not read input XML", why, exit_code=EXIT_DATA)
+    return refusal("simulate.input", "Could not read input XML", why, exit_code=EXIT_DATA_ERROR)
 
 
 # ---- Writing ----
 
 
-def _save_requested_files(options: Options, simulation: Simulation, in_place_path: str) -> None:
+def _save_requested_files(options: ParsedOptions, simulation: SimulationResult, in_place_path: str) -> None:
     """Write the files that --save-* and --in-place request. Raise Refused if one cannot be written."""
     from standfast.compat.simulation_text import cib_text, transition_graph_dot_text, transition_graph_xml_text
 
     if "save-input" in options:
-        _write(options.value("save-input"), cib_text(simulation.cib), 0)
+        _write_output_file(options.value("save-input"), cib_text(simulation.cib), 0)
     if "save-graph" in options:
-        _write(options.value("save-graph"), transition_graph_xml_text(simulation), EXIT_IO)
+        _write_output_file(options.value("save-graph"), transition_graph_xml_text(simulation), EXIT_IO)
     if "save-dotfile" in options:
         picture = transition_graph_dot_text(simulation, all_actions="all-actions" in options, ids="verbose" in options)
-        _write(options.value("save-dotfile"), picture, EXIT_IO)
+        _write_output_file(options.value("save-dotfile"), picture, EXIT_IO)
     target = in_place_path if "in-place" in options else options.value("save-output")
     if target:
-        _write(target, cib_text(simulation.result), 0)
+        _write_output_file(target, cib_text(simulation.result), 0)
 
 
-def _write(path: str, text: str, exit_code: int) -> None:
+def _write_output_file(path: str, text: str, exit_code: int) -> None:
     """Write text to a file. On failure, raise Refused with `exit_code` or, if that is 0, with a code that matches the errno."""
     try:
         write_xml_file(path, text)
     except OSError as fault:
-        fitting = {errno.ENOENT: EXIT_NO_SUCH_OBJECT, errno.EACCES: EXIT_PRIVILEGES}.get(fault.errno or 0, EXIT_CANNOT_CREATE)
+        fitting = {errno.ENOENT: EXIT_NO_SUCH_OBJECT, errno.EACCES: EXIT_INSUFFICIENT_PRIVILEGES}.get(
+            fault.errno or 0, EXIT_CANNOT_CREATE
+        )
         report = error("simulate.output", f"Could not create '{path}'", fault.strerror or "")
         raise Refused(report, exit_code=exit_code or fitting) from None
 
 
-def _print_scheduler_messages(options: Options, simulation: Simulation) -> None:
+def _print_scheduler_messages(options: ParsedOptions, simulation: SimulationResult) -> None:
     """Print the scheduler's messages: errors with -V, also warnings with -VV, and everything with -VVV."""
     loudness = len(options.values("verbose"))
     if not loudness or simulation.plan is None:
         return
-    from standfast.scheduler.verify_configuration import check_feature_set, non_scheduling_problems
+    from standfast.scheduler.verify_configuration import check_feature_set, problems_not_affecting_scheduling
 
     newer = check_feature_set(simulation.cib)
-    told = [*(() if newer is None else (newer,)), *non_scheduling_problems(simulation.cib), *simulation.plan.notices]
+    told = [*(() if newer is None else (newer,)), *problems_not_affecting_scheduling(simulation.cib), *simulation.plan.notices]
     for report in told:
         if VERBOSITY_BY_SEVERITY.get(report.severity, 3) <= loudness:
             why = f": {report.why}" if report.why else ""
@@ -270,7 +272,7 @@ def _print_scheduler_messages(options: Options, simulation: Simulation) -> None:
 # ---- Profiling ----
 
 
-def _profile_scheduler(options: Options, output_format: str, request: str) -> tuple[int, str]:
+def _profile_scheduler(options: ParsedOptions, output_format: str, request: str) -> tuple[int, str]:
     """Measure the scheduler's CPU time for each XML file in a directory. Return the exit code and the text to print."""
     directory = options.value("profile")
     repeat = _repeat_count(options)
@@ -289,14 +291,14 @@ def _profile_scheduler(options: Options, output_format: str, request: str) -> tu
     return 0, "".join(f"{line}\n" for line in [*lines, *(f"  * Testing {path} ... {spent:.2f} secs" for path, spent in timings)])
 
 
-def _repeat_count(options: Options) -> int:
+def _repeat_count(options: ParsedOptions) -> int:
     text = options.value("repeat", "1")
-    if not text.isascii() or not text.isdecimal() or int(text) > REPEAT_MAX:
-        raise refusal("simulate.repeat", f"{text!r} is not a repeat count of at most {REPEAT_MAX}", exit_code=EXIT_USAGE)
+    if not text.isascii() or not text.isdecimal() or int(text) > REPEAT_COUNT_MAX:
+        raise refusal("simulate.repeat", f"{text!r} is not a repeat count of at most {REPEAT_COUNT_MAX}", exit_code=EXIT_USAGE)
     return int(text)
 
 
-def _scheduler_cpu_seconds(path: str, options: Options, repeat: int) -> float:
+def _scheduler_cpu_seconds(path: str, options: ParsedOptions, repeat: int) -> float:
     from standfast.compat.simulation_text import EventsToInject, SimulateOptions, run
 
     cib = _read_input_cib(path)

@@ -7,11 +7,11 @@ from __future__ import annotations
 from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.cli import attribute_sets as sets
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_standby",
     "Show and change whether a node is in standby: it stays in the cluster and runs no resources.",
     {
@@ -37,13 +37,13 @@ _SECTIONS_BY_LIFETIME = {"forever": ("nodes",), "reboot": ("status",)}
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     action = options.last(("query", "update", "delete")) or "query"
     lifetime = options.value("lifetime")
     if lifetime not in {"", *_SECTIONS_BY_LIFETIME}:
         report = error("crm_standby.lifetime", f"the lifetime {lifetime!r} is not known", "", "forever or reboot")
         raise Refused(report, exit_code=EXIT_USAGE)
-    manager = Manager("crm_standby")
+    manager = ManagerClient("crm_standby")
     node = options.value("node") or sets.local_node(manager)
     sections = _SECTIONS_BY_LIFETIME.get(lifetime, ("nodes", "status"))
     wanted = sets.AttributeFilter("standby", nvpair_id=options.value("id"))

@@ -11,15 +11,15 @@ import time
 from standfast.base.cib_values import is_true
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_UNSAFE, EXIT_USAGE, refusal
 from standfast.base.report import Refused
-from standfast.cli.manager_client import Manager, delete_operation, modify_operation
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.status_sections import add_ticket_element, known_tickets, ticket_line
-from standfast.compat.xml_text import tag, xpath_literal
+from standfast.compat.xml_text import format_tag, xpath_literal
 
 TICKET_STATES_XPATH = "/cib/status/tickets/ticket_state"
 TICKET_CONSTRAINTS_XPATH = "/cib/configuration/constraints/rsc_ticket"
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crm_ticket",
     "Show and change tickets: whether this site may run what depends on them.",
     {
@@ -51,7 +51,7 @@ COMMAND = Command(
         ),
     },
 )
-_QUERIES = tuple(item.key for item in COMMAND.groups["Queries"])
+_QUERY_COMMANDS = tuple(item.key for item in COMMAND.groups["Queries"])
 _WRITE_COMMANDS = tuple(item.key for item in COMMAND.groups["Commands"])
 _ATTRIBUTES_BY_SHORTHAND = {
     "grant": {"granted": "true"},
@@ -63,16 +63,16 @@ _ATTRIBUTES_BY_SHORTHAND = {
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     # If the command line has both a query and a change to the ticket, only the query runs, as in Pacemaker.
-    action = options.last(_QUERIES) or options.last(_WRITE_COMMANDS)
+    action = options.last(_QUERY_COMMANDS) or options.last(_WRITE_COMMANDS)
     if not action:
         raise refusal("crm_ticket.usage", "Must supply a command", "", "crm_ticket -l lists them", exit_code=EXIT_USAGE)
     ticket = options.value("ticket")
     if "file" in options and action in _WRITE_COMMANDS:
         raise refusal("crm_ticket.usage", "--xml-file is only read", exit_code=EXIT_USAGE)
 
-    manager = Manager("crm_ticket", file=options.value("file") or None)
+    manager = ManagerClient("crm_ticket", file=options.value("file") or None)
     if not ticket and (action in _WRITE_COMMANDS or action == "get"):
         what, exit_code = "Must supply ticket ID with -t", EXIT_NO_SUCH_OBJECT if action == "get" else EXIT_USAGE
         raise refusal("crm_ticket.usage", what, "", "crm_ticket -l lists them", exit_code=exit_code)
@@ -82,7 +82,7 @@ def main(options: Options, output: Output) -> int:
         _print_ticket_state_xml(manager, ticket, output)
     elif action == "constraints":
         _print_constraints(manager, ticket, output)
-    elif action in _QUERIES:
+    elif action in _QUERY_COMMANDS:
         _list_tickets(manager, ticket, action, output)
     else:
         _change_ticket(manager, ticket, options)
@@ -97,7 +97,7 @@ def _ticket_xpath(path: str, attribute: str, ticket: str) -> str:
     return path + (f"[@{attribute}={xpath_literal(ticket)}]" if ticket else "")
 
 
-def _list_tickets(manager: Manager, ticket: str, action: str, output: Output) -> None:
+def _list_tickets(manager: ManagerClient, ticket: str, action: str, output: ToolOutputCollector) -> None:
     found = [
         *manager.find_elements(_ticket_xpath(TICKET_CONSTRAINTS_XPATH, "ticket", ticket)),
         *manager.find_elements(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket)),
@@ -113,25 +113,25 @@ def _list_tickets(manager: Manager, ticket: str, action: str, output: Output) ->
                 add_ticket_element(output.tree, item)
 
 
-def _print_ticket_state_xml(manager: Manager, ticket: str, output: Output) -> None:
+def _print_ticket_state_xml(manager: ManagerClient, ticket: str, output: ToolOutputCollector) -> None:
     found = manager.find_elements(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket))
     if not found:
         raise _unknown_ticket_error(ticket)
     if output.tree is None:
-        output.say("State XML:\n\n" + "".join(f"{tag(name, dict(attributes))}\n" for name, attributes in found))
+        output.say("State XML:\n\n" + "".join(f"{format_tag(name, dict(attributes))}\n" for name, attributes in found))
         return
     with output.tree.open("tickets"):
         for _, attributes in found:
             output.tree.element("ticket", dict(attributes))
 
 
-def _print_constraints(manager: Manager, ticket: str, output: Output) -> None:
+def _print_constraints(manager: ManagerClient, ticket: str, output: ToolOutputCollector) -> None:
     found = manager.find_elements(_ticket_xpath(TICKET_CONSTRAINTS_XPATH, "ticket", ticket))
     if not found:
         what = "Could not show ticket constraints: No such device or address"
         raise refusal("crm_ticket.no-constraints", what, "no constraint names it", exit_code=EXIT_NO_SUCH_OBJECT)
 
-    lines = [tag(name, dict(attributes)) for name, attributes in found]
+    lines = [format_tag(name, dict(attributes)) for name, attributes in found]
     if output.tree is None:
         output.say("Constraints XML:\n\n" + "".join(f"{line}\n" for line in lines))
         return
@@ -149,7 +149,7 @@ def _print_constraints(manager: Manager, ticket: str, output: Output) -> None:
             output.tree.add_empty_element("resource", id=resource)
 
 
-def _print_ticket_attribute(manager: Manager, ticket: str, name: str, output: Output) -> None:
+def _print_ticket_attribute(manager: ManagerClient, ticket: str, name: str, output: ToolOutputCollector) -> None:
     state = _ticket_state(manager, ticket)
     value = state.get(name, output.options.value("default") if "default" in output.options else None)
     if value is None:
@@ -158,7 +158,7 @@ def _print_ticket_attribute(manager: Manager, ticket: str, name: str, output: Ou
         output.item(value, "attribute", name=name, value=value)
 
 
-def _ticket_state(manager: Manager, ticket: str) -> dict[str, str]:
+def _ticket_state(manager: ManagerClient, ticket: str) -> dict[str, str]:
     return next(
         (dict(attributes) for _, attributes in manager.find_elements(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket))), {}
     )
@@ -172,7 +172,7 @@ def _unknown_ticket_error(ticket: str) -> Refused:
 # ---- Changes ----
 
 
-def _change_ticket(manager: Manager, ticket: str, options: Options) -> None:
+def _change_ticket(manager: ManagerClient, ticket: str, options: ParsedOptions) -> None:
     """Apply all requested changes to a ticket atomically.
 
     Booth, the multi-site ticket manager, sets a ticket's grant, owner, term and expiry in a single call.
@@ -182,7 +182,7 @@ def _change_ticket(manager: Manager, ticket: str, options: Options) -> None:
     if "cleanup" in options:
         if is_true(state.get("granted", "")) and not force:
             raise _force_required_error(ticket, grants=False)
-        manager.apply(delete_operation(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket)))
+        manager.apply(make_delete_operation(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket)))
         return
 
     new, gone = _attributes_to_set(options), set(options.values("delete"))
@@ -194,15 +194,15 @@ def _change_ticket(manager: Manager, ticket: str, options: Options) -> None:
     if is_true(new.get("granted", "")) and not is_true(state.get("granted", "")):
         new["last-granted"] = str(int(time.time()))
     kept = {name: value for name, value in state.items() if name not in gone} | new
-    xml = "<tickets>" + tag("ticket_state", {**kept, "id": ticket}) + "</tickets>"
+    xml = "<tickets>" + format_tag("ticket_state", {**kept, "id": ticket}) + "</tickets>"
     is_shorter = not kept.keys() >= state.keys()
     manager.apply(
-        *([delete_operation(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket))] if is_shorter else []),
-        modify_operation("status", xml),
+        *([make_delete_operation(_ticket_xpath(TICKET_STATES_XPATH, "id", ticket))] if is_shorter else []),
+        make_modify_operation("status", xml),
     )
 
 
-def _attributes_to_set(options: Options) -> dict[str, str]:
+def _attributes_to_set(options: ParsedOptions) -> dict[str, str]:
     """Return the ticket attributes to set, from the options -S (name) and -v (value).
 
     As in Pacemaker, each -S pairs with the next -v, or with an earlier -v that is still unpaired.

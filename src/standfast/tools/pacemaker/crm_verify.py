@@ -13,8 +13,14 @@ from typing import TYPE_CHECKING
 
 from standfast.base.exit_codes import EXIT_CANNOT_CREATE, EXIT_CONFIG, EXIT_ERROR, refusal
 from standfast.base.report import Refused, Report, error
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import OUTPUT_OPTIONS, VERSION, check_output_options, entry_point_with_fixed_help, write_output
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import (
+    OUTPUT_OPTIONS,
+    VERSION,
+    check_output_options,
+    entry_point_with_static_help_text,
+    write_output,
+)
 from standfast.client.local_files import selected_cib_file
 from standfast.tools.xml_input import parse_or_none, read_live_cib_bytes, read_xml_file, stdin_bytes
 from standfast.tools.xml_output import write_xml_file
@@ -51,8 +57,8 @@ _OPTIONS = (
 )
 
 
-@entry_point_with_fixed_help("crm_verify", HELP, _OPTIONS, version=f"{VERSION}\n")
-def main(options: Options, argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text("crm_verify", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     check_output_options("crm_verify", options)
     is_xml = options.value("form", "text") == "xml"
     try:
@@ -71,21 +77,21 @@ def main(options: Options, argv: Sequence[str]) -> int:
     return code
 
 
-def _verify_cib(options: Options) -> tuple[int, list[str]]:
+def _verify_cib(options: ParsedOptions) -> tuple[int, list[str]]:
     """Verify the CIB, and return the exit code and the lines to print."""
     root, where = _read_input_cib(options)
     _save_cib_copy(root, options.value("save"))
     from standfast.compat.simulation_text import cib_warning_lines
-    from standfast.scheduler.verify_configuration import verify
+    from standfast.scheduler.verify_configuration import verify_cib
 
     if "quiet" not in options:
         sys.stderr.write("".join(f"{line}\n" for line in cib_warning_lines(root)))
-    verdict = verify(root, int(time.time()), where)
+    verdict = verify_cib(root, int(time.time()), where)
     if options.last(("live", "file", "pipe", "text")) == "live" and not selected_cib_file():
         from standfast.host.sbd_command import sbd_faults
-        from standfast.shell.levels.corosync import has_third_vote
+        from standfast.shell.levels.corosync import has_tie_breaking_quorum_device
 
-        found = sbd_faults(root, has_third_vote=has_third_vote())
+        found = sbd_faults(root, has_third_vote=has_tie_breaking_quorum_device())
         verdict = verdict._replace(complaints=(*verdict.complaints, *(report._replace(where=where) for report in found)))
         if "verbose" in options and options.value("form", "text") == "text" and "quiet" not in options:
             _print_data_protection_notices(root, where)
@@ -136,7 +142,7 @@ def _format_report(report: Report) -> str:
     return f"{report.what}{why}{remedy} [{report.where}]"
 
 
-def _read_input_cib(options: Options) -> tuple[Element, str]:
+def _read_input_cib(options: ParsedOptions) -> tuple[Element, str]:
     """Return the CIB to verify, and the source name to use in error locations."""
     chosen = options.last(("live", "file", "pipe", "text"))
     fault = ""

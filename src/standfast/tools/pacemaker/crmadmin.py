@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
-from standfast.cli.manager_client import Manager
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "crmadmin",
     "Ask about the cluster's coordinator (DC) and its nodes.",
     {
@@ -40,13 +40,13 @@ _PACEMAKERD_STATE_BY_MANAGER_STATE = {
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     action = options.last(("dc", "state", "nodes", "daemon", "health"))
     if not action:
         raise refusal("crmadmin.usage", "a command is needed", "", "crmadmin -D, -N, -S NODE or -P", exit_code=EXIT_USAGE)
     from standfast.tools.time_text import parse_time_option_s
 
-    status = Manager("crmadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S)).call("status")
+    status = ManagerClient("crmadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S)).call("status")
     if action == "dc":
         name = status["dc"]
         if not name:
@@ -69,7 +69,7 @@ def _node_type(node: dict[str, Any]) -> str:
     return "cluster" if node["kind"] == "member" else "guest" if node.get("launcher") else "remote"
 
 
-def _print_nodes(situation: dict[str, Any], output: Output) -> None:
+def _print_nodes(situation: dict[str, Any], output: ToolOutputCollector) -> None:
     """Print the configured nodes of the requested types, excluding the guest nodes inside bundles."""
     inside = {f"{replica['id']}" for resource in situation["resources"] if resource["kind"] == "bundle"
               for replica in _leaf_resources(resource)}  # fmt: skip
@@ -88,7 +88,7 @@ def _leaf_resources(resource: dict[str, Any]) -> list[dict[str, Any]]:
     return [leaf for child in resource["children"] for leaf in _leaf_resources(child)] or [resource]
 
 
-def print_pacemakerd_status(status: dict[str, Any], output: Output) -> None:
+def print_pacemakerd_status(status: dict[str, Any], output: ToolOutputCollector) -> None:
     """Print the local manager's state in the format of pacemakerd's status, as text or XML."""
     from standfast.compat.date_text import iso_text
 

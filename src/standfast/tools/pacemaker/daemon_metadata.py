@@ -12,8 +12,8 @@ import sys
 from collections.abc import Sequence
 
 from standfast.base.exit_codes import EXIT_USAGE, refusal
-from standfast.cli.option_parser import Command, Options
-from standfast.cli.tool_runner import Output, run_command
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions
+from standfast.cli.tool_runner import ToolOutputCollector, run_tool_with_output_collector
 from standfast.compat.result_xml import XmlBuilder
 from standfast.compat.setting_tables import (
     CLUSTER_OPTIONS_FOR_METADATA,
@@ -29,7 +29,7 @@ CRM_VERSION = "CRM Version: 2.1.5 (a3f44794f94)"
 """The output of `pacemaker-controld version`, which crmsh reads to learn which features it may use."""
 
 
-def list_options(output: Output, list_name: str, allowed: tuple[str, ...], *, everything: bool) -> int:
+def list_options(output: ToolOutputCollector, list_name: str, allowed: tuple[str, ...], *, everything: bool) -> int:
     """Print the options in the list named `list_name`. Raise Refused (exit code 64) if that name is not in `allowed`.
 
     Text output includes the advanced options only if `everything` is set.
@@ -58,10 +58,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Print the metadata or version of the Pacemaker daemon whose name this program was started under."""
     name = os.path.basename(sys.argv[0])
     summary = "Print the options of this part of the cluster as XML. The cluster itself is run by standfast."
-    return run_command(Command(name, summary, {}, usage="metadata", forms=()), _run_metadata_command, argv)
+    return run_tool_with_output_collector(
+        CommandLineDefinition(name, summary, {}, usage="metadata", forms=()), _run_metadata_command, argv
+    )
 
 
-def _run_metadata_command(options: Options, output: Output) -> int:
+def _run_metadata_command(options: ParsedOptions, output: ToolOutputCollector) -> int:
     part = output.name.removeprefix("pacemaker-")
     if tuple(options.rest) == ("version",):
         output.say(f"{CRM_VERSION}\n")

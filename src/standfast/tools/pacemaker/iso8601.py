@@ -6,10 +6,16 @@ import sys
 import time
 from collections.abc import Sequence
 
-from standfast.base.exit_codes import EXIT_ERROR, EXIT_INVALID, refusal
+from standfast.base.exit_codes import EXIT_ERROR, EXIT_INVALID_PARAMETER, refusal
 from standfast.base.report import Refused
-from standfast.cli.option_parser import Options, option
-from standfast.cli.tool_runner import OUTPUT_OPTIONS, VERSION, check_output_options, entry_point_with_fixed_help, write_output
+from standfast.cli.option_parser import ParsedOptions, option
+from standfast.cli.tool_runner import (
+    OUTPUT_OPTIONS,
+    VERSION,
+    check_output_options,
+    entry_point_with_static_help_text,
+    write_output,
+)
 
 HELP = """\
 usage: iso8601 [OPTIONS]
@@ -44,8 +50,8 @@ Line = tuple[str, str, str]
 """One result: its label in Pacemaker's text output, its XML element name, and its value."""
 
 
-@entry_point_with_fixed_help("iso8601", HELP, _OPTIONS, version=f"{VERSION}\n")
-def main(options: Options, argv: Sequence[str]) -> int:
+@entry_point_with_static_help_text("iso8601", HELP, _OPTIONS, version=f"{VERSION}\n")
+def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     check_output_options("iso8601", options)
     lines: list[Line] = []
     try:
@@ -62,7 +68,7 @@ def main(options: Options, argv: Sequence[str]) -> int:
     return code
 
 
-def _evaluate_date_options(options: Options, now_s: int, lines: list[Line]) -> int:
+def _evaluate_date_options(options: ParsedOptions, now_s: int, lines: list[Line]) -> int:
     from standfast.scheduler.iso8601_dates import format_time, parse_date, parse_duration, parse_period
 
     form = next((name for name in _DATE_FORMATS if name in options), "")
@@ -117,7 +123,7 @@ def _utc_offset_s(date_text: str, moment_s: int) -> int:
 
 
 def _invalid_input_error(message: str) -> Refused:
-    return refusal("iso8601.invalid", message, exit_code=EXIT_INVALID)
+    return refusal("iso8601.invalid", message, exit_code=EXIT_INVALID_PARAMETER)
 
 
 def _result_xml(request: str, code: int, lines: list[Line], problems: list[str]) -> str:

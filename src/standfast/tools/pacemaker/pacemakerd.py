@@ -8,11 +8,11 @@ from standfast.base.exit_codes import EXIT_USAGE
 from standfast.base.releases import FEATURE_SET, PACEMAKER_VERSION
 from standfast.base.report import Refused, error
 from standfast.cli.foreground_daemon import exec_standfast_daemon
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 
 FEATURES = ("cibsecrets", "corosync-ge-2", "systemd")
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "pacemakerd",
     "Show the version, the features and the state of the cluster's manager on this host.",
     {
@@ -29,7 +29,7 @@ COMMAND = Command(
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     if "features" in options:
         if output.tree is None:
             output.say(f"Pacemaker {PACEMAKER_VERSION} (Build: standfast)\n Supporting v{FEATURE_SET}: {' '.join(FEATURES)}\n")
@@ -39,9 +39,9 @@ def main(options: Options, output: Output) -> int:
             for name in FEATURES:
                 output.tree.text("feature", name)
         return 0
-    from standfast.cli.manager_client import Manager
+    from standfast.cli.manager_client import ManagerClient
 
-    manager = Manager("pacemakerd")
+    manager = ManagerClient("pacemakerd")
     if "shutdown" in options:
         manager.call("node.shutdown")
         return 0

@@ -9,12 +9,12 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from standfast.base.agent_names import parameters_for_agent
+from standfast.base.agent_names import translate_glue_plugin_parameters
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.base.report import Refused, error
-from standfast.cli.manager_client import Manager, report_if_disconnected
-from standfast.cli.option_parser import Command, Options, option
-from standfast.cli.tool_runner import Output, tool_entry_point
+from standfast.cli.manager_client import ManagerClient, report_if_disconnected
+from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
+from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.date_text import ctime_text, iso_text
 from standfast.compat.status_sections import describe_fencing_record, fence_event_attributes, newest_fencing_records
 from standfast.host import fence_agents
@@ -58,7 +58,7 @@ _UNSUPPORTED_OPTIONS = (
     option("not-here", "d", "deregister-level", takes="value"),
     option("index", "i", "index", takes="value"),
 )
-COMMAND = Command(
+COMMAND = CommandLineDefinition(
     "stonith_admin",
     "Show fencing devices and what was fenced, and fence nodes by hand.",
     {"Queries": _QUERY_OPTIONS, "Fencing": _FENCING_OPTIONS, "Further options": (*_ADDITIONAL_OPTIONS, *_UNSUPPORTED_OPTIONS)},
@@ -76,7 +76,7 @@ _FENCE_ACTION_BY_OPTION = {"fence": "off", "reboot": "reboot", "unfence": "on"}
 
 
 @tool_entry_point(COMMAND)
-def main(options: Options, output: Output) -> int:
+def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     action = options.last(_ACTIONS)
     if not action:
         raise _usage_error("a command is needed", "--help lists them")
@@ -88,7 +88,7 @@ def main(options: Options, output: Output) -> int:
         if not options.value("agent"):
             raise _usage_error("Please specify an agent to query using -a,--agent [value]", "")
         return (_print_agent_metadata if action == "metadata" else _validate_device_parameters)(options, output)
-    manager = Manager("stonith_admin", timeout_s=_numeric_option(options, "timeout", DEFAULT_TIMEOUT_S) + 10)
+    manager = ManagerClient("stonith_admin", timeout_s=_numeric_option(options, "timeout", DEFAULT_TIMEOUT_S) + 10)
     try:
         return _HANDLERS[action](manager, options, output, options.value(action))
     except Refused as refused:
@@ -100,7 +100,7 @@ def main(options: Options, output: Output) -> int:
 # ---- Fencing ----
 
 
-def _fence_node(manager: Manager, options: Options, output: Output, node: str) -> int:  # noqa: ARG001
+def _fence_node(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, node: str) -> int:  # noqa: ARG001
     action = _FENCE_ACTION_BY_OPTION[options.last(tuple(_FENCE_ACTION_BY_OPTION))]
     if _was_recently_fenced(manager, options, node, action):
         return 0
@@ -109,7 +109,7 @@ def _fence_node(manager: Manager, options: Options, output: Output, node: str) -
     return 0
 
 
-def _was_recently_fenced(manager: Manager, options: Options, target: str, action: str) -> bool:
+def _was_recently_fenced(manager: ManagerClient, options: ParsedOptions, target: str, action: str) -> bool:
     """Return True if the same fencing action on the target succeeded within the last --tolerance seconds."""
     tolerance_s = _numeric_option(options, "tolerance", 0)
     if not tolerance_s:
@@ -119,7 +119,7 @@ def _was_recently_fenced(manager: Manager, options: Options, target: str, action
     return any(r["phase"] == "success" and r["action"] == action and r["completed_s"] >= since_s for r in records)
 
 
-def _confirm_node_is_down(manager: Manager, options: Options, output: Output, node: str) -> int:  # noqa: ARG001
+def _confirm_node_is_down(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, node: str) -> int:  # noqa: ARG001
     manager.call("fence.confirm", node=node, client=_client_name(options))
     return 0
 
@@ -127,7 +127,7 @@ def _confirm_node_is_down(manager: Manager, options: Options, output: Output, no
 # ---- History ----
 
 
-def _run_history_command(manager: Manager, options: Options, output: Output, target: str) -> int:
+def _run_history_command(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, target: str) -> int:
     everything = target in {"", "*"}
     arguments: dict[str, Any] = {} if everything else {"node": target}
     if "cleanup" in options:
@@ -152,7 +152,7 @@ def _run_history_command(manager: Manager, options: Options, output: Output, tar
     return 0
 
 
-def _print_last_fencing(manager: Manager, options: Options, output: Output, target: str) -> int:
+def _print_last_fencing(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, target: str) -> int:
     node = target
     if "as-id" in options:
         names = {item.get("id"): item.get("uname", "") for _, item in manager.find_elements("/cib/configuration/nodes/node")}
@@ -169,12 +169,14 @@ def _print_last_fencing(manager: Manager, options: Options, output: Output, targ
 # ---- Devices and agents ----
 
 
-def _list_devices(manager: Manager, options: Options, output: Output, node: str) -> int:
+def _list_devices(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, node: str) -> int:
     reply = manager.call("fence.devices", **({"node": node} if "list" in options else {}))
     return _print_list(output, [name for name, _, _ in reply["devices"]], "registered fence devices")
 
 
-def _print_list(output: Output, names: Sequence[str], title: str, noun: str = "fence device", item: str | None = "device") -> int:
+def _print_list(
+    output: ToolOutputCollector, names: Sequence[str], title: str, noun: str = "fence device", item: str | None = "device"
+) -> int:
     if output.tree is not None:
         output.tree.add_list(title, names, item)
     output.say("".join(f"  * {name}\n" for name in names))
@@ -182,7 +184,7 @@ def _print_list(output: Output, names: Sequence[str], title: str, noun: str = "f
     return 0
 
 
-def _monitor_device(manager: Manager, options: Options, output: Output, name: str) -> int:  # noqa: ARG001
+def _monitor_device(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, name: str) -> int:  # noqa: ARG001
     """Check a fence device by running its agent's monitor action on this host."""
     answer = fence_agents.run_agent_action(*_fence_agent_call_arguments(manager, name, "monitor"))
     if answer.code:
@@ -190,7 +192,7 @@ def _monitor_device(manager: Manager, options: Options, output: Output, name: st
     return int(answer.code != 0)
 
 
-def _list_targets(manager: Manager, options: Options, output: Output, name: str) -> int:  # noqa: ARG001
+def _list_targets(manager: ManagerClient, options: ParsedOptions, output: ToolOutputCollector, name: str) -> int:  # noqa: ARG001
     answer = fence_agents.run_agent_action(*_fence_agent_call_arguments(manager, name, "list"))
     if answer.code:
         output.print_error(f"stonith_admin: Couldn't list targets: {answer.stderr.strip()}")
@@ -199,7 +201,7 @@ def _list_targets(manager: Manager, options: Options, output: Output, name: str)
     return _print_list(output, [words[0] for words in lines if words], "fence targets", "fence target", None)
 
 
-def _fence_agent_call_arguments(manager: Manager, name: str, action: str) -> tuple[str, str, Mapping[str, str]]:
+def _fence_agent_call_arguments(manager: ManagerClient, name: str, action: str) -> tuple[str, str, Mapping[str, str]]:
     """Return the agent, action and parameters for calling a fence device. Raise Refused (exit code 105) if it does not exist."""
     devices = {device: agent for device, agent, _ in manager.call("fence.devices")["devices"]}
     if name not in devices:
@@ -208,11 +210,11 @@ def _fence_agent_call_arguments(manager: Manager, name: str, action: str) -> tup
     found = manager.find_elements(f"//primitive[@id='{name}']/instance_attributes/nvpair")
     parameters = tuple((pair["name"], pair.get("value", "")) for _, pair in found if not pair["name"].startswith("pcmk_"))
     for _, primitive in manager.find_elements(f"//primitive[@id='{name}']"):
-        parameters = parameters_for_agent(primitive.get("type", ""), parameters)
+        parameters = translate_glue_plugin_parameters(primitive.get("type", ""), parameters)
     return devices[name], action, dict(parameters)
 
 
-def _print_agent_metadata(options: Options, output: Output) -> int:
+def _print_agent_metadata(options: ParsedOptions, output: ToolOutputCollector) -> int:
     try:
         answer = fence_agents.metadata(options.value("agent"))
     except Refused as refused:
@@ -227,7 +229,7 @@ def _print_agent_metadata(options: Options, output: Output) -> int:
     return 0
 
 
-def _validate_device_parameters(options: Options, output: Output) -> int:
+def _validate_device_parameters(options: ParsedOptions, output: ToolOutputCollector) -> int:
     agent, device = options.value("agent"), options.value("device") or None
     parameters = dict(text.partition("=")[::2] for text in options.values("option"))
     parameters |= {name: os.environ.get(f"OCF_RESKEY_{name}", "") for name in options.values("environment")}
@@ -248,7 +250,7 @@ def _validate_device_parameters(options: Options, output: Output) -> int:
     return code
 
 
-_HANDLERS: dict[str, Callable[[Manager, Options, Output, str], int]] = {
+_HANDLERS: dict[str, Callable[[ManagerClient, ParsedOptions, ToolOutputCollector, str], int]] = {
     **dict.fromkeys(_FENCE_ACTION_BY_OPTION, _fence_node),
     "confirm": _confirm_node_is_down,
     "history": _run_history_command,
@@ -264,11 +266,11 @@ def _count_with_noun(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def _client_name(options: Options) -> str:
+def _client_name(options: ParsedOptions) -> str:
     return options.value("tag") or f"stonith_admin.{os.getpid()}"
 
 
-def _numeric_option(options: Options, key: str, default: int) -> int:
+def _numeric_option(options: ParsedOptions, key: str, default: int) -> int:
     text = options.value(key).removesuffix("s")
     if not text:
         return default

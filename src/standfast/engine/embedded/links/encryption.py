@@ -39,7 +39,7 @@ AUTHKEY_BYTES_MAX = 4096
 BOOT_ID_BYTES = 16
 """The length of a boot id: 128 random bits that the engine process chooses at startup to identify this run of it."""
 
-FINGERPRINT_BYTES = 4
+KEY_FINGERPRINT_BYTES = 4
 SESSION_TAG_BYTES = 8
 
 
@@ -119,7 +119,7 @@ class ClusterKey:
         # This is the "extract" step of HKDF (RFC 5869, 2.2). Salting with the cluster name gives each cluster its own keys.
         salt = hashlib.sha256(b"standfast links v1\0" + cluster_name.encode()).digest()
         self._prk = hmac.digest(salt, authkey.secret_bytes(), "sha256")
-        self.fingerprint = self._hkdf_expand(b"fingerprint", FINGERPRINT_BYTES)
+        self.fingerprint = self._hkdf_expand(b"fingerprint", KEY_FINGERPRINT_BYTES)
 
     def handshake_cipher(self, sender: NodeId, sender_boot: bytes) -> AESGCM:
         """Return the cipher for handshake datagrams from `sender`. `sender_boot` is the random id of its current engine run."""
@@ -166,8 +166,8 @@ class LinkDatagramKind(IntEnum):
 
 _COMMON_HEADER = struct.Struct("!2sBB4sIB")
 _DATA_HEADER = struct.Struct(f"!2sBB4sIB{SESSION_TAG_BYTES}sQ")
-_HANDSHAKE_HEADER = struct.Struct(f"!2sBB4sIB{FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
-_HANDSHAKE_HEADER_TAIL = struct.Struct(f"!{FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
+_HANDSHAKE_HEADER = struct.Struct(f"!2sBB4sIB{KEY_FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
+_HANDSHAKE_HEADER_TAIL = struct.Struct(f"!{KEY_FINGERPRINT_BYTES}s{BOOT_ID_BYTES}sQ")
 _U32 = struct.Struct("!I")
 _KINDS: dict[int, LinkDatagramKind] = {kind.value: kind for kind in LinkDatagramKind}
 

@@ -18,7 +18,7 @@ from standfast.base.byte_reader import Malformed
 MESSAGE_BYTES_MAX = (1 << 20) + (64 << 10)
 """The largest message that links carry: 1 MiB of client payload plus 64 KiB for the headers of higher layers."""
 
-FRAGMENTS_MAX = 8192
+FRAGMENTS_PER_MESSAGE_MAX = 8192
 INCOMPLETE_MESSAGES_MAX = 64
 REASSEMBLY_BUFFER_BYTES_MAX = 4 << 20
 REASSEMBLY_TIMEOUT_US = 10_000_000
@@ -37,7 +37,7 @@ def split_into_fragments(data: bytes, max_bytes: int) -> tuple[bytes, ...]:
     assert len(data) <= MESSAGE_BYTES_MAX
     total = len(data)
     count = -(-total // (max_bytes - FRAGMENT_HEADER_BYTES))
-    assert 0 < count <= FRAGMENTS_MAX, (total, max_bytes)
+    assert 0 < count <= FRAGMENTS_PER_MESSAGE_MAX, (total, max_bytes)
     name = int.from_bytes(hashlib.blake2b(data, digest_size=8).digest(), "big")
     cuts = [index * total // count for index in range(count + 1)]
     return tuple(_FRAGMENT_HEADER.pack(name, count, index, total) + data[cuts[index] : cuts[index + 1]] for index in range(count))
@@ -126,8 +126,8 @@ def _read_fragment(fragment: bytes) -> tuple[int, int, int, int, bytes]:
     if len(fragment) <= FRAGMENT_HEADER_BYTES:
         raise Malformed("fragment", f"{len(fragment)} bytes are too short")
     name, count, index, total = _FRAGMENT_HEADER.unpack_from(fragment)
-    if not 0 < count <= FRAGMENTS_MAX:
-        raise Malformed("fragment.count", f"{count} is not 1 .. {FRAGMENTS_MAX}")
+    if not 0 < count <= FRAGMENTS_PER_MESSAGE_MAX:
+        raise Malformed("fragment.count", f"{count} is not 1 .. {FRAGMENTS_PER_MESSAGE_MAX}")
     if index >= count:
         raise Malformed("fragment.index", f"{index} of {count}")
     if not count <= total <= MESSAGE_BYTES_MAX:

@@ -35,7 +35,7 @@ from standfast.engine.embedded.links.encryption import (
 )
 from standfast.engine.embedded.links.fragments import MESSAGE_BYTES_MAX, split_into_fragments
 from standfast.engine.embedded.links.path_mtu import GUARANTEED_PAYLOAD_BYTES
-from standfast.engine.embedded.links.rejected_datagrams import RejectedDatagrams, RejectReason
+from standfast.engine.embedded.links.rejected_datagrams import RejectedDatagramTracker, RejectReason
 from standfast.engine.embedded.links.sessions import (
     DATA_DATAGRAMS_PER_S_MAX,
     HANDSHAKES_PER_S_MAX,
@@ -168,7 +168,7 @@ class Links:
         self._boot = entropy(BOOT_ID_BYTES)
         self._challenger = HandshakeChallenger(entropy(32))
         self._cluster = cluster_name_hash(config.cluster_name)
-        self._rejections = RejectedDatagrams()
+        self._rejections = RejectedDatagramTracker()
         self._lag_us = config.link_lag_ms * US_PER_MS
         self._handshakes_sent = 0
         self._keys: tuple[ClusterKey, ...] = ()
@@ -358,7 +358,7 @@ class Links:
         for link, path in p.paths.items():
             if size := path.next_probe_size(now_us, p.heard_us.get(link, -1)):
                 out.append(self._mtu_probe_datagram(p, p.session, link, _link_bitmap(p.working_links(self._lag_us)), size))
-        p.update_is_cut_off_from_path_mtus(self._lag_us)
+        p.recheck_whether_all_mtus_are_too_small(self._lag_us)
         return tuple(out)
 
     def _mtu_probe_datagram(
@@ -592,7 +592,7 @@ class Links:
         The reply to a HELLO datagram is a CHALLENGE datagram. The reply to a CHALLENGE datagram is an ANSWER datagram, which
         also echoes `peer_challenge`.
         """
-        ours = self._challenger.challenge(now_us, peer_links.id, header.boot, peer_links.epoch)
+        ours = self._challenger.challenge_for_peer(now_us, peer_links.id, header.boot, peer_links.epoch)
         if header.kind is LinkDatagramKind.HELLO:
             peer_links.hello_us = now_us
             kind = LinkDatagramKind.CHALLENGE

@@ -30,7 +30,7 @@ PROBE_ATTEMPTS = 4
 Only probes sent while other traffic arrives from the peer are counted.
 """
 
-UNUSABLE_PATH_TINY_PROBE_REPLIES = 24
+TINY_ONLY_REPLIES_BEFORE_PATH_UNUSABLE = 24
 """A path counts as unusable once this many tiny MTU probes were answered while every normal-sized probe was lost.
 
 Reaching this count takes six seconds. A working path that loses a third of all datagrams reaches it by chance only about once
@@ -44,7 +44,7 @@ MTU_REVERIFY_AFTER_US = 500 * US_PER_MS
 MTU_SEARCH_INTERVAL_US = 30 * US_PER_S
 
 
-class PathMtu:
+class PathMtuDiscovery:
     """Path MTU discovery for one link to one peer. All sizes are UDP payload sizes.
 
     Invariants: `usable`, the size that traffic may use, lies between `smallest` and the configured limit `allowed`. The binary
@@ -72,7 +72,7 @@ class PathMtu:
     @property
     def is_unusable(self) -> bool:
         """Return True if the path carries tiny datagrams but none of a useful size."""
-        return self._tiny >= UNUSABLE_PATH_TINY_PROBE_REPLIES
+        return self._tiny >= TINY_ONLY_REPLIES_BEFORE_PATH_UNUSABLE
 
     @property
     def is_mtu_below_configured_limit(self) -> bool:

@@ -11,8 +11,8 @@ from standfast.base.ids import US_PER_S
 from standfast.base.report import Report, Severity
 
 TRACKED_SOURCES_MAX = 128
-LOG_INTERVAL_US = 60 * US_PER_S
-REJECTION_EXPIRY_US = 2 * LOG_INTERVAL_US
+REJECTION_LOG_INTERVAL_US = 60 * US_PER_S
+REJECTION_EXPIRY_US = 2 * REJECTION_LOG_INTERVAL_US
 """How long a logged rejection of a host's datagrams still counts as a current misconfiguration.
 
 This is longer than the log interval, so the problem stays current for as long as the host keeps sending.
@@ -110,7 +110,7 @@ MISCONFIGURATION_REASONS = (RejectReason.OTHER_KEY, RejectReason.FOREIGN_CLUSTER
 """Rejection reasons that indicate a misconfiguration, which keeps the sender from joining even on a healthy network."""
 
 
-class RejectedDatagrams:
+class RejectedDatagramTracker:
     """Counts all rejected datagrams, and reports each reason and source at most once a minute.
 
     Invariant: at most TRACKED_SOURCES_MAX sources are tracked, so that forged addresses cannot exhaust memory. Further
@@ -131,7 +131,7 @@ class RejectedDatagrams:
             return ()
         key = (reason, source)
         said_us = self._reported_us.get(key)
-        if said_us is not None and now_us - said_us < LOG_INTERVAL_US:
+        if said_us is not None and now_us - said_us < REJECTION_LOG_INTERVAL_US:
             self._unreported[key] = self._unreported.get(key, 0) + 1
             self._last[key] = (now_us, detail)
             return ()
@@ -156,7 +156,7 @@ class RejectedDatagrams:
     def _can_track_another_source(self, now_us: int) -> bool:
         if len(self._reported_us) < TRACKED_SOURCES_MAX:
             return True
-        for key in [key for key, said_us in self._reported_us.items() if now_us - said_us >= LOG_INTERVAL_US]:
+        for key in [key for key, said_us in self._reported_us.items() if now_us - said_us >= REJECTION_LOG_INTERVAL_US]:
             del self._reported_us[key]
             self._unreported.pop(key, None)
             del self._last[key]

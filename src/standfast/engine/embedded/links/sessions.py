@@ -30,7 +30,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.engine.embedded.links.encryption import BOOT_ID_BYTES, ClusterKey, TrafficKey
 from standfast.engine.embedded.links.fragments import Reassembler
-from standfast.engine.embedded.links.path_mtu import PathMtu
+from standfast.engine.embedded.links.path_mtu import PathMtuDiscovery
 from standfast.engine.embedded.links.rejected_datagrams import RateLimit
 from standfast.engine.engine_effects import Address
 
@@ -97,7 +97,7 @@ class HandshakeChallenger:
     def __init__(self, secret: bytes) -> None:
         self._secret = secret
 
-    def challenge(self, now_us: int, peer: NodeId, peer_boot: bytes, epoch: int) -> bytes:
+    def challenge_for_peer(self, now_us: int, peer: NodeId, peer_boot: bytes, epoch: int) -> bytes:
         """Return the challenge that `peer` must echo to prove that it is running."""
         return self._challenge_for_time_step(now_us // CHALLENGE_ROTATION_US, peer, peer_boot, epoch)
 
@@ -259,7 +259,7 @@ STUCK_HANDSHAKE_EXPIRY_US = 3 * US_PER_S
 A stuck peer repeats its HELLO at least once a second, so it never exceeds this time.
 """
 
-DUPLICATE_NODE_EXPIRY_US = 10 * US_PER_S
+NODE_ID_CONFLICT_EXPIRY_US = 10 * US_PER_S
 """How long a conflict with a second host that uses a peer's node id, such as a cloned VM, is remembered.
 
 The time counts from that host's last attempt to take over the peer's session.
@@ -291,7 +291,7 @@ class PeerLinks:
     twin_us: int | None = None
     data_rate: RateLimit = field(default_factory=lambda: RateLimit(DATA_DATAGRAMS_PER_S_MAX))
     handshake_rate: RateLimit = field(default_factory=lambda: RateLimit(HANDSHAKES_PER_S_MAX))
-    paths: dict[int, PathMtu] = field(default_factory=dict)
+    paths: dict[int, PathMtuDiscovery] = field(default_factory=dict)
     """The path MTU state for each link number. It is empty until the first session begins."""
     is_cut_off: bool = False
     """True if the peer is heard only on links whose path MTU is too small for cluster traffic."""
@@ -320,10 +320,10 @@ class PeerLinks:
 
     def restart_mtu_discovery(self, now_us: int, allowed_bytes: int) -> None:
         """Restart path MTU discovery on all links to this peer."""
-        self.paths = {link: PathMtu(now_us, allowed_bytes) for link in self.addresses}
+        self.paths = {link: PathMtuDiscovery(now_us, allowed_bytes) for link in self.addresses}
         self.is_cut_off = False
 
-    def update_is_cut_off_from_path_mtus(self, lag_us: int) -> None:
+    def recheck_whether_all_mtus_are_too_small(self, lag_us: int) -> None:
         """Recompute `is_cut_off`, which is True if every working link to the peer has an MTU too small to be useful."""
         heard = self.working_links(lag_us)
         for link in heard:
@@ -342,7 +342,7 @@ class PeerLinks:
         return now_us - max(self.heard_us.values(), default=0) >= SESSION_SILENCE_TIMEOUT_US
 
     def has_duplicate_node(self, now_us: int) -> bool:
-        return self.twin_us is not None and now_us - self.twin_us < DUPLICATE_NODE_EXPIRY_US
+        return self.twin_us is not None and now_us - self.twin_us < NODE_ID_CONFLICT_EXPIRY_US
 
     def is_stuck_in_handshake(self, now_us: int) -> bool:
         return self.hello_us is not None and now_us - self.hello_us < STUCK_HANDSHAKE_EXPIRY_US
