@@ -168,11 +168,12 @@ def test_injected_operation_failure_aborts_the_simulated_transition() -> None:
 def test_injected_failure_can_name_a_clone_instance_with_or_without_its_number() -> None:
     for name in ("ping", "ping:0", "PING"):
         root = etree.fromstring(CIB)
-        request = Scenario(EventsToInject(nodes_up=("n1", "n2")), (f"{name}_start_0@n1=5", "ping_start_0@n1=x"))
+        failures = (f"{name}_start_0@n1=5", f"{name}_start_0@n2=5", "ping_start_0@n1=x")
+        request = Scenario(EventsToInject(nodes_up=("n1", "n2")), failures)
         found = simulate(root, request, NOW_S)
         assert found.outcome is not None
         text = "\n".join(note.text for note in found.outcome.notes)
-        assert ("failed with rc=5" in text) == (name != "ping:0" or "ping:0          start on n1" in text)
+        assert "failed with rc=5" in text
 
 
 def test_injected_ticket_revocation_or_standby_stops_the_dependent_resource() -> None:
