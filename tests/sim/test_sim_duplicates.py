@@ -65,3 +65,26 @@ def test_only_one_copy_stops_when_maintenance_ends_after_a_split(resource: str, 
     assert pair.starts() == expected
     pair.do("restart-engine {holder} 275", 2)
     assert pair.starts() == expected
+
+
+@pytest.mark.parametrize("departure", ["stop 1", "power 1"])
+def test_only_one_copy_stops_if_the_coordinator_leaves_between_the_merge_and_the_end_of_maintenance(departure: str) -> None:
+    world = CheckedCluster(1, ClusterSettings(nodes=3, policy="ignore", resources=SERVICE))
+    commands = FaultCommands(world)
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    world.run(4 * US_PER_S)
+    older, newer = (world.machines[NodeId(node)].agents for node in (2, 3))
+    for command in ("standby 1 3 on", "standby 1 1 on", "standby 1 3 off", "isolate 3", "maintenance 2 cluster true", "rejoin 3"):
+        commands.do(command)
+        world.run(2 * US_PER_S)
+    commands.do(departure)
+    world.run(2 * US_PER_S)
+    assert older.running.get(SERVICE)
+    assert newer.running.get(SERVICE)
+    commands.do("maintenance 2 cluster false")
+    world.run(2 * US_PER_S)
+    assert older.running.get(SERVICE)
+    assert older.starts[SERVICE] == 1
+    assert not newer.running.get(SERVICE)

@@ -159,6 +159,7 @@ class CoordinatorRole:
             self.fencing.on_coordinator_role_lost()
             self._out.drop_queued_commands()
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
+            self.scheduler.on_other_node_became_coordinator()
         if before != self._managers.coordinator:
             self.fencing.resend_pending_to_new_coordinator()
             for token in self._out.answers.idle_waiter_request_ids:
@@ -511,6 +512,11 @@ class SchedulerProcessClient:
             offsets_s = large_clock_offsets_s(managers, self._out.now)
         now_s = self._out.now.wall_s
         self._out.add(AskPlan(request_number, now_s, None, keep, only_situation, came_with, clock_offsets_s=offsets_s))
+
+    def on_other_node_became_coordinator(self) -> None:
+        """After a merge, remember which resources are unmanaged, in case this node coordinates when they are managed again."""
+        if self._managers.is_merging:
+            self._unmanaged_at_merge.remember_unmanaged_resources(self._replica.cib)
 
     def on_reply(self, answer: PlanMade) -> PlanMade | None:
         """Check the scheduler's reply to a plan request, and return it if it is usable.

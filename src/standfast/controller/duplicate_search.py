@@ -23,12 +23,20 @@ UnmanagedResource = tuple[NodeId, str]
 class ResourcesUnmanagedAtMerge:
     """Detects the end of maintenance for the resources that were unmanaged during the latest merge.
 
+    Every node remembers these resources, because another node may be the coordinator when the maintenance ends. Only the
+    coordinator forgets them. A later coordinator may therefore repeat the search once without need.
+
     Invariant: every remembered resource was still unmanaged in the configuration that was examined last.
     """
 
     def __init__(self) -> None:
         self._unmanaged: frozenset[UnmanagedResource] = frozenset()
         self._examined_epochs: tuple[int, int] | None = None
+
+    def remember_unmanaged_resources(self, cib: Cib) -> None:
+        """Record a merge on a node that is not the coordinator."""
+        self._examined_epochs = None
+        self._unmanaged = _unmanaged_resources(cib)
 
     def update_before_plan(self, cib: Cib, *, is_merging: bool) -> bool:
         """Examine the CIB that is about to be planned. Return True if the plan must stop duplicates first."""
