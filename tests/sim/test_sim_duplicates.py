@@ -1,4 +1,4 @@
-"""Tests which copy of a resource keeps running after a split brain, if clocks differ or the cluster is in maintenance."""
+"""Tests which copy of a resource keeps running after a split brain, if a node was cut off, clocks differ or maintenance is on."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE
-from tests.sim.world.simulated_people import SERVICE
+from tests.sim.world.simulated_people import SERVICE, VIP
 
 pytestmark = pytest.mark.slow
 
@@ -16,9 +16,10 @@ pytestmark = pytest.mark.slow
 class Pair:
     """Two nodes that both run `resource` while they are apart. `holder` runs it first, or is its first primary."""
 
-    def __init__(self, resource: str) -> None:
+    def __init__(self, resource: str, *, has_address: bool = False, lan: str = "shared") -> None:
         self.resource = resource
-        self.world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=resource))
+        resources = f"{resource}+{VIP}" if has_address else resource
+        self.world = CheckedCluster(1, ClusterSettings(nodes=2, two_node=True, resources=resources, lan=lan))
         self._commands = FaultCommands(self.world)
         for node in self.world.hosts:
             self.world.boot(node)
@@ -88,3 +89,23 @@ def test_only_one_copy_stops_if_the_coordinator_leaves_between_the_merge_and_the
     assert older.running.get(SERVICE)
     assert older.starts[SERVICE] == 1
     assert not newer.running.get(SERVICE)
+
+
+@pytest.mark.parametrize("away", [("isolate {}", "rejoin {}"), ("carrier {} off", "carrier {} on")], ids=["isolate", "carrier"])
+@pytest.mark.parametrize("node", ["{holder}", "{other}"], ids=["older-copy", "address"])
+def test_node_that_was_cut_off_loses_a_service_that_is_not_colocated_with_the_address(away: tuple[str, str], node: str) -> None:
+    pair = Pair(SERVICE, has_address=True)
+    assert pair.world.invariants.counts.holders == [pair.other]
+    pair.do(away[0].format(node), 3)
+    expected = pair.starts()
+    pair.do(away[1].format(node), 3)
+    assert pair.active_nodes() == [pair.other if node == "{holder}" else pair.holder]
+    assert pair.starts() == expected
+
+
+def test_older_copy_keeps_running_if_its_node_suspended_the_address_only_because_the_peer_has_it() -> None:
+    pair = Pair(SERVICE, has_address=True, lan="apart")
+    pair.do("isolate {holder}", 4)
+    assert len(pair.active_nodes()) == 2
+    pair.do("rejoin {holder}", 3)
+    assert pair.active_nodes() == [pair.holder]

@@ -12,6 +12,8 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import NamedTuple
 
+from standfast.base.quoting import quoted
+
 CHECK_TEXT_CHARS_MAX = 120
 """A health check's command and its error are each cut to this length in an exit reason."""
 
@@ -19,6 +21,9 @@ _ADDRESS_SUSPENDED_TEXT = "is suspended on this node"
 _IN_USE_INFIX = " is in use by "
 _ADDRESS_ALSO_CLAIMED_TEXT = "also claimed by "
 _STRAY_ADDRESS_TEXT = " is on this node, which does not run it"
+_NO_HOST_ANSWERS_TEXT = "this node is cut off on "
+_NO_CARRIER_TEXT = " has no carrier: its cable or switch port is down"
+_INTERFACE_DOWN_TEXT = " is down (ip link set "
 _NO_CONNECTION_PREFIX = "no connection to "
 _NO_ANSWER_PREFIX = "no answer from the remote host "
 _CHECK_FAILURE_PREFIX = "the check `"
@@ -32,6 +37,7 @@ class ReasonCode(Enum):
     """A condition that an exit reason can report."""
 
     SUSPENDED = auto()  # A failover IP counts as started but is temporarily down.
+    CUT_OFF = auto()  # The interface of a failover IP reaches no other host.
     IN_USE = auto()  # Another host has the address, so this node cannot bring it up.
     ALSO_CLAIMED = auto()  # A failover IP is up here, but another host answers for it too.
     COPY_FOUND = auto()  # Another program has added a failover IP to a node that does not run its resource.
@@ -60,6 +66,8 @@ def parse(text: str | None) -> ExitReason:
     fields = {}
     if _ADDRESS_SUSPENDED_TEXT in text:
         codes.append(ReasonCode.SUSPENDED)
+    if _NO_HOST_ANSWERS_TEXT in text or _NO_CARRIER_TEXT in text or _INTERFACE_DOWN_TEXT in text:
+        codes.append(ReasonCode.CUT_OFF)
     if _IN_USE_INFIX in text:
         codes.append(ReasonCode.IN_USE)
     if text.startswith(_ADDRESS_ALSO_CLAIMED_TEXT):
@@ -95,6 +103,21 @@ def address_suspended_reason(address: object) -> str:
     The caller may append the cause.
     """
     return f"{address} {_ADDRESS_SUSPENDED_TEXT}"
+
+
+def no_host_answers_reason(interface: str, witnesses: str) -> str:
+    """Return the exit reason for a failover IP on an interface on which neither `witnesses` nor other nodes answer."""
+    return f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
+
+
+def no_carrier_reason(interface: str) -> str:
+    """Return the exit reason for a failover IP whose interface has no carrier."""
+    return f"interface {interface}{_NO_CARRIER_TEXT}"
+
+
+def interface_down_reason(interface: str) -> str:
+    """Return the exit reason for a failover IP whose interface has been set down."""
+    return f"interface {interface}{_INTERFACE_DOWN_TEXT}{quoted(interface)} up)"
 
 
 def address_in_use_reason(address: object, holder: str) -> str:

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+import msgspec
 from lxml.etree import _Element as Element
 
 from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
@@ -96,6 +97,8 @@ class CoordinatorRole:
             return
         release = ManagerSoftwareVersion(present.level, present.release)
         self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start, present.came_with)
+        if present.was_cut_off:
+            self._managers.cut_off_nodes.add(present.name)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
         if self._managers.is_coordinator:
@@ -504,14 +507,16 @@ class SchedulerProcessClient:
         """
         self._send_cib_if_outdated()
         managers = self._managers
-        came_with = None
-        offsets_s = None
+        request = AskPlan(request_number, self._out.now.wall_s, None, keep, only_situation)
         if keep and self._unmanaged_at_merge.update_before_plan(self._replica.cib, is_merging=managers.is_merging):
             managers.is_merging = True
-            came_with = dict(managers.partition_sizes)
-            offsets_s = large_clock_offsets_s(managers, self._out.now)
-        now_s = self._out.now.wall_s
-        self._out.add(AskPlan(request_number, now_s, None, keep, only_situation, came_with, clock_offsets_s=offsets_s))
+            request = msgspec.structs.replace(
+                request,
+                came_with=dict(managers.partition_sizes),
+                clock_offsets_s=large_clock_offsets_s(managers, self._out.now),
+                cut_off_nodes=tuple(sorted(managers.cut_off_nodes)),
+            )
+        self._out.add(request)
 
     def on_other_node_became_coordinator(self) -> None:
         """After a merge, remember which resources are unmanaged, in case this node coordinates when they are managed again."""

@@ -26,6 +26,7 @@ from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import action_requests, cib_queries, node_commands, node_effects, status_records
 from standfast.controller.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
+from standfast.controller.cut_off_addresses import CutOffAddresses
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.keeper_policy import MaintenanceConfirmation, address_keeper_settings
 from standfast.controller.manager_messages import (
@@ -110,6 +111,7 @@ class LocalNode:
         self._out = out
         self._fencing = fencing
         self._operations = LocalOperationHistory()
+        self._cut_off_addresses = CutOffAddresses()
         self.attributes = OwnAttributeBackup(identity.id, identity.name, self._operations)
         self.orders = node_commands.StaleCommandGuard(managers, out)
         self.remote = node_commands.RemoteNodeRelay(managers, replica, out)
@@ -173,6 +175,7 @@ class LocalNode:
     def _on_operation_result(self, result: Result) -> None:
         own = self.identity
         request = result.request
+        self._cut_off_addresses.on_result(result, is_alone=self._was_out_of_contact or len(self.managers.members) <= 1)
         if request.transition_key in self._stale_keys and request.action in STARTING_ACTIONS and lrm_rsc_op.has_failed(result):
             # The start probably failed because this node was frozen, or because another node took over what it needs.
             # Neither is a reason to ban the resource from this node, so probe the resource instead of recording a failure.
@@ -438,6 +441,9 @@ class LocalNode:
             self._out.add(*self._operations.forget_failed_resources())
         elif self._was_out_of_contact:
             self._out.add(*self._operations.forget_suspended_addresses())
+        was_cut_off = is_back and self._cut_off_addresses.are_all_cut_off
+        if self._was_out_of_contact:
+            self._cut_off_addresses.on_rejoined()
         is_first = not self._has_announced
         self._has_announced = True
         self._was_out_of_contact = False
@@ -462,7 +468,7 @@ class LocalNode:
         fenced = self._fencing.history.last_fenced_manager_ids()
         jobs = self._fencing.local_fencing_jobs
         present = ManagerPresent(
-            own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, self._previous_partition_size
+            own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, self._previous_partition_size, was_cut_off
         )
         self._out.propose(records, event=present, expected=True)
         # Request the shutdown again: the members may have agreed on a CIB that lacks this node's earlier request.

@@ -127,6 +127,8 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
 
     The size is 0 if the sender was stalled or has just started.
     """
+    was_cut_off: bool = False
+    """True if the sender's failover IPs reached no other host before the merge. Older releases omit and ignore this field."""
 
 
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):

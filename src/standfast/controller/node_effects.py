@@ -232,6 +232,7 @@ class AskPlan(Struct, frozen=True):
       follow that change at once. The answer is empty if the plan has not been precomputed.
     - `clock_offsets_s` accompanies `came_with`. It lists the nodes whose wall clocks differ from this node's, and how many
       seconds each is ahead.
+    - `cut_off_nodes` accompanies `came_with`. It names the nodes that no client could reach during the split.
     """
 
     number: int
@@ -242,6 +243,7 @@ class AskPlan(Struct, frozen=True):
     came_with: dict[str, int] | None = None
     after_change: bytes = b""
     clock_offsets_s: dict[str, int] | None = None
+    cut_off_nodes: tuple[str, ...] = ()
 
 
 class Stop(Struct, frozen=True):

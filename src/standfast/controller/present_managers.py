@@ -135,6 +135,8 @@ class PresentManagers:
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
     partition_sizes: dict[str, int] = field(default_factory=dict)
     """Maps each node name to the number of nodes in that node's partition before the partitions merged."""
+    cut_off_nodes: set[str] = field(default_factory=set)
+    """The names of the nodes whose failover IPs reached no other host before the partitions merged."""
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     clocks: HostClocks = field(default_factory=HostClocks)
@@ -165,6 +167,7 @@ class PresentManagers:
         self.since_us = now_us
         self._present.clear()
         self.partition_sizes.clear()
+        self.cut_off_nodes.clear()
         self.coordinator = None
 
     def clear_membership(self) -> None:

@@ -13,9 +13,10 @@ Demotion alone is not enough. That instance missed the notification about the ne
 primary only on a notification or a start. It would replicate from nobody and still be considered fit to take over.
 
 All colocated resources keep their copy on the same node. The winner is the node from the larger partition, then the node that
-runs more of these resources, and then the node that has run them longer. A node on which one of their failover IPs is
-suspended comes last, because it serves no clients. That rule never chooses between two promoted instances, because the node
-that serves now may have the older data. A copy that is still starting, or already stopping, does not count as running.
+runs more of these resources, then the node that was not cut off from the network, and then the node that has run them longer.
+A node on which one of their failover IPs is suspended comes last, because it serves no clients. Neither a suspension nor being
+cut off chooses between two promoted instances, because the node that serves now may have the older data. A copy that is still
+starting, or already stopping, does not count as running.
 
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
 """
@@ -69,6 +70,14 @@ class NodeClocks:
 
 
 @dataclass(frozen=True, slots=True)
+class FormerPartitions:
+    """The size of each node's partition before the merge, and the nodes that no client could reach then."""
+
+    sizes: Mapping[str, int]
+    cut_off_nodes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class DuplicatesToStop:
     """Top-level resources that run twice after a split brain.
 
@@ -93,6 +102,7 @@ def plan_to_stop_duplicates(
     utc_offset_s: int,
     partition_sizes: Mapping[str, int],
     clock_offsets_s: Mapping[str, int] = MappingProxyType({}),
+    cut_off_nodes: tuple[str, ...] = (),
     *,
     connects: bool = True,
 ) -> Plan | None:
@@ -100,9 +110,11 @@ def plan_to_stop_duplicates(
 
     `partition_sizes` maps each node to the size of its partition before the merge. It is 0 for a node that was stalled or just
     started. `clock_offsets_s` maps a node to the number of seconds by which its wall clock is ahead of `now_s`.
+    `cut_off_nodes` names the nodes that no client could reach during the split.
     """
     cluster = unpack(cib, now_s, connects=connects, utc_offset_s=utc_offset_s, tells=False)
-    surplus = find_duplicates_to_stop(cluster, partition_sizes, NodeClocks(now_s, clock_offsets_s))
+    partitions = FormerPartitions(partition_sizes, cut_off_nodes)
+    surplus = find_duplicates_to_stop(cluster, partitions, NodeClocks(now_s, clock_offsets_s))
     if surplus is None:
         return None
     plan = schedule(_cib_with_only_losing_node(cib, surplus), now_s, utc_offset_s, connects=connects)
@@ -115,7 +127,7 @@ def plan_to_stop_duplicates(
     return replace(plan.without_explanations(), graph=graph, notices=(said,), changes=(), is_first_part=True)
 
 
-def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int], clocks: NodeClocks) -> DuplicatesToStop | None:
+def find_duplicates_to_stop(cluster: Cluster, partitions: FormerPartitions, clocks: NodeClocks) -> DuplicatesToStop | None:
     """Return the duplicate resources to stop on one node, or None. Other nodes may have further duplicates."""
     set_variant_methods(cluster)
     unpack_constraints(cluster)
@@ -126,7 +138,7 @@ def find_duplicates_to_stop(cluster: Cluster, partition_sizes: Mapping[str, int]
         ):
             continue
         nodes = {node: None for rsc in twice for one in _parts_limited_to_one_node(rsc) for node in _nodes_running_resource(one)}
-        kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partition_sizes, clocks))
+        kept, *others = sorted(nodes, key=lambda node: _surviving_copy_sort_key(cluster, together, node, partitions, clocks))
         too_many = others[-1]
         surplus = [
             rsc
@@ -189,8 +201,8 @@ def _last_nonrecurring_operations(cluster: Cluster, rsc: Resource, node: Node) -
 
 
 def _surviving_copy_sort_key(
-    cluster: Cluster, resources: list[Resource], node: Node, partition_sizes: Mapping[str, int], clocks: NodeClocks
-) -> tuple[bool, int, int, int, str]:
+    cluster: Cluster, resources: list[Resource], node: Node, partitions: FormerPartitions, clocks: NodeClocks
+) -> tuple[bool, int, int, bool, int, str]:
     """Return the sort key that decides which node keeps a duplicated resource. The lowest key wins."""
     active = [one for rsc in resources for one in _parts_limited_to_one_node(rsc) if node in _nodes_running_resource(one)]
     # The age of a promoted instance is ignored, because it does not show which instance has the newer data.
@@ -199,7 +211,8 @@ def _surviving_copy_sort_key(
     since_s = [clocks.operation_time_s(node, last) for one in running for last in last_operations[one]]
     has_primary = any(rsc.promotable for rsc in resources)
     is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in active)
-    return is_suspended, -partition_sizes.get(node.name, 1), -len(running), min(since_s, default=0), node.id
+    was_cut_off = not has_primary and node.name in partitions.cut_off_nodes
+    return is_suspended, -partitions.sizes.get(node.name, 1), -len(running), was_cut_off, min(since_s, default=0), node.id
 
 
 def _is_pending_start_or_stop(entry: HistoryEntry) -> bool:

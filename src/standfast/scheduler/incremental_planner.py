@@ -224,6 +224,7 @@ class IncrementalPlanner:
         utc_offset_s: int,
         partition_sizes: Mapping[str, int],
         clock_offsets_s: Mapping[str, int],
+        cut_off_nodes: tuple[str, ...],
         *,
         connects: bool = True,
     ) -> Plan | None:
@@ -233,7 +234,9 @@ class IncrementalPlanner:
         """
         if self._cib is None:
             return None
-        return plan_to_stop_duplicates(self._cib.root, now_s, utc_offset_s, partition_sizes, clock_offsets_s, connects=connects)
+        return plan_to_stop_duplicates(
+            self._cib.root, now_s, utc_offset_s, partition_sizes, clock_offsets_s, cut_off_nodes, connects=connects
+        )
 
     def observed_status(self, now_s: int, utc_offset_s: int = 0, *, connects: bool = True) -> ObservedClusterState | None:
         """Return the cluster status according to the planner's copy of the CIB, or None if no CIB is loaded."""

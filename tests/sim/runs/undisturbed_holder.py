@@ -16,6 +16,7 @@ from __future__ import annotations
 from functools import partial
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
+from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.seeded_random import SeededRandom
@@ -67,9 +68,12 @@ class UndisturbedHolder:
         self._world, self._commands, self._core = world, commands, core
         self._chance = SeededRandom(world.seed, "undisturbed holder")
         self._held: list[tuple[NodeId, ...]] = []
+        self._cut_off: set[NodeId] = set()
         world.heard.append(self._heard)
 
-    def _heard(self, _now_us: int, _node: NodeId, text: str) -> None:
+    def _heard(self, _now_us: int, node: NodeId, text: str) -> None:
+        if has_reason_code(text, ReasonCode.CUT_OFF):
+            self._cut_off.add(node)
         if text.startswith("address: "):
             self._held.append(tuple(self._world.invariants.counts.holders))
 
@@ -85,6 +89,9 @@ class UndisturbedHolder:
         """Check L9: another host leaves and returns, and the holder keeps serving.
 
         Skipped for two nodes that need each other for quorum or may fence each other, because the holder then has to stop.
+
+        In a pair, the service may have run on the other host. If that host was isolated but had no sign of being cut off, it
+        looks as healthy as the holder. It may then keep its copy, and the holder may stop the copy that it started meanwhile.
         """
         world = self._world
         counts, settings = world.invariants.counts, world.settings
@@ -95,15 +102,20 @@ class UndisturbedHolder:
         begin, end = away
         agents = world.machines[holder].agents
         stops = agents.stops.get(SERVICE, 0)
+        before = self._services()
         self._held.clear()
+        self._cut_off.clear()
         self._commands.do(begin.format(other))
         world.run(away_ms * 1000)
+        looks_healthy = begin.startswith("isolate") and other not in self._cut_off
+        may_other_keep_service = len(self._core) == 2 and looks_healthy and before[other][0] and not before[holder][0]
         self._commands.do(end.format(other))
         world.run(MET_US)
         what = f"L9: n{other} was away for {away_ms} ms ({begin.split()[0]})"
         if any(holder not in held for held in self._held):
             raise InvariantViolated(f"{what}, and n{holder} gave the address up: {self._held}")
-        if agents.stops.get(SERVICE, 0) != stops:
+        has_other_kept_service = may_other_keep_service and self._services()[other] == before[other]
+        if agents.stops.get(SERVICE, 0) != stops and not has_other_kept_service:
             raise InvariantViolated(f"{what}, and n{holder} stopped {SERVICE}")
         if counts.holders != [holder]:
             raise InvariantViolated(f"{what}, and the address is on {counts.holders}")

@@ -40,6 +40,7 @@ def plan(
     failed_on: str = "",
     transitions: dict[str, int] | None = None,
     clock_offsets_s: dict[str, int] | None = None,
+    cut_off_nodes: tuple[str, ...] = (),
 ) -> Plan | None:
     """Return the plan that stops duplicate resources. `runs` holds the start time of each resource on each node.
 
@@ -74,7 +75,7 @@ def plan(
         failure = {"id": entry.get("id").replace("last", "last_failure"), "rc-code": "1", "call-id": "0", "last-rc-change": "2"}
         entry.addprevious(etree.Element("lrm_rsc_op", {**entry.attrib, **failure}))
     before = etree.tostring(cib)
-    made = plan_to_stop_duplicates(cib, NOW_S, 0, came_with or {}, clock_offsets_s or {})
+    made = plan_to_stop_duplicates(cib, NOW_S, 0, came_with or {}, clock_offsets_s or {}, cut_off_nodes)
     assert etree.tostring(cib) == before
     return made
 
@@ -208,3 +209,13 @@ def test_demoted_duplicate_primary_is_still_stopped_after_replanning() -> None:
 def test_transition_numbers_rather_than_clocks_show_whether_a_demotion_followed_the_promotion() -> None:
     assert both_promoted({}, demoted_on="n1", demoted_s=6, transitions={"n1": 3, "n2": 3}) is None
     assert stops(both_promoted({}, demoted_on="n1", demoted_s=4, transitions={"n1": 4, "n2": 3})) == ["db_stop_0 n1"]
+
+
+@pytest.mark.parametrize(("cut_off_nodes", "loser"), [(("n1",), "n1"), (("n2",), "n2"), (("n1", "n2"), "n2")])
+def test_older_copy_stops_if_only_its_node_was_cut_off(cut_off_nodes: tuple[str, ...], loser: str) -> None:
+    assert stops(plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, cut_off_nodes=cut_off_nodes)) == [f"a_stop_0 {loser}"]
+
+
+def test_node_that_was_cut_off_still_wins_against_a_node_that_was_stalled() -> None:
+    made = plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n1": 0}, cut_off_nodes=("n2",))
+    assert stops(made) == ["a_stop_0 n1"]

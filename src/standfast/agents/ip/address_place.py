@@ -20,7 +20,7 @@ from standfast.agents.ip.ip_effects import (
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
-from standfast.base.quoting import quoted
+from standfast.base.exit_reasons import interface_down_reason, no_carrier_reason
 from standfast.base.report import Refused, error
 
 NAMES_IN_ERROR_MESSAGE_MAX = 8
@@ -79,9 +79,9 @@ def interface_unusable_reason(placement: AddressPlacement, parameters: Parameter
     if interface is None:
         return f"interface {placement.interface} is gone"
     if not interface.is_up:
-        return f"interface {placement.interface} is down (ip link set {quoted(placement.interface)} up)"
+        return interface_down_reason(placement.interface)
     if parameters.check_link and not interface.carrier:
-        return f"interface {placement.interface} has no carrier: its cable or switch port is down"
+        return no_carrier_reason(placement.interface)
     return ""
 
 

@@ -47,6 +47,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import no_host_answers_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 SURVEY_TIMEOUT_MS = 1_000
@@ -245,7 +246,7 @@ class IsolationCheck:
         names = ", ".join(witnesses[:WITNESS_IPS_IN_MESSAGE_MAX]) + (
             ", ..." if len(witnesses) > WITNESS_IPS_IN_MESSAGE_MAX else ""
         )
-        return f"this node is cut off on {interface}: neither {names} nor any other node answers there"
+        return no_host_answers_reason(interface, names)
 
     def may_be_cut_off(self, now_us: int, interface: str) -> bool:
         """Return True if the cluster may be split and no neighbouring host has answered on `interface` yet.

@@ -401,7 +401,7 @@ class _SchedulerWorker:
                 return PlanMade(number, schedule(cib, now_s, offset_s))
             if request.came_with is not None:
                 first = self._follower.plan_stop_of_duplicate_resources(
-                    now_s, offset_s, request.came_with, request.clock_offsets_s or {}
+                    now_s, offset_s, request.came_with, request.clock_offsets_s or {}, request.cut_off_nodes
                 )
                 if first is not None:
                     return PlanMade(number, first)

@@ -247,8 +247,10 @@ class SimulatedScheduler:
         if request.xml is not None:
             return fx.PlanMade(request.number, schedule(etree.fromstring(request.xml), request.wall_s))
         if request.came_with is not None:
-            offsets_s = request.clock_offsets_s or {}
-            if first := self.cib_replica.plan_stop_of_duplicate_resources(request.wall_s, 0, request.came_with, offsets_s):
+            first = self.cib_replica.plan_stop_of_duplicate_resources(
+                request.wall_s, 0, request.came_with, request.clock_offsets_s or {}, request.cut_off_nodes
+            )
+            if first is not None:
                 return fx.PlanMade(request.number, first)
         plan = self._plan(request)
         return fx.PlanMade(request.number, plan, lost=plan is None)
