@@ -215,3 +215,34 @@ def test_failed_fork_skips_precomputation_but_planning_still_works(
     until(prepared_plans, lambda: not prepared_plans._waiting)
     assert prepared_plans.pipe_fds == ()
     assert follower.plan(int(time.time())) is not None
+
+
+@pytest.mark.parametrize(
+    ("merge", "loser"),
+    [
+        ({"came_with": {}}, "n2"),
+        ({"came_with": {"n1": 0}}, "n1"),
+        ({"came_with": {}, "clock_offsets_s": {"n1": -3_600}}, "n1"),
+        ({"came_with": {}, "cut_off_nodes": ("n1",)}, "n1"),
+    ],
+)
+def test_scheduler_process_chooses_the_duplicate_by_the_facts_of_the_merge(talk: Talk, merge: dict, loser: str) -> None:
+    now_s = 1_782_000_000
+    agent = 'class="ocf" provider="pacemaker" type="Dummy"'
+    states = "".join(
+        f'<node_state id="{node}" uname="n{node}" in_ccm="true" crmd="online" join="member" expected="member"><lrm id="{node}">'
+        f'<lrm_resources><lrm_resource id="a" {agent}><lrm_rsc_op id="a_last_0" operation="start" call-id="1" rc-code="0" '
+        f'op-status="0" interval="0" transition-key="1:1:0:n{node}" last-rc-change="{now_s - age_s}"/>'
+        "</lrm_resource></lrm_resources></lrm></node_state>"
+        for node, age_s in ((1, 3_601), (2, 60))
+    )
+    xml = (
+        '<cib admin_epoch="0" epoch="1" num_updates="0" have-quorum="1" dc-uuid="1"><configuration><crm_config/>'
+        f'<nodes><node id="1" uname="n1"/><node id="2" uname="n2"/></nodes><resources><primitive id="a" {agent}/></resources>'
+        f"<constraints/></configuration><status>{states}</status></cib>"
+    )
+    talk.tell(Document(xml.encode()))
+    talk.tell(AskPlan(1, now_s, None, keep=True, **merge))
+    plan = read_plan_reply(talk.planner.line).plan
+    assert plan is not None
+    assert [(action.operation, action.node) for action in plan.graph.actions if action.node] == [("stop", loser)]
