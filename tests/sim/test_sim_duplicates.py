@@ -53,7 +53,7 @@ def test_older_copy_keeps_running_after_a_split_even_if_a_clock_is_wrong(clock: 
 
 
 @pytest.mark.parametrize(("resource", "target"), [(SERVICE, "cluster"), (SERVICE, "n{other}"), (DATABASE, "cluster")])
-def test_only_one_copy_stops_when_maintenance_ends_after_a_split(resource: str, target: str) -> None:
+def test_service_duplicated_by_a_split_brain_stops_on_one_host_when_maintenance_ends(resource: str, target: str) -> None:
     pair = Pair(resource)
     pair.do("isolate {other}", 3)
     pair.do(f"maintenance {{holder}} {target} true", 1)

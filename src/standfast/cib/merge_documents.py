@@ -130,7 +130,7 @@ def _merge_source_into_cib(cib: Cib, node: str, base: Element, other: MergeSourc
         cib.root.set("validate-with", schema)
     told = []
     most = max(1, min(RECORDED_CONFLICTS_MAX, CONFLICT_COUNT_TIMES_CIB_ELEMENTS_MAX // sum(1 for _ in after.iter())))
-    for conflict, turned in _combine_surplus_conflicts(conflicts, most):
+    for conflict, turned in _cap_conflict_list(conflicts, most):
         otherwise = _document_with_configuration(
             after, merge_configuration_sections(base, mine, theirs, turned | own, rules_version, other.majority).configuration
         )
@@ -173,7 +173,7 @@ def _connected_remote_nodes(root: Element) -> set[str]:
     return connected
 
 
-def _combine_surplus_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
+def _cap_conflict_list(conflicts: tuple[Conflict, ...], max_conflicts: int) -> list[tuple[Conflict, frozenset[str]]]:
     """Reduce the merge conflicts to at most `max_conflicts`, by combining the surplus into one "everything else" conflict.
 
     Each conflict is returned with the names of the configuration items that it covers. Passing those names to
@@ -183,7 +183,7 @@ def _combine_surplus_conflicts(conflicts: tuple[Conflict, ...], max_conflicts: i
         return [(conflict, frozenset((conflict.thing,))) for conflict in conflicts]
     rest = frozenset(conflict.thing for conflict in conflicts[max_conflicts - 1 :])
     return [
-        *_combine_surplus_conflicts(conflicts[: max_conflicts - 1], max_conflicts),
+        *_cap_conflict_list(conflicts[: max_conflicts - 1], max_conflicts),
         (Conflict(REMAINING_CONFLICTS_LABEL), rest),
     ]
 

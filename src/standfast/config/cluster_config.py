@@ -269,7 +269,7 @@ class NodeConfig:
 class DeviceConfig:
     """The `quorum.device` section of corosync.conf, which configures a third vote such as corosync-qnetd.
 
-    `settings` holds (key path below `device`, value) pairs. `is_asked` is true if Standfast can use the device as configured.
+    `settings` holds (key path below `device`, value) pairs. `is_usable` is true if Standfast can use the device as configured.
     The cluster then asks the device for its vote whenever the cluster has two nodes.
     """
 
@@ -279,9 +279,8 @@ class DeviceConfig:
     sync_timeout_ms: int
     master_wins: bool
     settings: tuple[tuple[str, str], ...] = ()
-    # repr=False keeps `is_asked` out of the check that all nodes have the same configuration, which uses repr().
-    # The check does not need the field, because it is derived from other settings.
-    is_asked: bool = field(default=False, repr=False)
+    # Nodes compare their configurations by repr(), which omits `is_usable` because it is derived from the other settings.
+    is_usable: bool = field(default=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -329,7 +329,7 @@ def _adds_or_removes_qnetd(running_config: ClusterConfig, new: ClusterConfig) ->
     Unlike other changes of the quorum device, this one is applied without a restart. The reason is that pcs turns `two_node`
     off and adds the device in a single reload. Until a restart, neither node could otherwise run alone.
     """
-    used = [device for device in (running_config.quorum.device, new.quorum.device) if device is not None and device.is_asked]
+    used = [device for device in (running_config.quorum.device, new.quorum.device) if device is not None and device.is_usable]
     return len(new.nodelist) == 2 and [device.model for device in used] == ["net"]
 
 

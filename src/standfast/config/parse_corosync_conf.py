@@ -179,7 +179,7 @@ def _parse_quorum_device(conf: CheckedCorosyncConf) -> DeviceConfig | None:
         return None
 
     model, place = conf.text("quorum.device.model"), written[0].source_position
-    is_asked = model == "openstack"
+    is_usable = model == "openstack"
     if not model:
         conf.add_error("device", "quorum.device has no model", "", "add model: net, or model: openstack", place)
     elif model == "openstack":
@@ -187,7 +187,7 @@ def _parse_quorum_device(conf: CheckedCorosyncConf) -> DeviceConfig | None:
     elif not conf.text("quorum.device.net.host"):
         conf.add_error("device", "quorum.device.net has no host", "", "add net { host: ADDRESS }, each on its line", place)
     else:
-        is_asked = _uses_qnetd(conf, place)
+        is_usable = _uses_qnetd(conf, place)
 
     below = "quorum.device."
     return DeviceConfig(
@@ -199,7 +199,7 @@ def _parse_quorum_device(conf: CheckedCorosyncConf) -> DeviceConfig | None:
         settings=tuple(
             (path.removeprefix(below), got[-1][0].value) for path, got in conf.values.items() if path.startswith(below)
         ),
-        is_asked=is_asked,
+        is_usable=is_usable,
     )
 
 

@@ -596,10 +596,7 @@ def _failed_operation_finding(
 
 NOT_INSTALLED_RC, NOT_INSTALLED_STATUS = 5, 7
 PROBE_TO_DUPLICATE_STOP_S_MAX = 120
-"""The time limit for recognizing a resource that was running on two nodes at once.
-
-That is assumed if a probe finds the resource running, and the cluster stops it within this time.
-"""
+"""If a probe finds a resource running and the cluster stops it within this time, the resource is assumed to have run twice."""
 
 
 def _findings_without_failed_operation(situation: ObservedClusterState, adviser: Adviser) -> Iterator[Finding]:

@@ -1,5 +1,8 @@
 """History entries: their JSON and database formats, the timing of a takeover, and summaries of configuration changes.
 
+An entry records one event. Its kind says what happened, and its facts are named values with the details. The table lists the
+facts of each kind, with a question mark after those that only some entries have.
+
 Each node numbers its own entries, so `(node, number)` identifies an entry on every member. Numbering starts from the clock, so
 numbers keep growing even if the store is lost. Readers must treat every fact as optional and tolerate kinds from later
 releases.
@@ -340,7 +343,7 @@ def _describe_cib_operation(operation: Mapping[str, Any], root: etree._Element, 
             yield from (f"{_element_label(item)} was removed" for item in gone)
         for item in element if element.tag in CONTAINER_ELEMENT_TAGS else [element]:
             if isinstance(item.tag, str):
-                yield from _describe_element_change(item, root, is_whole=kind == "replace")
+                yield from _describe_element_change(item, root, is_replacement=kind == "replace")
 
 
 def _describe_removed_setting(element_id: str, root: etree._Element) -> Iterator[str]:
@@ -385,7 +388,7 @@ def resource_with_new_target_role(change: str) -> str | None:
     return name if "target-role=" in settings else None
 
 
-def _describe_element_change(item: etree._Element, root: etree._Element, *, is_whole: bool) -> Iterator[str]:
+def _describe_element_change(item: etree._Element, root: etree._Element, *, is_replacement: bool) -> Iterator[str]:
     before = _element_before_change(item, root)
     members = [
         child
@@ -401,7 +404,7 @@ def _describe_element_change(item: etree._Element, root: etree._Element, *, is_w
     if before is None and (meaning := _describe_constraint(str(item.tag), new)):
         changed.append(meaning)
     changed += [_describe_setting(name, value, old.get(name)) for name, value in new.items() if old.get(name) != value]
-    removed = [f"without {name}" for name in old if name not in new] if is_whole else []
+    removed = [f"without {name}" for name in old if name not in new] if is_replacement else []
     # Take the label from the old element if there is one, because a changed <node> element may omit the node's name.
     label = "" if item.tag in PROPERTY_SET_TAGS else _element_label(item if before is None else before)
     if before is None and label:

@@ -615,7 +615,7 @@ def quorum_settings(section: QuorumSection) -> QuorumSettings:
         auto_tie_breaker_node=breaker,
         allow_downscale=section.allow_downscale,
         expected_votes_tracking=section.expected_votes_tracking,
-        device_votes=1 if section.device is not None and section.device.is_asked else 0,
+        device_votes=1 if section.device is not None and section.device.is_usable else 0,
     )
 
 
@@ -627,7 +627,7 @@ def _lock_memory_and_raise_priority(process: str, startup: StartupConfig) -> tup
 def _quorum_device_factory(startup: StartupConfig) -> QuorumDeviceFactory | None:
     """Return a factory for the connection to the quorum device, or None if the cluster does not use one."""
     device = startup.config.quorum.device
-    if device is None or not device.is_asked:
+    if device is None or not device.is_usable:
         return None
     return _openstack_device_factory(startup, device) if device.model == "openstack" else _qnetd_device_factory(startup, device)
 

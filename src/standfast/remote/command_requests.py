@@ -1,8 +1,8 @@
 """Lets commands such as `crm` work on a Pacemaker Remote node, by forwarding their requests to the cluster's daemons.
 
 The cluster may be Pacemaker, or Standfast, which understands the same messages (tool_sessions.py). Each request is handled by
-a generator (`Talk`). The generator yields messages or pauses, receives the daemons' replies, and returns the reply for the
-command.
+a generator (`DaemonExchange`). The generator yields messages or pauses, receives the daemons' replies, and returns the reply
+for the command.
 
 Reads are answered from a copy of the whole CIB, by the same rules as on a cluster node. Transient attributes are set through
 Pacemaker's `attrd`, which would otherwise overwrite them in the CIB.
@@ -60,11 +60,14 @@ class WaitBeforeNextMessage:
     ms: int
 
 
-Talk = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, Json]
-Part = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, None]
+DaemonExchange = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, Json]
+"""Serves one API request: yields messages for the cluster's daemons, is sent their replies, and returns the answer."""
+
+DaemonExchangePart = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, None]
+"""A part of a `DaemonExchange`, which returns no answer."""
 
 
-def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> Talk:
+def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> DaemonExchange:
     """Serve one local API request, or raise Refused. `status_of` computes the cluster's status from a CIB."""
     match request["verb"]:
         case "node.local":
@@ -85,7 +88,7 @@ def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> Ta
     raise _unsupported_on_remote_error(f"a remote node does not support {request['verb']}")
 
 
-def _apply_cib_change(request: Json) -> Part:
+def _apply_cib_change(request: Json) -> DaemonExchangePart:
     """Send a CIB change from this remote host to the cluster.
 
     Raise Refused if it has several parts that must be applied atomically, because Pacemaker's daemons would apply them
@@ -110,7 +113,7 @@ def _unsupported_on_remote_error(error_text: str, alternative: str = "") -> Refu
     return Refused(report, exit_code=EXIT_DISCONNECTED)
 
 
-def _send_cib_change(operation: Json, cib: Cib) -> Part:
+def _send_cib_change(operation: Json, cib: Cib) -> DaemonExchangePart:
     """Send one configuration change to the cluster's CIB daemon."""
     kind = _CIB_OPERATION_BY_KIND.get(str(operation.get("kind")))
     if kind is None:
@@ -191,7 +194,7 @@ def _node_name_of_transient_attributes(element: Element) -> str:
     return "" if state is None else state.get("uname", "")
 
 
-def _set_attributes_via_attrd(values: list[Value]) -> Part:
+def _set_attributes_via_attrd(values: list[Value]) -> DaemonExchangePart:
     """Set attributes through `attrd`, and wait briefly until they appear in the CIB."""
     for node, name, value in values:
         about = {"task": "update", "attr_name": name, "attr_host": node, "attr_is_private": "0"}
@@ -217,7 +220,7 @@ _DUMMY_TRANSITION_KEY = "0:0:0:xxxxxxxx-xrsc-opxx-xcrm-resourcexxxx"
 """A placeholder for the transition key that a cleanup request must carry. Pacemaker's controller only logs it."""
 
 
-def _clean_up_resources(request: Json) -> Talk:
+def _clean_up_resources(request: Json) -> DaemonExchange:
     """Clean up or refresh resources as Pacemaker's crm_resource does, or raise Refused.
 
     `attrd` clears the failures, the node's controller deletes the history, and the resource is probed again.
@@ -303,7 +306,7 @@ def _fetch_cib() -> Generator[CallClusterDaemon | WaitBeforeNextMessage, Element
     return Cib.parse(etree.tostring(found))
 
 
-def _send_to_attrd(attributes: dict[str, str], error_text: str) -> Part:
+def _send_to_attrd(attributes: dict[str, str], error_text: str) -> DaemonExchangePart:
     """Send a request to `attrd`. If it is rejected, raise Refused with the message `error_text`."""
     answer = yield CallClusterDaemon(ATTRIBUTES, build_xml_element("attrd", t="attrd", src="standfast", **attributes))
     if answer.tag == "nack" or answer.get("status", "0") not in ("0", _ATTRD_ACCEPTED_STATUS):
@@ -361,7 +364,7 @@ class _ForwardedRequest:
     request: Json
     user: str
     client: int
-    talk: Talk
+    talk: DaemonExchange
     sessions: dict[str, str] = field(default_factory=dict)
     """Maps each cluster daemon's name to the id of the session with it."""
     waits_for: tuple[str, int, bool] | None = None
@@ -386,7 +389,7 @@ class CommandForwarder:
         self._owners: dict[str, _ForwardedRequest] = {}
 
     def begin_forwarding_request(
-        self, now_us: int, client: int | None, caller: int, request: Json, user: str, exchange: Talk
+        self, now_us: int, client: int | None, caller: int, request: Json, user: str, exchange: DaemonExchange
     ) -> _Effects:
         """Start forwarding a local command's request to the cluster.
 

@@ -134,7 +134,7 @@ def _mark_stops_implied_by_fencing(cluster: Cluster, rsc: Resource, fencing: Op,
         if ordered:
             if not bundled:
                 # For a resource in a bundle, ordering its own stop after the fencing would form a cycle.
-                # There it is enough to order the stop of the outermost parent, as is done below.
+                # Ordering the stop of the whole bundle (`parent_stop`) after the fencing is enough.
                 order_actions(fencing, stop, Order.GUEST_ALLOWED)
             if parent_stop is not None:
                 order_actions(fencing, parent_stop, Order.GUEST_ALLOWED)

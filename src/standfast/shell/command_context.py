@@ -79,7 +79,7 @@ class CommandContext:
     def write_json(self, value: Any) -> None:
         self.output.write(json.dumps(value, indent=2, ensure_ascii=False))
 
-    def change(self, alter: Callable[[Configuration], object], *, follows: bool = False) -> bool:
+    def change(self, alter: Callable[[Configuration], object], *, shows_progress: bool = False) -> bool:
         """Change the live configuration by applying `alter` to a copy. Retry if another client changed the CIB first.
 
         Afterwards, wait until the cluster is idle if the user gave `-w`.
@@ -100,33 +100,33 @@ class CommandContext:
                     if refused.exit_code != EXIT_OLD_VERSION or attempt == CIB_CHANGE_ATTEMPTS_MAX:
                         raise
 
-        return self.run_and_wait(apply, follows=follows)
+        return self.run_and_wait(apply, shows_progress=shows_progress)
 
-    def run_and_wait(self, action: Callable[[], object], *, follows: bool = False) -> bool:
+    def run_and_wait(self, action: Callable[[], object], *, shows_progress: bool = False) -> bool:
         """Call `action`, which changes the cluster. Return False on failure.
 
         If the shell is set to wait for changes, also show the cluster's progress until it is idle.
         """
-        if not self.should_wait(follows=follows):
+        if not self.should_wait(shows_progress=shows_progress):
             action()
-            return not (follows and self._report_if_fence_device_missing())
+            return not (shows_progress and self._report_if_fence_device_missing())
         from standfast.shell.wait_for_cluster import ActionProgressPrinter, wait_until_idle
 
         progress = ActionProgressPrinter(self.cluster, self.output)
         progress.start()
         try:
             action()
-            return not (follows and self._report_if_fence_device_missing()) and wait_until_idle(self.cluster, self.output)
+            return not (shows_progress and self._report_if_fence_device_missing()) and wait_until_idle(self.cluster, self.output)
         finally:
             progress.stop()
 
-    def should_wait(self, *, follows: bool) -> bool:
+    def should_wait(self, *, shows_progress: bool) -> bool:
         """Return True if the shell should wait for a change to take effect.
 
         The shell always waits if the user gave `-w`.
-        Commands such as `move` set `follows` to show their progress, which makes an interactive shell wait even without `-w`.
+        Commands such as `move` set `shows_progress`, which makes an interactive shell wait even without `-w`.
         """
-        return self.options.waits or (follows and self.output.is_interactive)
+        return self.options.waits or (shows_progress and self.output.is_interactive)
 
     def _report_if_fence_device_missing(self) -> bool:
         """Print an error and return True if the cluster cannot act because fencing is on but no fence device is configured."""

@@ -317,7 +317,7 @@ def test_alternative_interface_names_are_read_from_netlink():
     assert netlink_messages.parse_link_message(message).altnames == ("enp0s3", "wan")
 
 
-def test_ipv6_address_has_an_address_label_until_it_stops():
+def test_ipv6_addrlabel_entry_is_removed_when_the_resource_stops():
     rig = Rig().started((("ip", VIP6),))
     assert rig.labels == {VIP6: 99}
     rig.operate("stop", (("ip", VIP6),))

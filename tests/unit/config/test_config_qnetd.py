@@ -28,15 +28,15 @@ def conf(
 def test_two_node_cluster_uses_qnetd_with_one_vote() -> None:
     config = conf("      algorithm: ffsplit\n")
     assert config.quorum.device is not None
-    assert config.quorum.device.is_asked
+    assert config.quorum.device.is_usable
     assert quorum_settings(config.quorum).device_votes == 1
-    assert "is_asked" not in setting_values_by_name(config)["quorum.device"], "nodes of the first release compare this text, too"
+    assert "is_usable" not in setting_values_by_name(config)["quorum.device"], "nodes of the first release compare this text, too"
 
 
 def test_three_node_cluster_uses_qnetd_only_after_shrinking_to_two() -> None:
     config = conf(nodes=3)
     assert config.quorum.device is not None
-    assert config.quorum.device.is_asked
+    assert config.quorum.device.is_usable
     assert next(report.why for report in config.notices if report.code == "config.device-unused").endswith("the majority decides")
     settings = quorum_settings(config.quorum)
     assert resolve_quorum_rules(settings, {NodeId(1): 1, NodeId(2): 1, NodeId(3): 1})[0].device_votes == 0

@@ -318,7 +318,7 @@ def test_failed_job_reports_the_fence_agents_error_if_permission_to_retry_is_den
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no")]
 
 
-def test_job_whose_first_attempt_is_denied_approval_is_cancelled_without_fencing() -> None:
+def test_fencing_job_is_cancelled_if_the_coordinator_refuses_its_first_attempt() -> None:
     bench = Bench("off")
     bench.runner = FencingJobRunner("n2", (), "boot", asks=True)
     bench.feed(RunFencingJob(job()))

@@ -584,8 +584,9 @@ class IsolationCheck:
         name = event.interface
         self._record_peer_macs(event.known)
         census = self._update_ping_check(now_us, event, failover_ips)
-        # `event.mirrored` lists the ARP replies that a switch or router made by turning this node's request around.
-        # Unless the interface is behind a virtual switch, they count as answers: a router does that only for its own address.
+        # `event.mirrored` lists ARP replies that were built by swapping the addresses in this node's own request.
+        # A router builds such a reply only for its own address, so the reply counts as an answer from that router.
+        # A virtual switch builds such replies for other hosts too, so behind one (`census` is set) they prove nothing.
         if census is None:
             event = replace(event, answered=tuple(dict.fromkeys((*event.answered, *event.mirrored))))
         # Record when a host last answered on this interface.

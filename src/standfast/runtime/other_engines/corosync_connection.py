@@ -362,7 +362,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         signs = {} if engine is None else engine.last_heard.lost_node_ages_ms(now_us())
         return self._nodes.status(view, quorum, reachable, cmap, votes, signs, faults)
 
-    async def adjust(self, verb: str, node: NodeId, value: int) -> None:
+    async def apply_operator_command(self, verb: str, node: NodeId, value: int) -> None:
         connection = self._require_connection()
         # This node's manager depends on Corosync, so refuse to shut Corosync down unless --force set `value`.
         # The check is needed here, because the manager gets no veto over a shutdown that it requests itself.

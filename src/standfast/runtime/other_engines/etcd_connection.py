@@ -493,7 +493,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         faults = waiting or self._maintenance.room.faults
         return self._nodes.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
 
-    async def adjust(self, verb: str, _node: NodeId, _value: int) -> None:
+    async def apply_operator_command(self, verb: str, _node: NodeId, _value: int) -> None:
         """Refuse a request to change votes or to kill a node, by raising Unreachable. A cluster on etcd supports neither."""
         raise DaemonCallFailed(
             f"{verb}: with engine: etcd there are no votes to adjust; stop a node with: systemctl stop standfast"

@@ -102,10 +102,10 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 
     @abstractmethod
     async def status(self) -> EngineStatus:
-        """Return the status for the corosync-* tools. Like `adjust` and `reload`, this raises Unreachable or CallTimedOut."""
+        """Return the status for the corosync-* tools. Like the other requests, this raises Unreachable or CallTimedOut."""
 
     @abstractmethod
-    async def adjust(self, verb: str, node: NodeId, value: int, /) -> None:
+    async def apply_operator_command(self, verb: str, node: NodeId, value: int, /) -> None:
         """Execute an operator's command, which is one of OPERATOR_COMMANDS."""
 
     @abstractmethod
@@ -297,7 +297,7 @@ class EngineSocketServer:
                 if verb not in OPERATOR_COMMANDS or not isinstance(node, int) or not isinstance(value, int):
                     remedy = f"one of {', '.join(OPERATOR_COMMANDS)}"
                     return failure(request, error("engine.bad-adjustment", f"cannot adjust {verb!r}", "", remedy))
-                await self._provided.adjust(verb, NodeId(node), value)
+                await self._provided.apply_operator_command(verb, NodeId(node), value)
                 return success(request)
             case "engine.reopen_logs":
                 self._reopen_logs()

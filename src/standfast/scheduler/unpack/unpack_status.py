@@ -186,8 +186,8 @@ def _unpack_resource_history(cluster: Cluster, node: Node, history: ResourceHist
 
     rsc = _resource_for_history_id(cluster, node, rsc_id)
     if rsc is None:
-        # The scheduler keeps notes on each resource, so that later runs can skip the resource if it is unchanged.
-        # A resource that is no longer configured is never skipped, so a dummy name suffices for its notes.
+        # `cluster.notes` files what happens next under a resource, so that later runs can skip that resource if it is unchanged.
+        # Orphaned resources are never skipped, so they all share one placeholder there.
         cluster.notes.current_subject = "removed"
         rsc = _create_orphan_resource(cluster, element) if entries else None
         if rsc is None:

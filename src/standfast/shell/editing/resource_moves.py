@@ -81,7 +81,7 @@ def clear_move_constraints(session: CommandContext, words: Sequence[str], usage:
         gone[:] = [ident for name in names for ident in constraints.constraint_ids_to_clear(found, name, node)]
         _remove_constraints(document, gone)
 
-    done = session.change(alter, follows=True)
+    done = session.change(alter, shows_progress=True)
     if gone:
         session.output.info(f"Removed migration constraints for {words[0]}: {', '.join(gone)}")
     else:
@@ -151,7 +151,7 @@ def _ban_from_nodes(session: CommandContext, arguments: _MoveArguments, nodes: S
         what = f"Resource '{arguments.typed}' not moved: active in {len(nodes)} locations."
         raise Refused(error("shell.no-place", what, "", f"name a node: crm resource ban {quoted(arguments.typed)} NODE"))
     done = _write_constraints(session, MoveOrBanRequest(arguments.resource, off=nodes[0], until=arguments.until))
-    if done and session.should_wait(follows=True):
+    if done and session.should_wait(shows_progress=True):
         role, found = _current_role_and_nodes(session, arguments.resource)
         if found:  # Print where the resource runs now. If it runs nowhere, an error has already been printed.
             session.output.info(f"{arguments.resource} is {role} on {', '.join(found)}")
@@ -171,7 +171,7 @@ def _write_constraints(session: CommandContext, request: MoveOrBanRequest) -> bo
         )
     made = request.constraints()
 
-    ran = session.cluster.running_resource_ids() if session.should_wait(follows=True) else frozenset()
+    ran = session.cluster.running_resource_ids() if session.should_wait(shows_progress=True) else frozenset()
 
     def alter(document: Configuration) -> None:
         section = document.section("constraints")
@@ -179,7 +179,7 @@ def _write_constraints(session: CommandContext, request: MoveOrBanRequest) -> bo
         _remove_constraints(document, request.superseded_constraint_ids(found))
         section.extend(deepcopy(made))
 
-    done = session.change(alter, follows=True)
+    done = session.change(alter, shows_progress=True)
     session.output.info(f"{'Move' if request.to else 'Ban'} constraint created for {name} to {request.to or off}")
     stays = f"holds until {request.until}" if request.until else "stays until it is removed"
     for constraint in made:
@@ -211,7 +211,7 @@ def _report_move_result(session: CommandContext, resource: str, node: str) -> bo
 
     Return True without checking if the shell did not wait for the move.
     """
-    if not session.should_wait(follows=True):
+    if not session.should_wait(shows_progress=True):
         return True
     role, nodes = _current_role_and_nodes(session, resource)
     if node in nodes:

@@ -186,7 +186,7 @@ def find_cloud_problems(desired: DesiredState, snapshot: CloudSnapshot) -> list[
 def describe_cloud_type(desired: DesiredState, snapshot: CloudSnapshot) -> Json:
     """Return the cloud's Neutron driver, release and network settings, and what they mean for this cluster."""
     config = _local_cluster_config()
-    has_third_vote = config is not None and config.quorum.device is not None and config.quorum.device.is_asked
+    has_third_vote = config is not None and config.quorum.device is not None and config.quorum.device.is_usable
     return describe_cloud(desired, snapshot, has_third_vote=has_third_vote)
 
 

@@ -133,7 +133,7 @@ def has_tie_breaking_quorum_device() -> bool:
         device = read_cluster_config().quorum.device
     except (OSError, Refused):
         return False
-    return device is not None and device.is_asked
+    return device is not None and device.is_usable
 
 
 class CorosyncLevel(Level):

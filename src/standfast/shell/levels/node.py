@@ -58,7 +58,7 @@ class NodeLevel(Level):
         lifetime = words.pop() if words and words[-1] in STANDBY_LIFETIMES else "forever"
         names = self._target_nodes(words, is_all=len(words) < len(call.words) and "--all" in call.words)
         where = NodeAttributes(self.cluster, "status" if lifetime == "reboot" else "nodes")
-        done = self.session.run_and_wait(lambda: where.put(names, "standby", "on"), follows=True)
+        done = self.session.run_and_wait(lambda: where.put(names, "standby", "on"), shows_progress=True)
         for name in names:
             self.output.info(f"standby node {name}")
         return done
@@ -74,7 +74,7 @@ class NodeLevel(Level):
             passing.remove(names, "standby")
             lasting.put([name for name in names if lasting.get(name, "standby") not in (None, "off")], "standby", "off")
 
-        done = self.session.run_and_wait(act, follows=True)
+        done = self.session.run_and_wait(act, shows_progress=True)
         for name in names:
             self.output.info(f"online node {name}")
         return done

@@ -131,12 +131,12 @@ class ResourceLevel(Level):
     @command("start RSC...", "let resources run (target-role=Started)", completes=("resource",))
     def do_start(self, call: CommandCall) -> bool:
         """Set target-role=Started on resources. For a cloned resource, the attribute is set on the clone."""
-        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Started", follows=True)
+        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Started", shows_progress=True)
 
     @command("stop RSC...", "stop resources (target-role=Stopped)", completes=("resource",), destructive=True)
     def do_stop(self, call: CommandCall) -> bool:
         """Set target-role=Stopped on resources, so that they stay stopped until the user starts them."""
-        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Stopped", follows=True)
+        return self._set_meta_attribute(self._resource_arguments(call), "target-role", "Stopped", shows_progress=True)
 
     @command("restart RSC...", "stop resources, wait, start them again", completes=("resource",), destructive=True)
     def do_restart(self, call: CommandCall) -> bool:
@@ -146,11 +146,11 @@ class ResourceLevel(Level):
         for name in names:
             configuration_attributes.require_resource(configuration, name)  # check all names before stopping anything
         self.output.info(f"ordering {', '.join(names)} to stop")
-        if not self._set_meta_attribute(names, "target-role", "Stopped", follows=True):
+        if not self._set_meta_attribute(names, "target-role", "Stopped", shows_progress=True):
             return False
         has_rested = self.cluster.wait()
         self.output.info(f"ordering {', '.join(names)} to start")
-        return self._set_meta_attribute(names, "target-role", "Started", follows=True) and has_rested
+        return self._set_meta_attribute(names, "target-role", "Started", shows_progress=True) and has_rested
 
     @command("promote RSC", "promote a promotable clone", completes=("resource",), takes=exactly_one())
     def do_promote(self, call: CommandCall) -> bool:
@@ -348,7 +348,7 @@ class ResourceLevel(Level):
             raise usage_error(self.find(call.name)[0].usage, "Expected at least one resource as argument")
         return call.words
 
-    def _set_meta_attribute(self, names: Sequence[str], attribute: str, value: str, *, follows: bool = False) -> bool:
+    def _set_meta_attribute(self, names: Sequence[str], attribute: str, value: str, *, shows_progress: bool = False) -> bool:
         notes: list[str] = []
         obstacles: list[str] = []
         is_forced = self.is_forced
@@ -363,7 +363,7 @@ class ResourceLevel(Level):
             ]
             obstacles[:] = [configuration_attributes.note_if_cluster_option_overrides(configuration, attribute, value)]
 
-        done = self.session.change(alter, follows=follows)
+        done = self.session.change(alter, shows_progress=shows_progress)
         for note in notes:
             self.output.info(note)
         for what in filter(None, obstacles):
@@ -380,7 +380,7 @@ class ResourceLevel(Level):
                 raise Refused(error("shell.not-promotable", f"{name} is not a promotable resource"))
             configuration_attributes.set_meta_recursively(configuration, name, "target-role", role)
 
-        return self.session.change(alter, follows=True)
+        return self.session.change(alter, shows_progress=True)
 
     def _clean_up_or_refresh_resources(self, call: CommandCall, *, refresh: bool) -> bool:
         words, is_forced = split_flags(call.words, "force", "--force")
@@ -390,7 +390,7 @@ class ResourceLevel(Level):
         arguments |= dict(zip(("resource", "node"), words, strict=False))
         cleaned: list[Sequence[str]] = []
         done = self.session.run_and_wait(
-            lambda: cleaned.extend(self.cluster.call("resource.cleanup", **arguments).get("cleaned", [])), follows=True
+            lambda: cleaned.extend(self.cluster.call("resource.cleanup", **arguments).get("cleaned", [])), shows_progress=True
         )
         for resource, node in cleaned:
             self.output.write(f"Cleaned up {resource} on {node}")
