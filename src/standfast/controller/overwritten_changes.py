@@ -116,7 +116,7 @@ class OverwrittenChangeReplay:
         """
         if message_number == self._number:
             what = "the changes made on this node during the split have been reapplied"
-            self._out.log(notice("controller.repeated", what, "a node with an older release had overwritten them"))
+            self._out.log(notice("controller.repeated", what, "another node's configuration had replaced them"))
             self._reapply_next_lost_configuration()
 
     def _oldest_overwritten_cib(self) -> Cib:
