@@ -28,8 +28,12 @@ def schedule_stalls(world, node, stalls_ms):
         world.at(end_ms * US_PER_MS, partial(world.resume, node))
 
 
+def view_of(world, node):
+    return world.checks.lives[node].view.id
+
+
 def ms_until_alone(world, node):
-    for elapsed_ms in range(1, 200):
+    for elapsed_ms in range(1, 500):
         world.run(US_PER_MS)
         if not world.hosts[node].engine._detector.hears:
             return elapsed_ms
@@ -54,7 +58,18 @@ def test_pair_stays_together_through_overlapping_stalls(first, second, first_sta
         assert ms_until_alone(world, first) is None, phase_ms
 
 
-@pytest.mark.parametrize(("is_powered", "timeout_ms"), [(False, 36), (True, 54)])
+@pytest.mark.parametrize("stall_ms", [60, 110, 300])
+def test_pair_stays_together_if_one_engine_stalls_while_its_host_answers_pings(stall_ms):
+    for phase_ms in HEARTBEAT_PHASES_MS:
+        world = pair()
+        world.run(phase_ms * US_PER_MS)
+        view = view_of(world, A)
+        schedule_stalls(world, B, [(0, stall_ms)])
+        assert ms_until_alone(world, A) is None, phase_ms
+        assert view_of(world, A) == view_of(world, B) == view, phase_ms
+
+
+@pytest.mark.parametrize(("is_powered", "timeout_ms"), [(False, 36), (True, 375)])
 def test_silent_peer_is_declared_down_within_its_timeout(is_powered, timeout_ms):
     for phase_ms in HEARTBEAT_PHASES_MS:
         world = pair()

@@ -56,6 +56,13 @@ FENCING_DELAY_WHILE_REJOINING_US_MAX = 11_500 * US_PER_MS
 The delay gives the node time to rejoin, which takes at most 10 s if it can rejoin at all.
 """
 
+FROZEN_PEER_TIMEOUT_US_MIN = DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
+"""The silence that is tolerated from a peer whose host still answers pings, however short `token` is.
+
+Such a host keeps answering for its failover IPs until their lease ends, so an earlier decision would not move them sooner. It
+would only turn each short stall of the peer's engine into a failover.
+"""
+
 SUSPECT_PING_INTERVAL_US_MAX = 45 * US_PER_MS
 """The upper limit of the interval between ICMP pings to a peer that has stopped sending heartbeats.
 
@@ -136,7 +143,10 @@ class EngineTimeouts:
     """
 
     frozen_us_max: int = field(init=False)
-    """The timeout for a silent peer whose host still answers pings: 1.5 times `token`, or less if the lease is too short."""
+    """The timeout for a silent peer whose host still answers pings.
+
+    It is 1.5 times `token` and at least FROZEN_PEER_TIMEOUT_US_MIN, or less if the lease is too short.
+    """
 
     restart_us_max: int = field(init=False)
     """How long to wait for a peer whose engine seems to be restarting, because its UDP port is closed.
@@ -276,7 +286,10 @@ class EngineTimeouts:
             lease_us = max(lease_us, DEFAULT_MEMBERSHIP_LEASE_MS * US_PER_MS + grace_us)
         answered_us = lease_us - self.healthy_ack_age_us_max
         last_confirmation_us = answered_us - min(lease_us // RENEWALS_PER_LEASE, US_PER_S)
-        frozen_us = max(self.bound_us_max, min(self.bound_us_max * 3 // 2, configured_us - self.healthy_ack_age_us_max))
+        frozen_us = self.bound_us_max * 3 // 2
+        if not self.has_old_peers:
+            frozen_us = max(frozen_us, FROZEN_PEER_TIMEOUT_US_MIN)
+        frozen_us = max(self.bound_us_max, min(frozen_us, configured_us - self.healthy_ack_age_us_max))
         self._store_derived_timeouts(
             grace_us=grace_us,
             lease_us=lease_us,
