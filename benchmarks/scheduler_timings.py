@@ -21,7 +21,7 @@ from standfast.base.dataclass import dataclass
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.cib.cib_document import Cib
-from standfast.controller.node_effects import AskPlan, Document, Follow, ForScheduler, PreparePlans
+from standfast.controller.node_effects import AskPlan, Document, Follow, PreparePlans, SchedulerRequest
 from standfast.runtime.manager.scheduler_process import SchedulerConnection, encode_frame, read_plan_reply
 
 ANSWER_S_MAX = 600
@@ -106,7 +106,7 @@ class Manager:
             time.sleep(0.02)  # A child's CPU time is counted only after it has exited.
         time.sleep(0.1)
 
-    def _take(self, news: tuple[ForScheduler, ...], cib: Cib, xml: bytes | None = None) -> Took:
+    def _take(self, news: tuple[SchedulerRequest, ...], cib: Cib, xml: bytes | None = None) -> Took:
         self._cib = cib
         self._number += 1
         used_s, start_s = self._cpu_s(), time.monotonic()

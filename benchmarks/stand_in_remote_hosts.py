@@ -15,7 +15,7 @@ from functools import partial
 
 from tests.sim.world.simulated_remote_host import SimulatedRemoteHost
 
-from standfast.remote.remote_effects import ConnectionClosed, ConnectionDataReceived, ConnectionOpened, FromLine
+from standfast.remote.remote_effects import ConnectionClosed, ConnectionDataReceived, ConnectionEvent, ConnectionOpened
 from standfast.remote.remote_session import DEFAULT_REMOTE_DAEMON_PORT
 from standfast.runtime.remote_daemon_process import ClusterNodeTlsListener, listen
 from standfast.runtime.remote_tls import CertificatePaths, read_credentials
@@ -52,7 +52,7 @@ class _StandIn:
             loop, listen(address, DEFAULT_REMOTE_DAEMON_PORT), proof, self._heard, lambda report: print(report.as_one_line())
         )
 
-    def _heard(self, event: FromLine, _: str) -> None:
+    def _heard(self, event: ConnectionEvent, _: str) -> None:
         match event:
             case ConnectionOpened(line):
                 self._host.connect(line, partial(self._send, line))

@@ -15,12 +15,12 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.engine.engine_contract import (
     GUARANTEES_BY_ENGINE,
+    BroadcastDelivered,
     ClientAbsent,
-    Delivered,
     EngineGuarantees,
     MembershipConfirmed,
+    MessagesBecameStable,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -92,9 +92,9 @@ class History:
         for life in self.lives:
             for at_us, event in life.events:
                 match event:
-                    case Delivered(view, seq, _, _) | ClientAbsent(view, seq, _):
+                    case BroadcastDelivered(view, seq, _, _) | ClientAbsent(view, seq, _):
                         held.append((at_us, 0, life, view, seq, False))
-                    case Stable(view, seq):
+                    case MessagesBecameStable(view, seq):
                         held.append((at_us, 1, life, view, seq, True))
 
         excused = {(e.view, e.node) for life in self.lives for _, e in life.events if isinstance(e, ClientAbsent)}
@@ -197,7 +197,7 @@ def _live_views(life: Life) -> set[ViewId]:
                 view = event.view.id
             case MembershipConfirmed() if view is not None:
                 found.add(view)
-            case Delivered(of, _, sender) if sender == life.node:
+            case BroadcastDelivered(of, _, sender) if sender == life.node:
                 found.add(of)
     return found
 
@@ -210,12 +210,12 @@ def _in_its_view(life: Life) -> None:
         match event:
             case ViewInstalled():
                 view, last = event.view.id, 0
-            case Delivered(of, seq, _, _) | ClientAbsent(of, seq, _):
+            case BroadcastDelivered(of, seq, _, _) | ClientAbsent(of, seq, _):
                 assert of == view, f"{event} outside of its view"
                 if seq:  # 0 tells a newly attached client about clients that were already absent.
                     assert seq > last, f"place {seq} after {last}"
                     last = seq
-            case Stable(of, seq):
+            case MessagesBecameStable(of, seq):
                 assert of == view, f"{event} outside of its view"
 
 

@@ -20,7 +20,14 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
-from standfast.engine.engine_contract import Attach, Broadcast, ClientEvent, Delivered, Leave, ViewInstalled
+from standfast.engine.engine_contract import (
+    AttachManager,
+    Broadcast,
+    BroadcastDelivered,
+    ClientEvent,
+    LeaveCluster,
+    ViewInstalled,
+)
 from standfast.engine.etcd.etcd_engine import KEEPALIVE_INTERVAL_US
 from standfast.engine.etcd.etcd_troubles import outdated_version_warning
 from standfast.lab.namespaces import ending_with_parent
@@ -171,7 +178,7 @@ def test_etcd_session_survives_an_etcd_restart_after_unrelated_keys_were_compact
             )
             serving = asyncio.create_task(node.serve(said.append, lost.append))
             await until(lambda: any(report.code == "etcd.connected" for report in reports))
-            node.say(Attach())
+            node.say(AttachManager())
             await until(lambda: has(ViewInstalled))
             for _ in range(5):
                 done = await first.call("/v3/kv/put", {"key": encode_base64("/somebody else's"), "value": encode_base64("1")}, 5)
@@ -179,9 +186,9 @@ def test_etcd_session_survives_an_etcd_restart_after_unrelated_keys_were_compact
             await asyncio.to_thread(etcd.start_again)
             await asked(first, "/v3/maintenance/status", {})
             node.say(Broadcast(b"after all that"))
-            await until(lambda: has(Delivered))
+            await until(lambda: has(BroadcastDelivered))
             assert lost == []
-            node.say(Leave())
+            node.say(LeaveCluster())
             await until(lambda: bool(lost))
             serving.cancel()
             await node.close()
@@ -220,7 +227,7 @@ def test_cluster_membership_is_unchanged_if_etcd_revokes_the_nodes_leases_too_ea
 
     async def heard_by_both(sender: EtcdConnection) -> None:
         sender.say(Broadcast(word := os.urandom(8)))
-        await until(lambda: sum(isinstance(event, Delivered) and event.payload == word for event in said) == 2)
+        await until(lambda: sum(isinstance(event, BroadcastDelivered) and event.payload == word for event in said) == 2)
 
     def views() -> list[tuple[NodeId, ...]]:
         return [event.view.members for event in said if isinstance(event, ViewInstalled)]

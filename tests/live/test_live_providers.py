@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from standfast.engine.engine_contract import ClientAbsent, MembershipConfirmed, Stable, ViewInstalled
+from standfast.engine.engine_contract import ClientAbsent, MembershipConfirmed, MessagesBecameStable, ViewInstalled
 from standfast.lab import engine_clusters
 from standfast.lab.engine_clusters import Life
 from standfast.lab.lab_network import is_possible
@@ -51,7 +51,7 @@ def test_messages_are_delivered_in_one_order_and_confirmed_as_received_by_all_no
 
 
 def _stable(life: Life) -> int:
-    return max((e.seq for _, e in life.events if isinstance(e, Stable)), default=0)
+    return max((e.seq for _, e in life.events if isinstance(e, MessagesBecameStable)), default=0)
 
 
 def _confirmed_with_others_us(life: Life) -> int:

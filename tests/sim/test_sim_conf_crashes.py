@@ -8,7 +8,14 @@ from pathlib import Path
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.engine.engine_effects import ChangeSettled, EngineEffect, OperatorCommand, Persist, ReadFile, ReloadEnded
+from standfast.engine.engine_effects import (
+    ConfChangeSettled,
+    EngineEffect,
+    OperatorCommand,
+    PersistStateFile,
+    ReadAndValidateConfFile,
+    ReloadEnded,
+)
 from standfast.runtime.engine.corosync_conf_reload import CorosyncConfFile, recover_interrupted_change
 from standfast.sim.simulated_engine import EngineHost
 from tests.sim.test_sim_nodelist import Listing
@@ -46,19 +53,19 @@ class CrashingHost(Listing):
     def _write(self, _now_us: int, node: NodeId, effect: EngineEffect) -> None:
         source = self.source
         if node != self.victim:
-            if effect == ChangeSettled(is_kept=False):
+            if effect == ConfChangeSettled(is_kept=False):
                 self.files[node] = "1,2#"
             return
         match effect:
-            case ReadFile(_, text):
+            case ReadAndValidateConfFile(_, text):
                 source.staged_path.write_text(text)
             case ReloadEnded(is_applied=True):
                 if effect.confirm_s:
                     source.rollback_copy_path.write_bytes(source.path.read_bytes())
                 source.staged_path.replace(source.path)
-            case ChangeSettled(is_kept=True):
+            case ConfChangeSettled(is_kept=True):
                 source.rollback_copy_path.unlink()
-            case Persist():
+            case PersistStateFile():
                 pass
             case _:
                 return

@@ -42,7 +42,7 @@ def test_manager_terminated_after_its_engine_died_stops_its_service_before_exiti
     machine = cluster.world.machines[holder]
     cluster.world.kill(holder)
     watch(cluster, after_s)
-    machine.handle_or_queue_event(fx.Terminate())
+    machine.handle_or_queue_event(fx.TerminationRequested())
     assert [len(nodes) for nodes in watch(cluster, 4)] == [1, 0, 1]
     assert not machine.is_running
 

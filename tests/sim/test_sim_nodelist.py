@@ -14,19 +14,19 @@ from standfast.base.report import Refused
 from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.engine_contract import Quorum, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import (
-    ChangeSettled,
+    ConfChangeSettled,
+    ConfFileReadForPeer,
+    ConfFileValidated,
     EngineEffect,
-    FileFound,
-    FileRead,
-    FilesWanted,
     NodeConfig,
     OperatorCommand,
+    PeerConfFilesRequested,
     PeerFileReceived,
-    ReadFile,
-    ReloadAsked,
+    ReadAndValidateConfFile,
+    ReadConfFileForPeer,
     ReloadedSettings,
     ReloadEnded,
-    ShowFile,
+    ReloadRequested,
     ToClient,
 )
 from standfast.engine.quorum_settings import QuorumSettings
@@ -103,7 +103,7 @@ class Listing(CheckedEngines):
     def change(self, at: int, *listed: int, is_by_hand: bool = False, confirm_s: int = 0) -> None:
         """Ask node `at` to change the nodelist of all nodes to `listed`."""
         self._newest = written(listed, self.comment)
-        self.give(NodeId(at), ReloadAsked(self._draft(self._newest), "" if is_by_hand else self._newest, confirm_s))
+        self.give(NodeId(at), ReloadRequested(self._draft(self._newest), "" if is_by_hand else self._newest, confirm_s))
 
     def move(self, node: int, address: str, *, leads_to: int) -> None:
         """Give `node` a new address in the next file. Packets to it reach `leads_to`, which differs if the address is wrong."""
@@ -116,19 +116,19 @@ class Listing(CheckedEngines):
 
     def _listen(self, _: int, node: NodeId, effect: EngineEffect) -> None:
         match effect:
-            case ReadFile(number, text):
+            case ReadAndValidateConfFile(number, text):
                 read = self._drafts[node] = text or self._newest
-                self.at(3 * US_PER_MS, lambda: self.give(node, FileRead(number, self._draft(read))))
+                self.at(3 * US_PER_MS, lambda: self.give(node, ConfFileValidated(number, self._draft(read))))
             case ReloadEnded():
                 self.ended.append((node, effect))
                 if effect.is_applied:
                     self.files[node] = self._drafts[node]
                     self._sources[node, 0] = self.moved.get(node, self.address(node, 0)[0]), ENGINE_UDP_PORT
-            case ShowFile(number, asker):
-                self.give(node, FileFound(number, asker, self.files[node], ""))
+            case ReadConfFileForPeer(number, asker):
+                self.give(node, ConfFileReadForPeer(number, asker, self.files[node], ""))
             case PeerFileReceived():
                 self.shown[effect.node] = effect.text
-            case ChangeSettled(is_kept):
+            case ConfChangeSettled(is_kept):
                 self.kept.append(is_kept)
                 if not is_kept:
                     self._sources[node, 0] = self.address(node, 0)
@@ -500,7 +500,7 @@ def test_adding_a_node_with_a_confirmation_timeout_is_rejected() -> None:
 def test_node_can_fetch_the_corosync_conf_of_each_peer() -> None:
     world = Listing(17, 1, 2, 3)
     world.files[NodeId(3)] = "1,2,3#edited by hand"
-    world.give(NodeId(1), FilesWanted(1, (NodeId(2), NodeId(3))))
+    world.give(NodeId(1), PeerConfFilesRequested(1, (NodeId(2), NodeId(3))))
     world.run(US_PER_S // 10)
     assert world.shown == {2: "1,2,3#", 3: "1,2,3#edited by hand"}
 

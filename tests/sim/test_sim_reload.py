@@ -10,7 +10,15 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import ViewInstalled
-from standfast.engine.engine_effects import EngineEffect, FileRead, ReadFile, ReloadAsked, ReloadedSettings, ReloadEnded, ToClient
+from standfast.engine.engine_effects import (
+    ConfFileValidated,
+    EngineEffect,
+    ReadAndValidateConfFile,
+    ReloadedSettings,
+    ReloadEnded,
+    ReloadRequested,
+    ToClient,
+)
 from standfast.sim.simulated_engine import NetworkConditions
 from tests.repeats import repeats
 from tests.sim.world.checked_engines import CheckedEngines
@@ -39,7 +47,7 @@ class Reloading(CheckedEngines):
         self.views = 0
 
     def _listen(self, _: int, node: NodeId, effect: EngineEffect) -> None:
-        if isinstance(effect, ReadFile):
+        if isinstance(effect, ReadAndValidateConfFile):
             self.at(self.read_us, lambda: self._read(node, effect.number))
         elif isinstance(effect, ReloadEnded):
             self.ended[node].append(effect)
@@ -49,10 +57,13 @@ class Reloading(CheckedEngines):
     def _read(self, node: NodeId, number: int) -> None:
         said = self.files[node]
         if said is not None:
-            self.give(node, FileRead(number, said) if isinstance(said, ReloadedSettings) else FileRead(number, None, said))
+            self.give(
+                node,
+                ConfFileValidated(number, said) if isinstance(said, ReloadedSettings) else ConfFileValidated(number, None, said),
+            )
 
     def reload(self, node: int, draft: ReloadedSettings = NEW) -> None:
-        self.give(NodeId(node), ReloadAsked(draft))
+        self.give(NodeId(node), ReloadRequested(draft))
 
     def tokens(self) -> set[str]:
         """Return the token timeouts that the running engines use."""

@@ -8,7 +8,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.step_down import StepDownTimer
-from standfast.engine.engine_contract import Alive, LostNodes, MembershipConfirmed, ViewId, ViewInstalled
+from standfast.engine.engine_contract import Alive, MembershipConfirmed, NodesDeclaredLost, ViewId, ViewInstalled
 from standfast.engine.engine_effects import Requested
 from standfast.engine.packet_format import Heartbeat
 from standfast.engine.quorum_settings import QuorumSettings
@@ -50,7 +50,7 @@ class Engines(EngineWorld):
             self.members[host.id] = event.view.members
             self.quorate[host.id] = event.quorum.quorate
             self.views += 1
-        if isinstance(event, LostNodes):
+        if isinstance(event, NodesDeclaredLost):
             self.fenceable[host.id] = event.nodes
         if isinstance(event, MembershipConfirmed):
             self.confirmed[host.id] = event

@@ -27,7 +27,7 @@ Only IPaddr2 also exists as a working shell script. A resource selects that scri
 ADDRESS_AGENTS: Final = ("IPaddr2", "IPaddr", "IPv6addr")
 """Agent types that configure their `ip` or `ipv6addr` parameter as an address of the host they run on."""
 
-Pairs = tuple[tuple[str, str], ...]
+ParameterPairs = tuple[tuple[str, str], ...]
 
 SBD_PLUGIN: Final = "external/sbd"
 """The name of cluster-glue's SBD fencing plugin, which SUSE's and Azure's guides use.
@@ -74,7 +74,7 @@ def effective_fence_agent(agent: str) -> str:
     return GLUE_AGENT if is_cluster_glue_plugin(agent) else agent
 
 
-def translate_glue_plugin_parameters(agent: str, parameters: Pairs) -> Pairs:
+def translate_glue_plugin_parameters(agent: str, parameters: ParameterPairs) -> ParameterPairs:
     """Translate a fencing device's parameters for the agent that Standfast runs in place of a cluster-glue plugin.
 
     external/sbd is run as fence_sbd, which names the disks differently and has no `timeout_bypass`. Other plugins are run

@@ -6,7 +6,7 @@ from standfast.base.dataclass import dataclass
 
 FENCING_LEVEL_INDEX_MAX = 9
 
-Pairs = tuple[tuple[str, str], ...]
+ParameterPairs = tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,12 +20,12 @@ class FenceDevice:
 
     id: str
     agent: str
-    parameters: Pairs
+    parameters: ParameterPairs
     nodes: tuple[str, ...]
-    special: tuple[tuple[str, Pairs], ...] = ()
+    special: tuple[tuple[str, ParameterPairs], ...] = ()
     unfences: bool = False
 
-    def parameters_on(self, node: str) -> Pairs:
+    def parameters_on(self, node: str) -> ParameterPairs:
         """Return the device's parameters for this node, after rules have been applied."""
         return dict(self.special).get(node, self.parameters)
 
@@ -51,7 +51,7 @@ class FencingConfiguration:
 
     devices: tuple[FenceDevice, ...] = ()
     levels: tuple[FenceLevel, ...] = ()
-    attributes: tuple[tuple[str, Pairs], ...] = ()
+    attributes: tuple[tuple[str, ParameterPairs], ...] = ()
     timeout_ms: int = 60_000
 
 

@@ -3,8 +3,8 @@
 The state machine is in replicated_cib.py. This module also defines the history of configuration states (the ancestry) that the
 messages carry.
 
-The journal writes `Append` and `Rewrite` precede the `Applied` and `Synced` effects that depend on them. The writes must reach
-the disk before those results are reported.
+The journal writes `AppendToJournal` and `Rewrite` precede the `CibChangeProcessed` and `Synced` effects that depend on them.
+The writes must reach the disk before those results are reported.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class WriteJournal(Struct, frozen=True):
     anew: bool = False
 
 
-class Reapplied(Struct, frozen=True):
+class OverwrittenCibHandled(Struct, frozen=True):
     """Tells this node's CIB replica that the manager is done with the oldest saved copy of an overwritten CIB.
 
     When another node's CIB overwrites the local one, the replica saves the old CIB so that the manager can apply the lost
@@ -100,8 +100,8 @@ class Reapplied(Struct, frozen=True):
     """
 
 
-_OfMembers = ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered
-ReplicaInput = _OfMembers | WriteJournal | Reapplied
+_ClusterLayerInput = ViewInstalled | ViewLost | QuorumChanged | MemberAbsent | MessageDelivered | ChangeDelivered
+ReplicaInput = _ClusterLayerInput | WriteJournal | OverwrittenCibHandled
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 
@@ -115,7 +115,7 @@ class Broadcast(Struct, frozen=True):
     message: Message
 
 
-class Append(Struct, frozen=True):
+class AppendToJournal(Struct, frozen=True):
     """A request to the runtime to append a record to the journal file and fsync it."""
 
     data: bytes
@@ -130,7 +130,7 @@ class Rewrite(Struct, frozen=True):
     data: bytes
 
 
-class KeepDropped(Struct, frozen=True):
+class BackUpDroppedCib(Struct, frozen=True):
     """A request to the runtime to back up the local CIB to a file, because another node's CIB replaces it.
 
     An administrator can recover lost changes from that file.
@@ -167,7 +167,7 @@ class Synced(Struct, frozen=True):
     gave_way: bool
 
 
-class Applied(Struct, frozen=True):
+class CibChangeProcessed(Struct, frozen=True):
     """Tells the manager the result of a delivered CIB change. The result is the same on every node.
 
     `outcome` is None if the change was refused (see `reports` and `exit_code`) or is a `duplicate`. Exit code 75 means that a
@@ -184,7 +184,7 @@ class Applied(Struct, frozen=True):
     sent_s: int = 0
 
 
-MachineEffect = Broadcast | Append | Rewrite | KeepDropped | Unsynced | Synced | Applied | LogReport
+ReplicaEffect = Broadcast | AppendToJournal | Rewrite | BackUpDroppedCib | Unsynced | Synced | CibChangeProcessed | LogReport
 
 
 # ---- ancestry --------------------------------------------------------------------------------------------------------
@@ -198,11 +198,11 @@ KEPT_MERGE_BASES_BYTES_MAX = 2 * 1024 * 1024
 The limit is low because, while a node is absent, every journal record repeats those configurations.
 """
 
-Numbers = tuple[int, int, int]
+VersionTuple = tuple[int, int, int]
 Item = TypeVar("Item")
 
 
-class State(Struct, frozen=True, array_like=True):
+class ConfigurationStateId(Struct, frozen=True, array_like=True):
     """Identifies one state in the history of the cluster configuration.
 
     `version` is the CIB version. `agreement` is the id of the last occasion before that state on which the members
@@ -210,24 +210,24 @@ class State(Struct, frozen=True, array_like=True):
     """
 
     agreement: int
-    version: Numbers
+    version: VersionTuple
 
 
-class Fork(Struct, frozen=True, array_like=True):
+class MergeBase(Struct, frozen=True, array_like=True):
     """An earlier configuration from which other nodes may have diverged, kept as the base for a later merge.
 
     It consists of the state's identifier and the `configuration` element as compact XML.
     """
 
-    state: State
+    state: ConfigurationStateId
     configuration: bytes
 
 
-EMPTY_STATE = State(0, (0, 0, 0))
+EMPTY_STATE = ConfigurationStateId(0, (0, 0, 0))
 """The state of a node that has never been configured. Every other state descends from it."""
 
 
-class Past(Struct, frozen=True):
+class ConfigurationAncestry(Struct, frozen=True):
     """The states that a configuration has gone through, used to find the common ancestor of two CIBs after a split brain.
 
     `states` lists those states, and `forks` holds the XML of some of them. Both lists are oldest first.
@@ -242,57 +242,59 @@ class Past(Struct, frozen=True):
     are full, a common ancestor looks older than it is. A merge then reports more conflicts, but loses nothing.
     """
 
-    states: tuple[State, ...] = (EMPTY_STATE,)
-    forks: tuple[Fork, ...] = ()
+    states: tuple[ConfigurationStateId, ...] = (EMPTY_STATE,)
+    forks: tuple[MergeBase, ...] = ()
 
     @property
-    def current_state(self) -> State:
+    def current_state(self) -> ConfigurationStateId:
         return self.states[-1]
 
-    def extended_with_change(self, state: State, previous_xml: bytes) -> Past:
+    def extended_with_change(self, state: ConfigurationStateId, previous_xml: bytes) -> ConfigurationAncestry:
         """Return this history of configuration states extended by `state`, the result of a change.
 
         `previous_xml` is the configuration XML before that change.
         """
         forks = self.forks
         if self.current_state.agreement != state.agreement:
-            forks = _trim_kept_merge_bases((*forks, Fork(self.current_state, previous_xml)))
-        return Past(_history_with_newer_states(self.states, [state]), forks)
+            forks = _trim_kept_merge_bases((*forks, MergeBase(self.current_state, previous_xml)))
+        return ConfigurationAncestry(_history_with_newer_states(self.states, [state]), forks)
 
-    def with_current_state(self, state: State) -> Past:
+    def with_current_state(self, state: ConfigurationStateId) -> ConfigurationAncestry:
         """Return a copy of this history of configuration states in which `state` is the current state."""
-        return Past(_history_with_newer_states(self.states, [state]), self.forks)
+        return ConfigurationAncestry(_history_with_newer_states(self.states, [state]), self.forks)
 
-    def union(self, other: Past) -> Past:
+    def union(self, other: ConfigurationAncestry) -> ConfigurationAncestry:
         """Return the union of two CIBs' histories of earlier states, for a merge of those CIBs.
 
         The caller must still add the state that results from the merge.
         """
         forks = sorted(dict.fromkeys((*self.forks, *other.forks)), key=lambda fork: (fork.state.version, fork.state.agreement))
-        return Past(_history_with_newer_states(self.states, other.states), _trim_kept_merge_bases(tuple(forks)))
+        return ConfigurationAncestry(_history_with_newer_states(self.states, other.states), _trim_kept_merge_bases(tuple(forks)))
 
-    def with_states_known_to_peers(self, peer_histories: Iterable[tuple[State, ...]], current_state: State) -> Past:
+    def with_states_known_to_peers(
+        self, peer_histories: Iterable[tuple[ConfigurationStateId, ...]], current_state: ConfigurationStateId
+    ) -> ConfigurationAncestry:
         """Return this history of configuration states, extended with the states in `peer_histories` and with `current_state`.
 
         `peer_histories` comes from other nodes that have the same configuration, but may know it under another state id. That
         happens after an upgrade from a release before 0.3.0, when each host generates its own id. All hosts must adopt the
         same `current_state`, or they would not recognize the configuration later as their common ancestor.
         """
-        others: list[State] = []
+        others: list[ConfigurationStateId] = []
         for states in peer_histories:
             if states[-1:] != (self.current_state,):
                 others += states
-        return Past(_history_with_newer_states(self.states, [*others, current_state]), self.forks)
+        return ConfigurationAncestry(_history_with_newer_states(self.states, [*others, current_state]), self.forks)
 
-    def without_saved_configurations(self, current_states: Iterable[State]) -> Past:
+    def without_saved_configurations(self, current_states: Iterable[ConfigurationStateId]) -> ConfigurationAncestry:
         """Return a copy of this history of configuration states without the saved XML of earlier configurations.
 
         That XML is needed only to merge with a node that has diverged. No node can have diverged once all configured nodes
         have synchronized their CIBs. The ids of the earlier states are kept, in case a node is restored from a backup.
         """
-        return Past(_history_with_newer_states(self.states, [*current_states, self.current_state]))
+        return ConfigurationAncestry(_history_with_newer_states(self.states, [*current_states, self.current_state]))
 
-    def newest_shared_ancestor(self, states: tuple[State, ...]) -> bytes | None:
+    def newest_shared_ancestor(self, states: tuple[ConfigurationStateId, ...]) -> bytes | None:
         """Return the XML of the newest saved configuration that is also an ancestor of another CIB, or None.
 
         `states` lists the configuration states that the other CIB has gone through. The initial empty configuration does not
@@ -309,20 +311,22 @@ class Past(Struct, frozen=True):
         assert len({state.agreement for state in self.states}) == len(self.states)
 
 
-def initial_history_for_legacy_config(configuration: bytes) -> Past:
+def initial_history_for_legacy_config(configuration: bytes) -> ConfigurationAncestry:
     """Create a history of states for a configuration that has none, because a release before 0.3.0 stored it.
 
     The new history has a single state, whose id is a hash of the configuration's XML.
     """
-    return Past((State(int.from_bytes(hashlib.sha256(configuration).digest()[:8], "big"), (0, 0, 0)),))
+    return ConfigurationAncestry(
+        (ConfigurationStateId(int.from_bytes(hashlib.sha256(configuration).digest()[:8], "big"), (0, 0, 0)),)
+    )
 
 
-def includes_state(states: Iterable[State], state: State) -> bool:
+def includes_state(states: Iterable[ConfigurationStateId], state: ConfigurationStateId) -> bool:
     """Return True if a CIB that has gone through the configuration states `states` includes all changes up to `state`."""
     return state == EMPTY_STATE or any(each.agreement == state.agreement and each.version >= state.version for each in states)
 
 
-def may_share_ancestor(first_states: Iterable[State], second_states: Iterable[State]) -> bool:
+def may_share_ancestor(first_states: Iterable[ConfigurationStateId], second_states: Iterable[ConfigurationStateId]) -> bool:
     """Return True if two CIBs may descend from a common configuration other than the initial empty one.
 
     The arguments list the states that each CIB has gone through. A common ancestor is possible if both CIBs took part in the
@@ -335,7 +339,7 @@ def may_share_ancestor(first_states: Iterable[State], second_states: Iterable[St
     return EMPTY_STATE.agreement not in ours | theirs
 
 
-def common_ancestor(first_history: Past, second_history: Past) -> bytes | None:
+def common_ancestor(first_history: ConfigurationAncestry, second_history: ConfigurationAncestry) -> bytes | None:
     """Return the XML of the newest known common ancestor of two configurations, or None."""
     common = [fork for fork in (*first_history.forks, *second_history.forks) if includes_state(first_history.states, fork.state)]
     common = [fork for fork in common if includes_state(second_history.states, fork.state)]
@@ -344,7 +348,9 @@ def common_ancestor(first_history: Past, second_history: Past) -> bytes | None:
     return max(common, key=lambda fork: (fork.state.version, fork.configuration)).configuration
 
 
-def _history_with_newer_states(states: tuple[State, ...], newer: Iterable[State]) -> tuple[State, ...]:
+def _history_with_newer_states(
+    states: tuple[ConfigurationStateId, ...], newer: Iterable[ConfigurationStateId]
+) -> tuple[ConfigurationStateId, ...]:
     """Return the history of configuration states `states`, with the `newer` states appended.
 
     The history keeps one state for each synchronization of the members' CIBs: the state with the highest version.
@@ -356,7 +362,7 @@ def _history_with_newer_states(states: tuple[State, ...], newer: Iterable[State]
     return _keep_first_and_last_items(tuple(found.values()), KEPT_CONFIGURATION_STATES_MAX)
 
 
-def _trim_kept_merge_bases(forks: tuple[Fork, ...]) -> tuple[Fork, ...]:
+def _trim_kept_merge_bases(forks: tuple[MergeBase, ...]) -> tuple[MergeBase, ...]:
     """Drop saved ancestor configurations until they fit into KEPT_MERGE_BASES_MAX and KEPT_MERGE_BASES_BYTES_MAX.
 
     The oldest configuration is never dropped. It is the base for a merge with the node that has been absent the longest.
@@ -385,7 +391,7 @@ DIGEST_CHARS = 64
 UINT64_MAX = 2**64 - 1
 
 
-class Taken(Struct, frozen=True, array_like=True):
+class LastProcessedChange(Struct, frozen=True, array_like=True):
     """Records the last CIB change from `node` that has been processed, so that a change delivered twice can be detected.
 
     `number` is the change's sequence number. `session` identifies the run of the manager daemon that sent it.
@@ -422,9 +428,9 @@ class Hello(Struct, frozen=True, tag="hello"):
     digest: str
     is_live: bool
     absent: tuple[int, ...] = ()
-    taken: tuple[Taken, ...] = ()
+    taken: tuple[LastProcessedChange, ...] = ()
     agreed: tuple[int, int] | None = None
-    past: tuple[State, ...] | None = None
+    past: tuple[ConfigurationStateId, ...] | None = None
     merge_rules: int = 1
 
     @property
@@ -436,7 +442,7 @@ class Snapshot(Struct, frozen=True):
     """A message that carries a node's whole CIB to the other nodes, with the earlier configurations that a merge may need."""
 
     xml: bytes
-    forks: tuple[Fork, ...] = ()
+    forks: tuple[MergeBase, ...] = ()
 
 
 class SnapshotPart(Struct, frozen=True, tag="part"):

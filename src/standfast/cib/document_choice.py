@@ -31,7 +31,7 @@ from collections.abc import Iterable, Mapping
 from standfast.base.ids import NodeId
 from standfast.base.quoting import quoted
 from standfast.cib.cib_document import Version
-from standfast.cib.cib_effects import Hello, State, includes_state, may_share_ancestor
+from standfast.cib.cib_effects import ConfigurationStateId, Hello, includes_state, may_share_ancestor
 from standfast.cib.journal import first_cib_version_after_restart
 from standfast.cib.merge_configurations import RULES_VERSION_THAT_LIFTS_BANS, RULES_VERSION_THAT_RAISES_EPOCH
 
@@ -113,7 +113,9 @@ def all_members_sent_cib_ancestry(hellos: Hellos) -> bool:
     return all(hello.past for hello in hellos.values())
 
 
-def hellos_of_members_whose_changes_were_kept(hellos: Hellos, owner: NodeId, states: Iterable[State]) -> tuple[Hello, ...]:
+def hellos_of_members_whose_changes_were_kept(
+    hellos: Hellos, owner: NodeId, states: Iterable[ConfigurationStateId]
+) -> tuple[Hello, ...]:
     """Return the Hello messages of the members whose changes are all contained in the newly synchronized CIB.
 
     A Hello message describes one member's CIB before the synchronization. `states` lists the past configuration states of the

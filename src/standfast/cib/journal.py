@@ -35,16 +35,16 @@ from standfast.cib.cib_document import VERSION_COUNTER_MAX, XML_BYTES_MAX, Cib, 
 from standfast.cib.cib_effects import (
     EMPTY_STATE,
     KEPT_MERGE_BASES_BYTES_MAX,
-    Append,
-    Past,
+    AppendToJournal,
+    ConfigurationAncestry,
+    ConfigurationStateId,
     Rewrite,
-    State,
     includes_state,
     may_share_ancestor,
 )
 from standfast.cib.refusal import CibExitCode, refused
 
-Numbers = tuple[int, int]
+ConfigurationEpochs = tuple[int, int]
 """The configuration part of a CIB version, as (admin_epoch, epoch)."""
 
 
@@ -58,8 +58,8 @@ class SharedConfiguration(msgspec.Struct, frozen=True, array_like=True):
     """
 
     node: int
-    numbers: Numbers
-    state: State
+    numbers: ConfigurationEpochs
+    state: ConfigurationStateId
     configuration: bytes = b""
 
 
@@ -102,8 +102,8 @@ class LastSharedConfigurations:
     def __init__(
         self,
         saved: Iterable[SharedConfiguration] | None,
-        numbers: Numbers,
-        state: State,
+        numbers: ConfigurationEpochs,
+        state: ConfigurationStateId,
         configuration: bytes,
         overwritten: tuple[OverwrittenDocument, ...] = (),
     ) -> None:
@@ -119,7 +119,9 @@ class LastSharedConfigurations:
         self._connected: dict[NodeId, None] = {}
         self._present = present
 
-    def may_share_ancestor(self, node: NodeId, peer_states: tuple[State, ...], local_states: tuple[State, ...]) -> bool:
+    def may_share_ancestor(
+        self, node: NodeId, peer_states: tuple[ConfigurationStateId, ...], local_states: tuple[ConfigurationStateId, ...]
+    ) -> bool:
         """Return True if the CIB of the peer `node` and this node's CIB may have a common ancestor.
 
         `peer_states` lists the peer's earlier configurations, and `local_states` lists this node's. An entry in both lists
@@ -138,7 +140,9 @@ class LastSharedConfigurations:
             self._shared.pop(node, None)
             self._not_met_since_upgrade.pop(node, None)
 
-    def on_peers_left(self, departed_peers: Iterable[NodeId], numbers: Numbers, state: State, configuration: bytes) -> None:
+    def on_peers_left(
+        self, departed_peers: Iterable[NodeId], numbers: ConfigurationEpochs, state: ConfigurationStateId, configuration: bytes
+    ) -> None:
         """Remember the configuration that this node shared with `departed_peers`, as the base for a later merge."""
         for node in departed_peers:
             self._connected.pop(node, None)
@@ -147,7 +151,7 @@ class LastSharedConfigurations:
     def remember_overwritten_cib(self, document: OverwrittenDocument) -> None:
         self.overwritten = (*self.overwritten, document)[-KEPT_OVERWRITTEN_CIBS_MAX:]
 
-    def merge_base(self, node: NodeId, peer_states: tuple[State, ...], past: Past) -> bytes:
+    def merge_base(self, node: NodeId, peer_states: tuple[ConfigurationStateId, ...], past: ConfigurationAncestry) -> bytes:
         """Return the XML of the common ancestor for a three-way merge with the configuration of the peer `node`.
 
         The ancestor is the last configuration that both nodes had. `peer_states` lists the peer's earlier configurations, and
@@ -208,7 +212,7 @@ class JournalPayload(msgspec.Struct, frozen=True):
     lineage: int
     xml: bytes
     agreed: tuple[int, int] | None = None
-    past: Past | None = None
+    past: ConfigurationAncestry | None = None
     shared: tuple[SharedConfiguration, ...] | None = None
     overwritten: tuple[OverwrittenDocument, ...] = ()
 
@@ -279,14 +283,14 @@ class JournalWritePlanner:
         """Make the next record start a new journal file. Call this when it is unknown what the current file contains."""
         self._size_bytes = 0
 
-    def write(self, saved: JournalPayload) -> Append | Rewrite:
+    def write(self, saved: JournalPayload) -> AppendToJournal | Rewrite:
         """Return the file operation (an append or a rewrite) that the caller must perform to store `saved` in the journal."""
         self._serial += 1
         record = encode_record(self._serial, saved)
         grown = self._size_bytes + len(record)
         if self._size_bytes and grown <= max(COMPACTION_THRESHOLD_BYTES_MIN, RECORDS_BEFORE_COMPACTION * len(record)):
             self._size_bytes = grown
-            return Append(record)
+            return AppendToJournal(record)
         self._size_bytes = len(record)
         return Rewrite(record)
 
@@ -306,7 +310,7 @@ class RecoveredRecord:
     lost_bytes: int
     reports: tuple[Report, ...] = ()
     agreed: tuple[int, int] | None = None
-    past: Past | None = None
+    past: ConfigurationAncestry | None = None
     shared: tuple[SharedConfiguration, ...] | None = None
     overwritten: tuple[OverwrittenDocument, ...] = ()
 

@@ -66,8 +66,8 @@ SECTIONS_WITH_OBJECTS_MERGED_WHOLE = ("constraints", "fencing-topology")
 CRM_KEYWORD_BY_OPTION_SECTION = {"crm_config": "property", "rsc_defaults": "rsc_defaults", "op_defaults": "op_defaults"}
 REFERENCE_ATTRIBUTES = ("rsc", "with-rsc", "first", "then", "template", "id-ref", "reference")
 NESTED_RESOURCE_PLACEHOLDER_TAG = "member"
-Key = tuple[str, str]
-Comparison = Callable[[Element | None, Element | None], bool]
+ObjectKey = tuple[str, str]
+EquivalenceTest = Callable[[Element | None, Element | None], bool]
 """A function that returns True if two elements are equivalent. None stands for a missing element."""
 
 
@@ -123,7 +123,7 @@ def merge_configuration_sections(
 
 
 def merge_shadow_cib_object(
-    base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
+    base: Element | None, first: Element | None, second: Element | None, is_same: EquivalenceTest
 ) -> Element | Conflict | None:
     """Merge one configuration object of a shadow CIB (a draft) into the cluster's CIB, when the draft is committed.
 
@@ -157,7 +157,7 @@ class _WhichSideChanged(Enum):
 
 
 def _side_that_changed(
-    base: Element | None, first: Element | None, second: Element | None, is_same: Comparison
+    base: Element | None, first: Element | None, second: Element | None, is_same: EquivalenceTest
 ) -> _WhichSideChanged:
     """Return which side of a three-way merge changed the element."""
     if is_same(base, second):
@@ -215,7 +215,7 @@ class _ThreeWayMerge:
                 else:
                     self._restore_object(before, deleter, key)
 
-    def _restore_object(self, before: dict[Key, Element], configuration: Element, key: Key) -> None:
+    def _restore_object(self, before: dict[ObjectKey, Element], configuration: Element, key: ObjectKey) -> None:
         """Put the deleted configuration object `key` back into `configuration`, copying it from `before`.
 
         The object's group membership and the objects that it refers to are restored too.
@@ -362,7 +362,7 @@ class _ThreeWayMerge:
             if key[1] in majority_hosts and key not in known and not self._record_ban_conflict(key, closing):
                 _undo_ban_or_standby(closing)
 
-    def _record_ban_conflict(self, key: Key, ban_or_standby: Element) -> bool:
+    def _record_ban_conflict(self, key: ObjectKey, ban_or_standby: Element) -> bool:
         """Record as a merge conflict that a standby setting or ban is about to be undone.
 
         Return True if the standby or ban must be kept after all, because the caller of `merge_configuration_sections` asked
@@ -398,7 +398,7 @@ class _ThreeWayMerge:
                 _undo_ban_or_standby(merged[key])
 
 
-def _bans_and_standbys(configuration: Element) -> dict[Key, Element]:
+def _bans_and_standbys(configuration: Element) -> dict[ObjectKey, Element]:
     """Return the bans and standby settings, keyed by (resource, node). For standby, the resource is ""."""
     found = {}
     for node in configuration.iterfind("nodes/node"):
@@ -469,9 +469,9 @@ def _parent_resource_id(configuration: Element, name: str) -> str | None:
 # ---- elements ---------------------------------------------------------------------------------------------------------
 
 
-def _objects_by_key(configuration: Element) -> dict[Key, Element]:
+def _objects_by_key(configuration: Element) -> dict[ObjectKey, Element]:
     """Return the top-level objects of a configuration, keyed by (section, id)."""
-    found: dict[Key, Element] = {}
+    found: dict[ObjectKey, Element] = {}
     for section in configuration:
         for each in section:
             if each.get("id"):
@@ -479,12 +479,12 @@ def _objects_by_key(configuration: Element) -> dict[Key, Element]:
     return found
 
 
-def _children_by_merge_key(element: Element | None) -> dict[Key, Element]:
+def _children_by_merge_key(element: Element | None) -> dict[ObjectKey, Element]:
     """Return an element's children by a key that identifies the same child in both configurations being merged.
 
     The key is the child's id, or the name of an nvpair. A child without either is identified by its tag and position.
     """
-    found: dict[Key, Element] = {}
+    found: dict[ObjectKey, Element] = {}
     if element is None:
         return found
     for child in element:
@@ -618,24 +618,26 @@ def _displayable_value(element: Element) -> str:
 # ---- order ------------------------------------------------------------------------------------------------------------
 
 
-def _filter_both_to_common_keys(first_keys: list[Key], second_keys: list[Key]) -> tuple[list[Key], list[Key]]:
+def _filter_both_to_common_keys(
+    first_keys: list[ObjectKey], second_keys: list[ObjectKey]
+) -> tuple[list[ObjectKey], list[ObjectKey]]:
     """Return both lists, each reduced to the keys that the other list also has."""
     first = dict.fromkeys(first_keys)
     second = dict.fromkeys(second_keys)
     return [key for key in first_keys if key in second], [key for key in second_keys if key in first]
 
 
-def _is_reordered(before: list[Key], after: list[Key]) -> bool:
+def _is_reordered(before: list[ObjectKey], after: list[ObjectKey]) -> bool:
     was, is_ = _filter_both_to_common_keys(before, after)
     return was != is_
 
 
-def _did_both_sides_reorder(before: list[Key], ours: list[Key], theirs: list[Key]) -> bool:
+def _did_both_sides_reorder(before: list[ObjectKey], ours: list[ObjectKey], theirs: list[ObjectKey]) -> bool:
     here, there = _filter_both_to_common_keys(ours, theirs)
     return here != there and _is_reordered(before, ours) and _is_reordered(before, theirs)
 
 
-def _merge_key_orders(before: list[Key], ours: Iterable[Key], theirs: Iterable[Key]) -> list[Key]:
+def _merge_key_orders(before: list[ObjectKey], ours: Iterable[ObjectKey], theirs: Iterable[ObjectKey]) -> list[ObjectKey]:
     """Merge two edited versions, `ours` and `theirs`, of the ordered list of keys `before`. Return all their keys in order.
 
     The result has the order of `ours`, unless only `theirs` has reordered the keys. A key that only the other list has is
@@ -648,8 +650,8 @@ def _merge_key_orders(before: list[Key], ours: Iterable[Key], theirs: Iterable[K
         lead, other = other, lead
     known = dict.fromkeys((*before, *other))
     there = dict.fromkeys(lead)
-    behind: dict[Key | None, list[Key]] = {None: []}
-    last: Key | None = None
+    behind: dict[ObjectKey | None, list[ObjectKey]] = {None: []}
+    last: ObjectKey | None = None
     for key in other:
         if key in there:
             last = key

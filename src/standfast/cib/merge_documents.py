@@ -22,7 +22,7 @@ from lxml.etree import _Element as Element
 
 from standfast.cib.cib_diff import make_patchset_between_elements
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
-from standfast.cib.cib_effects import Past, common_ancestor, includes_state
+from standfast.cib.cib_effects import ConfigurationAncestry, common_ancestor, includes_state
 from standfast.cib.element_lookup import children_with_id
 from standfast.cib.merge_configurations import MERGE_RULES_VERSION, Conflict, merge_configuration_sections
 from standfast.cib.merge_conflicts import ConflictRecord, add_conflict_records, make_conflict_record
@@ -49,7 +49,7 @@ class MergeSource(NamedTuple):
     """
 
     cib: Cib
-    past: Past
+    past: ConfigurationAncestry
     node: str
     majority: frozenset[str] = frozenset()
 
@@ -61,7 +61,7 @@ class MergedCib(NamedTuple):
     """
 
     cib: Cib
-    past: Past
+    past: ConfigurationAncestry
     conflicts: tuple[ConflictRecord, ...]
     is_merged: bool
 

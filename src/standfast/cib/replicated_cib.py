@@ -39,23 +39,23 @@ from standfast.cib.change_format import decode_change
 from standfast.cib.cib_document import Cib, CibTransaction, Version, compact_xml
 from standfast.cib.cib_effects import (
     SNAPSHOT_PART_BYTES_MAX,
-    Applied,
+    BackUpDroppedCib,
     Broadcast,
     ChangeDelivered,
+    CibChangeProcessed,
+    ConfigurationAncestry,
+    ConfigurationStateId,
     Hello,
-    KeepDropped,
-    MachineEffect,
+    LastProcessedChange,
     MemberAbsent,
     MessageDelivered,
-    Past,
+    OverwrittenCibHandled,
     QuorumChanged,
-    Reapplied,
+    ReplicaEffect,
     ReplicaInput,
     Snapshot,
     SnapshotPart,
-    State,
     Synced,
-    Taken,
     Unsynced,
     ViewInstalled,
     ViewLost,
@@ -83,16 +83,16 @@ from standfast.cib.refusal import CibExitCode
 QUEUED_CHANGES_MAX = 1024
 QUEUED_CHANGE_BYTES_MAX = 16 * 1024 * 1024
 
-Record = tuple[int, Version]
+JournalRecordId = tuple[int, Version]
 """Identifies a CIB that is saved in the journal on disk, as (membership sequence number, CIB version).
 
 The sequence number, also called the lineage, is that of the last quorate membership in which the nodes synchronized their
 CIBs. The two values are compared separately.
 """
-NO_RECORD: Record = (0, Version())
+NO_RECORD: JournalRecordId = (0, Version())
 
-Round = tuple[int, int, int]
-VIEW_ROUND: Round = (0, 0, 0)
+SyncRoundId = tuple[int, int, int]
+VIEW_ROUND: SyncRoundId = (0, 0, 0)
 """The id of the first round of CIB synchronization after a membership change.
 
 A manager that joins later starts another round by broadcasting a Hello message. The id of such a round is the (sender,
@@ -109,7 +109,7 @@ class CibSyncPhase(Enum):
     READY = auto()  # The members' CIBs are synchronized, and changes are applied as they arrive.
 
 
-Effects = tuple[MachineEffect, ...]
+Effects = tuple[ReplicaEffect, ...]
 
 
 class ReplicatedCib:
@@ -137,7 +137,7 @@ class ReplicatedCib:
         self._session = session
         self._lineage = 0
         self._agreed = configuration_epochs(self.cib.version)
-        self._past = Past()
+        self._past = ConfigurationAncestry()
         # A freshly installed host starts with no record of a configuration that it has shared with other nodes.
         # A merge needs such a record as its base, so the host never merges its initial CIB into a cluster that it joins.
         self._in_common = LastSharedConfigurations((), self._agreed, self._past.current_state, b"")
@@ -156,7 +156,7 @@ class ReplicatedCib:
         self._is_live = False
         self._journal = JournalWritePlanner(recovered)
         self._saved = _journal_change_detection_key(self.cib) if recovered else None
-        self._record: Record = (self._lineage, self.cib.version) if recovered else NO_RECORD
+        self._record: JournalRecordId = (self._lineage, self.cib.version) if recovered else NO_RECORD
         self._highest = self.cib.version
 
         self._view = 0
@@ -173,7 +173,7 @@ class ReplicatedCib:
         self._sources: tuple[NodeId, ...] = ()
         self._parts: dict[NodeId, list[bytes]] = {}
         self._documents: dict[NodeId, MergeSource] = {}
-        self._taken: dict[NodeId, Taken] = {}
+        self._taken: dict[NodeId, LastProcessedChange] = {}
 
         self._queue: BoundedQueue[ChangeDelivered] = BoundedQueue(QUEUED_CHANGES_MAX)
         self._queue_bytes = 0
@@ -211,7 +211,7 @@ class ReplicatedCib:
         return self._enough
 
     @property
-    def newest_journal_record_version(self) -> Record:
+    def newest_journal_record_version(self) -> JournalRecordId:
         """Return (membership sequence number, CIB version) of the last record that was passed to the journal on disk.
 
         The record may not be written yet. The sequence number is that of the last quorate membership that synchronized the
@@ -220,7 +220,7 @@ class ReplicatedCib:
         return self._record
 
     @property
-    def durable_journal_version(self) -> Record:
+    def durable_journal_version(self) -> JournalRecordId:
         """Return (membership sequence number, CIB version) of the newest configuration that the journal has saved.
 
         The sequence number is that of the last quorate membership that synchronized the CIB.
@@ -260,7 +260,7 @@ class ReplicatedCib:
         return self._in_common.overwritten
 
     def step(self, event: ReplicaInput) -> Effects:
-        effects: list[MachineEffect] = [LogReport(report) for report in self._reports]
+        effects: list[ReplicaEffect] = [LogReport(report) for report in self._reports]
         self._reports = ()
         match event:
             case ViewInstalled():
@@ -284,7 +284,7 @@ class ReplicatedCib:
                 effects += self._on_change_delivered(event)
             case WriteJournal():
                 effects += self._on_write_journal(event)
-            case Reapplied():
+            case OverwrittenCibHandled():
                 self._in_common.overwritten = self.overwritten_cibs_to_reapply[1:]
                 effects += self._save_to_journal(again=True)
         self._highest = max(self._highest, self.cib.version)
@@ -348,13 +348,13 @@ class ReplicatedCib:
                 departed_peers, configuration_epochs(self.cib.version), self._past.current_state, self._saved[3]
             )
 
-    def _begin_sync_round(self, sync_round: Round) -> Effects:
+    def _begin_sync_round(self, sync_round: SyncRoundId) -> Effects:
         """Start a new synchronization of the members' CIBs, with the id `sync_round`.
 
         Discard the Hello messages in which members have described their CIBs so far. Reject the queued CIB changes, so that
         each sender submits its change again.
         """
-        effects: list[MachineEffect] = [Unsynced()] if self.phase is CibSyncPhase.READY else []
+        effects: list[ReplicaEffect] = [Unsynced()] if self.phase is CibSyncPhase.READY else []
         self._remember_config_shared_with_peers(node for node in self._hellos if node != self._local)
         self.phase = CibSyncPhase.GATHERING
         self._round = sync_round
@@ -378,7 +378,7 @@ class ReplicatedCib:
         self._is_entering = True
         return self._broadcast_hello((int(self._local), self._session, self._serial + 1))
 
-    def _broadcast_hello(self, sync_round: Round) -> Broadcast:
+    def _broadcast_hello(self, sync_round: SyncRoundId) -> Broadcast:
         self._serial += 1
         version = self.cib.version
         lineage = self._lineage
@@ -430,7 +430,7 @@ class ReplicatedCib:
         return self._on_cib_chunk_received(event.sender, message)
 
     def _on_hello(self, sender: NodeId, hello: Hello) -> Effects:
-        effects: list[MachineEffect] = []
+        effects: list[ReplicaEffect] = []
         is_ours = sender == self._local and hello.serial == self._serial
         comes_in = hello.round == (int(sender), hello.session, hello.serial)
         if comes_in:
@@ -500,7 +500,11 @@ class ReplicatedCib:
             return self._exclude_corrupt_cib(sender, "its document does not match its digest")
         states = self._hellos[sender].past
         names = nodes(document.root)
-        past = Past(states, snapshot.forks) if states else initial_history_for_legacy_config(compact_xml(document.configuration))
+        past = (
+            ConfigurationAncestry(states, snapshot.forks)
+            if states
+            else initial_history_for_legacy_config(compact_xml(document.configuration))
+        )
         self._documents[sender] = MergeSource(document, past, names.get(str(int(sender)), f"node {sender}"))
         return self._merge_if_all_cibs_arrived()
 
@@ -540,7 +544,7 @@ class ReplicatedCib:
         is_merged = combined is not None and combined.is_merged
         is_first = hellos[self._local].digest == best.digest
         is_ours = is_first and not is_merged
-        effects: list[MachineEffect] = []
+        effects: list[ReplicaEffect] = []
         if combined is not None and not is_ours:
             effects.extend(self._back_up_cib_before_overwrite(combined, owner))
             self.cib = combined.cib
@@ -595,7 +599,7 @@ class ReplicatedCib:
         """
         self._agreement = document_choice.cib_sync_round_id(self._hellos)
         if is_merged:
-            self._past = self._past.with_current_state(State(self._agreement, _version_numbers(self.cib.version)))
+            self._past = self._past.with_current_state(ConfigurationStateId(self._agreement, _version_numbers(self.cib.version)))
         everybody = [NodeId(int(node)) for node in nodes(self.cib.root) if node.isdecimal()]
         is_everybody = bool(everybody) and all(node in self._hellos for node in everybody)
         if len(included_hellos) == len(self._hellos) and is_everybody:
@@ -621,7 +625,7 @@ class ReplicatedCib:
         if common and common != compact_xml(self.cib.configuration):
             self._in_common.remember_overwritten_cib(OverwrittenDocument(int(owner), common, self.cib.xml()))
         reason = f"node {owner} had version {merged_cib.cib.version}, which wins"
-        return (KeepDropped(self.cib.xml(), self.cib.version, reason, is_behind),)
+        return (BackUpDroppedCib(self.cib.xml(), self.cib.version, reason, is_behind),)
 
     def _merge_base_for_overwritten_changes(self, owner: NodeId, combined: MergedCib) -> bytes:
         """Return the last configuration that this node shared with node `owner`, whose CIB is about to replace the local one.
@@ -672,30 +676,32 @@ class ReplicatedCib:
         before = self._taken.get(change.sender)
         session = self._hellos[change.sender].session if change.sender in self._hellos else 0
         if before is not None and before.session == session and change.number <= before.number:
-            return (Applied(change.sender, change.number, None, duplicate=True),)
+            return (CibChangeProcessed(change.sender, change.number, None, duplicate=True),)
 
-        self._taken[change.sender] = Taken(int(change.sender), session, change.number)
+        self._taken[change.sender] = LastProcessedChange(int(change.sender), session, change.number)
         text = self._saved[3] if self._saved else b""  # the configuration XML before the change
         if not change.data:
-            return (Applied(change.sender, change.number, ChangeOutcome(self.cib.version, self.cib.version)),)
+            return (CibChangeProcessed(change.sender, change.number, ChangeOutcome(self.cib.version, self.cib.version)),)
 
         try:
             made = decode_change(change.data)
             outcome = apply(self.cib, made)
         except Malformed as bad:
             report = error("cib.bad-change", f"a change of node {change.sender} cannot be read", str(bad))
-            return (Applied(change.sender, change.number, None, (report,), int(CibExitCode.DATA)),)
+            return (CibChangeProcessed(change.sender, change.number, None, (report,), int(CibExitCode.DATA)),)
         except Refused as no:
-            return (Applied(change.sender, change.number, None, no.reports, no.exit_code),)
+            return (CibChangeProcessed(change.sender, change.number, None, no.reports, no.exit_code),)
 
         self._record_sync_if_quorate()
         if outcome.has_configuration_changes:
-            self._past = self._past.extended_with_change(State(self._agreement, _version_numbers(outcome.after)), text)
+            self._past = self._past.extended_with_change(
+                ConfigurationStateId(self._agreement, _version_numbers(outcome.after)), text
+            )
         is_due = outcome.has_configuration_changes or num_updates_block_index(outcome.before) != num_updates_block_index(
             outcome.after
         )
         saved = self._save_to_journal() if is_due else ()
-        return (*saved, Applied(change.sender, change.number, outcome, sent_s=made.origin.now_s))
+        return (*saved, CibChangeProcessed(change.sender, change.number, outcome, sent_s=made.origin.now_s))
 
     def _on_write_journal(self, event: WriteJournal) -> Effects:
         """Handle a request to write a journal record although the configuration has not changed.
@@ -735,6 +741,6 @@ def _journal_change_detection_key(cib: Cib) -> tuple[int, int, int, bytes]:
     return (version.admin_epoch, version.epoch, num_updates_block_index(version), compact_xml(cib.configuration))
 
 
-def _try_again_result(change: ChangeDelivered, reason: str) -> Applied:
+def _try_again_result(change: ChangeDelivered, reason: str) -> CibChangeProcessed:
     report = error("cib.try-again", "the change was not accepted", reason, "send it again")
-    return Applied(change.sender, change.number, None, (report,), int(CibExitCode.TEMPORARY))
+    return CibChangeProcessed(change.sender, change.number, None, (report,), int(CibExitCode.TEMPORARY))

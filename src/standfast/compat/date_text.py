@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-Date = Callable[[int], str]
+DateFormatter = Callable[[int], str]
 """A function that formats seconds since the epoch."""
 
 _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

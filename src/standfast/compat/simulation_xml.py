@@ -6,7 +6,7 @@ The outer document and the embedded cluster status come from status_xml.py.
 from __future__ import annotations
 
 from standfast.base.cluster_status import ObservedClusterState
-from standfast.compat.date_text import Date, ctime_text
+from standfast.compat.date_text import DateFormatter, ctime_text
 from standfast.compat.result_xml import XmlBuilder, begin_pacemaker_result, end_pacemaker_result
 from standfast.compat.simulation_text import SimulateOptions, scores_and_utilization, simulation_errors
 from standfast.compat.status_text_parts import StatusDisplayOptions
@@ -18,7 +18,7 @@ from standfast.scheduler.simulate import SimulationResult
 
 
 def render_simulation(
-    simulation: SimulationResult, options: SimulateOptions, request: str, code: int = 0, date: Date = ctime_text
+    simulation: SimulationResult, options: SimulateOptions, request: str, code: int = 0, date: DateFormatter = ctime_text
 ) -> str:
     """Return the XML document for a simulation. `request` is the command line, and `code` the exit code."""
     tree = begin_pacemaker_result(request)
@@ -47,7 +47,7 @@ def render_simulation(
 
 
 def _add_status_element(
-    tree: XmlBuilder, name: str, situation: ObservedClusterState, view: StatusDisplayOptions, date: Date
+    tree: XmlBuilder, name: str, situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
 ) -> None:
     with tree.open(name):
         add_status_sections(tree, situation, view, date)

@@ -12,16 +12,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from standfast.base.cib_values import is_true
-from standfast.compat.date_text import Date, ctime_text, iso_text
+from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.result_xml import XmlBuilder
 
-Record = Mapping[str, Any]
+FencingRecordJson = Mapping[str, Any]
 _FENCING_ACTION_TEXT = {"on": "unfencing", "off": "turning off"}
 _FENCING_STATE_TEXT = {"success": "successful"}
 FAILED, PENDING, HISTORY = "Failed Fencing Actions", "Pending Fencing Actions", "Fencing History"
 
 
-def fencing_history_sections(records: Sequence[Record], level: int) -> Iterator[tuple[str, list[str]]]:
+def fencing_history_sections(records: Sequence[FencingRecordJson], level: int) -> Iterator[tuple[str, list[str]]]:
     """Yield (title, lines) for each section of crm_mon's fencing history.
 
     `level` selects the detail. Level 1 shows failed and pending actions, and level 2 adds successful ones. Both show only the
@@ -35,7 +35,7 @@ def fencing_history_sections(records: Sequence[Record], level: int) -> Iterator[
             yield title, lines
 
 
-def newest_fencing_records(records: Sequence[Record]) -> Iterator[Record]:
+def newest_fencing_records(records: Sequence[FencingRecordJson]) -> Iterator[FencingRecordJson]:
     """Yield all pending records, and the newest finished record for each target, action, outcome and client."""
     seen = set()
     for record in records:
@@ -45,7 +45,7 @@ def newest_fencing_records(records: Sequence[Record]) -> Iterator[Record]:
             yield record
 
 
-def describe_fencing_record(record: Record, records: Sequence[Record], *, is_full: bool) -> str:
+def describe_fencing_record(record: FencingRecordJson, records: Sequence[FencingRecordJson], *, is_full: bool) -> str:
     """Describe a fencing record, for example `reboot of n1 by n2 for pacemaker-controld@n2 last failed (why) at DATE`."""
     ended = record["phase"] != "pending"
     text = f"{_FENCING_ACTION_TEXT.get(record['action'], record['action'])} of {record['target']}"
@@ -59,7 +59,7 @@ def describe_fencing_record(record: Record, records: Sequence[Record], *, is_ful
     return text + (f" (a later attempt from {later} succeeded)" if later else "")
 
 
-def _node_that_later_fenced_target(record: Record, records: Sequence[Record]) -> str:
+def _node_that_later_fenced_target(record: FencingRecordJson, records: Sequence[FencingRecordJson]) -> str:
     for other in records:
         same = other["target"] == record["target"] and other["action"] == record["action"]
         if same and other["phase"] == "success" and other["completed_s"] >= record["completed_s"]:
@@ -67,7 +67,7 @@ def _node_that_later_fenced_target(record: Record, records: Sequence[Record]) ->
     return ""
 
 
-def fence_event_attributes(record: Record) -> dict[str, str]:
+def fence_event_attributes(record: FencingRecordJson) -> dict[str, str]:
     """Return the attributes of the record's `fence_event` XML element."""
     out = {name: str(record[name]) for name in ("action", "target", "client", "origin")}
     out["status"] = str(record["phase"])
@@ -115,7 +115,7 @@ def known_tickets(ticket_elements: Iterable[tuple[str, Mapping[str, str]]]) -> l
     return [Ticket(name, state) for name, state in sorted(states.items())]
 
 
-def ticket_line(ticket: Ticket, *, details: bool = False, date: Date = ctime_text) -> str:
+def ticket_line(ticket: Ticket, *, details: bool = False, date: DateFormatter = ctime_text) -> str:
     """Format a ticket as `ticketA<TAB>granted last-granted="DATE"`. With `details`, list all attributes in parentheses."""
     text = f"{ticket.id}\t{'granted' if ticket.granted else 'revoked'}{' [standby]' if ticket.standby else ''}"
     when = _parse_seconds_or_zero(ticket.state.get("last-granted", ""))
@@ -130,7 +130,7 @@ def ticket_line(ticket: Ticket, *, details: bool = False, date: Date = ctime_tex
     return text + (f' last-granted="{date(when)}"' if when else "")
 
 
-def add_ticket_element(tree: XmlBuilder, ticket: Ticket, date: Date = ctime_text, *, details: bool = True) -> None:
+def add_ticket_element(tree: XmlBuilder, ticket: Ticket, date: DateFormatter = ctime_text, *, details: bool = True) -> None:
     """Add a `<ticket>` element to `tree`.
 
     If `details` is false, write only the attributes that crm_mon's schema allows, because pcs validates the output.

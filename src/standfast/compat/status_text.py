@@ -12,7 +12,7 @@ from typing import Any
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cib_values import INFINITY, escape_xml
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus
-from standfast.compat.date_text import Date, ctime_text, iso_text
+from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.exit_codes import exec_status_text, interval_text, is_probe_failure_treated_as_stopped, ocf_exit_code_text
 from standfast.compat.status_sections import Ticket, ticket_line
 from standfast.compat.status_sections import fencing_history_sections as fencing_sections
@@ -42,7 +42,7 @@ _HIDDEN_ATTRIBUTES = ("fail-count", "last-failure", "shutdown", "terminate", "st
 
 
 def render_status_text(
-    status: Mapping[str, Any], view: StatusDisplayOptions = CRM_STATUS_DISPLAY_OPTIONS, date: Date = ctime_text
+    status: Mapping[str, Any], view: StatusDisplayOptions = CRM_STATUS_DISPLAY_OPTIONS, date: DateFormatter = ctime_text
 ) -> str:
     """Return crm_mon's text for a `status` reply (api/api_protocol.py). Raise Malformed if the reply is invalid."""
     situation = cluster_state_from_json(status["situation"])
@@ -123,7 +123,7 @@ def render_one_line_status(status: Mapping[str, Any]) -> tuple[str, bool]:
 
 
 def _cluster_summary_lines(
-    status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: Date
+    status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
 ) -> list[str]:
     page = BulletListBuilder()
     if view.daemon and view.headers:
@@ -234,7 +234,7 @@ def attributes_section(situation: ObservedClusterState, view: StatusDisplayOptio
     return page.lines if len(page.lines) > 1 else []
 
 
-def history_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> list[str]:
+def history_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter) -> list[str]:
     """Return the section that lists the operation history, or only the fail counts, by node and resource."""
     page = BulletListBuilder()
     online = nodes_in_history_section(situation, view)
@@ -303,7 +303,7 @@ def fail_count(situation: ObservedClusterState, resource: str, node: str) -> Fai
     return FailCount(resource, node, 0, int(text) if text.isdecimal() else INFINITY, 0)
 
 
-def _fail_count_text(count: FailCount, format_date: Date) -> str:
+def _fail_count_text(count: FailCount, format_date: DateFormatter) -> str:
     """Format a fail count as `migration-threshold=N fail-count=N last-failure='DATE'`."""
     text = f"migration-threshold={count.threshold}"
     text += f" fail-count={count.count}" if count.count else ""
@@ -315,7 +315,7 @@ def operation_display_name(operation: OperationStatus) -> str:
     return "probe" if operation.task == "monitor" and not operation.interval_ms else operation.task
 
 
-def _operation_history_line(operation: OperationStatus, view: StatusDisplayOptions, date: Date) -> str:
+def _operation_history_line(operation: OperationStatus, view: StatusDisplayOptions, date: DateFormatter) -> str:
     interval = f' interval="{operation.interval_ms}ms"' if operation.interval_ms else ""
     if not view.timing:
         return f"({operation.call}) {operation_display_name(operation)}" + (f":{interval}" if interval else "")
@@ -337,13 +337,13 @@ def shown_failures(situation: ObservedClusterState, view: StatusDisplayOptions) 
     ]
 
 
-def failures_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> list[str]:
+def failures_section(situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter) -> list[str]:
     """Return the "Failed Resource Actions" section, or no lines if nothing has failed."""
     line = _detailed_failure_line if view.detail else _plain_language_failure_line
     return section("Failed Resource Actions", [line(operation, date) for operation in shown_failures(situation, view)])
 
 
-def _plain_language_failure_line(operation: OperationStatus, date: Date) -> str:
+def _plain_language_failure_line(operation: OperationStatus, date: DateFormatter) -> str:
     interval = f"{interval_text(operation.interval_ms)}-interval " if operation.interval_ms else ""
     text = f"{_operation_resource_name(operation)} {interval}{operation_display_name(operation)} on {operation.node}"
     if operation.status == 0:
@@ -363,7 +363,7 @@ def _operation_resource_name(operation: OperationStatus) -> str:
     return operation.key.removesuffix(tail) if operation.key.endswith(tail) else strip_instance_number(operation.resource)
 
 
-def _detailed_failure_line(operation: OperationStatus, date: Date) -> str:
+def _detailed_failure_line(operation: OperationStatus, date: DateFormatter) -> str:
     key = operation.key or f"{operation.resource}_{operation.task}_{operation.interval_ms}"
     text = f"{key} on {operation.node} '{ocf_exit_code_text(operation.rc)}' ({operation.rc}): call={operation.call}"
     text += f", status='{exec_status_text(operation.status)}'"

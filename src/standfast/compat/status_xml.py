@@ -13,7 +13,7 @@ from typing import Any
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
 from standfast.base.releases import PACEMAKER_VERSION
-from standfast.compat.date_text import Date, ctime_text, iso_text
+from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.exit_codes import exec_status_text, ocf_exit_code_text
 from standfast.compat.result_xml import XmlBuilder, begin_pacemaker_result, end_pacemaker_result
 from standfast.compat.status_sections import Ticket, add_ticket_element
@@ -66,7 +66,7 @@ def render_xml(
     view: StatusDisplayOptions = ALL_SECTIONS_DISPLAY_OPTIONS,
     *,
     legacy: bool = False,
-    date: Date = ctime_text,
+    date: DateFormatter = ctime_text,
 ) -> str:
     """Return crm_mon's XML document. `request` is the command line. `legacy` uses the <crm_mon> root of `crm_mon -X`."""
     situation = cluster_state_from_json(status["situation"])
@@ -114,7 +114,9 @@ def _add_bans(tree: XmlBuilder, situation: ObservedClusterState, view: StatusDis
                       promoted_only__=promoted, master_only=promoted)  # fmt: skip
 
 
-def add_status_sections(tree: XmlBuilder, situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> None:
+def add_status_sections(
+    tree: XmlBuilder, situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
+) -> None:
     """Add the nodes, resources, attributes, history and failures that `view` selects."""
     if view.nodes:
         _add_nodes(tree, situation, view)
@@ -144,7 +146,7 @@ def simulation_profile_xml(request: str, timings: Sequence[tuple[str, float]]) -
 
 
 def _add_summary(
-    tree: XmlBuilder, status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: Date
+    tree: XmlBuilder, status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
 ) -> None:
     with tree.open("summary"):
         if view.shows_summary_part("stack"):
@@ -332,7 +334,7 @@ def _add_node_attributes(tree: XmlBuilder, situation: ObservedClusterState, view
                     tree.add_empty_element("attribute", name=name, value=value, expected=expected.get(name))
 
 
-def _add_node_history(tree: XmlBuilder, situation: ObservedClusterState, view: StatusDisplayOptions, date: Date) -> None:
+def _add_node_history(tree: XmlBuilder, situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter) -> None:
     online = nodes_in_history_section(situation, view)
     if not online:
         return
@@ -357,7 +359,7 @@ def _add_resource_history(
     resource: str,
     operations: list[OperationStatus],
     view: StatusDisplayOptions,
-    date: Date,
+    date: DateFormatter,
 ) -> None:
     count = fail_count(situation, resource, node)
     with tree.open(

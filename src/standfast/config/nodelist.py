@@ -24,10 +24,10 @@ from standfast.config.check_keys import (
 from standfast.config.cluster_config import LINKS_MAX, ClusterConfig, KeyValueLine, NodeConfig, Section, TotemConfig
 from standfast.config.known_keys import NODE
 
-Resolve = Callable[[str, str], str | None]
+HostNameResolver = Callable[[str, str], str | None]
 """A resolver that maps (host name, totem.ip_version) to an IP address, or to None if the name is unknown."""
 
-OwnAddress = Callable[[str, Collection[str], str], str | None]
+OwnAddressFinder = Callable[[str, Collection[str], str], str | None]
 """A function that finds this host's real IP address when its own host name resolves to a loopback address.
 
 Its arguments are that host name, the names of all nodes, and a peer's address. It returns the source address from which this
@@ -81,8 +81,8 @@ class NodelistReader:
         self,
         conf: CheckedCorosyncConf,
         totem: TotemConfig,
-        resolve: Resolve | None,
-        own_address: OwnAddress | None,
+        resolve: HostNameResolver | None,
+        own_address: OwnAddressFinder | None,
         *,
         awaits_names: bool,
     ) -> None:
@@ -181,7 +181,7 @@ class NodelistReader:
         self._conf.add_error("address", f"{item.key} cannot be {text[:60]!r}", why, remedy, item.value_source_position)
         return None
 
-    def _resolve_host_name(self, item: KeyValueLine, resolve: Resolve) -> str | None:
+    def _resolve_host_name(self, item: KeyValueLine, resolve: HostNameResolver) -> str | None:
         """Resolve a node's host name to an address that the other nodes can reach.
 
         Debian's installer maps a host's own name to the loopback address 127.0.1.1 in /etc/hosts. Such a result is replaced by

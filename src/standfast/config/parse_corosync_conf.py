@@ -14,7 +14,13 @@ from standfast.base.report import Refused, Report, Severity, error
 from standfast.config import cluster_config
 from standfast.config.check_keys import CheckedCorosyncConf
 from standfast.config.cluster_config import PARSE_ERRORS_MAX, DeviceConfig, KeyValueLine, Place, Section, parse_section_tree
-from standfast.config.nodelist import NodelistReader, OwnAddress, Resolve, convert_legacy_members_to_nodelist, is_host_name
+from standfast.config.nodelist import (
+    HostNameResolver,
+    NodelistReader,
+    OwnAddressFinder,
+    convert_legacy_members_to_nodelist,
+    is_host_name,
+)
 
 _KEY_HAS_NO_EFFECT_NOTICE_CODES = {"config.no-effect", "config.interface-unused", "config.transport"}
 """The codes of the notices that tell the user that a key in corosync.conf has no effect.
@@ -26,8 +32,8 @@ These notices are dropped with `engine: corosync`, because real Corosync does ho
 def parse_config(
     data: bytes | str,
     file: str = "corosync.conf",
-    resolve: Resolve | None = None,
-    own_address: OwnAddress | None = None,
+    resolve: HostNameResolver | None = None,
+    own_address: OwnAddressFinder | None = None,
     *,
     awaits_names: bool = False,
 ) -> cluster_config.ClusterConfig:

@@ -13,7 +13,14 @@ from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.base.report import Refused, error
 from standfast.cib.change_format import Operation
 from standfast.controller import status_records
-from standfast.controller.manager_messages import Cancel, Execute, Forget, Order, RemoteOrder, StopNode
+from standfast.controller.manager_messages import (
+    CancelRecurringOperation,
+    ExecuteOperation,
+    ForgetResourceHistory,
+    NodeCommand,
+    RelayRemoteNodeCommand,
+    StopNode,
+)
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
 from standfast.executor.lrm_rsc_op import TransitionKey
@@ -35,7 +42,7 @@ class PreparedAction:
     """
 
     operations: tuple[StatusChange, ...] = ()
-    order: Order | None = None
+    order: NodeCommand | None = None
     completes_on_delivery: bool = False
 
 
@@ -65,7 +72,7 @@ def prepare_action(
                 (status_records.mark_shutting_down(node, action.node),), StopNode(node), completes_on_delivery=True
             )
         case "delete" | "lrm_delete":
-            forget = Forget(((node, action.resource),))
+            forget = ForgetResourceHistory(((node, action.resource),))
             return PreparedAction(
                 (status_records.delete_resource_history(node, action.resource),), forget, completes_on_delivery=True
             )
@@ -73,7 +80,7 @@ def prepare_action(
             return PreparedAction(order=_build_cancel_command(action, node, key))
         case _ if action.resource:
             request = build_executor_request(action, key, handover=handover, is_restart=is_restart, successor=successor)
-            return PreparedAction(_pending_operation_records(request, node, action.node, now_s), Execute(node, request))
+            return PreparedAction(_pending_operation_records(request, node, action.node, now_s), ExecuteOperation(node, request))
         case _:
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
 
@@ -85,18 +92,19 @@ def _prepare_for_remote_node(action: Action, key: TransitionKey, now_s: int, rou
         case "clear_failcount":
             return PreparedAction(_clear_failcount_operations(action, remote), completes_on_delivery=True)
         case "delete" | "lrm_delete":
-            forget = RemoteOrder(remote, Forget(((NodeId(0), action.resource),)))
+            forget = RelayRemoteNodeCommand(remote, ForgetResourceHistory(((NodeId(0), action.resource),)))
             return PreparedAction(
                 (status_records.delete_resource_history(remote, action.resource),), forget, completes_on_delivery=True
             )
         case _ if router is None:
             raise Refused(error("controller.no-connection", f"no node has the connection to {remote} at the moment"))
         case "cancel":
-            return PreparedAction(order=RemoteOrder(remote, _build_cancel_command(action, router, key)))
+            return PreparedAction(order=RelayRemoteNodeCommand(remote, _build_cancel_command(action, router, key)))
         case _ if action.resource:
             request = build_executor_request(action, key, handover=False)
             return PreparedAction(
-                _pending_operation_records(request, remote, remote, now_s), RemoteOrder(remote, Execute(router, request))
+                _pending_operation_records(request, remote, remote, now_s),
+                RelayRemoteNodeCommand(remote, ExecuteOperation(router, request)),
             )
         case _:
             raise Refused(error("controller.unknown-action", f"{action.operation} on {action.node} is not known here"))
@@ -160,10 +168,12 @@ def _pending_operation_records(request: OperationRequest, node: NodeKey, node_na
     return (status_records.HistoryRecord(node, node_name, request.resource, request.agent.parts, entries),)
 
 
-def _build_cancel_command(action: Action, node: NodeId, key: TransitionKey) -> Cancel:
+def _build_cancel_command(action: Action, node: NodeId, key: TransitionKey) -> CancelRecurringOperation:
     meta = _meta_attributes(action)
     task = meta.get("operation", "monitor")
-    return Cancel(node, action.resource, task, _int_or_default(meta.get("interval"), action.interval_ms), str(key))
+    return CancelRecurringOperation(
+        node, action.resource, task, _int_or_default(meta.get("interval"), action.interval_ms), str(key)
+    )
 
 
 def _clear_failcount_operations(action: Action, node: NodeKey) -> tuple[Operation, ...]:

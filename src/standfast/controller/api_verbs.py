@@ -21,10 +21,10 @@ from standfast.cib.element_lookup import is_history_entry_of_any_resource, resou
 from standfast.cib.schema_upgrade import upgrade_cib_in_replace_operation
 from standfast.controller import action_requests, cib_queries, status_records, tool_calls
 from standfast.controller.fencing_actions import effective_fencing_config
-from standfast.controller.manager_messages import AwaitSettled, FencingForgotten, FencingRequested
+from standfast.controller.manager_messages import AwaitSettled, ClearFencingHistory, FencingRequested
 from standfast.controller.pending_answers import Json
 from standfast.controller.present_managers import ABSENT_MANAGER_SOFTWARE_VERSION
-from standfast.controller.tool_requests import ApiRequest, Verbs, usage_error
+from standfast.controller.tool_requests import ApiRequest, HandlersByVerb, usage_error
 from standfast.fencing.fencing_devices import usable_devices
 from standfast.fencing.fencing_topology import fencing_levels_for_target
 from standfast.scheduler.plan_result import Plan
@@ -181,7 +181,7 @@ def _handle_fence_history(request: ApiRequest) -> None:
     if request.flag_argument("forget"):
         request.require_admin("clean up the fencing history")
         request.require_synced_cib()
-        request.out.propose(event=FencingForgotten(request.text_argument("node")))
+        request.out.propose(event=ClearFencingHistory(request.text_argument("node")))
     request.answer(records=[asdict(record) for record in records])
 
 
@@ -222,7 +222,7 @@ def _handle_node_releases_query(request: ApiRequest) -> None:
     request.answer(level=request.managers.level, nodes=answer)
 
 
-VERBS: Verbs = {
+VERBS: HandlersByVerb = {
     "cib.apply": _handle_cib_apply,
     "cib.query": _handle_cib_query,
     "events": _subscribe_to_events,

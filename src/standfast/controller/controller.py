@@ -40,13 +40,13 @@ from standfast.controller.present_managers import LocalNodeIdentity, PresentMana
 from standfast.controller.tool_requests import ToolRequestDispatcher
 from standfast.engine.engine_contract import (
     Alive,
+    BroadcastDelivered,
     ClientAbsent,
-    Congested,
-    Delivered,
-    LostNodes,
+    CongestionChanged,
     MembershipConfirmed,
+    MessagesBecameStable,
+    NodesDeclaredLost,
     QuorumChanged,
-    Stable,
     ViewInstalled,
 )
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
@@ -62,10 +62,10 @@ from standfast.remote.remote_effects import (
     RemoteOperationFinished,
 )
 
-_FromAgents = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
-_FromCloud = PublishCloudIdentity | ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere
-_FromRemote = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
-Input = node_effects.NodeInput | _FromAgents | _FromCloud | _FromRemote
+_AgentEvent = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
+_CloudEvent = PublishCloudIdentity | ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere
+_RemoteNodeEvent = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
+Input = node_effects.NodeInput | _AgentEvent | _CloudEvent | _RemoteNodeEvent
 
 
 class Controller:
@@ -143,7 +143,7 @@ class Controller:
         self._out.confirm_saved_changes_to_clients()
         self._role.takeover.cancel_takeover_if_outdated()
         said = event.event if isinstance(event, node_effects.EngineEvent) else None
-        if not isinstance(said, MembershipConfirmed | Stable | Congested):
+        if not isinstance(said, MembershipConfirmed | MessagesBecameStable | CongestionChanged):
             self._out.add(
                 *self._openstack.refresh(now.us, self.cib, self._out.propose, self._role.cloud_wait.starts_awaiting_openstack)
             )
@@ -193,10 +193,10 @@ class Controller:
 
     def _on_engine_event(self, event: object) -> None:
         match event:
-            case Delivered(view, seq, sender, payload):
+            case BroadcastDelivered(view, seq, sender, payload):
                 self._node.maintenance_confirmation.on_message_delivered(seq)
                 self._on_message_delivered(view.seq, seq, sender, payload)
-            case Stable(view, seq):
+            case MessagesBecameStable(view, seq):
                 self._out.answers.on_messages_received_by_all(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_received_by_all(seq)
                 self._node.maintenance_confirmation.on_messages_stable(seq)
@@ -213,9 +213,9 @@ class Controller:
                 self._role.claim_role()
             case ClientAbsent(_, _, node):
                 self._on_manager_absent(node)
-            case LostNodes():
+            case NodesDeclaredLost():
                 self._role.on_nodes_lost(event)
-            case Congested(congested, why):
+            case CongestionChanged(congested, why):
                 self._tools.congestion = event if congested else None
                 if congested and why:
                     self._out.answer(self._out.answers.on_congestion(event))
@@ -356,18 +356,18 @@ class Controller:
         effects = self._replica.step(event)
         # Save the CIB change to disk first, because each outgoing message says which CIB version this node has saved.
         for effect in effects:
-            if isinstance(effect, cib_effects.Append | cib_effects.Rewrite):
-                self._out.add(node_effects.Store(effect.data, rewrite=isinstance(effect, cib_effects.Rewrite)))
+            if isinstance(effect, cib_effects.AppendToJournal | cib_effects.Rewrite):
+                self._out.add(node_effects.WriteJournalData(effect.data, rewrite=isinstance(effect, cib_effects.Rewrite)))
 
         for effect in effects:
             match effect:
                 case cib_effects.Broadcast(message):
                     self._out.send_cib_message(message)
-                case cib_effects.KeepDropped():
+                case cib_effects.BackUpDroppedCib():
                     self._repeated.on_configuration_dropped(effect)
                 case LogReport(report):
                     self._out.log(self.managers.put_node_names_in_report(report))
-                case cib_effects.Applied():
+                case cib_effects.CibChangeProcessed():
                     self._on_cib_change_processed(effect)
                 case cib_effects.Unsynced():
                     self._node.save_attributes_before_cib_sync()
@@ -389,7 +389,7 @@ class Controller:
         self._node.remote.on_cib_agreed(replaced=synced.replaced)
         self._role.scheduler.on_cib_sync_finished(synced.version, replaced=synced.replaced)
 
-    def _on_cib_change_processed(self, applied: cib_effects.Applied) -> None:
+    def _on_cib_change_processed(self, applied: cib_effects.CibChangeProcessed) -> None:
         is_mine = applied.sender == self.managers.local
         view = self.managers.view
         answers = self._out.answers
@@ -484,7 +484,7 @@ class Controller:
                 self._out.publish_event("transition", number=transition, state=state, actions=count, reason=reason)
             case manager_messages.AwaitSettled(token):
                 self._role.register_idle_waiter(sender, token)
-            case manager_messages.Settled(asker, token):
+            case manager_messages.ClusterSettled(asker, token):
                 if asker == self.managers.local:
                     self._out.answer(self._out.answers.on_cluster_idle(token))
             case _:

@@ -46,7 +46,7 @@ from standfast.controller.overlapping_transitions import CLONE_WIDE_OPERATIONS, 
 from standfast.controller.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.prepared_takeover import PreparedTakeover
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
-from standfast.engine.engine_contract import LostNodes, Quorum
+from standfast.engine.engine_contract import NodesDeclaredLost, Quorum
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 
 ACTIONS_PER_LOG_LINE_MAX = 5
@@ -307,7 +307,7 @@ class CoordinatorRole:
     def on_fencing_event(self, sender: NodeId, event: manager_messages.FencingEvent) -> None:
         self._feed_back_to_planning_loop(self.fencing.on_event(sender, event))
 
-    def on_nodes_lost(self, event: LostNodes) -> None:
+    def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
         """Handle a report about unreachable nodes: which of them may be fenced, and whether this host itself is cut off."""
         self._stop_wait.set_isolated(is_cut_off=bool(event.cut_off))
         self._feed_back_to_planning_loop(self.fencing.on_nodes_lost(event))
@@ -371,12 +371,12 @@ class CoordinatorRole:
     def _notify_idle_waiters(self) -> None:
         if self._managers.is_coordinator and self._coordinator.is_cluster_idle:
             for asker, token in self._settled_waiters:
-                self._out.propose(event=manager_messages.Settled(asker, token))
+                self._out.propose(event=manager_messages.ClusterSettled(asker, token))
             self._settled_waiters.clear()
 
     # ---- Performing the coordinator's decisions ----
 
-    def _feed_back_to_planning_loop(self, feedback: Iterable[planning_loop.Feedback]) -> None:
+    def _feed_back_to_planning_loop(self, feedback: Iterable[planning_loop.CoordinatorFeedback]) -> None:
         for one in feedback:
             self._perform_effects(self._coordinator.on_action_feedback_or_replan(self._out.now.us, one))
 

@@ -26,9 +26,9 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
 from standfast.controller.manager_messages import (
     CancelFencing,
+    ClearFencingHistory,
     FencingEnded,
-    FencingForgotten,
-    FencingKnown,
+    FencingHistoryShared,
     FencingRecorded,
     FencingRequested,
     ManagerPresent,
@@ -36,9 +36,9 @@ from standfast.controller.manager_messages import (
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Requester
-from standfast.controller.planning_loop import Feedback, FencingFailed, PlanAgain
+from standfast.controller.planning_loop import CoordinatorFeedback, FencingFailed, PlanAgain
 from standfast.controller.present_managers import MEMBER_ANNOUNCE_TIMEOUT_US, FencingGracePeriod, PresentManagers
-from standfast.engine.engine_contract import LostNodes
+from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
 from standfast.fencing.fencing_effects import FencingPhase
@@ -97,7 +97,7 @@ class FencingActions:
         self._deadtime_ends_us: int | None = None
         self._last_coordinator: NodeId | None = None
         self._is_blocked_by_other_fencing = False
-        self._feedback: list[Feedback] = []
+        self._feedback: list[CoordinatorFeedback] = []
 
     # ---- Plans and changes of coordinator ----
 
@@ -144,7 +144,7 @@ class FencingActions:
             if job.target in joined and job.action != "on":
                 self._out.add(fencing_effects.CancelUnstartedFencingJob(job.id, f"{job.target} came back before it was fenced"))
 
-    def on_became_coordinator(self) -> tuple[Feedback, ...]:
+    def on_became_coordinator(self) -> tuple[CoordinatorFeedback, ...]:
         """Take charge of fencing as the new coordinator.
 
         Continue this node's own fencing operations, and mark as failed those that the previous coordinator left unfinished.
@@ -206,9 +206,9 @@ class FencingActions:
     def _broadcast_history(self) -> None:
         records = self.history.records()[:BROADCAST_HISTORY_RECORDS_MAX]
         if records:
-            self._out.propose(event=FencingKnown(records))
+            self._out.propose(event=FencingHistoryShared(records))
 
-    def execute_action(self, action: Action, key: TransitionKey) -> tuple[Feedback, ...]:
+    def execute_action(self, action: Action, key: TransitionKey) -> tuple[CoordinatorFeedback, ...]:
         """Start the fencing operation for a plan's `stonith` action, or fail the action if the target may not be fenced yet."""
         is_unseen = action.node_id.isdecimal() and not cib_queries.expected_node_state(
             self._replica.cib.root, NodeId(int(action.node_id))
@@ -245,7 +245,7 @@ class FencingActions:
         self._step_fencing_requests(want)
         return self._drain_feedback_for_planning_loop()
 
-    def on_nodes_lost(self, event: LostNodes) -> tuple[Feedback, ...]:
+    def on_nodes_lost(self, event: NodesDeclaredLost) -> tuple[CoordinatorFeedback, ...]:
         """Handle the membership layer's report of which nodes have been missing for long enough to be fenced."""
         if self._grace.on_lost_nodes(event):
             self._feedback.append(PlanAgain("a lost node has not come back"))
@@ -253,12 +253,12 @@ class FencingActions:
             self._step_fencing_requests(fencing_effects.NodesRejoining(self._grace.nodes_not_yet_fenceable))
         return self._drain_feedback_for_planning_loop()
 
-    def on_timer(self) -> tuple[Feedback, ...]:
+    def on_timer(self) -> tuple[CoordinatorFeedback, ...]:
         if self._managers.is_coordinator:
             self._step_fencing_requests(TimerFired())
         return self._drain_feedback_for_planning_loop()
 
-    def _drain_feedback_for_planning_loop(self) -> tuple[Feedback, ...]:
+    def _drain_feedback_for_planning_loop(self) -> tuple[CoordinatorFeedback, ...]:
         out = tuple(self._feedback)
         self._feedback = []
         return out
@@ -275,7 +275,7 @@ class FencingActions:
 
     # ---- Totally ordered fencing events ----
 
-    def on_event(self, sender: NodeId, event: object) -> tuple[Feedback, ...]:
+    def on_event(self, sender: NodeId, event: object) -> tuple[CoordinatorFeedback, ...]:
         coordinates = self._managers.is_coordinator
         match event:
             case FencingEnded(ran):
@@ -286,12 +286,12 @@ class FencingActions:
                 self._on_fencing_requested(sender, event)
             case FencingRecorded(record, replies):
                 self._on_fencing_recorded(record, replies)
-            case FencingKnown(records):
+            case FencingHistoryShared(records):
                 self.history.merge(records)
                 self._managers.mark_fenced(self.history.last_fenced_manager_ids())
                 if coordinates:
                     self._mark_abandoned_fencing_failed()
-            case FencingForgotten(target):
+            case ClearFencingHistory(target):
                 self.history.delete_finished_records(target)
 
         return self._drain_feedback_for_planning_loop()

@@ -6,7 +6,13 @@ from standfast.base.effects import SetTimer
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.lost_host_start_delay import is_service_start_or_promote
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import Coordinator, DelayedStartCancelled, DelayedStartReleased, ExecuteAction, Feedback
+from standfast.controller.planning_loop import (
+    Coordinator,
+    CoordinatorFeedback,
+    DelayedStartCancelled,
+    DelayedStartReleased,
+    ExecuteAction,
+)
 from standfast.controller.present_managers import PresentManagers
 
 
@@ -43,9 +49,9 @@ class LateMemberStartGate:
         self._out.add(SetTimer(self._managers.join_announcement_deadline_us, "late-member-wait"))
         return True
 
-    def release_due_starts(self) -> tuple[Feedback, ...]:
+    def release_due_starts(self) -> tuple[CoordinatorFeedback, ...]:
         """Release the delayed starts if no member is late any more, and cancel those whose transition was aborted."""
-        feedback: list[Feedback] = []
+        feedback: list[CoordinatorFeedback] = []
         for action_id, start in list(self._delayed_starts.items()):
             if not self._coordinator.is_action_in_progress(start.key):
                 del self._delayed_starts[action_id]

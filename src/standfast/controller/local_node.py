@@ -30,13 +30,13 @@ from standfast.controller.cut_off_addresses import CutOffAddresses
 from standfast.controller.fencing_actions import FencingActions
 from standfast.controller.keeper_policy import MaintenanceConfirmation, address_keeper_settings
 from standfast.controller.manager_messages import (
-    Cancel,
     CancelFencing,
-    Execute,
-    Forget,
+    CancelRecurringOperation,
+    ExecuteOperation,
+    ForgetResourceHistory,
     ManagerPresent,
-    Order,
-    RemoteOrder,
+    NodeCommand,
+    RelayRemoteNodeCommand,
     RunFencing,
     StopNode,
 )
@@ -44,7 +44,7 @@ from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.controller.status_records import HOLD_DOWN_S, HOLD_DOWN_S_MAX
-from standfast.engine.engine_contract import Leave, View
+from standfast.engine.engine_contract import LeaveCluster, View
 from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, DelayedStartsDropped, Result
 from standfast.fencing.fencing_effects import (
@@ -167,7 +167,7 @@ class LocalNode:
                 self._record_node_info_in_cib(event)
             case StartMayBeRetried(resource, reason):
                 self._forget_failed_start(resource, reason)
-            case node_effects.Terminate():
+            case node_effects.TerminationRequested():
                 self.terminate()
             case _:
                 raise AssertionError(f"not the controller's: {event!r}")
@@ -227,7 +227,7 @@ class LocalNode:
                 status_records.delete_resource_history(local, resource),
                 *action_requests.fail_count_delete_operations(local, resource),
             )
-            self._out.propose(forgotten, order=Forget(((local, resource),)))
+            self._out.propose(forgotten, order=ForgetResourceHistory(((local, resource),)))
             self._out.log(notice("controller.may-start", f"{resource} may run on this node again: {reason}"))
 
     def broadcast_wall_clock_if_due(self) -> None:
@@ -279,22 +279,22 @@ class LocalNode:
 
     # ---- Commands from the coordinator ----
 
-    def on_command(self, sender: NodeId, order: Order) -> None:
+    def on_command(self, sender: NodeId, order: NodeCommand) -> None:
         """Handle a command that was broadcast to all nodes, such as an operation or a fencing job. Only its target executes
         it.
         """
         local = self.identity.id
         if isinstance(order, RunFencing):
             self._fencing.on_job_assigned(order)
-        command = order.order if isinstance(order, RemoteOrder) else order
-        is_by_coordinator = isinstance(command, Execute | Cancel | RunFencing)
+        command = order.order if isinstance(order, RelayRemoteNodeCommand) else order
+        is_by_coordinator = isinstance(command, ExecuteOperation | CancelRecurringOperation | RunFencing)
         if is_by_coordinator and self.managers.coordinator not in (None, sender):
             self._reject_command(order)
             return
         match order:
-            case RemoteOrder(remote, inner):
+            case RelayRemoteNodeCommand(remote, inner):
                 self.remote.on_command(remote, inner, self.orders)
-            case Execute(target, request):
+            case ExecuteOperation(target, request):
                 if target == local:
                     self._operations.record_pending(request, self.identity.name, self._out.now.wall_s)
                     self.orders.submit(request)
@@ -303,9 +303,9 @@ class LocalNode:
                 self._out.publish_operation_event(
                     target, (request.resource, request.action, request.interval_ms), state="started"
                 )
-            case Cancel(target, resource, action, interval_ms, key) if target == local:
+            case CancelRecurringOperation(target, resource, action, interval_ms, key) if target == local:
                 self._out.add(CancelRecurring(resource, action, interval_ms, key))
-            case Forget(histories):
+            case ForgetResourceHistory(histories):
                 for resource in [name for node, name in histories if node == local]:
                     self._out.add(*self._operations.forget_resource_history(resource))
             case StopNode(target) if target == local:
@@ -323,7 +323,7 @@ class LocalNode:
         """
         self._out.add(RunIpOperation(0, stop.resource, "expect-handover", stop.parameters, 0, handover_key=stop.transition_key))
 
-    def _reject_command(self, command: Order) -> None:
+    def _reject_command(self, command: NodeCommand) -> None:
         """Reject a command from a node that is no longer the coordinator.
 
         Such a command comes from a manager that hung and missed the change of coordinator. Its message has already recorded
@@ -331,9 +331,9 @@ class LocalNode:
         """
         local = self.identity.id
         match command:
-            case Execute(target, request) if target == local:
+            case ExecuteOperation(target, request) if target == local:
                 self._out.propose(self._operations.changes_to_restore_history(local, self.identity.name, request.resource))
-            case RemoteOrder(_, Execute(target)) if target == local:
+            case RelayRemoteNodeCommand(_, ExecuteOperation(target)) if target == local:
                 self.remote.on_remote_state_report_lost()
             case RunFencing(target, job) if target == local:
                 self._out.add(
@@ -573,7 +573,7 @@ class LocalNode:
         self._release_addresses("this node leaves the cluster")
         self._out.flush()
         if self.managers.view is not None:
-            self._out.add(node_effects.ToEngine(Leave()))
+            self._out.add(node_effects.ToEngine(LeaveCluster()))
         self._exit(0, notice("controller.stopped", "stopped"))
 
     def on_engine_lost(self) -> None:
@@ -588,7 +588,7 @@ class LocalNode:
         The node must stop because the other nodes are taking over its resources.
         """
         if self._fencing.was_fenced:
-            self._out.add(AddressesRevoked("the cluster has fenced this node"), node_effects.ToEngine(Leave()))
+            self._out.add(AddressesRevoked("the cluster has fenced this node"), node_effects.ToEngine(LeaveCluster()))
             remedy = "make sure that the fencing device really cuts this host off, then start the node again"
             report = error("controller.fenced", "this node is still alive although its device reported it fenced", "", remedy)
             self._exit(EXIT_CONFIG, report)  # Neither the supervisor nor systemd restarts the manager after this exit code.
@@ -602,7 +602,7 @@ class LocalNode:
 
     def _exit(self, code: int, report: Report) -> None:
         self._out.log(report)
-        self._out.add(node_effects.Stop(code, report))
+        self._out.add(node_effects.ExitManager(code, report))
         self._is_stopping = False
         self.is_stopped = True
 

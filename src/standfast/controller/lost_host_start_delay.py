@@ -12,7 +12,13 @@ from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.controller import cib_queries
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import Coordinator, DelayedStartCancelled, DelayedStartReleased, ExecuteAction, Feedback
+from standfast.controller.planning_loop import (
+    Coordinator,
+    CoordinatorFeedback,
+    DelayedStartCancelled,
+    DelayedStartReleased,
+    ExecuteAction,
+)
 from standfast.controller.present_managers import PresentManagers
 from standfast.scheduler.plan_result import Action, ActionKind
 
@@ -131,9 +137,9 @@ class StartDelayAfterHostLoss:
         self._set_timer_for_delayed_starts()
         return True
 
-    def release_due_starts(self) -> tuple[Feedback, ...]:
+    def release_due_starts(self) -> tuple[CoordinatorFeedback, ...]:
         """Release the starts whose delay is over, and withdraw those whose transition was aborted."""
-        out: list[Feedback] = []
+        out: list[CoordinatorFeedback] = []
         for number, start in list(self._held.items()):
             if not self._coordinator.is_action_in_progress(start.key):
                 del self._held[number]

@@ -20,14 +20,14 @@ from standfast.fencing.fencing_effects import FencingJob, FencingJobResult, Fenc
 MESSAGE_BYTES_MAX = 1 << 20
 
 
-class Execute(msgspec.Struct, frozen=True, tag="execute"):
+class ExecuteOperation(msgspec.Struct, frozen=True, tag="execute"):
     """A command from the coordinator: node `target` must run `request` and reply with OperationEnded."""
 
     target: NodeId
     request: OperationRequest
 
 
-class Cancel(msgspec.Struct, frozen=True, tag="cancel"):
+class CancelRecurringOperation(msgspec.Struct, frozen=True, tag="cancel"):
     """A command to cancel a recurring operation on node `target`, which replies with OperationEnded."""
 
     target: NodeId
@@ -37,7 +37,7 @@ class Cancel(msgspec.Struct, frozen=True, tag="cancel"):
     transition_key: str
 
 
-class Forget(msgspec.Struct, frozen=True, tag="forget"):
+class ForgetResourceHistory(msgspec.Struct, frozen=True, tag="forget"):
     """A command to cancel the recurring operations and drop the local history of each (node, resource) pair in `histories`."""
 
     histories: tuple[tuple[NodeId, str], ...]
@@ -67,7 +67,7 @@ class CancelFencing(msgspec.Struct, frozen=True, tag="unfence"):
     reason: str
 
 
-class RemoteOrder(msgspec.Struct, frozen=True, tag="remote"):
+class RelayRemoteNodeCommand(msgspec.Struct, frozen=True, tag="remote"):
     """A command for the Pacemaker Remote node `node`, relayed by the cluster node that is connected to it.
 
     If the wrapped command is Execute or Cancel, its `target` is that cluster node. A wrapped Forget is relayed by whichever
@@ -75,10 +75,18 @@ class RemoteOrder(msgspec.Struct, frozen=True, tag="remote"):
     """
 
     node: str
-    order: Execute | Cancel | Forget
+    order: ExecuteOperation | CancelRecurringOperation | ForgetResourceHistory
 
 
-Order = Execute | Cancel | Forget | StopNode | RunFencing | CancelFencing | RemoteOrder
+NodeCommand = (
+    ExecuteOperation
+    | CancelRecurringOperation
+    | ForgetResourceHistory
+    | StopNode
+    | RunFencing
+    | CancelFencing
+    | RelayRemoteNodeCommand
+)
 
 
 class OperationEnded(msgspec.Struct, frozen=True, tag="landed"):
@@ -158,7 +166,7 @@ class AwaitSettled(msgspec.Struct, frozen=True, tag="await"):
     token: int
 
 
-class Settled(msgspec.Struct, frozen=True, tag="rested"):
+class ClusterSettled(msgspec.Struct, frozen=True, tag="rested"):
     """The coordinator's reply to AwaitSettled: all earlier changes are processed, and no action is in progress."""
 
     asker: NodeId
@@ -195,19 +203,19 @@ class FencingRecorded(msgspec.Struct, frozen=True, tag="fence-noted"):
     replies: tuple[tuple[NodeId, int], ...]
 
 
-class FencingKnown(msgspec.Struct, frozen=True, tag="fence-known"):
+class FencingHistoryShared(msgspec.Struct, frozen=True, tag="fence-known"):
     """A copy of the sender's fencing history, for nodes that have just joined."""
 
     records: tuple[FencingRecord, ...]
 
 
-class FencingForgotten(msgspec.Struct, frozen=True, tag="fence-forgotten"):
+class ClearFencingHistory(msgspec.Struct, frozen=True, tag="fence-forgotten"):
     """A request to clear the fencing history of `target`, or of all nodes if `target` is empty."""
 
     target: str
 
 
-FencingEvent = FencingEnded | FencingRequested | FencingRecorded | FencingKnown | FencingForgotten
+FencingEvent = FencingEnded | FencingRequested | FencingRecorded | FencingHistoryShared | ClearFencingHistory
 ManagerEvent = (
     OperationEnded
     | RemoteOperationEnded
@@ -215,7 +223,7 @@ ManagerEvent = (
     | NewCoordinator
     | TransitionProgress
     | AwaitSettled
-    | Settled
+    | ClusterSettled
     | FencingEvent
 )
 
@@ -233,7 +241,7 @@ class Attachment(msgspec.Struct, frozen=True, omit_defaults=True):
     delivered.
     """
 
-    order: Order | None = None
+    order: NodeCommand | None = None
     event: ManagerEvent | None = None
     action: int = 0
 
@@ -268,7 +276,7 @@ class ManagerMessage(msgspec.Struct, frozen=True):
     number: int
     view: int
     change: bytes = b""
-    order: Order | None = None
+    order: NodeCommand | None = None
     event: ManagerEvent | None = msgspec.field(default=None, name="news")
     expected: bool = False
     action: int = 0

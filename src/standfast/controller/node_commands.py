@@ -12,7 +12,13 @@ from standfast.base.ids import NodeId
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, OpStatus, Rc
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
-from standfast.controller.manager_messages import Cancel, Execute, Forget, OperationEnded, RemoteOperationEnded
+from standfast.controller.manager_messages import (
+    CancelRecurringOperation,
+    ExecuteOperation,
+    ForgetResourceHistory,
+    OperationEnded,
+    RemoteOperationEnded,
+)
 from standfast.controller.node_effects import ClientRequested
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.own_status import RemoteAttributeBackup
@@ -35,7 +41,7 @@ from standfast.remote.remote_effects import (
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.unpack.history_entries import read_history
 
-Order = OperationRequest | RequestRemoteOperation | FencingApproved
+LocalCommand = OperationRequest | RequestRemoteOperation | FencingApproved
 
 
 @dataclass(slots=True)
@@ -47,7 +53,7 @@ class _CommandsAwaitingMembershipCheck:
     """
 
     number: int
-    orders: tuple[Order, ...]
+    orders: tuple[LocalCommand, ...]
     seq: int | None = None
 
 
@@ -72,11 +78,11 @@ class StaleCommandGuard:
     def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
         self._managers = managers
         self._out = out
-        self._unsent: list[Order] = []
+        self._unsent: list[LocalCommand] = []
         self._batches: list[_CommandsAwaitingMembershipCheck] = []
         self._stable_seq = 0
 
-    def submit(self, command: Order) -> None:
+    def submit(self, command: LocalCommand) -> None:
         """Execute `command`, or queue it until this node is confirmed to be still a member.
 
         A command is executed at once only if it would do no harm even if it were outdated, and no earlier command for its
@@ -89,8 +95,8 @@ class StaleCommandGuard:
             return
         self._unsent.append(command)
 
-    def _waiting_commands(self) -> tuple[Order, ...]:
-        waiting: list[Order] = []
+    def _waiting_commands(self) -> tuple[LocalCommand, ...]:
+        waiting: list[LocalCommand] = []
         for batch in self._batches:
             waiting += batch.orders
         return (*waiting, *self._unsent)
@@ -122,7 +128,7 @@ class StaleCommandGuard:
         self._stable_seq = max(self._stable_seq, seq)
         self._execute_confirmed_commands()
 
-    def drop_waiting_commands(self) -> tuple[Order, ...]:
+    def drop_waiting_commands(self) -> tuple[LocalCommand, ...]:
         """Drop and return all queued commands. Called when the membership changes or the cluster declares this manager absent."""
         void = self._waiting_commands()
         self._batches.clear()
@@ -145,14 +151,14 @@ class StaleCommandGuard:
         assert all(_is_harmful_if_stale(order) for order in first.values())
 
 
-def _is_harmful_if_stale(command: Order) -> bool:
+def _is_harmful_if_stale(command: LocalCommand) -> bool:
     """Return True if the command could do harm if it were outdated, for example after waiting in the queue of a frozen host."""
     if not isinstance(command, OperationRequest):
         return True
     return command.action in STARTING_ACTIONS or (command.agent.parts == REMOTE_CONNECTION_AGENT and command.action == "stop")
 
 
-def _command_target(command: Order) -> tuple[str, str]:
+def _command_target(command: LocalCommand) -> tuple[str, str]:
     """Return what the command acts on, as (kind, name): a resource, a remote node or a fencing job.
 
     Commands with the same result are executed in the order in which they arrived.
@@ -366,21 +372,23 @@ class RemoteNodeRelay:
 
     # ---- Totally ordered commands and results ----
 
-    def on_command(self, remote: str, command: Execute | Cancel | Forget, guard: StaleCommandGuard) -> None:
+    def on_command(
+        self, remote: str, command: ExecuteOperation | CancelRecurringOperation | ForgetResourceHistory, guard: StaleCommandGuard
+    ) -> None:
         """Forward the coordinator's `command` to the remote node `remote`, if the command is for this node to carry out.
 
         `guard` holds the command back until this node has confirmed that it is still a cluster member.
         """
         local = self._managers.local
         match command:
-            case Execute(target, request):
+            case ExecuteOperation(target, request):
                 if target == local:
                     guard.submit(RequestRemoteOperation(remote, request))
                 operation = (request.resource, request.action, request.interval_ms)
                 self._out.publish_operation_event(target, operation, remote, state="started")
-            case Cancel(target, resource, action, interval_ms, key) if target == local:
+            case CancelRecurringOperation(target, resource, action, interval_ms, key) if target == local:
                 guard.submit(RequestRemoteOperation(remote, CancelRecurring(resource, action, interval_ms, key)))
-            case Forget(histories):
+            case ForgetResourceHistory(histories):
                 for _, resource in histories:
                     guard.submit(RequestRemoteOperation(remote, ResourceHistoryDeleted(resource)))
 

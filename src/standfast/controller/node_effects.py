@@ -1,7 +1,8 @@
 """The events that the resource manager reacts to, and the effects (I/O requests) that it returns (processes/manager.py).
 
-The order of effects matters. A journal write (`Store`) comes before the messages that depend on it (`ToEngine`, `Answer`). The
-runtime delays those messages until the data is on disk. Timers and requests to the address keeper never wait for the disk.
+The order of effects matters. A journal write (`WriteJournalData`) comes before the messages that depend on it (`ToEngine`,
+`ReplyToClient`). The runtime delays those messages until the data is on disk. Timers and requests to the address keeper
+never wait for the disk.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from standfast.engine.engine_contract import ClientEvent, ClientRequest
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied
 from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
-from standfast.remote.remote_effects import ForLine, FromLine, ManagerRepliedToTool
+from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.plan_result import Action, Plan
 
@@ -124,7 +125,7 @@ class DiskFailed(Struct, frozen=True):
     """
 
     reason: str
-    held: tuple[ToEngine | Answer, ...] = ()
+    held: tuple[ToEngine | ReplyToClient, ...] = ()
 
 
 class DiskRecovered(Struct, frozen=True):
@@ -134,25 +135,25 @@ class DiskRecovered(Struct, frozen=True):
     """
 
 
-class Terminate(Struct, frozen=True):
+class TerminationRequested(Struct, frozen=True):
     """A signal asked the process to exit, so the node should leave the cluster cleanly."""
 
 
-FromHelper = (
+HelperEvent = (
     AgentExited
     | KeeperAnswer
     | KeeperConnected
     | CheckResult
     | CloudApiReplied
     | CloudIdentityReceived
-    | FromLine
+    | ConnectionEvent
     | ManagerRepliedToTool
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
-Disk = DiskFailed | DiskRecovered | SetNodeAttribute
+DiskEvent = DiskFailed | DiskRecovered | SetNodeAttribute
 """Events about the local disk. SetNodeAttribute reports whether the disk is full (node_attributes.DISK_FULL_ATTRIBUTE)."""
-FromHost = WatchdogStatus | FailureProofUpdated | Disk | Terminate
-NodeInput = EngineEvent | EngineLost | ClientRequested | ClientDisconnected | FromHelper | FromHost | PlanMade | TimerFired
+HostEvent = WatchdogStatus | FailureProofUpdated | DiskEvent | TerminationRequested
+NodeInput = EngineEvent | EngineLost | ClientRequested | ClientDisconnected | HelperEvent | HostEvent | PlanMade | TimerFired
 
 # ---- Effects ----
 
@@ -169,7 +170,7 @@ class ToKeeper(Struct, frozen=True):
     request: KeeperRequest
 
 
-class Store(Struct, frozen=True):
+class WriteJournalData(Struct, frozen=True):
     """Durably append `data` to the journal. If `rewrite` is true, replace the whole journal with `data`."""
 
     data: bytes
@@ -186,7 +187,7 @@ class SaveDroppedCib(Struct, frozen=True):
     data: bytes
 
 
-class Answer(Struct, frozen=True, repr_omit_defaults=True):
+class ReplyToClient(Struct, frozen=True, repr_omit_defaults=True):
     """Send one JSON line to a client of the local API.
 
     A reply normally waits until pending journal writes are on disk. `at_once` skips that wait, for replies to read-only
@@ -246,7 +247,7 @@ class AskPlan(Struct, frozen=True):
     cut_off_nodes: tuple[str, ...] = ()
 
 
-class Stop(Struct, frozen=True):
+class ExitManager(Struct, frozen=True):
     """Exit the manager process with `exit_code`. `report` gives the reason."""
 
     exit_code: int
@@ -255,18 +256,18 @@ class Stop(Struct, frozen=True):
 
 ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 CloudCall = CallCloudApi | ReadCloudIdentity
-ForScheduler = Document | Follow | PreparePlans | AskPlan
-OutboundRequest = CloudCall | ProbeTcpService | ForLine | ForwardToolRequestToManager
+SchedulerRequest = Document | Follow | PreparePlans | AskPlan
+OutboundRequest = CloudCall | ProbeTcpService | ConnectionEffect | ForwardToolRequestToManager
 NodeEffect = (
     ToEngine
     | ToKeeper
-    | Store
+    | WriteJournalData
     | SaveDroppedCib
-    | Answer
-    | ForScheduler
+    | ReplyToClient
+    | SchedulerRequest
     | SetTimer
     | LogReport
-    | Stop
+    | ExitManager
     | ProcessEffect
     | OutboundRequest
 )

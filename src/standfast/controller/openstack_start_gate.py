@@ -22,10 +22,10 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.planning_loop import (
     Coordinator,
+    CoordinatorFeedback,
     DelayedStartCancelled,
     DelayedStartReleased,
     ExecuteAction,
-    Feedback,
     PlanAgain,
 )
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
@@ -181,7 +181,7 @@ class CloudStartGate:
         del self._since_us[address, node]
         self._logged_at_us.pop((address, node), None)
 
-    def release_due_starts(self, root: Element) -> tuple[Feedback, ...]:
+    def release_due_starts(self, root: Element) -> tuple[CoordinatorFeedback, ...]:
         """Release the starts that OpenStack is ready for, and withdraw those that timed out or whose transition was aborted."""
         if not (self._held or self._since_us or self._blocked_addresses or self._owned or self._used_elsewhere):
             return ()
@@ -190,7 +190,7 @@ class CloudStartGate:
             self._needs_replan = False
             return (PlanAgain("OpenStack is ready for the delayed starts"),)
 
-        out: list[Feedback] = []
+        out: list[CoordinatorFeedback] = []
         for key, held in list(self._held.items()):
             if not self._coordinator.is_action_in_progress(held.start.key):
                 del self._held[key]
@@ -283,7 +283,7 @@ def _address_of_action(action: Action) -> str:
         return ""
 
 
-Starting = tuple[tuple[str, str], ...]
+WaitingAddressStarts = tuple[tuple[str, str], ...]
 
 OPENSTACK_CLUSTER_ID_CHARS = 8
 CLUSTER_ID_WRITE_RETRY_INTERVAL_US = 5 * US_PER_S
@@ -308,7 +308,7 @@ class DesiredCloudStateTracker:
         """The inputs of the last `refresh` call. Most events change none of them, and `refresh` then returns at once."""
 
     def refresh(
-        self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: Starting = ()
+        self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: WaitingAddressStarts = ()
     ) -> tuple[CloudConfigChanged, ...]:
         """Return a `CloudConfigChanged` event if what the cluster needs from OpenStack has changed since the last call.
 

@@ -19,8 +19,8 @@ from standfast.cib.cib_effects import Message, encode_message
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import MINIMUM_LEVEL, Attachment, ManagerMessage, RemoteOperationEnded
-from standfast.controller.node_effects import Answer, NodeEffect, Now, ToEngine
-from standfast.controller.pending_answers import JournalConfirmations, Line, PendingAnswers
+from standfast.controller.node_effects import NodeEffect, Now, ReplyToClient, ToEngine
+from standfast.controller.pending_answers import ClientReply, JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import StatusChange, status_changes_to_operations
 from standfast.engine.engine_contract import Broadcast
@@ -117,7 +117,7 @@ class OutgoingMessages:
         self,
         changes: tuple[StatusChange, ...] = (),
         *,
-        order: manager_messages.Order | None = None,
+        order: manager_messages.NodeCommand | None = None,
         event: manager_messages.ManagerEvent | None = None,
         expected: bool = False,
         action: int = 0,
@@ -222,7 +222,7 @@ class OutgoingMessages:
             self._sent_batches[number] = proposals
 
     def send(
-        self, change: Change | None, *, order: manager_messages.Order | None = None, base: str = "", asks: bool = False
+        self, change: Change | None, *, order: manager_messages.NodeCommand | None = None, base: str = "", asks: bool = False
     ) -> int:
         """Broadcast a CIB change or a command without a batching delay, and return the message's number.
 
@@ -291,13 +291,13 @@ class OutgoingMessages:
 
     # ---- Replies, events and log lines ----
 
-    def answer(self, answers: list[Line], *, at_once: bool = False, confirms: bool = False) -> None:
+    def answer(self, answers: list[ClientReply], *, at_once: bool = False, confirms: bool = False) -> None:
         """Queue replies to local clients.
 
         Set `at_once` for replies to read-only requests, which need not wait for pending disk writes. Set `confirms` for
         replies that tell a client that its change is saved. Those depend on this node's pending disk write.
         """
-        self._effects += [Answer(connection, message, at_once, confirms) for connection, message in answers]
+        self._effects += [ReplyToClient(connection, message, at_once, confirms) for connection, message in answers]
 
     def send_refusal_to_client(self, message_number: int, refusal: Refused) -> None:
         """Tell a client that its CIB change was refused. `message_number` identifies the broadcast that carried the change."""

@@ -38,7 +38,7 @@ CLONE_WIDE_OPERATIONS = ("promote", "notify")
 
 
 def independent_actions_graph(
-    graph: Graph, in_progress: Iterable[Action], primaries: Collection[Primary] = (), unordered: Collection[str] = ()
+    graph: Graph, in_progress: Iterable[Action], primaries: Collection[PromotedInstance] = (), unordered: Collection[str] = ()
 ) -> Graph:
     """Return the part of the new transition `graph` that can run while the earlier operations `in_progress` are unfinished.
 
@@ -155,7 +155,7 @@ def _primitive_id(action: Action) -> str:
     return action.resource.partition(":")[0]
 
 
-Primary = tuple[str, str]
+PromotedInstance = tuple[str, str]
 """(resource id, node name) of a promoted clone instance."""
 
 PRIMARY_RECOVERY_OPERATIONS = frozenset({"start", "stop", "promote", "demote", "monitor"})
@@ -165,16 +165,16 @@ Monitor is among them because some agents (Redis) set the promotion score only d
 """
 
 
-def instances_demoted_and_repromoted(graph: Graph) -> frozenset[Primary]:
+def instances_demoted_and_repromoted(graph: Graph) -> frozenset[PromotedInstance]:
     """Return the clone instances that the plan demotes and then promotes again on the same node."""
     return _instances_with_operation(graph, "demote") & _instances_with_operation(graph, "promote")
 
 
-def _instances_with_operation(graph: Graph, operation: str) -> frozenset[Primary]:
+def _instances_with_operation(graph: Graph, operation: str) -> frozenset[PromotedInstance]:
     return frozenset((action.resource, action.node) for action in graph.actions if action.operation == operation)
 
 
-def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[Primary]) -> tuple[Graph, set[int]] | None:
+def bypass_replica_start(graph: Graph, start: Action, primaries: Collection[PromotedInstance]) -> tuple[Graph, set[int]] | None:
     """Let the recovery of a failed promoted instance (a primary) go ahead while a replica's `start` is still in progress.
 
     Return `graph` without that replica's actions, and the ids of the other actions that must still wait for the start.
@@ -218,7 +218,7 @@ def _is_clone_started_event(action: Action) -> bool:
     return action.kind is ActionKind.PSEUDO and action.operation_key == f"{action.resource}_running_0"
 
 
-def _promotes_instance_outside_primaries(action: Action, resource: str, primaries: Collection[Primary]) -> bool:
+def _promotes_instance_outside_primaries(action: Action, resource: str, primaries: Collection[PromotedInstance]) -> bool:
     is_promotion = action.operation == "promote" and action.resource == resource
     return is_promotion and (action.resource, action.node) not in primaries
 

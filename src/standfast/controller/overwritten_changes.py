@@ -8,7 +8,7 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Refused, notice, warning
 from standfast.cib.change_format import Change, Operation, OpKind
 from standfast.cib.cib_document import Cib, compact_xml, parse_xml
-from standfast.cib.cib_effects import KeepDropped, Past, Reapplied
+from standfast.cib.cib_effects import BackUpDroppedCib, ConfigurationAncestry, OverwrittenCibHandled
 from standfast.cib.document_choice import advice_to_restore_overwritten_cib
 from standfast.cib.merge_documents import MergeSource, configuration_with_merged_changes
 from standfast.cib.replicated_cib import ReplicatedCib
@@ -39,7 +39,7 @@ class OverwrittenChangeReplay:
         managers: PresentManagers,
         replica: ReplicatedCib,
         out: OutgoingMessages,
-        step: Callable[[Reapplied], None],
+        step: Callable[[OverwrittenCibHandled], None],
     ) -> None:
         """Initialize the recovery for the node `name`.
 
@@ -53,7 +53,7 @@ class OverwrittenChangeReplay:
         self._number = 0
         self._attempts = 0
 
-    def on_configuration_dropped(self, dropped: KeepDropped) -> None:
+    def on_configuration_dropped(self, dropped: BackUpDroppedCib) -> None:
         name = f"cib-{dropped.version}-{self._out.now.wall_s}.xml"
         self._out.add(SaveDroppedCib(name, dropped.xml))
         own = f"the configuration {dropped.version} of this node"
@@ -78,7 +78,7 @@ class OverwrittenChangeReplay:
             cib,
             self._managers.name(NodeId(due.owner)),
             due.common,
-            MergeSource(self._oldest_overwritten_cib(), Past(), self._name),
+            MergeSource(self._oldest_overwritten_cib(), ConfigurationAncestry(), self._name),
         )
         if merged is None:
             self._reapply_next_lost_configuration()
@@ -133,7 +133,7 @@ class OverwrittenChangeReplay:
 
     def _reapply_next_lost_configuration(self) -> None:
         self._attempts = 0
-        self._step(Reapplied())
+        self._step(OverwrittenCibHandled())
         self.reapply_oldest_lost_configuration()
 
     def check(self) -> None:

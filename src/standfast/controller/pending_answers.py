@@ -18,12 +18,12 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, Report, error, warning
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Version
-from standfast.cib.replicated_cib import NO_RECORD, Record, ReplicatedCib
+from standfast.cib.replicated_cib import NO_RECORD, JournalRecordId, ReplicatedCib
 from standfast.controller import cib_queries, manager_messages
 from standfast.controller.manager_messages import ManagerMessage
-from standfast.controller.node_effects import Answer, DiskFailed, ToEngine
+from standfast.controller.node_effects import DiskFailed, ReplyToClient, ToEngine
 from standfast.controller.present_managers import PresentManagers
-from standfast.engine.engine_contract import Broadcast, Congested
+from standfast.engine.engine_contract import Broadcast, CongestionChanged
 
 WAITING_REQUESTS_MAX = 4096
 JOURNAL_WRITE_REQUEST_DELAY_US = US_PER_S
@@ -32,7 +32,7 @@ SAVE_CONFIRMATION_TIMEOUT_US = 5 * US_PER_S
 """How long a client waits for enough members to save its CIB change to disk. After that it gets a reply with a warning."""
 
 Json = dict[str, Any]
-Line = tuple[int, Json]
+ClientReply = tuple[int, Json]
 """A reply to a client: (connection id, JSON message)."""
 
 
@@ -43,10 +43,10 @@ class Requester:
     connection: int
     id: Any
 
-    def success_reply(self, **fields: Any) -> Line:
+    def success_reply(self, **fields: Any) -> ClientReply:
         return self.connection, {"id": self.id, "ok": True, **fields}
 
-    def failure_reply(self, refusal: Refused) -> Line:
+    def failure_reply(self, refusal: Refused) -> ClientReply:
         reports = [_report_to_json(report) for report in refusal.reports]
         return self.connection, {"id": self.id, "ok": False, "exit_code": refusal.exit_code, "reports": reports}
 
@@ -135,7 +135,7 @@ class PendingAnswers:
         if waiting is not None and waiting.stable_at is None:
             self.on_change_applied(message_number, position, version, changed_configuration=True)
 
-    def on_change_refused(self, message_number: int, refusal: Refused) -> list[Line]:
+    def on_change_refused(self, message_number: int, refusal: Refused) -> list[ClientReply]:
         waiting = self._changes.pop(message_number, None)
         if waiting is None:
             return []
@@ -155,7 +155,9 @@ class PendingAnswers:
             if is_agreed or change.stable_at[0] == view:
                 change.since_us = now_us
 
-    def take_confirmed_replies(self, now_us: int, decide_reply: Callable[[Version, bool], Json | Refused | None]) -> list[Line]:
+    def take_confirmed_replies(
+        self, now_us: int, decide_reply: Callable[[Version, bool], Json | Refused | None]
+    ) -> list[ClientReply]:
         """Remove and return the client replies that can be sent now, because their CIB changes are saved or have timed out.
 
         `decide_reply(version, is_late)` returns, for each change, extra reply fields, a refusal, or None to keep waiting.
@@ -215,7 +217,7 @@ class PendingAnswers:
         self._plans[-self._token] = (requester, render)
         return -self._token
 
-    def on_plan_made(self, request_number: int, plan: object | None, fault: Report | None) -> list[Line]:
+    def on_plan_made(self, request_number: int, plan: object | None, fault: Report | None) -> list[ClientReply]:
         asker, render = self._plans.pop(request_number, (None, None))
         if asker is None or render is None:
             return []
@@ -233,7 +235,7 @@ class PendingAnswers:
         self._settled[self._token] = (requester, now_us + int(timeout_s * US_PER_S))
         return self._token
 
-    def on_cluster_idle(self, request_id: int) -> list[Line]:
+    def on_cluster_idle(self, request_id: int) -> list[ClientReply]:
         asker, _ = self._settled.pop(request_id, (None, 0))
         if asker is None:
             return []
@@ -251,7 +253,7 @@ class PendingAnswers:
         dues = [due_us for change in self._changes.values() if (due_us := change.due_us()) is not None]
         return min((*(at_us for _, at_us in self._settled.values()), *dues), default=None)
 
-    def take_idle_timeout_replies(self, now_us: int) -> list[Line]:
+    def take_idle_timeout_replies(self, now_us: int) -> list[ClientReply]:
         late = [token for token, (_, at_us) in self._settled.items() if now_us >= at_us]
         return [self._settled.pop(token)[0].success_reply(stable=False) for token in late]
 
@@ -264,7 +266,7 @@ class PendingAnswers:
     def is_fencing_result_awaited(self, request_id: int) -> bool:
         return request_id in self._fences
 
-    def on_fencing_result(self, request_id: int, refusal: Refused | None, delegate: str) -> list[Line]:
+    def on_fencing_result(self, request_id: int, refusal: Refused | None, delegate: str) -> list[ClientReply]:
         asker = self._fences.pop(request_id, None)
         if asker is None:
             return []
@@ -272,12 +274,12 @@ class PendingAnswers:
             return [asker.failure_reply(refusal)]
         return [asker.success_reply(delegate=delegate)]
 
-    def subscribe(self, requester: Requester) -> list[Line]:
+    def subscribe(self, requester: Requester) -> list[ClientReply]:
         self._allocate_request_id()
         self._subscribers[requester.connection] = requester
         return [requester.success_reply(event={"kind": "hello"}, end=False)]
 
-    def publish_event(self, kind: str, **fields: Any) -> list[Line]:
+    def publish_event(self, kind: str, **fields: Any) -> list[ClientReply]:
         event = {"kind": kind, **fields}
         return [a.success_reply(event=event, end=False) for a in self._subscribers.values()]
 
@@ -288,7 +290,7 @@ class PendingAnswers:
         self._fences = {token: each for token, each in self._fences.items() if each.connection != connection}
         self._subscribers.pop(connection, None)
 
-    def on_cib_replaced(self) -> list[Line]:
+    def on_cib_replaced(self) -> list[ClientReply]:
         """Return failure replies for the clients whose CIB changes were lost because another node's CIB replaced this node's.
 
         These are the changes that were applied here, but not yet confirmed to their clients.
@@ -303,7 +305,7 @@ class PendingAnswers:
         gone = [self._changes.pop(number) for number in numbers]
         return [c.asker.failure_reply(Refused(reports, exit_code=EXIT_DISCONNECTED)) for c in gone]
 
-    def on_congestion(self, congestion: Congested) -> list[Line]:
+    def on_congestion(self, congestion: CongestionChanged) -> list[ClientReply]:
         """Return failure replies for the CIB changes that are not applied yet, because the cluster layer is congested. The
         changes may still be applied later.
         """
@@ -312,7 +314,7 @@ class PendingAnswers:
         self._changes = {number: change for number, change in self._changes.items() if change.stable_at is not None}
         return out
 
-    def on_view_lost(self) -> list[Line]:
+    def on_view_lost(self) -> list[ClientReply]:
         """Return failure replies for all pending CIB changes and fencing requests, because this node has lost its membership
         and cannot know their outcome.
         """
@@ -321,14 +323,14 @@ class PendingAnswers:
         self._changes.clear()
         return out + self._fail_fencing_requests(refusal)
 
-    def on_excluded_from_cluster(self) -> list[Line]:
+    def on_excluded_from_cluster(self) -> list[ClientReply]:
         """Return failure replies for all pending fencing requests, because the cluster may have carried on without this node.
 
         The requests may be outdated: a node that was to be fenced may have rejoined in the meantime.
         """
         return self._fail_fencing_requests(_membership_lost_refusal("this node was frozen, starved or cut off"))
 
-    def _fail_fencing_requests(self, refusal: Refused) -> list[Line]:
+    def _fail_fencing_requests(self, refusal: Refused) -> list[ClientReply]:
         out = [asker.failure_reply(refusal) for asker in self._fences.values()]
         self._fences.clear()
         return out
@@ -361,7 +363,7 @@ def _membership_lost_refusal(why: str) -> Refused:
     return Refused(error("controller.view-lost", what, why, remedy), exit_code=EXIT_DISCONNECTED)
 
 
-def congestion_report(congestion: Congested) -> Report:
+def congestion_report(congestion: CongestionChanged) -> Report:
     return error(
         "controller.not-taken",
         "the change has not been applied yet, but may still be applied later",
@@ -410,8 +412,8 @@ class JournalConfirmations:
     def __init__(self, managers: PresentManagers, replica: ReplicatedCib) -> None:
         self._managers = managers
         self._replica = replica
-        self._peer_records: dict[NodeId, Record] = {}
-        self._reported_record: Record = NO_RECORD
+        self._peer_records: dict[NodeId, JournalRecordId] = {}
+        self._reported_record: JournalRecordId = NO_RECORD
         # The number of the broadcast that tells the other members which CIB version this node has saved.
         # It is 0 unless that broadcast is still undelivered.
         self.report_in_transit = 0
@@ -440,7 +442,7 @@ class JournalConfirmations:
             return False
         return len(self._managers.members) > 1
 
-    def on_disk_failed(self, event: DiskFailed) -> tuple[ToEngine | Answer, ...]:
+    def on_disk_failed(self, event: DiskFailed) -> tuple[ToEngine | ReplyToClient, ...]:
         """Record that this node can no longer save the CIB to disk.
 
         Return the outgoing messages and client replies that were held back for the failed write. They are changed so that they
@@ -460,8 +462,8 @@ class JournalConfirmations:
         self._reported_record = NO_RECORD
         self._managers.without_journal.pop(self._managers.local, None)
 
-    def _with_journal_marked_failed(self, effect: ToEngine | Answer) -> ToEngine | Answer:
-        if isinstance(effect, Answer):
+    def _with_journal_marked_failed(self, effect: ToEngine | ReplyToClient) -> ToEngine | ReplyToClient:
+        if isinstance(effect, ReplyToClient):
             if not effect.confirms or not effect.message.get("ok"):
                 return effect
             version = Version(*map(int, effect.message["version"].split(".")))

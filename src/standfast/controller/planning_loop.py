@@ -15,7 +15,7 @@ from standfast.controller.batch_and_migration_limits import TransitionLimits
 from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.overlapping_transitions import (
     FENCING_OPERATION,
-    Primary,
+    PromotedInstance,
     independent_actions_graph,
     instances_demoted_and_repromoted,
 )
@@ -127,7 +127,7 @@ class DelayedStartCancelled:
     reason: str
 
 
-Feedback = PlanAgain | FencingFailed | DelayedStartReleased | DelayedStartCancelled
+CoordinatorFeedback = PlanAgain | FencingFailed | DelayedStartReleased | DelayedStartCancelled
 """Messages to the coordinator about fencing (fencing_actions.py) and about delayed starts (lost_host_start_delay.py,
 openstack_start_gate.py).
 """
@@ -177,7 +177,7 @@ class Coordinator:
 
         The transition resumes if a new plan consists of exactly these operations.
         """
-        self._primaries: frozenset[Primary] = frozenset()
+        self._primaries: frozenset[PromotedInstance] = frozenset()
         """Promoted instances that failed while another instance of the same clone was starting.
 
         They are promoted again without waiting for that start to finish.
@@ -277,7 +277,7 @@ class Coordinator:
             self._schedule_replan_no_later_than(now_us + max(1, plan.recheck_s - now_s) * US_PER_S)
         under_way = self._earlier.awaited_operations
         starting = {action.resource for action in under_way if action.operation == "start"}
-        primaries: frozenset[Primary] = frozenset()
+        primaries: frozenset[PromotedInstance] = frozenset()
         if starting:
             primaries = self._primaries | instances_demoted_and_repromoted(plan.graph)
         self._primaries = frozenset(primary for primary in primaries if primary[0] in starting)
@@ -359,7 +359,7 @@ class Coordinator:
         """Suspend the deadline of a start action that is being delayed on purpose, so that the delay does not time it out."""
         self._deadline_us.pop(action_id, None)
 
-    def on_action_feedback_or_replan(self, now_us: int, feedback: Feedback) -> tuple[Effect, ...]:
+    def on_action_feedback_or_replan(self, now_us: int, feedback: CoordinatorFeedback) -> tuple[Effect, ...]:
         """Handle feedback about a fencing action or a delayed start, or a request to replan."""
         match feedback:
             case PlanAgain(reason):

@@ -16,7 +16,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Report
 from standfast.controller.node_effects import Now
-from standfast.engine.engine_contract import LostNodes, Quorum, View
+from standfast.engine.engine_contract import NodesDeclaredLost, Quorum, View
 
 CLOCK_JUMP_THRESHOLD_S = 5
 """A wall clock that jumps by at least this many seconds counts as reset. Smaller differences may be message latency."""
@@ -371,7 +371,7 @@ class FencingGracePeriod:
 
     def __init__(self, managers: PresentManagers) -> None:
         self._managers = managers
-        self._last_report: LostNodes | None = None
+        self._last_report: NodesDeclaredLost | None = None
         self._awaited: dict[NodeId, None] = {}
 
     def reason_to_delay_fencing(self, node: str, node_name: str) -> str:
@@ -388,7 +388,7 @@ class FencingGracePeriod:
             return f"{node_name} is not fenced from here: this host itself is cut off ({said.cut_off})"
         return f"{node_name} is lost: it will be fenced unless it returns shortly"
 
-    def on_lost_nodes(self, report: LostNodes) -> bool:
+    def on_lost_nodes(self, report: NodesDeclaredLost) -> bool:
         """Store the cluster layer's report of lost nodes. Return True if a postponed fencing may proceed as a result."""
         self._last_report = report
         if report.cut_off:

@@ -29,7 +29,7 @@ ANNOUNCEMENT_TIMEOUT_US = 3 * US_PER_S
 SECRET_TIMESTAMP_US_MAX = 2**62
 
 
-class Announcement(msgspec.Struct, frozen=True, tag="announcement"):
+class SecretVersionList(msgspec.Struct, frozen=True, tag="announcement"):
     """A message that lists the names and versions of the sender's secrets, without their values.
 
     If `asks` is True, every other member replies with its own list.
@@ -39,7 +39,7 @@ class Announcement(msgspec.Struct, frozen=True, tag="announcement"):
     asks: bool = False
 
 
-class Value(msgspec.Struct, frozen=True):
+class SecretInTransit(msgspec.Struct, frozen=True):
     """One secret in transit. `data` is empty for a deletion."""
 
     key: SecretParameterId
@@ -50,13 +50,13 @@ class Value(msgspec.Struct, frozen=True):
         return f"Value({self.key})"  # Leave out the secret's data, because an error report may quote this object.
 
 
-class Batch(msgspec.Struct, frozen=True, tag="batch"):
+class SecretBatch(msgspec.Struct, frozen=True, tag="batch"):
     """A message that carries the values of secrets that at least one member lacks."""
 
-    values: tuple[Value, ...]
+    values: tuple[SecretInTransit, ...]
 
 
-Message = Announcement | Batch
+Message = SecretVersionList | SecretBatch
 _CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("secrets", Message)
 SECRET_MESSAGE_PREFIX = _CODEC.prefix
 """Every encoded message of this module starts with these bytes."""
@@ -66,7 +66,7 @@ encode = _CODEC.encode
 def decode(payload: bytes) -> Message:
     """Decode a payload that starts with SECRET_MESSAGE_PREFIX. Raise Malformed if it is invalid."""
     message = _CODEC.decode(payload)
-    if isinstance(message, Batch):
+    if isinstance(message, SecretBatch):
         if any(len(value.data) > SECRET_BYTES_MAX for value in message.values):
             raise Malformed("secrets", "a value is too long")
         versions = tuple((value.key, value.version) for value in message.values)
@@ -138,7 +138,7 @@ class SecretExchange:
             self._versions[self._local] = own
             self._announce_us = now_us
 
-    def on_announcement(self, now_us: int, sender: NodeId, message: Announcement) -> None:
+    def on_announcement(self, now_us: int, sender: NodeId, message: SecretVersionList) -> None:
         """Record which versions of the secrets the node `sender` has. This node's own announcements arrive here too."""
         if sender == self._local:
             self._asks = self._asks and not message.asks
@@ -156,14 +156,14 @@ class SecretExchange:
             self._announce_us = now_us
             self._sent.clear()
 
-    def values_to_store(self, batch: Batch) -> tuple[Value, ...]:
+    def values_to_store(self, batch: SecretBatch) -> tuple[SecretInTransit, ...]:
         """Return the secrets of a delivered batch that are newer than this node's."""
         own = self._versions[self._local]
         return tuple(value for value in batch.values if self.is_encrypted and _is_older(own.get(value.key), value.version))
 
     # ---- what to send ----
 
-    def take_due_version_announcement(self, now_us: int) -> Announcement | None:
+    def take_due_version_announcement(self, now_us: int) -> SecretVersionList | None:
         """Return the list of this node's secret versions if it is due to be broadcast, or None.
 
         The list is due again every RESEND_INTERVAL_US until it has been delivered.
@@ -171,7 +171,7 @@ class SecretExchange:
         if self._announce_us is None or now_us < self._announce_us or len(self._members) < 2:
             return None
         self._announce_us = now_us + RESEND_INTERVAL_US
-        return Announcement(tuple(self._versions[self._local].items()), self._asks)
+        return SecretVersionList(tuple(self._versions[self._local].items()), self._asks)
 
     def secrets_to_broadcast(self, now_us: int) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose values this node must broadcast now."""

@@ -26,7 +26,7 @@ class ServedAddress:
     interface: str
 
 
-Changes = tuple[tuple[ServedAddress, bool], ...]
+AddressStateChanges = tuple[tuple[ServedAddress, bool], ...]
 """Pairs of a failover IP and its new state: True if it has come up, False if it has gone down."""
 
 
@@ -41,7 +41,7 @@ class ServedAddressTracker:
         self._started: dict[str, ServedAddress] = {}
         self._up: dict[str, ServedAddress] = {}
 
-    def on_ip_operation_request(self, request: KeeperRequest) -> Changes:
+    def on_ip_operation_request(self, request: KeeperRequest) -> AddressStateChanges:
         match request:
             case RunIpOperation(action="start" | "monitor"):
                 self._operations[request.run] = request
@@ -51,7 +51,7 @@ class ServedAddressTracker:
                 self._operations.pop(request.run, None)
         return ()
 
-    def on_ip_result_or_state_change(self, answer: NativeOperationDone | NativeResourceStateChanged) -> Changes:
+    def on_ip_result_or_state_change(self, answer: NativeOperationDone | NativeResourceStateChanged) -> AddressStateChanges:
         if isinstance(answer, NativeOperationDone):
             operation = self._operations.pop(answer.run, None)
             return () if operation is None else self._update_address_state(operation.resource, _address_of(operation), answer.rc)
@@ -60,7 +60,7 @@ class ServedAddressTracker:
             return ()
         return self._update_address_state(answer.resource, self._started.get(answer.resource), answer.rc)
 
-    def _update_address_state(self, resource: str, address: ServedAddress | None, rc: int) -> Changes:
+    def _update_address_state(self, resource: str, address: ServedAddress | None, rc: int) -> AddressStateChanges:
         self._started.pop(resource, None)
         before = self._up.pop(resource, None)
         if address is not None and rc in (Rc.OK, Rc.DEGRADED):

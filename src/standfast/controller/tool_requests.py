@@ -32,12 +32,12 @@ from standfast.cib.restricted_change import permitted_operations
 from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator_election import CoordinatorRole
 from standfast.controller.local_node import LocalNode
-from standfast.controller.manager_messages import Forget, RemoteOrder
+from standfast.controller.manager_messages import ForgetResourceHistory, RelayRemoteNodeCommand
 from standfast.controller.node_effects import AskPlan, ClientRequested, FailureProofUpdated
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Json, Requester, congestion_report
 from standfast.controller.status_records import NodeKey
-from standfast.engine.engine_contract import Congested
+from standfast.engine.engine_contract import CongestionChanged
 
 CIB_SYNC_TIMEOUT_US = 10 * US_PER_S
 """How long a request may wait for the members to agree on a CIB. This is shorter than the tools' own timeout."""
@@ -57,13 +57,13 @@ class ToolRequestDispatcher:
     """
 
     def __init__(
-        self, node: LocalNode, role: CoordinatorRole, replica: ReplicatedCib, out: OutgoingMessages, verbs: Verbs
+        self, node: LocalNode, role: CoordinatorRole, replica: ReplicatedCib, out: OutgoingMessages, verbs: HandlersByVerb
     ) -> None:
         self.node = node
         self.role = role
         self.replica = replica
         self.out = out
-        self.congestion: Congested | None = None
+        self.congestion: CongestionChanged | None = None
         self.proof: Json | None = None
         self._verbs = verbs
         self._deferred: list[tuple[int, ClientRequested]] = []
@@ -171,7 +171,7 @@ class ApiRequest:
         client: str,
         answer: Json,
         *,
-        forgotten: Histories = (),
+        forgotten: ResourceHistoryKeys = (),
         base: str = "",
     ) -> None:
         """Submit a CIB change. Reply with `answer` and the new version once enough nodes have saved the change.
@@ -193,11 +193,13 @@ class ApiRequest:
 
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))
         number = self.out.send(
-            Change(operations, self.out.cib_change_origin(user, client)), order=Forget(own) if own else None, base=base
+            Change(operations, self.out.cib_change_origin(user, client)),
+            order=ForgetResourceHistory(own) if own else None,
+            base=base,
         )
         for remote, resource in forgotten:
             if isinstance(remote, str):
-                self.out.propose(order=RemoteOrder(remote, Forget(((NodeId(0), resource),))))
+                self.out.propose(order=RelayRemoteNodeCommand(remote, ForgetResourceHistory(((NodeId(0), resource),))))
         self.out.answers.register_change_waiter(number, self.asker, answer)
 
     def _config_version_for_acl_check(self, base_version: str) -> str:
@@ -263,8 +265,8 @@ class ApiRequest:
         )
 
 
-Verbs = Mapping[str, Callable[[ApiRequest], None]]
-Histories = tuple[tuple[NodeKey, str], ...]
+HandlersByVerb = Mapping[str, Callable[[ApiRequest], None]]
+ResourceHistoryKeys = tuple[tuple[NodeKey, str], ...]
 
 
 def usage_error(name: str, why: str) -> Refused:

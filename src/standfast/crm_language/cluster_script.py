@@ -26,8 +26,8 @@ SCRIPT_ACTION_KINDS = ("cib", "crm", "include", "install", "service", "call", "c
                        "apply", "apply_local", "report")  # fmt: skip
 
 Yaml = Mapping[str, Any]
-Load = Callable[[str], "Script"]
-Describe = Callable[[str], AgentMetadata | None]
+ScriptLoader = Callable[[str], "Script"]
+AgentMetadataLookup = Callable[[str], AgentMetadata | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class Script:
     """False if some parameters are unknown because an included agent is not installed here."""
 
 
-def read_script(name: str, data: Any, load_script: Load, get_metadata: Describe) -> Script:
+def read_script(name: str, data: Any, load_script: ScriptLoader, get_metadata: AgentMetadataLookup) -> Script:
     """Build a Script from its YAML data. Raise Refused if the data is invalid.
 
     The callback `load_script` returns an included script, and `get_metadata` returns the metadata of an included agent.
@@ -168,7 +168,11 @@ def _build_script_for_agent(name: str, include: Yaml, agent: str, metadata: Agen
 
 
 def _parse_include(
-    item: Yaml, script: str, script_parameters: Sequence[ScriptParameter], load_script: Load, get_metadata: Describe
+    item: Yaml,
+    script: str,
+    script_parameters: Sequence[ScriptParameter],
+    load_script: ScriptLoader,
+    get_metadata: AgentMetadataLookup,
 ) -> IncludedScript:
     is_required = _yaml_scalar_to_bool(item.get("required", True))
     if "agent" in item:

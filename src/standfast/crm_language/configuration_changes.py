@@ -28,7 +28,7 @@ from standfast.crm_language.configuration_text import is_same_configuration
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 
 Json = dict[str, object]
-Key = tuple[str, str, str]
+ObjectKey = tuple[str, str, str]
 """Identifies a top-level object as (section, tag, id). For a whole section, tag and id are empty."""
 
 COMMIT_ATTEMPTS_MAX = 8
@@ -55,7 +55,7 @@ _AUTOMATIC_NODE_ATTRIBUTES = frozenset(("id", "uname", "type"))
 class ObjectDifference:
     """A top-level object before and after a change. None means that the object does not exist."""
 
-    key: Key
+    key: ObjectKey
     before: etree._Element | None
     after: etree._Element | None
 
@@ -213,8 +213,8 @@ def merge(base: Configuration, mine: Configuration, theirs: Configuration) -> Co
     return merged
 
 
-def _top_level_objects_by_key(configuration: Configuration) -> dict[Key, etree._Element]:
-    found: dict[Key, etree._Element] = {}
+def _top_level_objects_by_key(configuration: Configuration) -> dict[ObjectKey, etree._Element]:
+    found: dict[ObjectKey, etree._Element] = {}
     for section in configuration.configuration.iterchildren(etree.Element):
         name = str(section.tag)
         if name in _SECTIONS_REPLACED_WHOLE:

@@ -54,9 +54,9 @@ from standfast.fencing.fencing_devices import can_fence
 from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, interval_ms, option_value
 
 Metadata = AgentMetadata
-Agents = Callable[[str, str, str], AgentMetadata | None]
+AgentMetadataLookup = Callable[[str, str, str], AgentMetadata | None]
 """A function that takes an agent's class, provider and type, and returns its metadata, or None if it is not installed."""
-HostAddresses = Callable[[], Mapping[str, str]]
+HostAddressLookup = Callable[[], Mapping[str, str]]
 """A function that returns the hosts' permanent addresses, each mapped to its host's name. No resource may manage them."""
 
 FENCE_AGENT_HINT_BY_GLUE_PLUGIN = {
@@ -107,7 +107,7 @@ def parse_duration_ms(text: str | None) -> int | None:
 class CheckContext:
     """Data shared by the checks of all objects. The configuration must not change while it is in use."""
 
-    def __init__(self, configuration: Configuration, host_addresses: HostAddresses, is_watched: Callable[[], bool]) -> None:
+    def __init__(self, configuration: Configuration, host_addresses: HostAddressLookup, is_watched: Callable[[], bool]) -> None:
         self.configuration = configuration
         self.is_watched = is_watched
         self.objects = configuration.objects()
@@ -137,11 +137,11 @@ def default_timeout_ms(objects: Iterable[ConfigObject]) -> int:
 
 def check(
     configuration: Configuration,
-    agents: Agents,
+    agents: AgentMetadataLookup,
     only: Collection[str] | None = None,
     *,
     is_two_node: Callable[[], bool] = lambda: False,
-    host_addresses: HostAddresses = dict,
+    host_addresses: HostAddressLookup = dict,
     is_watched: Callable[[], bool] = lambda: True,
     is_ipv6_router: Callable[[], bool] = lambda: False,
 ) -> tuple[Report, ...]:
@@ -177,10 +177,10 @@ def check(
 
 def check_new_definition(
     configuration: Configuration,
-    agents: Agents,
+    agents: AgentMetadataLookup,
     ident: str,
     *,
-    host_addresses: HostAddresses,
+    host_addresses: HostAddressLookup,
     is_ipv6_router: Callable[[], bool],
 ) -> tuple[Report, ...]:
     """Return the errors and warnings that concern only the newly defined object `ident`.
@@ -219,7 +219,7 @@ def parameters_of(element: etree._Element) -> dict[str, str]:
     return {pair.get("name", ""): pair.get("value", "") for pair in pairs if pair.get("name")}
 
 
-def _check_object(context: CheckContext, item: ConfigObject, agents: Agents) -> Iterator[Report]:
+def _check_object(context: CheckContext, item: ConfigObject, agents: AgentMetadataLookup) -> Iterator[Report]:
     if item.keyword in ("primitive", "rsc_template"):
         yield from _check_primitive(context, item, agents)
     elif item.keyword in grammar_tables.CONTAINER_KEYWORDS:
@@ -247,7 +247,7 @@ def _check_acl_xpath_quotes(item: ConfigObject) -> Iterator[Report]:
         yield warning("crm.acl-xpath-unquoted", what, why, remedy)
 
 
-def _check_primitive(context: CheckContext, item: ConfigObject, agents: Agents) -> Iterator[Report]:
+def _check_primitive(context: CheckContext, item: ConfigObject, agents: AgentMetadataLookup) -> Iterator[Report]:
     element = merge_primitive_with_template(context.configuration, item.element)
     if element is None:
         yield error("crm.no-template", f"{item.ident}: there is no template {item.element.get('template')}")
@@ -476,7 +476,9 @@ def _check_fencing_topology(context: CheckContext, item: ConfigObject) -> Iterat
                 yield warning("crm.no-device", f"{item.ident}: {device} is not a stonith resource")
 
 
-def _check_unique_parameters(context: CheckContext, agents: Agents, only_ids: Collection[str] | None) -> Iterator[Report]:
+def _check_unique_parameters(
+    context: CheckContext, agents: AgentMetadataLookup, only_ids: Collection[str] | None
+) -> Iterator[Report]:
     """Yield an error if resources share the value of a parameter that the agent marks as unique, such as an address."""
     users: dict[tuple[str, str, str, str, str], list[str]] = {}
     for item in context.objects:

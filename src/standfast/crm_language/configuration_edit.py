@@ -60,10 +60,10 @@ class LoadMethod(StrEnum):
 _CONSTRAINT_TARGET_KEYWORDS = (*grammar_tables.RESOURCE_KEYWORDS, "tag")
 """The kinds of object that a constraint can refer to."""
 
-Changed = tuple[Configuration, tuple[Report, ...]]
+ConfigurationAndReports = tuple[Configuration, tuple[Report, ...]]
 
 
-def apply_definition(configuration: Configuration, definition: Definition) -> Changed:
+def apply_definition(configuration: Configuration, definition: Definition) -> ConfigurationAndReports:
     """Return a copy of the configuration with one crm statement applied, and notices for the user.
 
     Most statements create a new object. The statements `node`, `property` and `monitor` can add to an existing one.
@@ -102,7 +102,7 @@ def load(
     method: LoadMethod,
     selected_objects: Sequence[ConfigObject] = (),
     running: Collection[str] = (),
-) -> Changed:
+) -> ConfigurationAndReports:
     """Apply the parsed statements of a file or editor session, and return the new configuration with notices for the user.
 
     `method` says what happens to the existing objects. With LoadMethod.EDIT, the statements may add new objects, but may
@@ -185,7 +185,9 @@ def _split_nested_resources(definitions: Sequence[Definition]) -> list[Definitio
     return found
 
 
-def delete(configuration: Configuration, names: Sequence[str], running: Collection[str] = (), is_forced: bool = False) -> Changed:
+def delete(
+    configuration: Configuration, names: Sequence[str], running: Collection[str] = (), is_forced: bool = False
+) -> ConfigurationAndReports:
     """Delete objects by id, or nodes by name, along with their dependents. With `is_forced`, ignore missing objects."""
     draft = WorkingCopy(configuration.copy(), running)
     users: dict[str, list[ConfigObject]] = {}
@@ -223,7 +225,7 @@ def resources_stopped_by_deleting(item: ConfigObject) -> list[str]:
     return [item.ident, *(child.get("id") or "" for child in item.element.iterdescendants(*grammar_tables.CONTAINER_MEMBER_TAGS))]
 
 
-def rename(configuration: Configuration, old: str, new: str, running: Collection[str] = ()) -> Changed:
+def rename(configuration: Configuration, old: str, new: str, running: Collection[str] = ()) -> ConfigurationAndReports:
     """Rename an object that is not running, and update all references to it. The ids of its children are unchanged."""
     draft = WorkingCopy(configuration.copy(), running)
     item = draft.document.find(old)

@@ -23,7 +23,7 @@ from standfast.crm_language.format_objects import (
     value_masked_by_patterns,
 )
 from standfast.crm_language.lexer import split_into_statements
-from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider
+from standfast.crm_language.parse_objects import OcfProviderLookup, assume_heartbeat_provider
 from standfast.crm_language.statement_parser import parse
 
 DEFAULT_MASK_PATTERNS = ("passw*", MASK_ALL_SECRETS_KEYWORD)
@@ -39,7 +39,7 @@ def show(
     configuration: Configuration,
     objects: Iterable[ConfigObject] | None = None,
     masked_patterns: Sequence[str] = (),
-    providers: Providers = assume_heartbeat_provider,
+    providers: OcfProviderLookup = assume_heartbeat_provider,
 ) -> str:
     """Return the statements for `objects` (default: all), without a trailing newline."""
     chosen = configuration.objects() if objects is None else list(objects)

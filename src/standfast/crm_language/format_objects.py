@@ -16,7 +16,7 @@ from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 from standfast.crm_language import grammar_tables
-from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider, split_agent_spec
+from standfast.crm_language.parse_objects import OcfProviderLookup, assume_heartbeat_provider, split_agent_spec
 
 UNQUOTED_VALUE_PATTERN = re.compile(r"[\w.-]+")
 ATTRIBUTE_NAME_CACHE_SIZE = 1024
@@ -44,7 +44,7 @@ class FormatContext:
     referenced: frozenset[tuple[str, str]] = frozenset()
     obscured: tuple[str, ...] = ()
     nodes: int = 0
-    providers: Providers = assume_heartbeat_provider
+    providers: OcfProviderLookup = assume_heartbeat_provider
 
     def is_referenced(self, element: etree._Element) -> bool:
         """Return True if an `id-ref` elsewhere refers to this element."""

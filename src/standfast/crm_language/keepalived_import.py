@@ -44,7 +44,7 @@ _HOST_CONDITION_PATTERN = re.compile(r"\s*@(\^?)(\S+)(.*)")
 _VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)")
 _VARIABLE_REFERENCE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)(?=\s|$)")
 
-Include = Callable[[str, str], Iterable[tuple[str, str]]]
+IncludeReader = Callable[[str, str], Iterable[tuple[str, str]]]
 """The type of the callback that reads the files named by an `include` line.
 
 It takes the line's glob pattern and the path of the including file. It returns (path, text) for each matching file.
@@ -170,7 +170,7 @@ _ADDRESS_KEYWORDS = frozenset(("dev", "label", "brd", "scope"))
 _SINGLE_VALUE_KEYWORDS = frozenset(("interface", "priority", "script", "interval", "timeout", "fall", "rise", "weight"))
 
 
-def read(text: str, source: str = "keepalived.conf", host: str = "", include: Include = lambda *_: ()) -> KeepalivedConf:
+def read(text: str, source: str = "keepalived.conf", host: str = "", include: IncludeReader = lambda *_: ()) -> KeepalivedConf:
     """Parse the text of a keepalived.conf. Raise Refused for invalid syntax.
 
     A line with keepalived's `@NAME` prefix applies only to the host of that name, so `host` decides which such lines count.
@@ -356,7 +356,7 @@ def _block_name(statement: Statement, source: str) -> str:
 class _Preprocessor:
     """keepalived's preprocessor: expands includes and variables, and drops the lines meant for other hosts."""
 
-    def __init__(self, host: str, include: Include) -> None:
+    def __init__(self, host: str, include: IncludeReader) -> None:
         self._host = host
         self._include = include
         self._names: dict[str, str] = {"_INSTANCE": host} if host else {}

@@ -53,7 +53,7 @@ GROUP_CLONE_SET_TAG_BY_KEYWORD = {"params": "instance_attributes", "meta": "meta
 NODE_SET_TAG_BY_KEYWORD = {"attributes": "instance_attributes", "utilization": "utilization"}
 OP_SET_TAG_BY_KEYWORD = {"op_params": "instance_attributes", "op_meta": "meta_attributes"}
 
-Providers = Callable[[str], tuple[str, ...]]
+OcfProviderLookup = Callable[[str], tuple[str, ...]]
 """The type of a function that returns the OCF providers which have a given agent, such as `IPaddr2`, on this host."""
 
 
@@ -80,7 +80,7 @@ def read_node(cursor: TokenCursor) -> etree._Element:
     return element
 
 
-def read_primitive(cursor: TokenCursor, tag: str, providers: Providers) -> etree._Element:
+def read_primitive(cursor: TokenCursor, tag: str, providers: OcfProviderLookup) -> etree._Element:
     """Parse a `primitive` or `rsc_template` statement."""
     element = new_element(tag, id=cursor.expect_id("an id"))
     if tag == "primitive" and cursor.accept(TEMPLATE_REFERENCE_PATTERN):
@@ -166,7 +166,7 @@ def read_monitor(cursor: TokenCursor) -> etree._Element:
     return element
 
 
-def split_agent_spec(name: str, providers: Providers) -> tuple[str, str, str]:
+def split_agent_spec(name: str, providers: OcfProviderLookup) -> tuple[str, str, str]:
     """Split an agent name `[CLASS:[PROVIDER:]]TYPE` into (class, provider, type), or three empty strings if it is malformed.
 
     If an OCF agent's provider is omitted, choose one that has the agent, preferring heartbeat and then pacemaker. If no
@@ -187,7 +187,7 @@ def split_agent_spec(name: str, providers: Providers) -> tuple[str, str, str]:
     return kind, known[0] if known else "heartbeat", parts[-1]
 
 
-def _read_agent(cursor: TokenCursor, element: etree._Element, providers: Providers) -> None:
+def _read_agent(cursor: TokenCursor, element: etree._Element, providers: OcfProviderLookup) -> None:
     name = cursor.expect(AGENT, "an agent ([CLASS:[PROVIDER:]]TYPE)").group()
     kind, provider, agent_type = split_agent_spec(name, providers)
     if not agent_type:

@@ -152,7 +152,7 @@ def _drop_references(draft: WorkingCopy, deleted_ids: Collection[str], *, quietl
 # ---- resource sets ---------------------------------------------------------------------------------------------------
 
 
-Pairs = frozenset[tuple[str, str]]
+ResourcePairs = frozenset[tuple[str, str]]
 """The pairs of resources that a constraint relates.
 
 In an order, the first of a pair starts before the second. In a colocation, the first runs where the second runs.
@@ -166,7 +166,7 @@ _RESOURCE_ATTRIBUTES_BY_TAG = {"rsc_colocation": (("rsc", "rsc-role"), ("with-rs
 _ROLE_OR_ACTION_ATTRIBUTE_BY_TAG = {"rsc_order": "action"}
 
 
-def constrained_resource_pairs(element: etree._Element) -> Pairs:
+def constrained_resource_pairs(element: etree._Element) -> ResourcePairs:
     """Return the resource pairs implied by the sets of an order or colocation constraint."""
     if element.tag not in ("rsc_order", "rsc_colocation"):
         return frozenset()
@@ -179,7 +179,7 @@ def constrained_resource_pairs(element: etree._Element) -> Pairs:
     return frozenset((one, other) for one, other in (*inside, *between) if one != other)
 
 
-def _deduplicate_references(constraint: etree._Element, resource_id: str) -> Pairs:
+def _deduplicate_references(constraint: etree._Element, resource_id: str) -> ResourcePairs:
     """Make a constraint's resource sets mention the resource `resource_id` only once.
 
     The sets imply relations between pairs of resources, such as "x starts before y". The mention that preserves the most

@@ -22,7 +22,7 @@ from standfast.base.report import Refused, error
 from standfast.compat.xml_text import new_nvpair_id as new_id
 from standfast.crm_language.configuration import member_resources, outermost_container
 
-Tell = Callable[[str], None]
+MessagePrinter = Callable[[str], None]
 """A callback that prints an informational line for the user."""
 _CLONE_TAGS = ("clone", "master")
 
@@ -101,7 +101,7 @@ def delete_nvpair(owner: Element, pair: Element) -> None:
 
 
 def set_resource_attribute(
-    resource: Element, selector: AttributeSelector, value: str, print_message: Tell
+    resource: Element, selector: AttributeSelector, value: str, print_message: MessagePrinter
 ) -> list[ChangedNvpair]:
     """Set the attribute that `selector` names to `value`, on the same resources that Pacemaker's crm_resource would choose.
 
@@ -118,7 +118,9 @@ def set_resource_attribute(
     ]
 
 
-def delete_resource_attribute(resource: Element, selector: AttributeSelector, print_message: Tell) -> list[ChangedNvpair]:
+def delete_resource_attribute(
+    resource: Element, selector: AttributeSelector, print_message: MessagePrinter
+) -> list[ChangedNvpair]:
     """Delete the attribute that `selector` names, from the same resources that Pacemaker's crm_resource would choose.
 
     Raise Refused (exit code 109) if several attributes match.
@@ -137,7 +139,7 @@ def delete_resource_attribute(resource: Element, selector: AttributeSelector, pr
     return found
 
 
-def _find_at_most_one_nvpair(owner: Element, selector: AttributeSelector, print_message: Tell) -> list[Element]:
+def _find_at_most_one_nvpair(owner: Element, selector: AttributeSelector, print_message: MessagePrinter) -> list[Element]:
     found = matching_nvpairs(owner, selector)
     if len(found) > 1:
         _print_matching_attributes(found, selector.name, print_message)
@@ -146,7 +148,9 @@ def _find_at_most_one_nvpair(owner: Element, selector: AttributeSelector, print_
     return found
 
 
-def _resources_to_modify(resource: Element, selector: AttributeSelector, verb: str, print_message: Tell) -> list[Element]:
+def _resources_to_modify(
+    resource: Element, selector: AttributeSelector, verb: str, print_message: MessagePrinter
+) -> list[Element]:
     """Return the resources whose attribute is changed: the named resource, its clone, or its members.
 
     This follows find_matching_attr_resources in Pacemaker's crm_resource_runtime.c.
@@ -169,7 +173,7 @@ def _resources_to_modify(resource: Element, selector: AttributeSelector, verb: s
     return members
 
 
-def _print_ambiguous_attributes(resource: Element, selector: AttributeSelector, print_message: Tell) -> None:
+def _print_ambiguous_attributes(resource: Element, selector: AttributeSelector, print_message: MessagePrinter) -> None:
     """Warn the user if an attribute name occurs more than once in the resource's group or clone, by listing each occurrence.
 
     Print nothing if the user chose one attribute by id or gave --force.
@@ -179,7 +183,7 @@ def _print_ambiguous_attributes(resource: Element, selector: AttributeSelector, 
         _print_matching_attributes(found, selector.name, print_message)
 
 
-def _print_matching_attributes(matches: list[Element], name: str, print_message: Tell) -> None:
+def _print_matching_attributes(matches: list[Element], name: str, print_message: MessagePrinter) -> None:
     print_message(f"Multiple attributes match name={name}")
     for pair in matches:
         print_message(f"  Value: {pair.get('value')} \t(id={pair.get('id')})")

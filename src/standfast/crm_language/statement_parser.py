@@ -29,7 +29,7 @@ from standfast.crm_language.parse_attributes import (
     read_name_value_pairs,
     read_rules,
 )
-from standfast.crm_language.parse_objects import Providers, assume_heartbeat_provider
+from standfast.crm_language.parse_objects import OcfProviderLookup, assume_heartbeat_provider
 
 ID_WITH_COLON_PATTERN = re.compile(r"([\w.-]+):", re.ASCII)
 TAG_ID_PATTERN = re.compile(r"([A-Za-z_][^\s:]*):?")
@@ -304,7 +304,7 @@ def canonical_keyword(word: str) -> str:
     return grammar_tables.KEYWORD_ALIASES.get(written, written) if written in KEYWORDS else ""
 
 
-def parse(statement: Statement, providers: Providers = assume_heartbeat_provider) -> Definition:
+def parse(statement: Statement, providers: OcfProviderLookup = assume_heartbeat_provider) -> Definition:
     """Parse one statement. Raise Refused (`crm.syntax`) with line and column if it is invalid."""
     cursor = TokenCursor(statement)
     written = cursor.take("a keyword").lower()
@@ -322,7 +322,9 @@ def parse(statement: Statement, providers: Providers = assume_heartbeat_provider
     return Definition(keyword, _definition_id(keyword, element), element, statement.where, statement.comments)
 
 
-def parse_text(text: str, source: str = "input", providers: Providers = assume_heartbeat_provider) -> tuple[Definition, ...]:
+def parse_text(
+    text: str, source: str = "input", providers: OcfProviderLookup = assume_heartbeat_provider
+) -> tuple[Definition, ...]:
     """Parse all statements of a text in order. Raise Refused at the first error."""
     return tuple(parse(statement, providers) for statement in split_into_statements(text, source))
 

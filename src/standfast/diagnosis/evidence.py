@@ -15,7 +15,7 @@ from standfast.base.quoting import quoted
 from standfast.diagnosis import readiness_faults, readiness_plan
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.followed_checks import ClusterCheckResources
-from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, Fault, ObstacleSeverity
+from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, ObstacleSeverity, ReadinessFault
 from standfast.diagnosis.readiness_report import ProblemCode, ReadinessReport, ResourceResult, decode_report
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Node, Resource
@@ -207,7 +207,7 @@ class TakeoverEvidence:
         for weight, code, text, remedy in (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node)):
             yield TakeoverObstacle(weight, code, rsc.xml_id, node.name, text, remedy)
 
-    def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[Fault]:
+    def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:
         """Yield a fault for each health check that fails on `node` but succeeds where the resource runs now.
 
         Only the health checks that the resource's location rules refer to are considered.
@@ -222,7 +222,7 @@ class TakeoverEvidence:
                 text = f"its check {check.resource} fails on {node.name}"
                 yield ObstacleSeverity.FAILS, HEALTH_CHECK_FAILED_REPORT_CODE, text, f"repair what it checks on {node.name}"
 
-    def _readiness_faults(self, rsc: Resource, node: Node) -> Iterator[Fault]:
+    def _readiness_faults(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:
         result = self._readiness_result(rsc, node)
         if result is None:
             return

@@ -66,7 +66,7 @@ FAULTS_PER_KIND_IN_SUMMARY_MAX = 32
 """The maximum number of harmful faults of each kind in the summary, which is part of every status reply."""
 
 Json = dict[str, Any]
-Fault = tuple[str, str]
+FaultKindAndTarget = tuple[str, str]
 """A fault's kind, and the host name, link number or resource id that fails."""
 
 
@@ -174,7 +174,7 @@ class SingleFaultAnalysis:
     """
 
     losses: tuple[FaultPrediction, ...]
-    left_out: tuple[Fault, ...] = ()
+    left_out: tuple[FaultKindAndTarget, ...] = ()
     down: tuple[str, ...] = ()
     findings: tuple[Json, ...] = ()
 
@@ -303,7 +303,7 @@ def simulate_single_faults(
     partitions_by_fault: Sequence[PartitionsAfterFault],
     fencings: Sequence[Mapping[str, Any]],
     should_continue: Callable[[], bool],
-    only: Collection[Fault] | None = None,
+    only: Collection[FaultKindAndTarget] | None = None,
     *,
     uses_evidence: bool = True,
 ) -> SingleFaultAnalysis:
@@ -326,7 +326,7 @@ def simulate_single_faults(
     members = _online_members(start.cluster)
     if {split.subject for split in partitions_by_fault if split.kind == HOST} != set(members):
         partitions_by_fault = [_derive_partitions_by_counting_votes(start.cluster, name) for name in members]
-    trials: dict[Fault, Callable[[], FaultPrediction]] = {
+    trials: dict[FaultKindAndTarget, Callable[[], FaultPrediction]] = {
         (split.kind, split.subject): partial(start.predict_host_or_link_failure, split) for split in partitions_by_fault
     }
     trials |= {(SERVICE, name): partial(start.predict_resource_failure, name, rsc) for name, rsc in start.primitives.items()}
@@ -382,7 +382,7 @@ def _derive_partitions_by_counting_votes(cluster: Cluster, lost_node: str) -> Pa
     )
 
 
-Places = dict[str, dict[str, bool]]
+ServicePlacements = dict[str, dict[str, bool]]
 """Maps each service to the nodes that run it, and each of these nodes to whether the service is promoted there."""
 
 
@@ -393,7 +393,7 @@ class _PartitionOutcome(NamedTuple):
     works. `doubts` says why the partition might be unable to fence the lost nodes.
     """
 
-    places: Places
+    places: ServicePlacements
     question: SchedulerInput
     plans: Sequence[Plan] = ()
     obstacle: str = ""
@@ -746,9 +746,9 @@ def _why_resource_is_down(scheduler_input: SchedulerInput, resource: str, failed
     return join_clauses(clause for clause in Advisor(scheduler_input).why_unavailable(resource) if clause != obvious)
 
 
-def _nodes_by_service(cluster: Cluster, lost_nodes: Collection[str]) -> Places:
+def _nodes_by_service(cluster: Cluster, lost_nodes: Collection[str]) -> ServicePlacements:
     """Return where each service runs, ignoring lost nodes. A clone or bundle counts as one service."""
-    found: Places = {}
+    found: ServicePlacements = {}
     for rsc in _running_service_primitives(cluster):
         for node in rsc.active_nodes:
             if node.name not in lost_nodes and not node.unclean:

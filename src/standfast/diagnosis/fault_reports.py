@@ -36,13 +36,13 @@ UNSUPERVISED_SERVICES_TEXT = "it has released its failover IPs, but its other se
 REJOIN_OUTCOME_TEXT = "rejoins; if a service runs twice, the surplus copy is stopped"
 CONF_FILE, KEY_FILE = "/etc/corosync/corosync.conf", "/etc/corosync/authkey"
 
-Engine = Mapping[str, Any] | None
-Fault = Mapping[str, Any]
+EngineStatusJson = Mapping[str, Any] | None
+NetworkFaultJson = Mapping[str, Any]
 
 
-def engine_network_faults(engine: Engine) -> Sequence[Fault]:
+def engine_network_faults(engine: EngineStatusJson) -> Sequence[NetworkFaultJson]:
     """Return the engine's network faults. There are none if the engine provides no status or is of an older release."""
-    faults: Sequence[Fault] = (engine or {}).get("faults", ())
+    faults: Sequence[NetworkFaultJson] = (engine or {}).get("faults", ())
     return faults
 
 
@@ -51,14 +51,14 @@ def node_name_by_id(status: Mapping[str, Any]) -> dict[str, str]:
     return {str(node["id"]): str(node["name"]) for node in status["situation"]["nodes"]}
 
 
-def faults_of_absent_nodes(engine: Engine) -> dict[str, Fault]:
+def faults_of_absent_nodes(engine: EngineStatusJson) -> dict[str, NetworkFaultJson]:
     """Return the engine's fault or notice about each node that is not a member, by node id."""
     members = {peer["node"] for peer in (engine or {}).get("peers", ()) if peer.get("member")}
     known = (*(engine or {}).get("notices", ()), *engine_network_faults(engine))
     return {str(fault["node"]): fault for fault in known if fault["node"] not in members and fault["code"] != "quorum.none"}
 
 
-def absent_node_ids_by_address(engine: Engine) -> dict[str, str]:
+def absent_node_ids_by_address(engine: EngineStatusJson) -> dict[str, str]:
     """Map the first address of each node that is not a member to its node id."""
     peers = [peer for peer in (engine or {}).get("peers", ()) if not peer["member"] and peer["node"] != (engine or {})["local"]]
     return {peer["links"][0][0]: str(peer["node"]) for peer in peers if peer["links"]}
@@ -78,7 +78,7 @@ class PartitionCause(NamedTuple):
     are_members: bool = False
 
 
-def partition_causes(status: Mapping[str, Any], engine: Engine) -> Iterator[PartitionCause]:
+def partition_causes(status: Mapping[str, Any], engine: EngineStatusJson) -> Iterator[PartitionCause]:
     """Yield the known reasons why other nodes are out of contact: a stopped manager, a different key or port, or a firewall.
 
     The evidence is the cluster engine's list of faults, and what the manager saw of this host's traffic and firewall. The
@@ -164,7 +164,9 @@ def no_quorum_policy_from_status(status: Mapping[str, Any]) -> str:
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
 
 
-def network_fault_reports(engine: Engine, node_names_by_id: Mapping[str, str], no_quorum_policy: str = "") -> tuple[Report, ...]:
+def network_fault_reports(
+    engine: EngineStatusJson, node_names_by_id: Mapping[str, str], no_quorum_policy: str = ""
+) -> tuple[Report, ...]:
     """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX.
 
     `node_names_by_id` maps node ids to names, and `no_quorum_policy` is the value of no-quorum-policy.
@@ -237,7 +239,7 @@ def _peer_name_in_engine_messages(peer: Mapping[str, Any]) -> str:
     return str(peer["name"] or next((address for address, _ in peer["links"]), ""))
 
 
-def _report_with_node_names(fault: Fault, names: Mapping[str, str]) -> Report:
+def _report_with_node_names(fault: NetworkFaultJson, names: Mapping[str, str]) -> Report:
     what, why, remedy = _fault_headline(fault), str(fault["why"]), str(fault["remedy"])
     # The report of lost quorum uses addresses only to name nodes, so replace every address with the node's name.
     if fault["code"] == "quorum.none":
@@ -260,7 +262,7 @@ def _replace_engine_names_with_cib_names(text: str, names: Mapping[str, str], co
     return text
 
 
-def _fault_headline(fault: Fault) -> str:
+def _fault_headline(fault: NetworkFaultJson) -> str:
     minutes = int(fault["lasts_ms"]) // MS_PER_MINUTE
     if not minutes:
         return str(fault["what"])

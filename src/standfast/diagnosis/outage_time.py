@@ -17,7 +17,7 @@ from standfast.scheduler.plan_result import Action, ActionKind, Plan
 
 _OPERATIONS_COUNTED_IN_OUTAGE = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from")
 
-Step = tuple[str, str]
+RecoveryStep = tuple[str, str]
 """A recovery step that takes time: (resource, operation) or (node, "fencing")."""
 
 
@@ -51,7 +51,9 @@ class OutageEstimator:
     service counts as down only while its promoted instance is being replaced.
     """
 
-    def __init__(self, durations_ms: Mapping[Step, int], action_limits: Mapping[str, int], clones: Collection[str]) -> None:
+    def __init__(
+        self, durations_ms: Mapping[RecoveryStep, int], action_limits: Mapping[str, int], clones: Collection[str]
+    ) -> None:
         self._took_ms = durations_ms
         self._action_limits = action_limits
         self._clones = clones
@@ -124,7 +126,7 @@ class OutageEstimator:
         return start_ms + took_ms
 
 
-def recovery_step_of(action: Action) -> Step | None:
+def recovery_step_of(action: Action) -> RecoveryStep | None:
     """Return the recovery step that an action performs, or None if the action does not prolong an outage.
 
     A step is (resource, operation) or (node, "fencing").
@@ -136,7 +138,7 @@ def recovery_step_of(action: Action) -> Step | None:
     return None
 
 
-def operation_durations(root: etree._Element, fencings: Sequence[Mapping[str, Any]]) -> dict[Step, int]:
+def operation_durations(root: etree._Element, fencings: Sequence[Mapping[str, Any]]) -> dict[RecoveryStep, int]:
     """Return the longest duration in milliseconds of each operation in the CIB status and the fencing history."""
     took = [
         (history.get("id", "").partition(":")[0], op.get("operation", ""), int(op.get("exec-time", "")))

@@ -51,13 +51,13 @@ _SEVERITY_BY_CODE: dict[str, ObstacleSeverity] = {
     ProblemCode.REPLICATION_UNKNOWN: ObstacleSeverity.DOUBT,
 }
 
-Fault = tuple[ObstacleSeverity, str, str, str]
+ReadinessFault = tuple[ObstacleSeverity, str, str, str]
 """One reason why a node might not take over a resource, as (severity, code, text, remedy)."""
 
 
 def faults_needing_no_comparison(
     result: ResourceResult, active_result: ResourceResult | None, rsc: Resource, node: str, now_s: int, *, is_running: bool
-) -> Iterator[Fault]:
+) -> Iterator[ReadinessFault]:
     """Yield the faults in one node's readiness test `result` that need no second node, such as an expired certificate.
 
     `active_result` is the result from the node that runs the resource, if that is another node. It serves only to filter out
@@ -101,7 +101,7 @@ def faults_needing_no_comparison(
 
 def file_faults(
     result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, is_comparable: bool
-) -> Iterator[Fault]:
+) -> Iterator[ReadinessFault]:
     """Yield a fault for each file that exists on the resource's active node, but is missing or different on the standby node."""
     own = {file.path: file for file in result.files}
     theirs = {file.path: file for file in active_result.files}
@@ -138,7 +138,7 @@ def _is_named_by_identical_config_file(
 
 def unbindable_port_faults(
     result: ResourceResult, active_result: ResourceResult, node: str, related_ports: set[int]
-) -> Iterator[Fault]:
+) -> Iterator[ReadinessFault]:
     """Yield a fault for each of the resource's listening ports that could not be bound on the standby `node`.
 
     Either another program uses the port there, or the node lacks the address to listen on.
@@ -156,7 +156,7 @@ def unbindable_port_faults(
             yield ObstacleSeverity.FAILS, "readiness.listen-address", text, remedy
 
 
-def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
+def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[ReadinessFault]:
     """Yield a fault if the agent's `validate-all` action fails on the standby `node`.
 
     Some agents fail that action on every host. So a failure is ignored if the active node has had the same failure ever since
@@ -169,7 +169,7 @@ def agent_validation_faults(result: ResourceResult, active_result: ResourceResul
         yield ObstacleSeverity.FAILS, "readiness.validation", text, f"correct that on {node}"
 
 
-def closed_port_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[Fault]:
+def closed_port_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[ReadinessFault]:
     """Yield a fault for each port of the resource that the firewall blocks on the standby `node`, but not on the active node."""
     reachable = {port.number for port in active_result.ports if port.is_taken and not port.is_closed}
     for port in result.ports:
@@ -178,7 +178,7 @@ def closed_port_faults(result: ResourceResult, active_result: ResourceResult, no
             yield ObstacleSeverity.FAILS, PORT_CLOSED_CODE, f"the firewall of {node} closes port {port.number}", remedy
 
 
-def file_access_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
+def file_access_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[ReadinessFault]:
     """Yield a fault for each file or directory that the resource may be unable to use on the standby `node`.
 
     The cause is stricter permissions than on the active node `holder`, or a full or read-only file system.
@@ -222,7 +222,7 @@ def _owner_and_mode_text(access: FileAccess) -> str:
 
 def user_account_faults(
     result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, has_shared_files: bool
-) -> Iterator[Fault]:
+) -> Iterator[ReadinessFault]:
     """Yield a fault for each user account that the resource needs and the standby `node` lacks.
 
     A user whose id differs between the nodes is a fault too, if the resource keeps files on shared storage
@@ -239,7 +239,7 @@ def user_account_faults(
             yield ObstacleSeverity.DOUBT, "readiness.user", text, "give it the same id on all nodes, because its files move"
 
 
-def routing_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[Fault]:
+def routing_faults(result: ResourceResult, active_result: ResourceResult, node: str, holder: str) -> Iterator[ReadinessFault]:
     """Yield a fault if the standby `node` lacks a default route or IP forwarding that the active node `holder` has."""
     exemption = f"if that is on purpose, add {{}} to the meta attribute {readiness_plan.READINESS_IGNORE_SETTING}"
     if active_result.has_default_route and result.has_default_route is False:

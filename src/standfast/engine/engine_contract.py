@@ -8,7 +8,7 @@ One conformance suite tests these guarantees for every provider:
 * At most one view is quorate at a time, unless the user asked otherwise (`two_node`, or expected_votes set by hand).
   A stalled client may learn of a view that has already ended. Its membership is not confirmed in that view, and its
   messages are not delivered there.
-* `Stable(seq)` means that every member of the view has received all messages of that view up to `seq`.
+* `MessagesBecameStable(seq)` means that every member of the view has received all messages of that view up to `seq`.
 * With a quorum device (third_vote.py), the device confirms the membership of a lone node. That confirmation may arrive
   before the view without the peer.
 * `MembershipConfirmed(until_us)` lets the client act as a member until that time, and the client must stop acting then. The
@@ -123,7 +123,7 @@ class QuorumChanged:
     quorum: Quorum
 
 
-class Delivered(Struct, frozen=True):
+class BroadcastDelivered(Struct, frozen=True):
     """Event: a broadcast message is delivered in total order. `seq` starts at 1 in each view."""
 
     view: ViewId
@@ -132,7 +132,7 @@ class Delivered(Struct, frozen=True):
     payload: bytes
 
 
-class Stable(Struct, frozen=True):
+class MessagesBecameStable(Struct, frozen=True):
     """Event: every member of `view` has received all messages up to `seq`."""
 
     view: ViewId
@@ -169,7 +169,7 @@ class MembershipWithdrawn(Struct, frozen=True):
     """
 
 
-class Congested(Struct, frozen=True):
+class CongestionChanged(Struct, frozen=True):
     """Flow control event: the manager must stop broadcasting while `congested` is True, or its broadcasts may be refused.
 
     `why` and `remedy` are set if the engine currently accepts no messages at all.
@@ -180,18 +180,19 @@ class Congested(Struct, frozen=True):
     remedy: str = ""
 
 
-class Reported(Struct, frozen=True):
-    """Event: a line of the engine's log, for the cluster history. It is sent only if the manager set `Attach.wants_reports`."""
+class EngineReportLogged(Struct, frozen=True):
+    """Event: a line of the engine's log, for the cluster history. It is sent only if the manager set
+    `AttachManager.wants_reports`."""
 
     report: Report
 
 
-class LostNodes(Struct, frozen=True):
+class NodesDeclaredLost(Struct, frozen=True):
     """Event: `nodes` have been missing from the view for long enough that they may be fenced.
 
     Other missing nodes may still return at any moment. `cut_off` is the reason why this host itself is isolated, or "" if it
-    is not. An isolated host leaves fencing to the other nodes. The event is sent only if the client set `Attach.wants_lost`.
-    With a provider that never sends it, the manager fences every missing node.
+    is not. An isolated host leaves fencing to the other nodes. The event is sent only if the client set
+    `AttachManager.wants_lost`. With a provider that never sends it, the manager fences every missing node.
     """
 
     nodes: tuple[NodeId, ...]
@@ -201,25 +202,25 @@ class LostNodes(Struct, frozen=True):
 ClientEvent = (
     ViewInstalled
     | QuorumChanged
-    | Delivered
-    | Stable
+    | BroadcastDelivered
+    | MessagesBecameStable
     | ClientAbsent
     | MembershipConfirmed
     | MembershipWithdrawn
-    | Congested
-    | Reported
-    | LostNodes
+    | CongestionChanged
+    | EngineReportLogged
+    | NodesDeclaredLost
 )
 
 # ---- requests from the client to the provider -------------------------------------------------------------------------
 
 
-class Attach(Struct, frozen=True):
+class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
     In that reply, all members count as having just joined. `wants_reports` and `wants_lost` subscribe to the events Reported
-    and LostNodes. They are optional because a manager of an earlier release, which may run briefly during an upgrade, does not
-    know these events.
+    and NodesDeclaredLost. They are optional because a manager of an earlier release, which may run briefly during an
+    upgrade, does not know these events.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.
     Only a client that does not act on `until_us` may set it.
@@ -246,11 +247,11 @@ class Alive(Struct, frozen=True):
     """True if no-quorum-policy is `ignore`. This only affects the wording of the engine's log."""
 
 
-class Leave(Struct, frozen=True):
+class LeaveCluster(Struct, frozen=True):
     """Request: leave the cluster gracefully, notifying the other nodes immediately, and then stop the engine."""
 
 
-ClientRequest = Attach | Broadcast | Alive | Leave
+ClientRequest = AttachManager | Broadcast | Alive | LeaveCluster
 
 
 # ---- status for corosync-cfgtool, corosync-quorumtool and corosync-cmapctl --------------------------------------------
@@ -339,7 +340,7 @@ class EngineStatus:
     """The version of the built-in engine's protocol that the cluster uses. It is 0 with Corosync or etcd."""
     faults: tuple[NetworkFault, ...] = ()
     cut_off: str = ""
-    """The reason why this host is isolated from the network, or "" if it is not (see LostNodes)."""
+    """The reason why this host is isolated from the network, or "" if it is not (see NodesDeclaredLost)."""
     notices: tuple[NetworkFault, ...] = ()
     """Observations that are not network faults but may explain why a node is absent, such as a closed port."""
     port: int = 0

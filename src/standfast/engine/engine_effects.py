@@ -150,7 +150,7 @@ class ReloadedSettings(Struct, frozen=True):
     promised_ms: int = 0
 
 
-class ReloadAsked(Struct, frozen=True):
+class ReloadRequested(Struct, frozen=True):
     """Event: an operator on this node has requested a reload of corosync.conf (`corosync-cfgtool -R`).
 
     `text` is a new corosync.conf that is to replace the file on every member, or "" to reload the existing files. `draft`
@@ -163,15 +163,16 @@ class ReloadAsked(Struct, frozen=True):
     confirm_s: int = 0
 
 
-class FileRead(Struct, frozen=True):
-    """Reply to ReadFile: either the settings from corosync.conf, or a one-sentence `refusal` that describes the error."""
+class ConfFileValidated(Struct, frozen=True):
+    """Reply to ReadAndValidateConfFile: either the settings from corosync.conf, or a one-sentence `refusal` that
+    describes the error."""
 
     number: int
     draft: ReloadedSettings | None
     refusal: str = ""
 
 
-class FilesWanted(Struct, frozen=True):
+class PeerConfFilesRequested(Struct, frozen=True):
     """Event: a local tool wants the corosync.conf of `nodes` for comparison. PeerFileReceived follows for each node that answers;
     requests and answers may be lost.
     """
@@ -180,8 +181,8 @@ class FilesWanted(Struct, frozen=True):
     nodes: tuple[NodeId, ...]
 
 
-class FileFound(Struct, frozen=True):
-    """Reply to ShowFile: the text of the local corosync.conf, or the reason (`fault`) why it cannot be read."""
+class ConfFileReadForPeer(Struct, frozen=True):
+    """Reply to ReadConfFileForPeer: the text of the local corosync.conf, or the reason (`fault`) why it cannot be read."""
 
     number: int
     asker: NodeId
@@ -189,13 +190,15 @@ class FileFound(Struct, frozen=True):
     fault: str
 
 
-class NodesFound(Struct, frozen=True):
+class NodeNamesResolved(Struct, frozen=True):
     """Event: host names in the nodelist that did not resolve at startup have been resolved. `nodes` is the full nodelist."""
 
     nodes: tuple[NodeConfig, ...]
 
 
-OperatorInput = OperatorCommand | ReloadAsked | FileRead | FilesWanted | FileFound | NodesFound
+OperatorInput = (
+    OperatorCommand | ReloadRequested | ConfFileValidated | PeerConfFilesRequested | ConfFileReadForPeer | NodeNamesResolved
+)
 """The engine's input events that concern administration: an operator's requests, and the runtime's replies about
 corosync.conf.
 """
@@ -231,7 +234,7 @@ process sends its last copy back as an input.
 # ---- effects --------------------------------------------------------------------------------------------------------
 
 
-class Persist(Struct, frozen=True):
+class PersistStateFile(Struct, frozen=True):
     """Effect: write `data` durably to the file `name` in the engine's state directory before any later effect.
 
     The runtime writes a temporary file, fsyncs it, renames it and fsyncs the directory.
@@ -281,7 +284,7 @@ class ToKeeper(Struct, frozen=True):
     membership: ConfirmedMembership
 
 
-class AskThirdVote(Struct, frozen=True):
+class RequestThirdVote(Struct, frozen=True):
     """Effect: ask the quorum device for its vote, because this node has lost its peer in a two-node cluster.
 
     `view` identifies the current membership. `free_us` is the time by which the lost node will have stopped its services, or
@@ -302,8 +305,8 @@ class ReleaseThirdVote(Struct, frozen=True):
     nodes: tuple[NodeId, ...]
 
 
-class ReadFile(Struct, frozen=True):
-    """Effect: read and validate corosync.conf for the reload with the id `number`. The runtime must reply with FileRead.
+class ReadAndValidateConfFile(Struct, frozen=True):
+    """Effect: read and validate corosync.conf for the reload with the id `number`. The runtime must reply with ConfFileValidated.
 
     If `text` is given, the runtime validates that text instead and saves it in a temporary file. That file replaces
     corosync.conf if the reload succeeds.
@@ -313,8 +316,8 @@ class ReadFile(Struct, frozen=True):
     text: str = ""
 
 
-class ShowFile(Struct, frozen=True):
-    """Effect: read the local corosync.conf from disk on behalf of node `asker`. The runtime replies with FileFound."""
+class ReadConfFileForPeer(Struct, frozen=True):
+    """Effect: read the local corosync.conf from disk on behalf of node `asker`. The runtime replies with ConfFileReadForPeer."""
 
     number: int
     asker: NodeId
@@ -336,7 +339,7 @@ class ReloadEnded(Struct, frozen=True):
     - `is_asker` is True on the node that requested the reload.
     - `is_relisted` is True if the new nodelist and quorum rules were applied too. Otherwise they take effect after a restart,
       and `obstacle` may explain why.
-    - `confirm_s` is the time limit for confirming the change, or 0 if none is needed. ChangeSettled follows within that time.
+    - `confirm_s` is the time limit for confirming the change, or 0 if none is needed. ConfChangeSettled follows within that time.
     """
 
     number: int
@@ -348,13 +351,13 @@ class ReloadEnded(Struct, frozen=True):
     confirm_s: int = 0
 
 
-class ChangeSettled(Struct, frozen=True):
+class ConfChangeSettled(Struct, frozen=True):
     """Effect: report whether a corosync.conf change that needed confirmation was kept or rolled back."""
 
     is_kept: bool
 
 
-class Halt(Struct, frozen=True):
+class HaltEngine(Struct, frozen=True):
     """Effect: end the engine process, because the node has left the cluster or cannot continue.
 
     A supervisor decides whether to restart the engine. `newer_file` is a corosync.conf that the other nodes adopted while this
@@ -366,7 +369,7 @@ class Halt(Struct, frozen=True):
 
 
 EngineEffect = (
-    Persist
+    PersistStateFile
     | SendDatagram
     | SendPing
     | CheckLinks
@@ -374,14 +377,14 @@ EngineEffect = (
     | ToClient
     | ToKeeper
     | LogReport
-    | AskThirdVote
+    | RequestThirdVote
     | ReleaseThirdVote
-    | ReadFile
+    | ReadAndValidateConfFile
     | ReloadEnded
-    | ChangeSettled
-    | ShowFile
+    | ConfChangeSettled
+    | ReadConfFileForPeer
     | PeerFileReceived
-    | Halt
+    | HaltEngine
 )
 
 
@@ -457,7 +460,7 @@ class StepOutput:
 
     def __init__(self) -> None:
         self._effects: list[EngineEffect] = []
-        self._halt: Halt | None = None
+        self._halt: HaltEngine | None = None
         self._deferred_events: list[ClientEvent] | None = None
         self._membership = MembershipSummaryTracker()
         self._records: dict[NodeId, list[bytes]] = {}
@@ -576,25 +579,25 @@ class StepOutput:
         self._effects.append(LogReport(report))
 
     def persist_file(self, name: str, data: bytes) -> None:
-        self._effects.append(Persist(name, data))
+        self._effects.append(PersistStateFile(name, data))
 
     def persist_before_other_effects(self, name: str, data: bytes) -> None:
         """Write `data` to the state file `name` before any other pending effect is performed.
 
         A pending write of the same file is replaced.
         """
-        others = [effect for effect in self._effects if not (isinstance(effect, Persist) and effect.name == name)]
-        self._effects = [Persist(name, data), *others]
+        others = [effect for effect in self._effects if not (isinstance(effect, PersistStateFile) and effect.name == name)]
+        self._effects = [PersistStateFile(name, data), *others]
 
     def request_engine_exit(self, report: Report, newer_file: FileTransfer | None = None) -> None:
         """Request that the engine process exit after all other effects of this step."""
-        self._halt = Halt(report, newer_file)
+        self._halt = HaltEngine(report, newer_file)
 
     @property
     def is_empty(self) -> bool:
         return not (self._effects or self._records or self._all_links_records or self._halt)
 
-    def drain(self) -> tuple[list[EngineEffect], dict[NodeId, list[bytes]], dict[NodeId, list[bytes]], Halt | None]:
+    def drain(self) -> tuple[list[EngineEffect], dict[NodeId, list[bytes]], dict[NodeId, list[bytes]], HaltEngine | None]:
         """Empty the buffer and return (effects, records for the best link, records for all links, Halt or None)."""
         taken = self._effects, self._records, self._all_links_records, self._halt
         self._effects = []

@@ -14,19 +14,19 @@ from standfast.base.message_frames import MessageFrameCodec
 from standfast.engine.engine_contract import (
     PAYLOAD_BYTES_MAX,
     Alive,
-    Attach,
+    AttachManager,
     Broadcast,
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
     ClientRequest,
-    Congested,
-    Delivered,
-    Leave,
-    LostNodes,
+    CongestionChanged,
+    EngineReportLogged,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
+    NodesDeclaredLost,
     QuorumChanged,
-    Reported,
-    Stable,
     ViewInstalled,
 )
 
@@ -68,10 +68,20 @@ MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)
 FRAME_BYTES_MAX = PAYLOAD_BYTES_MAX + 64 * 1024
 
 _EVENT_CODEC = message_frames.MessageFrameCodec(
-    (ViewInstalled, QuorumChanged, Delivered, Stable, ClientAbsent, MembershipConfirmed, Congested, Reported, LostNodes),
+    (
+        ViewInstalled,
+        QuorumChanged,
+        BroadcastDelivered,
+        MessagesBecameStable,
+        ClientAbsent,
+        MembershipConfirmed,
+        CongestionChanged,
+        EngineReportLogged,
+        NodesDeclaredLost,
+    ),
     FRAME_BYTES_MAX,
 )
-_REQUEST_CODEC = message_frames.MessageFrameCodec((Attach, Broadcast, Alive, Leave), FRAME_BYTES_MAX)
+_REQUEST_CODEC = message_frames.MessageFrameCodec((AttachManager, Broadcast, Alive, LeaveCluster), FRAME_BYTES_MAX)
 
 
 def encode_event(event: ClientEvent) -> bytes:

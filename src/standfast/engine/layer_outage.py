@@ -27,20 +27,20 @@ from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import LogReport, warning
 from standfast.engine.engine_contract import (
     Broadcast,
+    BroadcastDelivered,
     ClientEvent,
     ClientRequest,
-    Congested,
-    Delivered,
-    Leave,
+    CongestionChanged,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.engine.engine_effects import PersistStateFile, Requested, ToClient
 from standfast.engine.outbox import MessageQueue
 from standfast.engine.view_numbers import ViewNumberAllocator
 
@@ -100,7 +100,7 @@ class ViewLost:
 
 
 OutageInput = ClusterLayerEventReceived | ClusterLayerLost | Requested | TimerFired
-OutageEffect = ToClient | ForwardToClusterLayer | ViewLost | SetTimer | Persist
+OutageEffect = ToClient | ForwardToClusterLayer | ViewLost | SetTimer | PersistStateFile
 
 
 class OutagePhase(Enum):
@@ -230,7 +230,7 @@ class ClusterLayerOutageHandler:
             self._out.extend(self._lone_partition.install_single_node_view(why))
 
     def _on_request(self, request: ClientRequest) -> None:
-        self._is_leaving = self._is_leaving or isinstance(request, Leave)
+        self._is_leaving = self._is_leaving or isinstance(request, LeaveCluster)
         if self.phase is OutagePhase.JOINED or self._is_leaving:
             self._out.append(ForwardToClusterLayer(request))
         elif self._lone_partition is not None:
@@ -272,12 +272,12 @@ class SingleNodeView:
         self._votes = votes
         self._names = names
         self._reports_transitional = tells_along
-        self._persisted: list[Persist] = []
-        self._numbers = ViewNumberAllocator(stored_file, lambda name, data: self._persisted.append(Persist(name, data)))
+        self._persisted: list[PersistStateFile] = []
+        self._numbers = ViewNumberAllocator(stored_file, lambda name, data: self._persisted.append(PersistStateFile(name, data)))
         self._view: View | None = None
         self._count = 0
 
-    def install_single_node_view(self, reason: str) -> tuple[Persist | ToClient, ...]:
+    def install_single_node_view(self, reason: str) -> tuple[PersistStateFile | ToClient, ...]:
         """Install the single-node view and return the resulting effects. Call this only once."""
         seq = self._numbers.seq + 1
         self._numbers.ensure_reserved(seq)
@@ -300,7 +300,9 @@ class SingleNodeView:
             return ()
         self._count += 1
         view = self._view.id
-        return ToClient(Delivered(view, self._count, self._local, request.payload)), ToClient(Stable(view, self._count))
+        return ToClient(BroadcastDelivered(view, self._count, self._local, request.payload)), ToClient(
+            MessagesBecameStable(view, self._count)
+        )
 
     def check(self) -> None:
         self._numbers.check()
@@ -342,7 +344,7 @@ class LastHeardTimes:
 
 Input = TypeVar("Input")
 Effect = TypeVar("Effect")
-SharedEffect = ToClient | LogReport | SetTimer | Persist
+SharedEffect = ToClient | LogReport | SetTimer | PersistStateFile
 
 
 class ExternalEngine(ABC, Generic[Input, Effect]):
@@ -371,8 +373,8 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
         self._names = names or {}
         self._leave = leave
         self._out: list[Effect | SharedEffect] = []
-        self._reserved = ViewNumberAllocator(stored_file, lambda name, data: self._out.append(Persist(name, data)))
-        self._congestion = Congested(congested=False)
+        self._reserved = ViewNumberAllocator(stored_file, lambda name, data: self._out.append(PersistStateFile(name, data)))
+        self._congestion = CongestionChanged(congested=False)
         self._is_leaving = False
         self._malformed = 0
         self._timer_us: int | None = None
@@ -386,7 +388,7 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
             self._on_event(now_us, event)
         elif isinstance(event.request, Broadcast):
             self._broadcast(event.request.payload)
-        elif isinstance(event.request, Leave):
+        elif isinstance(event.request, LeaveCluster):
             self._is_leaving = True
             self._out.append(self._leave)
         self._run_timers(now_us)
@@ -424,7 +426,7 @@ class ExternalEngine(ABC, Generic[Input, Effect]):
         Broadcasts also pause if `why` or `remedy` is given, which means that Corosync or etcd refuses all messages.
         """
         is_full = self._outbox.is_congested(was_congested=self._congestion.congested)
-        congestion = Congested(is_full or bool(why or remedy), why, remedy)
+        congestion = CongestionChanged(is_full or bool(why or remedy), why, remedy)
         if congestion != self._congestion:
             self._congestion = congestion
             self._notify_client(congestion)

@@ -82,7 +82,7 @@ class Gossip(Struct, frozen=True):
     rows: tuple[ReachabilityRow, ...]
 
 
-class Propose(Struct, frozen=True):
+class ViewProposal(Struct, frozen=True):
     """The coordinator's proposal of a new view (list of members) with the id `id`. It begins a membership change.
 
     Each member is asked to stop delivering messages, and to reply with the last sequence number that it has delivered.
@@ -92,7 +92,7 @@ class Propose(Struct, frozen=True):
     members: tuple[Incarnation, ...]
 
 
-class Accept(Struct, frozen=True):
+class AcceptView(Struct, frozen=True):
     """A member's reply that it agrees to join the proposed view (list of members) `id`, and has stopped delivering messages.
 
     `old` is the member's current view, and `held` is the last sequence number that it has delivered in that view. `votes` is
@@ -107,7 +107,7 @@ class Accept(Struct, frozen=True):
     """The highest protocol version that the sender has ever used (engine/embedded/cluster_level.py)."""
 
 
-class Refuse(Struct, frozen=True):
+class RefuseView(Struct, frozen=True):
     """A member's reply that it will not join the proposed view (list of members) `id`.
 
     There are two possible reasons. The member may have agreed to a view with a higher id, which `promised` names. Or it may
@@ -118,7 +118,7 @@ class Refuse(Struct, frozen=True):
     promised: ViewId
 
 
-class Recover(Struct, frozen=True):
+class RecoverMissedMessages(Struct, frozen=True):
     """The coordinator's instruction to a member to catch up before a new view begins.
 
     The member must fetch the messages of its view `old`, up to sequence number `cut`, from the node `holder`.
@@ -130,13 +130,13 @@ class Recover(Struct, frozen=True):
     holder: NodeId
 
 
-class Ready(Struct, frozen=True):
+class RecoveryCompleted(Struct, frozen=True):
     """A member's report during a membership change that it has fetched all the messages that it had missed."""
 
     id: ViewId
 
 
-class Origin(Struct, frozen=True):
+class MemberPreviousView(Struct, frozen=True):
     """One member's entry in an Install record, which begins a new view (list of members).
 
     `old` is the view that the member was in before, and `cut` is the sequence number of the last message in that view.
@@ -148,15 +148,15 @@ class Origin(Struct, frozen=True):
     votes: AnnouncedQuorumState
 
 
-class Install(Struct, frozen=True):
+class InstallView(Struct, frozen=True):
     """The coordinator's instruction to switch to the new view (list of members) `id`, and to use protocol version `level`."""
 
     id: ViewId
-    origins: tuple[Origin, ...]
+    origins: tuple[MemberPreviousView, ...]
     level: int = LOWEST_PROTOCOL_LEVEL
 
 
-class Fetch(Struct, frozen=True):
+class FetchSegments(Struct, frozen=True):
     """A request to retransmit the message segments of `view` with the sequence numbers `first` to `last`, inclusive."""
 
     view: ViewId
@@ -164,7 +164,7 @@ class Fetch(Struct, frozen=True):
     last: int
 
 
-class Submit(Struct, frozen=True):
+class SubmitSegment(Struct, frozen=True):
     """A message segment that a member sends to the coordinator for ordering. Each sender's `number` starts at 1 in each view."""
 
     view: ViewId
@@ -174,7 +174,7 @@ class Submit(Struct, frozen=True):
     data: bytes
 
 
-class Entry(Struct, frozen=True):
+class OrderedSegment(Struct, frozen=True):
     """A message segment with its position `seq` in the total order. `seq` starts at 1 in each view and spans all senders."""
 
     view: ViewId
@@ -197,7 +197,7 @@ class Ack(Struct, frozen=True):
     holes: tuple[tuple[int, int], ...]
 
 
-class Progress(Struct, frozen=True):
+class StableSequenceNotice(Struct, frozen=True):
     """The coordinator's announcement that all members have received every message segment up to sequence number `stable`."""
 
     view: ViewId
@@ -265,17 +265,17 @@ class FileReply(Struct, frozen=True):
 Record = (
     Heartbeat
     | Gossip
-    | Propose
-    | Accept
-    | Refuse
-    | Recover
-    | Ready
-    | Install
-    | Fetch
-    | Submit
-    | Entry
+    | ViewProposal
+    | AcceptView
+    | RefuseView
+    | RecoverMissedMessages
+    | RecoveryCompleted
+    | InstallView
+    | FetchSegments
+    | SubmitSegment
+    | OrderedSegment
     | Ack
-    | Progress
+    | StableSequenceNotice
     | Leaving
     | FileVersionNotice
     | FileTransfer
@@ -346,18 +346,18 @@ def _read_heartbeat(body: bytes) -> Heartbeat:
     return Heartbeat(_parse_flag("beat.answer", wants), sent_us, echo_us, held_us, view, promised, digest)
 
 
-def _write_submit(record: Submit) -> bytes:
+def _write_submit(record: SubmitSegment) -> bytes:
     return _SUBMIT_STRUCT.pack(record.view.seq, record.view.coordinator, record.number, record.kind, record.is_last) + record.data
 
 
-def _read_submit(reader: Reader) -> Submit:
+def _read_submit(reader: Reader) -> SubmitSegment:
     seq, coordinator, number, kind, is_last = _SUBMIT_STRUCT.unpack(reader.take("submit", _SUBMIT_STRUCT.size))
-    return Submit(
+    return SubmitSegment(
         _validated_view_id(seq, coordinator), number, _parse_entry_kind(kind), _parse_flag("submit.last", is_last), reader.rest()
     )
 
 
-def _write_entry(record: Entry) -> bytes:
+def _write_entry(record: OrderedSegment) -> bytes:
     return (
         _ENTRY_STRUCT.pack(
             record.view.seq, record.view.coordinator, record.seq, record.sender, record.number, record.kind, record.is_last
@@ -366,9 +366,9 @@ def _write_entry(record: Entry) -> bytes:
     )
 
 
-def _read_entry(reader: Reader) -> Entry:
+def _read_entry(reader: Reader) -> OrderedSegment:
     vs, vc, seq, sender, number, kind, is_last = _ENTRY_STRUCT.unpack(reader.take("entry", _ENTRY_STRUCT.size))
-    return Entry(
+    return OrderedSegment(
         _validated_view_id(vs, vc),
         seq,
         NodeId(sender),
@@ -499,21 +499,21 @@ def _require_ascending(field: str, items: Sequence[Incarnation] | Sequence[NodeI
         raise Malformed(field, "not in ascending order")
 
 
-def _write_propose(record: Propose) -> bytes:
+def _write_propose(record: ViewProposal) -> bytes:
     w = _write_view_id(Writer(), record.id).u16(len(record.members))
     for life in record.members:
         _write_incarnation(w, life)
     return w.done()
 
 
-def _read_propose(reader: Reader) -> Propose:
+def _read_propose(reader: Reader) -> ViewProposal:
     view = _read_view_id(reader)
     members = tuple(_read_incarnation(reader) for _ in range(reader.u16("propose.members", NODES_MAX)))
     _validate_members("propose.members", view, [life.node for life in members])
-    return Propose(view, members)
+    return ViewProposal(view, members)
 
 
-def _write_accept(record: Accept) -> bytes:
+def _write_accept(record: AcceptView) -> bytes:
     return (
         _write_view_id(_write_view_id(Writer(), record.id), record.old)
         .u64(record.held)
@@ -533,22 +533,22 @@ def _read_protocol_version(reader: Reader) -> int:
     return 1
 
 
-def _write_install(record: Install) -> bytes:
+def _write_install(record: InstallView) -> bytes:
     w = _write_view_id(Writer(), record.id).u16(len(record.origins))
     for origin in record.origins:
         _write_view_id(_write_incarnation(w, origin.incarnation), origin.old).u64(origin.cut).raw(write_peer_votes(origin.votes))
     return w.u8(record.level).done()
 
 
-def _read_install(reader: Reader) -> Install:
+def _read_install(reader: Reader) -> InstallView:
     view = _read_view_id(reader)
     count = reader.u16("install.origins", NODES_MAX)
     origins = [
-        Origin(_read_incarnation(reader), _read_view_id(reader), reader.u64("install.cut"), read_peer_votes(reader))
+        MemberPreviousView(_read_incarnation(reader), _read_view_id(reader), reader.u64("install.cut"), read_peer_votes(reader))
         for _ in range(count)
     ]
     _validate_members("install.origins", view, [origin.incarnation.node for origin in origins])
-    return Install(view, tuple(origins), _read_protocol_version(reader))
+    return InstallView(view, tuple(origins), _read_protocol_version(reader))
 
 
 def _validate_members(field: str, view: ViewId, nodes: list[NodeId]) -> None:
@@ -573,17 +573,17 @@ _HEARTBEAT_KIND = 1
 _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
     Heartbeat: (_HEARTBEAT_KIND, _write_heartbeat),
     Gossip: (2, _write_gossip),
-    Propose: (3, _write_propose),
-    Accept: (4, _write_accept),
-    Refuse: (5, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.promised).done()),
-    Recover: (6, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()),
-    Ready: (7, lambda m: _write_view_id(Writer(), m.id).done()),
-    Install: (8, _write_install),
-    Fetch: (9, lambda m: _write_view_id(Writer(), m.view).u64(m.first).u64(m.last).done()),
-    Submit: (10, _write_submit),
-    Entry: (11, _write_entry),
+    ViewProposal: (3, _write_propose),
+    AcceptView: (4, _write_accept),
+    RefuseView: (5, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.promised).done()),
+    RecoverMissedMessages: (6, lambda m: _write_view_id(_write_view_id(Writer(), m.id), m.old).u64(m.cut).u32(m.holder).done()),
+    RecoveryCompleted: (7, lambda m: _write_view_id(Writer(), m.id).done()),
+    InstallView: (8, _write_install),
+    FetchSegments: (9, lambda m: _write_view_id(Writer(), m.view).u64(m.first).u64(m.last).done()),
+    SubmitSegment: (10, _write_submit),
+    OrderedSegment: (11, _write_entry),
     Ack: (12, _write_ack),
-    Progress: (13, lambda m: _write_view_id(Writer(), m.view).u64(m.stable).done()),
+    StableSequenceNotice: (13, lambda m: _write_view_id(Writer(), m.view).u64(m.stable).done()),
     Leaving: (14, lambda m: Writer().u8(m.is_answer).done()),
     FileVersionNotice: (15, lambda m: _write_file_version(m).u8(m.asks).u8(m.wants_file).done()),
     FileTransfer: (16, lambda m: _write_file_version(m).text(m.text).done()),
@@ -593,16 +593,18 @@ _WRITERS: dict[type, tuple[int, Callable[..., bytes]]] = {
 _READERS: dict[int, Callable[[Reader], Record]] = {
     2: _read_gossip,
     3: _read_propose,
-    4: lambda r: Accept(_read_view_id(r), _read_view_id(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)),
-    5: lambda r: Refuse(_read_view_id(r), _read_view_id(r)),
-    6: lambda r: Recover(_read_view_id(r), _read_view_id(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
-    7: lambda r: Ready(_read_view_id(r)),
+    4: lambda r: AcceptView(
+        _read_view_id(r), _read_view_id(r), r.u64("accept.held"), read_peer_votes(r), _read_protocol_version(r)
+    ),
+    5: lambda r: RefuseView(_read_view_id(r), _read_view_id(r)),
+    6: lambda r: RecoverMissedMessages(_read_view_id(r), _read_view_id(r), r.u64("recover.cut"), NodeId(r.u32("recover.holder"))),
+    7: lambda r: RecoveryCompleted(_read_view_id(r)),
     8: _read_install,
-    9: lambda r: Fetch(_read_view_id(r), r.u64("fetch.first"), r.u64("fetch.last")),
+    9: lambda r: FetchSegments(_read_view_id(r), r.u64("fetch.first"), r.u64("fetch.last")),
     10: _read_submit,
     11: _read_entry,
     12: _read_ack,
-    13: lambda r: Progress(_read_view_id(r), r.u64("progress.stable")),
+    13: lambda r: StableSequenceNotice(_read_view_id(r), r.u64("progress.stable")),
     14: lambda r: Leaving(_read_flag(r, "leaving.answer")),
     15: lambda r: FileVersionNotice(*_read_file_version(r), _read_flag(r, "file.asks"), _read_flag(r, "file.wanted")),
     16: lambda r: FileTransfer(*_read_file_version(r), r.text("file.text", COROSYNC_CONF_BYTES_MAX)),

@@ -23,7 +23,7 @@ from lxml import etree
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
-from standfast.base.fencing_configuration import Pairs, last_error_line
+from standfast.base.fencing_configuration import ParameterPairs, last_error_line
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Refused, error, notice, warning
 from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, watchdog_fencing
@@ -84,7 +84,7 @@ def parse_capabilities(xml: bytes) -> AgentCapabilities | None:
     return None
 
 
-def fence_agent_path(agent: str, sbin: str = FENCE_AGENT_DIR, bundled_agents: Pairs = ()) -> str:
+def fence_agent_path(agent: str, sbin: str = FENCE_AGENT_DIR, bundled_agents: ParameterPairs = ()) -> str:
     """Return the path of a fence agent, from the (name, path) pairs in `bundled_agents` or otherwise in `sbin`.
 
     Raise Refused for an invalid name, so that the configuration cannot point to an arbitrary file.
@@ -94,7 +94,7 @@ def fence_agent_path(agent: str, sbin: str = FENCE_AGENT_DIR, bundled_agents: Pa
     return dict(bundled_agents).get(agent) or f"{sbin}/{agent}"
 
 
-def agent_stdin(parameters: Pairs, action: str, extra_parameters: Pairs = ()) -> bytes:
+def agent_stdin(parameters: ParameterPairs, action: str, extra_parameters: ParameterPairs = ()) -> bytes:
     """Return a fence agent's standard input: `action=...`, then the device's parameters.
 
     Raise Refused if a parameter contains a line break.
@@ -211,7 +211,14 @@ class FencingJobRunner:
     """
 
     def __init__(
-        self, node: str, environment: Pairs, entropy: str, sbin: str = FENCE_AGENT_DIR, own: Pairs = (), *, asks: bool = False
+        self,
+        node: str,
+        environment: ParameterPairs,
+        entropy: str,
+        sbin: str = FENCE_AGENT_DIR,
+        own: ParameterPairs = (),
+        *,
+        asks: bool = False,
     ) -> None:
         """Create the runner of fencing jobs for the node named `node`.
 

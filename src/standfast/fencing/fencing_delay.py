@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from standfast.base.fencing_configuration import Pairs
+from standfast.base.fencing_configuration import ParameterPairs
 from standfast.fencing.fencing_devices import host_map_value, parse_duration_ms
 
 
-def random_fencing_delay_ms(parameters: Pairs, target: str, random_number: int) -> int:
+def random_fencing_delay_ms(parameters: ParameterPairs, target: str, random_number: int) -> int:
     """Return the delay before fencing the target: a random time between pcmk_delay_base and pcmk_delay_max.
 
     pcmk_delay_base is a single duration or a map such as `node1:5s;node2:0`. `random_number` is a non-negative random number.

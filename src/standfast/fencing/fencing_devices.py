@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable
 
 from standfast.base.durations import parse_ms
-from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, Pairs
+from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, ParameterPairs
 
 HOST_LIST_ENTRIES_MAX = 4096
 DEFAULT_ACTION_ATTEMPTS = 2
@@ -90,12 +90,12 @@ def _unescape(text: str) -> str:
     return re.sub(r"\\(.)", r"\1", text)
 
 
-def action_timeout_ms(parameters: Pairs, action: str, default_ms: int) -> int:
+def action_timeout_ms(parameters: ParameterPairs, action: str, default_ms: int) -> int:
     """Return the device's pcmk_ACTION_timeout, or the default if that is unset or zero."""
     return parse_duration_ms(dict(parameters).get(f"pcmk_{action}_timeout"), default_ms) or default_ms
 
 
-def action_attempts_max(parameters: Pairs, action: str) -> int:
+def action_attempts_max(parameters: ParameterPairs, action: str) -> int:
     """Return the maximum number of attempts for the action (pcmk_ACTION_retries)."""
     text = dict(parameters).get(f"pcmk_{action}_retries", "")
     if text.isascii() and text.isdigit() and len(text) < 4:
@@ -103,7 +103,7 @@ def action_attempts_max(parameters: Pairs, action: str) -> int:
     return DEFAULT_ACTION_ATTEMPTS
 
 
-def concurrent_action_limit(parameters: Pairs) -> int:
+def concurrent_action_limit(parameters: ParameterPairs) -> int:
     """Return how many actions the device may run concurrently (pcmk_action_limit). A negative setting means unlimited."""
     text = dict(parameters).get("pcmk_action_limit", "1")
     number = int(text) if re.fullmatch(r"-?\d{1,4}", text, re.ASCII) else 1

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.fencing_configuration import Pairs
+from standfast.base.fencing_configuration import ParameterPairs
 from standfast.base.operations import (
     AgentExited,
     KillAgent,
@@ -37,7 +37,7 @@ class FencingJob:
     id: str
     device: str
     agent: str
-    parameters: Pairs
+    parameters: ParameterPairs
     target: str
     action: str
     timeout_ms: int

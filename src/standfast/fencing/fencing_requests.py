@@ -38,7 +38,7 @@ from standfast.fencing.fencing_effects import (
     RequestEffect,
     RequestInput,
 )
-from standfast.fencing.fencing_topology import Step
+from standfast.fencing.fencing_topology import DeviceAndAction
 
 REQUESTS_MAX = 256
 REQUESTERS_PER_REQUEST_MAX = 64
@@ -64,7 +64,7 @@ class _FencingRequestState:
     id: str
     want: FenceRequested
     who: list[str]
-    alternatives: list[tuple[Step, ...]]
+    alternatives: list[tuple[DeviceAndAction, ...]]
     deadline_us: int
     step: int = 0
     nodes: list[str] = field(default_factory=list)
@@ -381,7 +381,7 @@ class Requests:
         delegate = request.node if ok else ""
         self._out.append(FencingOperationEnded(request.id, request.want, who, ok, delegate, reason, lapsed=lapsed))
 
-    def _device_action_timeout_ms(self, step: Step, fence_request: FenceRequested) -> int:
+    def _device_action_timeout_ms(self, step: DeviceAndAction, fence_request: FenceRequested) -> int:
         device, action = step
         return fencing_devices.action_timeout_ms(
             device.parameters, action, fence_request.timeout_ms or self.configuration.timeout_ms

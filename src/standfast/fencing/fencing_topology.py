@@ -11,11 +11,13 @@ from standfast.fencing.fencing_devices import WATCHDOG_AGENT, usable_devices
 FENCING_ALTERNATIVES_MAX = 64
 TARGET_PATTERN_CHARS_MAX = 512
 
-Step = tuple[FenceDevice, str]
+DeviceAndAction = tuple[FenceDevice, str]
 """A fencing device and the action that it must perform."""
 
 
-def fencing_alternatives(configuration: FencingConfiguration, target: str, action: str) -> tuple[tuple[Step, ...], ...]:
+def fencing_alternatives(
+    configuration: FencingConfiguration, target: str, action: str
+) -> tuple[tuple[DeviceAndAction, ...], ...]:
     """Return the ways to fence the target, in the order in which to try them. Each is a chain of steps that must all succeed.
 
     If a level has several devices, a reboot turns them all off and then all on (Pacemaker's remapping), because a host with

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from standfast.base.agent_names import FENCE_WATCHDOG
 from standfast.base.durations import parse_ms
-from standfast.base.fencing_configuration import FenceDevice, Pairs
+from standfast.base.fencing_configuration import FenceDevice, ParameterPairs
 from standfast.fencing.fencing_devices import WATCHDOG_AGENT, is_host_in_list, parse_host_list
 
 WATCHDOG_DEVICE_ID = "watchdog"
@@ -51,6 +51,6 @@ def build_watchdog_fence_device(
     return FenceDevice(WATCHDOG_DEVICE_ID, WATCHDOG_AGENT, given, tuple(resets_in_s))
 
 
-def watchdog_wait_ms(parameters: Pairs) -> int:
+def watchdog_wait_ms(parameters: ParameterPairs) -> int:
     """Return how long to wait until the target's watchdog has certainly reset it."""
     return int(dict(parameters)[WATCHDOG_WAIT_PARAMETER])

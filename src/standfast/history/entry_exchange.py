@@ -11,7 +11,7 @@ import msgspec
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.side_messages import PiggybackedMessageCodec
-from standfast.history.history_entries import Row
+from standfast.history.history_entries import EntryRow
 
 BATCH_ROWS_MAX = 100
 BATCH_BYTES_MAX = 64 * 1024
@@ -22,7 +22,7 @@ BATCH_DELIVERY_TIMEOUT_US = 15 * US_PER_S
 """A batch of entries that has not been delivered within this time counts as lost or rejected."""
 
 
-class Holdings(msgspec.Struct, frozen=True, tag="holdings"):
+class HighestEntryNumbers(msgspec.Struct, frozen=True, tag="holdings"):
     """A message that says which history entries the sender has: the highest entry number for each node.
 
     After a view change, a member sets `asks` to make the other members announce their numbers too.
@@ -33,7 +33,7 @@ class Holdings(msgspec.Struct, frozen=True, tag="holdings"):
     asks: bool = False
 
 
-class Part(msgspec.Struct, frozen=True, tag="part"):
+class EntryBatch(msgspec.Struct, frozen=True, tag="part"):
     """A message with a batch of the history entries of `node`, namely those that follow the entry number `after`.
 
     A receiver that lacks any entry up to `after` ignores the batch.
@@ -42,10 +42,10 @@ class Part(msgspec.Struct, frozen=True, tag="part"):
     sender: NodeId
     node: str
     after: int
-    rows: tuple[Row, ...]
+    rows: tuple[EntryRow, ...]
 
 
-Message = Holdings | Part
+Message = HighestEntryNumbers | EntryBatch
 
 _CODEC: PiggybackedMessageCodec[Message] = PiggybackedMessageCodec("record", Message)
 HISTORY_MESSAGE_PREFIX = _CODEC.prefix
@@ -64,15 +64,15 @@ def decode(payload: bytes) -> Message | None:
 class HistoryReplicator:
     """The state machine that replicates history entries.
 
-    Each member broadcasts its highest entry number for each node (`Holdings`). Of the members that have the most entries, the
-    one with the lowest id sends the missing entries in batches (`Part`). Messages are totally ordered, so no two members send
-    the same entries.
+    Each member broadcasts its highest entry number for each node (`HighestEntryNumbers`). Of the members that have the most
+    entries, the one with the lowest id sends the missing entries in batches (`EntryBatch`). Messages are totally ordered, so
+    no two members send the same entries.
 
     A power cut can lose this node's own last entries. Its new entries have higher numbers, so the other members would not
     notice the gap. The node therefore announces the last number before the gap, until the others have sent the lost entries
     back.
 
-    Invariants: this node has at most one batch in flight, and `Holdings` are kept only for members of the view.
+    Invariants: this node has at most one batch in flight, and `HighestEntryNumbers` are kept only for members of the view.
     """
 
     def __init__(self, local: NodeId, highest: Mapping[str, int]) -> None:
@@ -160,10 +160,10 @@ class HistoryReplicator:
         else:
             self.highest[node] = max(number, self.highest.get(node, 0))
 
-    def step(self, now_us: int) -> Holdings | tuple[str, int] | None:
+    def step(self, now_us: int) -> HighestEntryNumbers | tuple[str, int] | None:
         """Return what this node must send next to the other members. Call this once a second.
 
-        - `Holdings`: announce the highest entry number that this node has from each node.
+        - `HighestEntryNumbers`: announce the highest entry number that this node has from each node.
         - (node, number): send that node's history entries that follow that number.
         - None: send nothing.
         """
@@ -173,7 +173,7 @@ class HistoryReplicator:
         self._finish_own_entry_recovery(now_us)
         if self._is_new or self._is_asked:
             asks, self._is_new, self._is_asked = self._is_new, False, False
-            return Holdings(self.local, dict(self.highest), asks)
+            return HighestEntryNumbers(self.local, dict(self.highest), asks)
         if self._under_way_us is not None and now_us - self._under_way_us < BATCH_DELIVERY_TIMEOUT_US:
             return None
         for node, number in sorted(self.highest.items()):
@@ -183,14 +183,14 @@ class HistoryReplicator:
                 return node, least
         return None
 
-    def on_message(self, message: Message) -> tuple[Row, ...]:
+    def on_message(self, message: Message) -> tuple[EntryRow, ...]:
         """Process a delivered message, even one that this node sent, and return the history entries to store.
 
         Some of the returned entries may be stored already.
         """
         if message.sender == self.local:
             self._under_way_us = None
-        if isinstance(message, Holdings):
+        if isinstance(message, HighestEntryNumbers):
             if message.sender != self.local and message.sender in self._members:
                 self._others[message.sender] = dict(message.highest)
                 self._is_asked |= message.asks and not self._is_new
@@ -220,7 +220,7 @@ class HistoryReplicator:
         return all(known.get(node, 0) < number or self.local < other for other, known in self._others.items())
 
 
-def build_entry_batch(sender: NodeId, node: str, after: int, rows: tuple[Row, ...]) -> Part:
+def build_entry_batch(sender: NodeId, node: str, after: int, rows: tuple[EntryRow, ...]) -> EntryBatch:
     """Return a message with as many of the history entries `rows` as fit into one batch."""
     size, count = 0, 0
     for row in rows[:BATCH_ROWS_MAX]:
@@ -229,4 +229,4 @@ def build_entry_batch(sender: NodeId, node: str, after: int, rows: tuple[Row, ..
         if count and size > BATCH_BYTES_MAX:
             break
         count += 1
-    return Part(sender, node, after, rows[:count])
+    return EntryBatch(sender, node, after, rows[:count])

@@ -130,10 +130,10 @@ class Entry:
         return {"node": self.node, "number": self.number, "at_us": self.at_us, "kind": self.kind, "facts": dict(self.facts)}
 
 
-Row = tuple[str, int, int, str, str]
+EntryRow = tuple[str, int, int, str, str]
 
 
-def entry_to_row(entry: Entry) -> Row:
+def entry_to_row(entry: Entry) -> EntryRow:
     """Convert an entry to a database row. If its facts exceed ENTRY_FACTS_BYTES_MAX, the longest values are replaced by "..."."""
     facts = dict(entry.facts)
     text = _compact_json(facts)

@@ -1,7 +1,7 @@
 """Formats the history as text: a sentence for each entry, the table of failovers, and the timeline of one failover.
 
 A sentence says what happened and why, and names the command to run if action is needed. The caller selects the entries and
-supplies the date format (`Clock`).
+supplies the date format (`TimeFormatter`).
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from standfast.history.history_entries import (
     Entry,
 )
 
-Clock = Callable[[int], str]
+TimeFormatter = Callable[[int], str]
 """A function that formats a time given in microseconds since 1970."""
-Facts = Mapping[str, Any]
+EntryFacts = Mapping[str, Any]
 
 CAUSE_LABELS = {
     LOST: "node lost",
@@ -69,7 +69,7 @@ def _format_raw_fields(entry: Entry) -> str:
     return f"{entry.kind}: " + ", ".join(f"{name}={value}" for name, value in entry.facts.items())
 
 
-def _describe_membership_change(node: str, facts: Facts) -> str:
+def _describe_membership_change(node: str, facts: EntryFacts) -> str:
     members, joined, left = (list(facts[name]) for name in ("members", "joined", "left"))
     silent = facts.get("silent_ms", {})
     lost = [
@@ -89,7 +89,7 @@ def _describe_membership_change(node: str, facts: Facts) -> str:
     return "; ".join([*parts, here]) + quorum
 
 
-def _describe_takeover(node: str, facts: Facts) -> str:
+def _describe_takeover(node: str, facts: EntryFacts) -> str:
     resource = f"{facts['resource']} ({facts['address']})" if facts.get("address") else facts["resource"]
     if "from" not in facts:
         return f"{resource} was started on {node}"
@@ -127,7 +127,7 @@ def _describe_takeover(node: str, facts: Facts) -> str:
     return f"{resource} was moved from {source} to {node}{how}"
 
 
-def _describe_failure(node: str, facts: Facts) -> str:
+def _describe_failure(node: str, facts: EntryFacts) -> str:
     reason = facts.get("reason") or f"exit code {facts['rc']}"
     codes = exit_reasons.parse(reason).codes
     if ReasonCode.SUSPENDED in codes:
@@ -144,7 +144,7 @@ def _describe_failure(node: str, facts: Facts) -> str:
     return f"{failed}{output} (after the repair: crm resource cleanup {quoted(facts['resource'])})"
 
 
-def _describe_fencing(_node: str, facts: Facts) -> str:
+def _describe_fencing(_node: str, facts: EntryFacts) -> str:
     by = f" by {facts['delegate']}" if facts.get("delegate") else ""
     asked = f", requested by {facts['client']}" if facts.get("client") else ""
     state = {"success": "done", "failed": "FAILED"}.get(facts["state"], "under way")
@@ -152,23 +152,23 @@ def _describe_fencing(_node: str, facts: Facts) -> str:
     return f"fencing of {facts['node']} ({facts['operation']}) {state}{by}{asked}{reason}"
 
 
-def _describe_config_change(node: str, facts: Facts) -> str:
+def _describe_config_change(node: str, facts: EntryFacts) -> str:
     changes = "; ".join(facts.get("changes", ()))
     return f"{facts['user']} changed the configuration on {node} with {facts['client']}" + (f": {changes}" if changes else "")
 
 
-def _describe_command(node: str, facts: Facts) -> str:
+def _describe_command(node: str, facts: EntryFacts) -> str:
     target = f" {facts['target']}" if facts.get("target") else ""
     return f"{facts['user']} typed on {node}: {facts['verb']}{target}"
 
 
-def _describe_manager_start(node: str, facts: Facts) -> str:
+def _describe_manager_start(node: str, facts: EntryFacts) -> str:
     if facts.get("again"):
         return f"the manager of {node} was restarted after it or its host had died"
     return f"the manager of {node} was started (release {facts['release']})"
 
 
-def describe_drill_client_outages(move: Facts) -> str:
+def describe_drill_client_outages(move: EntryFacts) -> str:
     """Describe the outage that each test client saw while a drill (a planned test failover) moved a service."""
     said = []
     for probe in move["probes"]:
@@ -182,13 +182,13 @@ def describe_drill_client_outages(move: Facts) -> str:
     return "; ".join(said) or "not measured: it has no failover IP, and no --probe was given"
 
 
-def _describe_drill_move(node: str, facts: Facts) -> str:
+def _describe_drill_move(node: str, facts: EntryFacts) -> str:
     way = f"{facts['service']} from {facts['from']} to {facts['to']}"
     moved = f"drill moved {way}" if facts["arrived"] else f"drill did not get {way}"
     return f"{moved}; seen from {node}, {describe_drill_client_outages(facts)}" if facts["probes"] else moved
 
 
-def describe_drill_result(facts: Facts) -> str:
+def describe_drill_result(facts: EntryFacts) -> str:
     if facts["result"] == "refused":
         return f"drill did not start: {facts['reason']}"
     if facts["result"] != "passed":
@@ -204,7 +204,7 @@ def describe_drill_result(facts: Facts) -> str:
     return f"drill passed: {facts['moved']} moves, and everything is back where it was; {seen}"
 
 
-_SENTENCES: dict[str, Callable[[str, Facts], str]] = {
+_SENTENCES: dict[str, Callable[[str, EntryFacts], str]] = {
     "view": _describe_membership_change,
     "taken": _describe_takeover,
     "released": lambda node, facts: f"{facts['resource']} was stopped on {node}",
@@ -307,11 +307,11 @@ def replace_node_ids_with_names(text: str, names: Mapping[Any, str]) -> str:
     return _NODE_ID_PATTERN.sub(lambda found: names.get(found[1], found[0]), text)
 
 
-def format_entries_with_times(entries: Iterable[Entry], clock: Clock) -> str:
+def format_entries_with_times(entries: Iterable[Entry], clock: TimeFormatter) -> str:
     return "\n".join(f"{clock(entry.at_us)}  {describe_entry(entry)}" for entry in entries)
 
 
-def failover_table_text(all_failovers: Sequence[Failover], clock: Clock) -> str:
+def failover_table_text(all_failovers: Sequence[Failover], clock: TimeFormatter) -> str:
     """Format the failovers as a table, with the most recent last."""
     rows = [("NR", "WHEN", "WHAT", "CAUSE", "NOT SERVED", "FROM", "TO")]
     for failover in all_failovers:
@@ -323,7 +323,7 @@ def failover_table_text(all_failovers: Sequence[Failover], clock: Clock) -> str:
     return format_table(rows)
 
 
-def failover_details_text(failover: Failover, nearby_entries: Sequence[Entry], clock: Clock) -> str:
+def failover_details_text(failover: Failover, nearby_entries: Sequence[Entry], clock: TimeFormatter) -> str:
     """Format one failover in detail: the duration of each phase, how it was measured, and the surrounding entries of all
     members.
     """

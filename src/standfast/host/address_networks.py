@@ -28,7 +28,7 @@ from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import RUN_DIR
 from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
 
-Link = Mapping[str, Any]
+InterfaceJson = Mapping[str, Any]
 """An interface as `ip -details -json address` prints it, with two extra keys.
 
 `settings` holds the sysctl values in _SYSCTL_NAMES. `is_off_default` is True if the host has default routes but none uses this
@@ -94,7 +94,7 @@ Such a remedy is shown for each affected resource. All other findings are shown 
 """
 
 
-def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequence[Link]) -> Iterator[Report]:
+def network_type_reports(addresses: Mapping[str, Mapping[str, str]], links: Sequence[InterfaceJson]) -> Iterator[Report]:
     """Yield reports about the interface of each failover IP. `addresses` holds the parameters of each IPaddr2 resource.
 
     A finding that applies to several addresses on one interface is reported once.
@@ -148,8 +148,8 @@ def closed_port_warnings(rules: str, ports: Collection[int]) -> Iterator[Report]
 
 
 def _interfaces_of_failover_ips(
-    addresses: Mapping[str, Mapping[str, str]], links: Sequence[Link]
-) -> Iterator[tuple[str, IPv4Address | IPv6Address, Link | None, list[Link]]]:
+    addresses: Mapping[str, Mapping[str, str]], links: Sequence[InterfaceJson]
+) -> Iterator[tuple[str, IPv4Address | IPv6Address, InterfaceJson | None, list[InterfaceJson]]]:
     """Yield, for each failover IP, (resource id, address, its interface, all interfaces in the same subnet).
 
     Its interface is None if the resource's parameter `nic` names one that does not exist.
@@ -166,7 +166,7 @@ def _interfaces_of_failover_ips(
             yield resource, ip, near[0], near
 
 
-def _probe_for_proxy_arp(addresses: Mapping[str, Mapping[str, str]], links: Sequence[Link]) -> Iterator[Report]:
+def _probe_for_proxy_arp(addresses: Mapping[str, Mapping[str, str]], links: Sequence[InterfaceJson]) -> Iterator[Report]:
     """Probe the cluster nodes' addresses to find out whether a switch or gateway answers ARP for them.
 
     Do nothing unless the cluster runs on this host. Failover IPs are not probed, because a probe would delay a node that is
@@ -190,7 +190,7 @@ def _probe_for_proxy_arp(addresses: Mapping[str, Mapping[str, str]], links: Sequ
             yield from proxy_arp_reports(name, own[0]["local"], peers, heard)
 
 
-def _send_arp_probes(link: Link, ips: Sequence[str]) -> set[ArpFrame]:
+def _send_arp_probes(link: InterfaceJson, ips: Sequence[str]) -> set[ArpFrame]:
     """Send ARP probes (RFC 5227 2.1.1) for `ips`, and return the answers. Probes change no ARP cache.
 
     Without CAP_NET_RAW, the result is empty.
@@ -213,7 +213,7 @@ def _send_arp_probes(link: Link, ips: Sequence[str]) -> set[ArpFrame]:
     return heard
 
 
-def _sysctl_reports(resource: str, ip: IPv4Address | IPv6Address, link: Link) -> Iterator[Report]:
+def _sysctl_reports(resource: str, ip: IPv4Address | IPv6Address, link: InterfaceJson) -> Iterator[Report]:
     name, settings = link["ifname"], link["settings"]
     own = name.replace(".", "/")  # In a sysctl name, a dot in the interface name is written as a slash (sysctl.d(5)).
     if ip.version == 6:
@@ -234,7 +234,7 @@ def _sysctl_reports(resource: str, ip: IPv4Address | IPv6Address, link: Link) ->
         yield notice("network.rp-filter", what, why, f"sysctl -w net.ipv4.conf.{quoted(own)}.rp_filter=2")
 
 
-def _interface_reports(resource: str, link: Link) -> Iterator[Report]:
+def _interface_reports(resource: str, link: InterfaceJson) -> Iterator[Report]:
     name, info = link["ifname"], link.get("linkinfo", {})
     kind, settings = info.get("info_kind"), info.get("info_data", {})
     if kind in _NOTICE_BY_LINK_KIND:
@@ -252,7 +252,11 @@ def _interface_reports(resource: str, link: Link) -> Iterator[Report]:
 
 
 def _address_reports(
-    resource: str, ip: IPv4Address | IPv6Address, parameters: Mapping[str, str], link: Link, same_subnet_links: Sequence[Link]
+    resource: str,
+    ip: IPv4Address | IPv6Address,
+    parameters: Mapping[str, str],
+    link: InterfaceJson,
+    same_subnet_links: Sequence[InterfaceJson],
 ) -> Iterator[Report]:
     """Yield reports about problems with the subnet and the interface of the failover IP `ip`.
 
@@ -294,7 +298,7 @@ def _address_reports(
             yield notice("network.slaac", what, why, _crm_command_to_set_parameter(resource, "lvs_ipv6_addrlabel", "true"))
 
 
-def _link_addresses_except(link: Link, ip: IPv4Address | IPv6Address) -> Iterator[Mapping[str, Any]]:
+def _link_addresses_except(link: InterfaceJson, ip: IPv4Address | IPv6Address) -> Iterator[Mapping[str, Any]]:
     """Return the interface's addresses, except the failover IP `ip`."""
     return (each for each in link["addr_info"] if each.get("local", str(ip)) != str(ip))
 

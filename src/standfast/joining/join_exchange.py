@@ -170,14 +170,14 @@ UNKNOWN_TOKEN_REPLIES_PER_S_MAX = 5
 CONVERSATION_LIFETIME_US = 300 * US_PER_S
 
 
-class Received(Struct, frozen=True):
+class JoinDatagramReceived(Struct, frozen=True):
     """Event: a datagram has arrived from a host that wants to join."""
 
     source: Address
     data: bytes
 
 
-class Admitted(Struct, frozen=True):
+class AdmissionFinished(Struct, frozen=True):
     """Event: the caller has finished adding a host to the cluster, as the Admit effect with this `number` requested.
 
     On success, `package` holds the configuration and key for the host. On failure, `reports` says why.
@@ -188,14 +188,14 @@ class Admitted(Struct, frozen=True):
     reports: tuple[Report, ...] = ()
 
 
-class SendTo(Struct, frozen=True):
+class SendJoinDatagram(Struct, frozen=True):
     """Effect: send a datagram from the socket on which the joining host's datagram arrived."""
 
     address: Address
     data: bytes
 
 
-class Admit(Struct, frozen=True):
+class AdmitHost(Struct, frozen=True):
     """Effect: add this host to the cluster. The caller must answer with an Admitted event.
 
     `node` is the host's name in the nodelist if it has already joined and is retrying, and otherwise empty.
@@ -207,14 +207,14 @@ class Admit(Struct, frozen=True):
     node: str
 
 
-class Save(Struct, frozen=True):
+class SaveJoinTokens(Struct, frozen=True):
     """Effect: write the list of issued join tokens to disk, before performing any later effect."""
 
     data: bytes
 
 
-JoinInput = Received | Admitted
-JoinEffect = SendTo | Admit | Save | LogReport
+JoinInput = JoinDatagramReceived | AdmissionFinished
+JoinEffect = SendJoinDatagram | AdmitHost | SaveJoinTokens | LogReport
 
 
 @dataclass(slots=True)
@@ -268,7 +268,7 @@ class JoinServer:
 
     def step(self, now_us: int, now_s: int, event: JoinInput) -> tuple[JoinEffect, ...]:
         """Handle one event, and return the effects. `now_us` is monotonic time and `now_s` is wall-clock time."""
-        if isinstance(event, Admitted):
+        if isinstance(event, AdmissionFinished):
             return self._on_admitted(now_s, event)
         try:
             head, body = parse_join_datagram(event.data)
@@ -283,11 +283,11 @@ class JoinServer:
     def _on_handshake(self, now_us: int, source: Address, header: JoinDatagramHeader, body: bytes) -> tuple[JoinEffect, ...]:
         known = self._open.get((source, header.conversation))
         if known is not None:
-            return (SendTo(source, known.answer),) if known.first == body else ()
+            return (SendJoinDatagram(source, known.answer),) if known.first == body else ()
         invitation = self._invitations.find(header.token)
         if invitation is None:
             unknown = JoinDatagramHeader(DatagramKind.UNKNOWN, header.token, header.conversation, 0).packed()
-            return (SendTo(source, unknown),) if self._unknown.try_acquire(now_us) else ()
+            return (SendJoinDatagram(source, unknown),) if self._unknown.try_acquire(now_us) else ()
         if not self._beginnings.try_acquire(now_us):
             return ()
         handshake = Handshake(invitation.key, header.prologue, self._entropy(HANDSHAKE_KEY_BYTES))
@@ -295,7 +295,7 @@ class JoinServer:
         answer = JoinDatagramHeader(DatagramKind.BEGUN, header.token, header.conversation, 0).packed() + message
         self._evict_old_conversations(now_us)
         self._open[source, header.conversation] = _JoinConversation(now_us, header.token, body, answer, send, receive)
-        return (SendTo(source, answer),)
+        return (SendJoinDatagram(source, answer),)
 
     def _evict_old_conversations(self, now_us: int) -> None:
         for key in [key for key, each in self._open.items() if now_us - each.begun_us > CONVERSATION_LIFETIME_US]:
@@ -309,7 +309,7 @@ class JoinServer:
             return ()
         request = decode(JoinRequest, known.receive.decrypt(header.number, body, header.packed()))
         if header.number == known.number:
-            return (SendTo(source, known.last),)
+            return (SendJoinDatagram(source, known.last),)
         effects = self._try_admit(now_s, known, request, source[0])
         reply = JoinReply()
         if known.refusal is not None:
@@ -319,7 +319,7 @@ class JoinServer:
         answer = JoinDatagramHeader(DatagramKind.SAY, header.token, header.conversation, header.number)
         known.number = header.number
         known.last = answer.packed() + known.send.encrypt(header.number, encode(reply), answer.packed())
-        return (*effects, SendTo(source, known.last))
+        return (*effects, SendJoinDatagram(source, known.last))
 
     def _try_admit(
         self, now_s: int, conversation: _JoinConversation, request: JoinRequest, address: str
@@ -341,9 +341,9 @@ class JoinServer:
         conversation.admission = self._count
         self._admitting = conversation, request, address
         use = invitation.find_use_by_host(request.host_id)
-        return (Admit(conversation.admission, request, address, "" if use is None else use.node),)
+        return (AdmitHost(conversation.admission, request, address, "" if use is None else use.node),)
 
-    def _on_admitted(self, now_s: int, event: Admitted) -> tuple[JoinEffect, ...]:
+    def _on_admitted(self, now_s: int, event: AdmissionFinished) -> tuple[JoinEffect, ...]:
         if self._admitting is None or self._admitting[0].admission != event.number:
             return ()
         (known, request, address), self._admitting = self._admitting, None
@@ -357,7 +357,7 @@ class JoinServer:
         known.parts = tuple(data[at : at + JOIN_PACKAGE_CHUNK_BYTES] for at in range(0, len(data), JOIN_PACKAGE_CHUNK_BYTES))
         self._invitations.record_use(known.token, TokenUse(request.host_id, event.package.node, address, now_s))
         joined = notice("join.admitted", f"{event.package.node} ({address}) joins the cluster with a token")
-        return (Save(self._invitations.stored()), LogReport(joined))
+        return (SaveJoinTokens(self._invitations.stored()), LogReport(joined))
 
     def check(self) -> None:
         assert len(self._open) <= JOIN_CONVERSATIONS_MAX

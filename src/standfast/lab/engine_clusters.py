@@ -24,9 +24,9 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.config import cluster_config as config_model
 from standfast.engine.engine_contract import (
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
-    Delivered,
     MembershipConfirmed,
     QuorumChanged,
     View,
@@ -188,7 +188,7 @@ class Life:
 
     def delivered(self) -> list[bytes]:
         """Return all payloads delivered to the client, in order."""
-        return [e.payload for _, e in self.events if isinstance(e, Delivered)]
+        return [e.payload for _, e in self.events if isinstance(e, BroadcastDelivered)]
 
     def places(self, view: ViewId) -> dict[int, tuple[object, ...]]:
         """Return the broadcasts that the client received in `view`, keyed by sequence number.
@@ -198,7 +198,7 @@ class Life:
         found: dict[int, tuple[object, ...]] = {}
         for _, event in self.events:
             match event:
-                case Delivered(of, seq, sender, payload) if of == view:
+                case BroadcastDelivered(of, seq, sender, payload) if of == view:
                     found[seq] = (sender, payload)
                 case ClientAbsent(of, seq, node) if of == view and seq:
                     found[seq] = (node,)

@@ -23,13 +23,13 @@ from standfast.base.report import Refused, Report
 from standfast.engine.engine_contract import (
     Alive,
     Broadcast,
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
-    Delivered,
-    Leave,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
     QuorumChanged,
-    Stable,
     ViewInstalled,
 )
 from standfast.engine.engine_protocols import encode_event
@@ -101,7 +101,7 @@ class LineClient:
                     self._filler = Filler(size, count, window)
                     self._send_fill_messages()
                 case "leave":
-                    self._connection.say(Leave())
+                    self._connection.say(LeaveCluster())
                 case "quit":
                     break
 
@@ -116,11 +116,18 @@ class LineClient:
 
     def _on_event(self, event: ClientEvent) -> None:
         match event:
-            case Delivered(_, _, _, payload) if payload[:4] == _FILL_MESSAGE_MARKER:
+            case BroadcastDelivered(_, _, _, payload) if payload[:4] == _FILL_MESSAGE_MARKER:
                 self._on_fill_delivered(payload)
-            case Stable() if self._filler is not None:
+            case MessagesBecameStable() if self._filler is not None:
                 pass
-            case ViewInstalled() | QuorumChanged() | Delivered() | Stable() | ClientAbsent() | MembershipConfirmed():
+            case (
+                ViewInstalled()
+                | QuorumChanged()
+                | BroadcastDelivered()
+                | MessagesBecameStable()
+                | ClientAbsent()
+                | MembershipConfirmed()
+            ):
                 if isinstance(event, MembershipConfirmed):
                     self._connection.say(Alive())
                 _print("event", encoded=encode_event(event)[HEADER_BYTES:].hex())

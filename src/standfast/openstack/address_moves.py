@@ -32,7 +32,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, notice, warning
 from standfast.openstack import neutron_api
 from standfast.openstack.neutron_api import Port, ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import Batches, HttpRequest, Json, ReportBlockedPorts, Service
+from standfast.openstack.openstack_effects import HttpRequest, Json, ReportBlockedPorts, RequestBatchGenerator, Service
 from standfast.openstack.port_changes import (
     Action,
     AddressProblem,
@@ -58,7 +58,7 @@ The call has its own bucket because it happens only once per lost node.
 """
 _DETACH_MARK_PATTERN = re.compile(r" ?\[standfast for (\S{1,45}) of ([^\]\s]{1,180})\]")
 
-ReportsAndTroubles = tuple[list[Report], list[AddressProblem]]
+ReportsAndProblems = tuple[list[Report], list[AddressProblem]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,7 @@ def _parse_floating_ip(json_object: Json) -> FloatingIp:
 
 def detach_floating_ips(
     desired: DesiredState, floating_state: DetachedFloatingIps, actions: Sequence[Action]
-) -> Batches[ReportsAndTroubles]:
+) -> RequestBatchGenerator[ReportsAndProblems]:
     """Detach the floating IPs from the addresses that `actions` will remove from a port.
 
     Return the messages to log and the problems found.
@@ -172,7 +172,7 @@ def detach_floating_ips(
 
 def attach_floating_ips(
     desired: DesiredState, observed: ObservedPorts, floating_state: DetachedFloatingIps, *, is_thorough: bool
-) -> Batches[ReportsAndTroubles]:
+) -> RequestBatchGenerator[ReportsAndProblems]:
     """Reattach each detached floating IP to the Neutron port that now has its fixed address.
 
     Return the messages to log and the problems found. With `is_thorough`, also look for floating IPs that a previous

@@ -16,7 +16,7 @@ from standfast.openstack import address_moves, cloud_reports, neutron_api
 from standfast.openstack.address_moves import FloatingIp, port_with_address
 from standfast.openstack.cloud_reports import CloudCache, ReconcileRoundOutcome, api_outage_report
 from standfast.openstack.neutron_api import Port, ResponseVerdict, classify_response
-from standfast.openstack.openstack_effects import Batches, HttpReply, HttpRequest, Json, Service
+from standfast.openstack.openstack_effects import HttpReply, HttpRequest, Json, RequestBatchGenerator, Service
 from standfast.openstack.port_changes import (
     ObservedPorts,
     network_of_failover_ip,
@@ -75,7 +75,7 @@ class CloudSnapshot:
     """True if the project's port quota is readable and used up."""
 
 
-def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bool) -> Batches[CloudSnapshot]:
+def read_cloud_snapshot(desired: DesiredState, cache: CloudCache, *, is_deep: bool) -> RequestBatchGenerator[CloudSnapshot]:
     """Read the state of the cloud for `crm openstack status`.
 
     With `is_deep`, also read what `crm openstack doctor` needs. That includes a test whether this user may set allowed address
@@ -322,7 +322,7 @@ class ReconcileResult:
         return not self.troubles
 
 
-def reconcile_until_stable(desired: DesiredState, *, is_thorough: bool = False) -> Batches[ReconcileResult]:
+def reconcile_until_stable(desired: DesiredState, *, is_thorough: bool = False) -> RequestBatchGenerator[ReconcileResult]:
     """Repeat reading and correcting the Neutron ports until a pass finds nothing left to change.
 
     That last pass confirms that the changes have taken effect.

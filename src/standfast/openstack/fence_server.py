@@ -63,7 +63,7 @@ class FenceResult:
 
 
 T = TypeVar("T")
-Steps = Generator[SendRequests | WaitBeforeNextPoll, tuple[int, tuple[HttpReply, ...]], T]
+FencingSteps = Generator[SendRequests | WaitBeforeNextPoll, tuple[int, tuple[HttpReply, ...]], T]
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +121,7 @@ class _FenceActionState:
     """True if an earlier fencing attempt, whose outcome is unknown, left the server's Neutron ports disabled."""
 
 
-def fence(order: ServerFenceRequest) -> Steps[FenceResult]:
+def fence(order: ServerFenceRequest) -> FencingSteps[FenceResult]:
     try:
         match order.action:
             case "monitor":
@@ -144,7 +144,7 @@ def fence(order: ServerFenceRequest) -> Steps[FenceResult]:
 # ---- the steps ----------------------------------------------------------------------------------------------------------
 
 
-def _power_off_or_reboot(server_action: ServerFenceRequest) -> Steps[FenceResult]:
+def _power_off_or_reboot(server_action: ServerFenceRequest) -> FencingSteps[FenceResult]:
     fencing = _FenceActionState(server_action, (yield from _find_server(server_action.server)))
     if server_action.action == "off" and fencing.server.is_off:
         return FenceResult(0, remarks=(f"{fencing.server.name} is already off",))
@@ -171,7 +171,7 @@ def _power_off_or_reboot(server_action: ServerFenceRequest) -> Steps[FenceResult
     return FenceResult(0 if is_down else 1, remarks=tuple(fencing.remarks))
 
 
-def _disable_ports(fencing: _FenceActionState) -> Steps[None]:
+def _disable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
     """Disable the server's ports, and verify that they are down."""
     fencing.ports = yield from _read_server_ports(fencing.server.id)
     fencing.was_cut_off = any(not port.is_up and _DISABLED_PORT_MARK_PATTERN.search(port.description) for port in fencing.ports)
@@ -193,7 +193,7 @@ def _disable_ports(fencing: _FenceActionState) -> Steps[None]:
         fencing.remarks.append(f"{len(fencing.ports)} ports of {fencing.server.name} are down")
 
 
-def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
+def _reboot_server(fencing: _FenceActionState) -> FencingSteps[bool]:
     own = fencing.server.id
     before = yield from _recorded_reboot_ids(own)
     if not (yield from _request_power_action(fencing, "hard reboot", {"reboot": {"type": "HARD"}}, fencing.order.step_ms)):
@@ -220,7 +220,7 @@ def _reboot_server(fencing: _FenceActionState) -> Steps[bool]:
     return False
 
 
-def _stop_server(fencing: _FenceActionState) -> Steps[bool]:
+def _stop_server(fencing: _FenceActionState) -> FencingSteps[bool]:
     if not (yield from _request_power_action(fencing, "stop", {"os-stop": None}, fencing.order.stop_ms)):
         server = yield from _read_server(fencing.server.id)
         return server is not None and server.is_off
@@ -231,7 +231,7 @@ def _stop_server(fencing: _FenceActionState) -> Steps[bool]:
     return False
 
 
-def _start_server(fencing: _FenceActionState) -> Steps[bool]:
+def _start_server(fencing: _FenceActionState) -> FencingSteps[bool]:
     """Power on a stopped Nova server, and return True once it is up.
 
     If it fails to start, the fencing has still succeeded, because the server was off.
@@ -244,7 +244,7 @@ def _start_server(fencing: _FenceActionState) -> Steps[bool]:
     return False
 
 
-def _poll_server_until(fencing: _FenceActionState, is_done: Callable[[Server], bool], timeout_ms: int) -> Steps[bool]:
+def _poll_server_until(fencing: _FenceActionState, is_done: Callable[[Server], bool], timeout_ms: int) -> FencingSteps[bool]:
     """Poll the server until `is_done` holds. Return False if `timeout_ms` passes first."""
     began_ms, _ = yield WaitBeforeNextPoll(0)
     now_ms = began_ms
@@ -257,7 +257,7 @@ def _poll_server_until(fencing: _FenceActionState, is_done: Callable[[Server], b
     return False
 
 
-def _enable_ports(fencing: _FenceActionState) -> Steps[None]:
+def _enable_ports(fencing: _FenceActionState) -> FencingSteps[None]:
     """Enable the ports that the fence agent disabled."""
     ports = yield from _read_server_ports(fencing.server.id)
     todo = [port for port in ports if _DISABLED_PORT_MARK_PATTERN.search(port.description)]
@@ -297,14 +297,14 @@ def _add_timeout_message(fencing: _FenceActionState, action_name: str, waited_ms
 # ---- on, status, list -----------------------------------------------------------------------------------------------------
 
 
-def _power_on(server_action: ServerFenceRequest) -> Steps[FenceResult]:
+def _power_on(server_action: ServerFenceRequest) -> FencingSteps[FenceResult]:
     fencing = _FenceActionState(server_action, (yield from _find_server(server_action.server)))
     yield from _enable_ports(fencing)
     is_on = fencing.server.is_on or (yield from _start_server(fencing))
     return FenceResult(0 if is_on else 1, remarks=tuple(fencing.remarks))
 
 
-def _query_power_status(server_action: ServerFenceRequest) -> Steps[FenceResult]:
+def _query_power_status(server_action: ServerFenceRequest) -> FencingSteps[FenceResult]:
     server = yield from _find_server(server_action.server)
     if server.is_off:
         return FenceResult(2)
@@ -323,7 +323,7 @@ def _query_power_status(server_action: ServerFenceRequest) -> Steps[FenceResult]
     )
 
 
-def _list_servers(action: str) -> Steps[FenceResult]:
+def _list_servers(action: str) -> FencingSteps[FenceResult]:
     body = yield from _send_request_or_raise(
         HttpRequest(Service.COMPUTE, "GET", "/servers/detail", (("limit", str(LISTED_SERVERS_MAX)),))
     )
@@ -341,7 +341,7 @@ def _list_servers(action: str) -> Steps[FenceResult]:
 # ---- API calls ------------------------------------------------------------------------------------------------------------
 
 
-def _find_server(name_or_id: str) -> Steps[Server]:
+def _find_server(name_or_id: str) -> FencingSteps[Server]:
     """Look up a server by its UUID, or else by its name, which must be unique."""
     own = name_or_id
     if not re.fullmatch(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", name_or_id):
@@ -352,7 +352,7 @@ def _find_server(name_or_id: str) -> Steps[Server]:
     return _parse_server((yield from _send_request_or_raise(HttpRequest(Service.COMPUTE, "GET", f"/servers/{own}"))))
 
 
-def _read_server(server_id: str) -> Steps[Server | None]:
+def _read_server(server_id: str) -> FencingSteps[Server | None]:
     """Return the server's current state, or None if Nova does not answer."""
     request = HttpRequest(Service.COMPUTE, "GET", f"/servers/{server_id}")
     _, (reply,) = yield SendRequests((request,))
@@ -363,13 +363,13 @@ def _read_server(server_id: str) -> Steps[Server | None]:
     )
 
 
-def _read_server_ports(server_id: str) -> Steps[tuple[Port, ...]]:
+def _read_server_ports(server_id: str) -> FencingSteps[tuple[Port, ...]]:
     request = neutron_api.list_ports_request("device_id", [server_id])
     _, (reply,) = yield SendRequests((request,))
     return neutron_api.parse_ports(reply.body) if classify_response(request, reply) is ResponseVerdict.DONE else ()
 
 
-def _request_power_action(fencing: _FenceActionState, action_name: str, body: Json, limit_ms: int) -> Steps[bool]:
+def _request_power_action(fencing: _FenceActionState, action_name: str, body: Json, limit_ms: int) -> FencingSteps[bool]:
     """Request a power action, and return True if it was accepted or the reply was lost.
 
     If Nova is still busy with an earlier request (409), wait for that to end and then retry.
@@ -393,7 +393,7 @@ def _request_power_action(fencing: _FenceActionState, action_name: str, body: Js
     return False
 
 
-def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_ms: int) -> Steps[bool]:
+def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_ms: int) -> FencingSteps[bool]:
     """Wait until Nova has finished its current task on the server, such as an earlier reboot.
 
     Return True if such a task was running. A task that outlasts `limit_ms` may still reboot or stop the server. It is
@@ -412,7 +412,7 @@ def _wait_for_earlier_task(fencing: _FenceActionState, action_name: str, limit_m
     return True
 
 
-def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
+def _recorded_reboot_ids(server_id: str) -> FencingSteps[tuple[str, ...] | None]:
     """Return the request ids of the reboots in Nova's action log for the server, or None if the log cannot be read.
 
     If Nova is unavailable, try once more.
@@ -427,7 +427,7 @@ def _recorded_reboot_ids(server_id: str) -> Steps[tuple[str, ...] | None]:
     return tuple(neutron_api.parse_string_field(item, "request_id") for item in found if item.get("action") == "reboot")
 
 
-def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] | None) -> Steps[bool]:
+def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] | None) -> FencingSteps[bool]:
     """Return True if Nova's action log shows a new, successful reboot of the server.
 
     `earlier_reboot_ids` holds the request ids of the reboots that were in the log already. It is None if the log was
@@ -454,7 +454,7 @@ def _is_new_reboot_recorded(server_id: str, earlier_reboot_ids: tuple[str, ...] 
     return all(event.get("result") in ("Success", None) and event.get("finish_time") for event in events)
 
 
-def _send_request_or_raise(request: HttpRequest) -> Steps[Json]:
+def _send_request_or_raise(request: HttpRequest) -> FencingSteps[Json]:
     _, (reply,) = yield SendRequests((request,))
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
         raise _FenceActionError(f"{request}: {neutron_api.error_text(reply)}")

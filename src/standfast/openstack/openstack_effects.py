@@ -78,8 +78,8 @@ class HttpReply:
     retry_after_s: int | None = None
 
 
-Batch = tuple[HttpRequest, ...]
-Batches = Generator[Batch, tuple[HttpReply, ...], T]
+RequestBatch = tuple[HttpRequest, ...]
+RequestBatchGenerator = Generator[RequestBatch, tuple[HttpReply, ...], T]
 """A generator that yields batches of concurrent API requests and receives their replies, without doing I/O itself."""
 
 

@@ -19,7 +19,6 @@ from standfast.openstack.openstack_effects import (
     DEFAULT_API_CALL_TIMEOUT_MS,
     AddressesInUseElsewhere,
     AddressMoved,
-    Batches,
     CallCloudApi,
     CloudApiReplied,
     HttpFault,
@@ -27,6 +26,7 @@ from standfast.openstack.openstack_effects import (
     HttpRequest,
     ReportAddressOwners,
     ReportBlockedPorts,
+    RequestBatchGenerator,
 )
 from standfast.openstack.port_changes import nodes_holding_address_in_cloud
 from standfast.openstack.reconcile_round import ReconcileRound
@@ -119,7 +119,7 @@ class Reconciler:
         self._pause = BackOff(seed)
 
         self._round: ReconcileRound | None = None
-        self._steps: Batches[ReconcileRoundOutcome] | None = None
+        self._steps: RequestBatchGenerator[ReconcileRoundOutcome] | None = None
 
         self._closed: ReportBlockedPorts | None = None
         self._owned: ReportAddressOwners | None = None

@@ -28,7 +28,15 @@ from standfast.openstack.neutron_api import (
     classify_response,
     is_single_address,
 )
-from standfast.openstack.openstack_effects import Batch, Batches, HttpFault, HttpReply, HttpRequest, Json, ReportBlockedPorts
+from standfast.openstack.openstack_effects import (
+    HttpFault,
+    HttpReply,
+    HttpRequest,
+    Json,
+    ReportBlockedPorts,
+    RequestBatch,
+    RequestBatchGenerator,
+)
 from standfast.openstack.port_changes import (
     PSEUDO_NODE_NAME_FOR_VIP_PORT,
     Action,
@@ -85,7 +93,7 @@ class ReconcileRound:
         self._blocked = set(blocked)
         self._local = local
 
-    def run_as_request_batches(self, *, may_write: bool = True) -> Batches[ReconcileRoundOutcome]:
+    def run_as_request_batches(self, *, may_write: bool = True) -> RequestBatchGenerator[ReconcileRoundOutcome]:
         """Run one pass of reading and correcting the Neutron ports. Yield each batch of HTTP requests to send, and return the
         outcome.
 
@@ -106,7 +114,7 @@ class ReconcileRound:
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
-    def _read_cloud_state(self, *, may_write: bool) -> Batches[None]:
+    def _read_cloud_state(self, *, may_write: bool) -> RequestBatchGenerator[None]:
         if not self.desired.nodes:
             return
         memory, seen = self.memory, self.outcome.seen
@@ -166,7 +174,7 @@ class ReconcileRound:
         believed = {} if old is not None else newest
         self.memory.newest = {port.id: max(port.revision or 0, believed.get(port.id, 0)) for port in ports}
 
-    def _look_up_server_ids(self) -> Batches[None]:
+    def _look_up_server_ids(self) -> RequestBatchGenerator[None]:
         """Ask Nova for the server ids of the nodes that have not reported their own. The servers are looked up by node name."""
         names = [node.name for node in self.desired.nodes if not node.server and not node.nics]
         if not names or self.memory.server_of_name:
@@ -272,7 +280,7 @@ class ReconcileRound:
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
-    def _write(self) -> Batches[None]:
+    def _write(self) -> RequestBatchGenerator[None]:
         seen = self.outcome.seen
         for _ in range(WRITE_BATCHES_PER_ROUND_MAX):
             planned = plan(self.desired, seen, self._blocked)
@@ -306,7 +314,7 @@ class ReconcileRound:
         self.outcome.troubles += plan(self.desired, seen, self._blocked).troubles
         yield from self._reattach_floating_ips()
 
-    def _read_ports_of_other_devices(self) -> Batches[None]:
+    def _read_ports_of_other_devices(self) -> RequestBatchGenerator[None]:
         """Read the ports in the nodes' networks that belong to no node. Skip this until every node's ports are known."""
         seen = self.outcome.seen
         seen.strangers = ()
@@ -314,7 +322,7 @@ class ReconcileRound:
             (body,) = yield from self._send_reads([neutron_api.list_network_ports_request(seen.networks)])
             seen.strangers = tuple(port for port in neutron_api.parse_ports(body) if port.id not in seen.ports)
 
-    def _run_batches(self, steps: Batches[T]) -> Batches[T]:
+    def _run_batches(self, steps: RequestBatchGenerator[T]) -> RequestBatchGenerator[T]:
         """Run the generator `steps`, sending each batch of HTTP requests that it yields, and return the generator's result.
 
         Raise _CloudApiOutageError if the OpenStack API is down.
@@ -331,7 +339,7 @@ class ReconcileRound:
             value: T = end.value
             return value
 
-    def _reattach_floating_ips(self) -> Batches[None]:
+    def _reattach_floating_ips(self) -> RequestBatchGenerator[None]:
         memory, is_thorough = self.memory.floating, self._is_thorough and self.desired.mode is AddressAllowMode.EXCLUSIVE
         if memory.waiting or memory.is_due or is_thorough:
             leading = address_moves.attach_floating_ips(self.desired, self.outcome.seen, memory, is_thorough=is_thorough)
@@ -426,7 +434,7 @@ class ReconcileRound:
 
     # ---- mode fenced -------------------------------------------------------------------------------------------------
 
-    def _fence_ports_of_lost_nodes(self) -> Batches[None]:
+    def _fence_ports_of_lost_nodes(self) -> RequestBatchGenerator[None]:
         """Block the failover IPs on the ports of lost nodes, and verify the result by a read."""
         nodes = address_moves.lost_nodes(self.desired)
         seen, memory = self.outcome.seen, self.memory
@@ -475,7 +483,9 @@ class ReconcileRound:
             self.outcome.closed = ReportBlockedPorts((), why)
         return bool(taken)
 
-    def _block_lost_node_ports(self, node_ports: list[tuple[str, Port]], addresses: tuple[str, ...]) -> Batches[None]:
+    def _block_lost_node_ports(
+        self, node_ports: list[tuple[str, Port]], addresses: tuple[str, ...]
+    ) -> RequestBatchGenerator[None]:
         # Try twice: if Neutron forbids changing a port's allowed address pairs, the second try disables the port.
         for _ in range(2):
             batch = tuple(
@@ -507,7 +517,7 @@ class ReconcileRound:
 
     # ---- routers that do not listen to announcements ----------------------------------------------------------------
 
-    def _refresh_dvr_arp_entries(self) -> Batches[None]:
+    def _refresh_dvr_arp_entries(self) -> RequestBatchGenerator[None]:
         """Make distributed routers (ML2/OVS with DVR) send each failover IP's traffic to the node that has just taken the IP.
 
         Such routers keep permanent ARP entries, which point to the most recently updated port. This method therefore changes
@@ -543,7 +553,7 @@ class ReconcileRound:
         self.memory.touched |= touched
         self.outcome.done += [cloud_reports.dvr_update_notice(address, node) for address, node in touched.items()]
 
-    def _detect_distributed_router(self) -> Batches[None]:
+    def _detect_distributed_router(self) -> RequestBatchGenerator[None]:
         """Detect whether a distributed router serves the nodes' networks. This is not urgent, so it runs after the changes."""
         networks = self.outcome.seen.networks
         if self.desired.dvr != "auto" or not self._is_thorough or not networks or self.desired.mode is AddressAllowMode.EXCLUSIVE:
@@ -555,7 +565,7 @@ class ReconcileRound:
         if self.memory.is_dvr:
             yield from self._refresh_dvr_arp_entries()
 
-    def _read_subnets_again(self) -> Batches[None]:
+    def _read_subnets_again(self) -> RequestBatchGenerator[None]:
         """Reread the cached subnets from Neutron, but only if `is_thorough` was set.
 
         This is not urgent, so it runs after all changes have been made.
@@ -567,14 +577,14 @@ class ReconcileRound:
 
     # ---- API calls ---------------------------------------------------------------------------------------------------
 
-    def _send_batch(self, batch: Batch) -> Batches[list[tuple[HttpRequest, HttpReply, ResponseVerdict]]]:
+    def _send_batch(self, batch: RequestBatch) -> RequestBatchGenerator[list[tuple[HttpRequest, HttpReply, ResponseVerdict]]]:
         """Send a batch concurrently, and return (request, reply, verdict) for each call."""
         replies = (yield batch) if batch else ()
         self.outcome.calls += len(batch)
         self.outcome.writes += sum(request.is_write for request in batch)
         return [(request, reply, classify_response(request, reply)) for request, reply in zip(batch, replies, strict=True)]
 
-    def _send_reads(self, batch: list[HttpRequest]) -> Batches[list[Json]]:
+    def _send_reads(self, batch: list[HttpRequest]) -> RequestBatchGenerator[list[Json]]:
         """Send a batch of reads and return their bodies. Raise _CloudApiOutageError if any fails."""
         bodies: list[Json] = []
         for _, reply, answer in (yield from self._send_batch(tuple(batch))):

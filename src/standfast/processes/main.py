@@ -38,7 +38,7 @@ from standfast.config.cluster_config import QuorumConfig as QuorumSection
 from standfast.config.known_keys import cmap_keys
 from standfast.config.nodelist import is_host_name
 from standfast.config.parse_corosync_conf import parse_config
-from standfast.engine.engine_effects import Address, Halt
+from standfast.engine.engine_effects import Address, HaltEngine
 from standfast.engine.engine_effects import NodeConfig as EngineNode
 from standfast.engine.quorum_settings import QuorumSettings, TieBreaker
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
@@ -75,7 +75,7 @@ from standfast.runtime.supervisor import (
 )
 
 if TYPE_CHECKING:
-    from standfast.controller.node_effects import Stop
+    from standfast.controller.node_effects import ExitManager
     from standfast.engine.embedded.engine_settings import EngineConfig
     from standfast.engine.embedded.links.encryption import KeyRing
     from standfast.executor.agent_environment import Settings
@@ -297,7 +297,7 @@ def _build_engine_host(
     )
 
 
-async def _run_engine_until_halt(engine_host: EngineProcessRunner, startup: StartupConfig, log: SubsystemLogger) -> Halt:
+async def _run_engine_until_halt(engine_host: EngineProcessRunner, startup: StartupConfig, log: SubsystemLogger) -> HaltEngine:
     """Run the engine until it halts. Meanwhile, keep retrying the node names that could not be resolved at startup."""
     from standfast.runtime.engine.corosync_conf_reload import wait_for_name_resolution
 
@@ -400,7 +400,7 @@ def _run_manager(startup: StartupConfig) -> int:
         cib_copy=cib_copy,
     )
 
-    async def serve() -> Stop:
+    async def serve() -> ExitManager:
         asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)
         supervisor.install_restart_handler(startup.paths.run_dir)
         local_host.notify_systemd_ready()

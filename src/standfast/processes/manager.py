@@ -34,7 +34,7 @@ from standfast.controller.controller import Controller
 from standfast.controller.keeper_requests import KeeperRequestTracker
 from standfast.controller.node_effects import EngineEvent, EngineLost, KeeperConnected, NodeEffect, NodeInput, Now, ToEngine
 from standfast.controller.present_managers import LocalNodeIdentity
-from standfast.engine.engine_contract import Leave, ViewInstalled
+from standfast.engine.engine_contract import LeaveCluster, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.engine_outage import ENGINE_OUTAGE_GRACE_TIMER, EngineOutageHandler
 from standfast.executor import executor_effects as ex
@@ -72,7 +72,7 @@ _INTERNAL_EFFECTS = (
     | fence.RequestFencingApproval
     | SetNodeAttribute
     | remote.RemoteInput
-    | remote.AboutNode
+    | remote.RemoteNodeEvent
     | StartMayBeRetried
 )
 """The effect types that are routed to another part of the manager instead of to the runtime."""
@@ -243,7 +243,7 @@ class ManagerEventRouter:
 
     def _route_effect(self, effect: object, events: deque[object], out: list[NodeEffect]) -> None:
         match effect:
-            case ToEngine(request) if self._outage.has_single_node_view and not isinstance(request, Leave):
+            case ToEngine(request) if self._outage.has_single_node_view and not isinstance(request, LeaveCluster):
                 events.extend(EngineEvent(answer.event) for answer in self._outage.on_request(request))
             case ToClient(event):
                 events.append(EngineEvent(event))

@@ -246,7 +246,14 @@ class ExitDaemon:
     """Effect: exit the daemon. Services started by agents keep running."""
 
 
-ForProcesses = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
+AgentProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 DaemonEffect = (
-    ToClient | DisconnectClient | ReplyToLocalCaller | StopAcceptingConnections | SetTimer | LogReport | ExitDaemon | ForProcesses
+    ToClient
+    | DisconnectClient
+    | ReplyToLocalCaller
+    | StopAcceptingConnections
+    | SetTimer
+    | LogReport
+    | ExitDaemon
+    | AgentProcessEffect
 )

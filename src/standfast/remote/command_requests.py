@@ -40,7 +40,7 @@ ATTRIBUTE_POLLS_MAX = 40
 ATTRIBUTE_POLL_INTERVAL_MS = 25
 """The interval at which the CIB is polled, up to ATTRIBUTE_POLLS_MAX times, until `attrd` has written an attribute."""
 
-Value = tuple[str, str, str | None]
+NodeAttributeChange = tuple[str, str, str | None]
 """A node attribute change: (node, name, value). A value of None deletes the attribute."""
 
 
@@ -141,12 +141,12 @@ def _fill_in_node_type_and_name(content: Element, cib: Cib) -> None:
             node.set("uname", node.get("id", ""))
 
 
-def _attribute_changes_for_attrd(operations: Sequence[Json], cib: Cib) -> list[Value]:
+def _attribute_changes_for_attrd(operations: Sequence[Json], cib: Cib) -> list[NodeAttributeChange]:
     """Return the transient node attributes that the CIB operations set or delete.
 
     Return an empty list if an operation also changes anything else, because `attrd` could apply only a part of the change.
     """
-    values: list[Value] = []
+    values: list[NodeAttributeChange] = []
     for operation in operations:
         changes = (
             _attributes_deleted_by_operation(operation, cib)
@@ -159,7 +159,7 @@ def _attribute_changes_for_attrd(operations: Sequence[Json], cib: Cib) -> list[V
     return values
 
 
-def _attributes_deleted_by_operation(operation: Json, cib: Cib) -> list[Value] | None:
+def _attributes_deleted_by_operation(operation: Json, cib: Cib) -> list[NodeAttributeChange] | None:
     """Return the transient attributes that a delete operation removes, or None if it may remove anything else."""
     if not operation.get("xpath"):
         return None
@@ -173,7 +173,7 @@ def _attributes_deleted_by_operation(operation: Json, cib: Cib) -> list[Value] |
     ]
 
 
-def _attributes_set_by_operation(operation: Json) -> list[Value] | None:
+def _attributes_set_by_operation(operation: Json) -> list[NodeAttributeChange] | None:
     """Return the transient attributes that an operation sets, or None if it may change anything else."""
     if operation.get("kind") not in ("create", "modify") or operation.get("xpath") or not operation.get("xml"):
         return None
@@ -194,7 +194,7 @@ def _node_name_of_transient_attributes(element: Element) -> str:
     return "" if state is None else state.get("uname", "")
 
 
-def _set_attributes_via_attrd(values: list[Value]) -> DaemonExchangePart:
+def _set_attributes_via_attrd(values: list[NodeAttributeChange]) -> DaemonExchangePart:
     """Set attributes through `attrd`, and wait briefly until they appear in the CIB."""
     for node, name, value in values:
         about = {"task": "update", "attr_name": name, "attr_host": node, "attr_is_private": "0"}

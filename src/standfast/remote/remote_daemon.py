@@ -31,6 +31,7 @@ from standfast.executor.executor_effects import InheritedOperation
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (
+    AgentProcessEffect,
     ClientConnected,
     ClientConnectionClosed,
     ClientDataReceived,
@@ -40,7 +41,6 @@ from standfast.remote.client_requests import (
     DaemonRequest,
     DisconnectClient,
     ExitDaemon,
-    ForProcesses,
     LocalCallerDisconnected,
     LocalRequestReceived,
     ReplyToLocalCaller,
@@ -392,7 +392,7 @@ class ClientOperationEnded:
     output: str
 
 
-_Effects = list[ForProcesses | LogReport | ClientOperationEnded]
+_Effects = list[AgentProcessEffect | LogReport | ClientOperationEnded]
 
 
 class ClientOperationRunner:

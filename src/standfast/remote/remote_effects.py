@@ -46,7 +46,7 @@ class ResourceHistoryDeleted:
     resource: str
 
 
-Order = OperationRequest | CancelRecurring | ResourceHistoryDeleted
+RemoteExecutorCommand = OperationRequest | CancelRecurring | ResourceHistoryDeleted
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class RequestRemoteOperation:
     """Event: run or cancel an operation on a remote node. Its result is reported by `RemoteOperationFinished`."""
 
     node: str
-    order: Order
+    order: RemoteExecutorCommand
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +100,7 @@ class ManagerRepliedToTool:
     reply: Json
 
 
-FromLine = ConnectionOpened | ConnectionDataReceived | ConnectionClosed
+ConnectionEvent = ConnectionOpened | ConnectionDataReceived | ConnectionClosed
 RemoteInput = (
     RunNativeOperation
     | CancelNativeOperation
@@ -109,7 +109,7 @@ RemoteInput = (
     | RequestRemoteOperation
     | RemoteShutdownDecided
     | ManagerRepliedToTool
-    | FromLine
+    | ConnectionEvent
     | TimerFired
 )
 
@@ -180,12 +180,12 @@ class RemoteOperationFinished:
     result: Result
 
 
-ForLine = OpenConnection | WriteToConnection | CloseConnection
-AboutNode = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
+ConnectionEffect = OpenConnection | WriteToConnection | CloseConnection
+RemoteNodeEvent = RemoteNodeConnected | RemoteNodeDisconnected | RemoteHostStopping | RemoteOperationFinished
 RemoteEffect = (
-    ForLine
+    ConnectionEffect
     | ForwardToolRequestToManager
-    | AboutNode
+    | RemoteNodeEvent
     | StartMayBeRetried
     | SetTimer
     | LogReport

@@ -315,7 +315,7 @@ class RemoteConnectionResources:
         self._close_socket_and_cancel_pending(connection, "the connection was ended")
         del self._connections[connection.name]
 
-    def _on_socket_event(self, event: fx.FromLine) -> None:
+    def _on_socket_event(self, event: fx.ConnectionEvent) -> None:
         connection = next((each for each in self._connections.values() if each.line == event.line), None)
         if connection is None:
             self._on_unreachable_host_poll_event(event)
@@ -413,7 +413,7 @@ class RemoteConnectionResources:
                 OperationRequest(own.resource, own.agent, "monitor", 0, own.timeout_ms, (), (), NO_TRANSITION_KEY, native=True)
             )
 
-    def _on_unreachable_host_poll_event(self, event: fx.FromLine) -> None:
+    def _on_unreachable_host_poll_event(self, event: fx.ConnectionEvent) -> None:
         for name, host in self._awaited.items():
             if host.line == event.line:
                 # Keep polling the remote host even if it has answered this time.
@@ -435,7 +435,7 @@ class RemoteConnectionResources:
         if connection.queue is None:  # If RemoteNodeReady arrives a second time, keep the existing operation queue.
             connection.queue = RemoteOperationQueue(connection.name, connection.session, first_call_id)
 
-    def _submit_remote_operation(self, connection: _Connection | None, node: str, operation: fx.Order) -> None:
+    def _submit_remote_operation(self, connection: _Connection | None, node: str, operation: fx.RemoteExecutorCommand) -> None:
         queue = connection.queue if connection is not None else None
         if isinstance(operation, fx.ResourceHistoryDeleted):
             self._out += queue.forget_resource(self._now_us, self._wall_s, operation.resource) if queue is not None else ()

@@ -45,7 +45,7 @@ _PEER_GROUPS_BUFFER_BYTES = (
 _ENCODE_JSON = msgspec.json.Encoder().encode
 
 Json = dict[str, Any]
-Serve = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+ConnectionHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 _READ_ONLY_ERROR = error(
     "api.not-watched", "this request is not allowed with read-only access", "", "run it as root, or as a member of haclient"
@@ -114,7 +114,7 @@ class JsonLineServer:
         if watchers is not None:
             await self._listen(self.watch_path, partial(self._serve_client, only_watches=True), watchers)
 
-    async def _listen(self, path: Path, serve: Serve, group: int | None) -> None:
+    async def _listen(self, path: Path, serve: ConnectionHandler, group: int | None) -> None:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
         self._servers.append(await asyncio.start_unix_server(serve, path, limit=REQUEST_BYTES_MAX))

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.report import LogReport, Report, error
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
+from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote
 from standfast.openstack.openstack_effects import (
     CallCloudApi,
     CloudApiReplied,
@@ -35,7 +35,7 @@ WORKER_HUNG_AFTER_CALL_TIMEOUT_S = 15.0
 PENDING_CALLS_MAX = 256
 WORKER_REPLY_BYTES_MAX = 64 * 1024 * 1024
 
-Answered = Callable[[CloudApiReplied | CloudIdentityReceived], None]
+CloudReplyCallback = Callable[[CloudApiReplied | CloudIdentityReceived], None]
 
 
 class CloudWorkerConnection:
@@ -46,7 +46,9 @@ class CloudWorkerConnection:
     Invariants: at most one worker runs. Each call of `perform` gets exactly one answer, always after `perform` has returned.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, answered: Answered, on_report: Callable[[Report], None]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, answered: CloudReplyCallback, on_report: Callable[[Report], None]
+    ) -> None:
         self._loop = loop
         self._answered = answered
         self._log = on_report
@@ -171,8 +173,8 @@ class NeutronQuorumDevice:
         self._cloud = CloudWorkerConnection(loop, self._on_cloud_reply, on_report)
         self._timer: asyncio.TimerHandle | None = None
 
-    def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
-        self._step_lock_state_machine(PeerLost(effect.free_us) if isinstance(effect, AskThirdVote) else PeerIsMember())
+    def perform(self, effect: RequestThirdVote | ReleaseThirdVote) -> None:
+        self._step_lock_state_machine(PeerLost(effect.free_us) if isinstance(effect, RequestThirdVote) else PeerIsMember())
 
     def status(self) -> None:
         """Return None, because this quorum device, unlike a qnetd server, has no status of its own to display.

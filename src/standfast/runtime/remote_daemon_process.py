@@ -38,7 +38,7 @@ from standfast.remote.client_requests import (
     ToClient,
 )
 from standfast.remote.remote_daemon import RemoteDaemon
-from standfast.remote.remote_effects import ConnectionClosed, ConnectionDataReceived, ConnectionOpened, FromLine
+from standfast.remote.remote_effects import ConnectionClosed, ConnectionDataReceived, ConnectionEvent, ConnectionOpened
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure
@@ -111,7 +111,7 @@ class RemoteDaemonProcessRunner:
         if not self._stopped.done():
             self._stopped.set_result(code)
 
-    def _on_connection_event(self, event: FromLine, peer_address: str) -> None:
+    def _on_connection_event(self, event: ConnectionEvent, peer_address: str) -> None:
         match event:
             case ConnectionOpened(line):
                 self._pass_event_to_daemon(ClientConnected(line, peer_address))
@@ -215,7 +215,7 @@ class ClusterNodeTlsListener:
         loop: asyncio.AbstractEventLoop,
         listener: socket.socket,
         proof: bytes | CertificatePaths,
-        on_event: Callable[[FromLine, str], None],
+        on_event: Callable[[ConnectionEvent, str], None],
         on_report: Callable[[Report], None],
     ) -> None:
         """Start accepting. `on_event` receives each event of an authenticated connection, with the peer's address."""
@@ -276,7 +276,7 @@ class ClusterNodeTlsListener:
         too_slow = partial(self._drop_connection, self._number, in_order=False)
         self._handshake_timers[self._number] = self._loop.call_later(HANDSHAKE_TIMEOUT_S, too_slow)
 
-    def _on_connection_event(self, event: FromLine) -> None:
+    def _on_connection_event(self, event: ConnectionEvent) -> None:
         if event.line not in self._lines:
             return
         where = self._lines[event.line][1]

@@ -25,9 +25,9 @@ from standfast.remote.remote_effects import (
     CloseConnection,
     ConnectionClosed,
     ConnectionDataReceived,
+    ConnectionEffect,
+    ConnectionEvent,
     ConnectionOpened,
-    ForLine,
-    FromLine,
     OpenConnection,
     WriteToConnection,
 )
@@ -348,7 +348,7 @@ class TlsConnection:
         loop: asyncio.AbstractEventLoop,
         connection: socket.socket,
         tls: TlsSession,
-        on_event: Callable[[FromLine], None],
+        on_event: Callable[[ConnectionEvent], None],
         refused: str = "",
     ) -> None:
         """Register the socket with the loop. `refused` is the reason to report if the peer hangs up during the handshake."""
@@ -473,7 +473,7 @@ class RemoteConnections:
     reported for a closed connection.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_event: Callable[[FromLine], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_event: Callable[[ConnectionEvent], None]) -> None:
         self._loop = loop
         self._said = on_event
         self._library: GnuTls | None = None
@@ -482,7 +482,7 @@ class RemoteConnections:
         self._looks_at_s: float | None = None
         self._awake_since_s = 0.0
 
-    def perform(self, effect: ForLine) -> None:
+    def perform(self, effect: ConnectionEffect) -> None:
         match effect:
             case OpenConnection(line):
                 self._attempts[line] = self._loop.create_task(self._open(effect), name=f"remote-{line}")
@@ -595,7 +595,7 @@ class RemoteConnections:
         if self._attempts.pop(connection_id, None) is not None:
             self._said(ConnectionClosed(connection_id, reason, is_final))
 
-    def _on_connection_event(self, event: FromLine) -> None:
+    def _on_connection_event(self, event: ConnectionEvent) -> None:
         if event.line not in self._lines:
             return
         if isinstance(event, ConnectionClosed):

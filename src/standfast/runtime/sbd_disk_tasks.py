@@ -15,7 +15,7 @@ from standfast.base.dataclass import dataclass
 from standfast.host.sbd_disk import SbdDisk
 from standfast.sbd.disk_format import FENCING_MESSAGES, Mailbox, Message
 
-Work = Callable[[SbdDisk], str]
+DiskTask = Callable[[SbdDisk], str]
 TASK_OUTPUT_BYTES_MAX = 1 << 16
 DISK_TASK_TIMEOUT_S = 10.0
 """The timeout for a whole read or write task on one SBD disk."""
@@ -34,7 +34,7 @@ class DiskTaskResult:
     is_open: bool = True
 
 
-def run_on_disks(paths: Sequence[str], task: Work, timeout_s: float) -> Iterator[DiskTaskResult]:
+def run_on_disks(paths: Sequence[str], task: DiskTask, timeout_s: float) -> Iterator[DiskTaskResult]:
     """Run `task` on all disks in parallel, and yield each outcome as it arrives. The caller may stop iterating early."""
     pipes = {_fork_disk_task(path, task): path for path in paths}
     deadline_s = time.monotonic() + timeout_s
@@ -87,7 +87,7 @@ def require_node_slot(disk: SbdDisk, node: str) -> int:
     return slot
 
 
-def _fork_disk_task(path: str, task: Work) -> int:
+def _fork_disk_task(path: str, task: DiskTask) -> int:
     """Fork a process that runs `task` on the disk, and return the pipe that carries its outcome.
 
     The process is double-forked, so that no zombies pile up if a missing disk is retried every second for hours.
@@ -108,7 +108,7 @@ def _fork_disk_task(path: str, task: Work) -> int:
         os._exit(0)
 
 
-def _run_task_on_disk(path: str, task: Work) -> str:
+def _run_task_on_disk(path: str, task: DiskTask) -> str:
     try:
         disk = SbdDisk(path)
     except OSError as fault:

@@ -47,7 +47,7 @@ from standfast.sbd.watcher import (
     WatcherState,
 )
 
-TakeDown = Callable[[ResetHost], None]
+HostResetFunction = Callable[[ResetHost], None]
 OnEvent = Callable[[Event], None]
 
 
@@ -62,7 +62,7 @@ class SbdWatcherRunner:
         device: WatchdogDevice,
         run_dir: Path,
         on_report: Callable[[Report], None],
-        reset_host: TakeDown,
+        reset_host: HostResetFunction,
         pid_file: Path,
         on_armed: Callable[[], None],
     ) -> None:

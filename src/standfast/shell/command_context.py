@@ -83,7 +83,8 @@ class CommandContext:
         """Change the live configuration by applying `alter` to a copy. Retry if another client changed the CIB first.
 
         Afterwards, wait until the cluster is idle if the user gave `-w`.
-        Commands such as `move` set `shows_progress`, which makes an interactive shell wait and show the progress even without `-w`.
+        Commands such as `move` set `shows_progress`, which makes an interactive shell wait and show the progress even
+        without `-w`.
         """
         from standfast.crm_language.configuration_changes import cib_operations_between
 

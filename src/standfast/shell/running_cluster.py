@@ -32,7 +32,7 @@ class ManagerConnection(Protocol):
     def close(self) -> None: ...
 
 
-Connect = Callable[[float], ManagerConnection]
+ManagerConnector = Callable[[float], ManagerConnection]
 """A function that connects to the manager. Its argument is the timeout for replies, in seconds.
 
 It raises Refused (exit code 102) if the manager is not running.
@@ -65,7 +65,7 @@ def connect_ignoring_shadow_cib(timeout_s: float) -> ManagerConnection:
 class RunningCluster:
     """A client for the manager's API. Each call opens a new connection, so that it keeps working after the daemon restarts."""
 
-    def __init__(self, connect: Connect = _connect_to_manager) -> None:
+    def __init__(self, connect: ManagerConnector = _connect_to_manager) -> None:
         self._connect = connect
         self.on_reports: Callable[[Iterable[Report]], None] = lambda _reports: None
         """A callback that receives the notices and warnings attached to a successful reply."""

@@ -119,10 +119,10 @@ def _colour_if_enabled(session: CommandContext, text: str, output_format: str) -
     return coloured_status(text)
 
 
-Render = Callable[[Json], tuple[str, bool]]
+StatusRenderFunction = Callable[[Json], tuple[str, bool]]
 
 
-def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Render:
+def _make_status_renderer(view_words: Sequence[str], output_format: str) -> StatusRenderFunction:
     """Return a function that turns a status reply into text in the requested format, plus a success flag."""
     if output_format == "json":
         return lambda reply: (json.dumps({k: v for k, v in reply.items() if k not in ("id", "ok")}, indent=2), True)
@@ -143,7 +143,9 @@ def _make_status_renderer(view_words: Sequence[str], output_format: str) -> Rend
     return lambda reply: (status_text.render_status_text(reply, view), True)
 
 
-def _renderer_with_engine_status(session: CommandContext, render: Render, *, has_headline: bool) -> Render:
+def _renderer_with_engine_status(
+    session: CommandContext, render: StatusRenderFunction, *, has_headline: bool
+) -> StatusRenderFunction:
     """Wrap `render` to add information from the membership engine, such as the quorum device and rejoining nodes.
 
     Only `crm status` shows this information, because `crm_mon` must match Pacemaker's output.
@@ -182,7 +184,7 @@ def _renderer_with_engine_status(session: CommandContext, render: Render, *, has
     return summary
 
 
-def _redraw_status_on_events(session: CommandContext, render: Render) -> bool:
+def _redraw_status_on_events(session: CommandContext, render: StatusRenderFunction) -> bool:
     """Print the status, and redraw it after each relevant event until the user presses Ctrl-C.
 
     Redraws are rate-limited, because events arrive in bursts.
@@ -208,7 +210,7 @@ def _redraw_status_on_events(session: CommandContext, render: Render) -> bool:
     return True
 
 
-def _draw_status(session: CommandContext, render: Render) -> None:
+def _draw_status(session: CommandContext, render: StatusRenderFunction) -> None:
     text, _ = render(session.cluster.status())
     if session.output.is_interactive:
         write_control_sequences(session.output.out, CLEAR_SCREEN)

@@ -16,22 +16,22 @@ from standfast.base.report import LogReport, Report
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
-from standfast.engine.engine_contract import Attach, ClientEvent, Leave
+from standfast.engine.engine_contract import AttachManager, ClientEvent, LeaveCluster
 from standfast.engine.engine_effects import (
-    AskThirdVote,
     CheckLinks,
     ClientGone,
     DatagramReceived,
     EngineEffect,
     EngineInput,
-    Halt,
+    HaltEngine,
     LinkCheckResult,
     NodeConfig,
-    Persist,
+    PersistStateFile,
     PingAnswered,
     PortUnreachable,
     ReleaseThirdVote,
     Requested,
+    RequestThirdVote,
     SendDatagram,
     SendPing,
     ToClient,
@@ -163,7 +163,7 @@ class EngineWorld:
             self.at(50 * US_PER_MS, lambda: self.attach(node))
         elif host.is_up and not host.is_attached:
             host.is_attached = True
-            self.give(node, Requested(Attach(wants_lost=True)))
+            self.give(node, Requested(AttachManager(wants_lost=True)))
 
     def detach(self, node: NodeId, *, is_restart: bool = False) -> None:
         """Notify the engine that its manager has disconnected. `is_restart` marks a planned restart."""
@@ -205,7 +205,7 @@ class EngineWorld:
             self._deliver_now(host, host.life, event)
 
     def leave(self, node: NodeId) -> None:
-        self.give(node, Requested(Leave()))
+        self.give(node, Requested(LeaveCluster()))
 
     # ---- events to the engines ----
 
@@ -262,11 +262,11 @@ class EngineWorld:
                     self.deliver_to_manager(host, client_event)
             case ToKeeper(membership):
                 self.deliver_to_keeper(host, membership)
-            case Persist(name, data):
+            case PersistStateFile(name, data):
                 self.write_to_disk(host, name, data)
-            case AskThirdVote() | ReleaseThirdVote() if self.device is not None:
+            case RequestThirdVote() | ReleaseThirdVote() if self.device is not None:
                 self.device.on_vote_request(host, effect)
-            case Halt(report, None):
+            case HaltEngine(report, None):
                 self.on_engine_halted(host, report)
             case LogReport(report):
                 self.on_engine_report(host, report)

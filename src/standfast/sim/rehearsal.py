@@ -35,7 +35,7 @@ from standfast.sim.rehearsal_faults import (
 )
 from standfast.sim.rehearsed_cluster import RehearsedCluster
 
-Progress = Callable[[str, int, int], bool]
+ProgressCallback = Callable[[str, int, int], bool]
 """A progress callback that takes (fault description, index, total) and returns False if time has run out."""
 
 DOUBLE_FAULT_OUTCOMES_SHOWN_MAX = 30
@@ -58,7 +58,7 @@ class RehearsalReport:
 
 
 def rehearse(
-    cluster: RehearsedCluster, agent_ms: int, doubles_max: int, on_progress: Progress, kinds: tuple[str, ...] = ()
+    cluster: RehearsedCluster, agent_ms: int, doubles_max: int, on_progress: ProgressCallback, kinds: tuple[str, ...] = ()
 ) -> RehearsalReport:
     """Simulate each single fault on a copy of the cluster, then up to `doubles_max` pairs of faults, and return the report.
 

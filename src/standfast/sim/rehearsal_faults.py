@@ -227,7 +227,7 @@ STABILIZE_TIMEOUT_US = 150 * US_PER_S
 """The longest wait for the cluster to stabilize after a fault. After that, its current state is reported."""
 
 
-Places = tuple[tuple[str, ...], tuple[str, ...]]
+ActiveAndPromotedNodes = tuple[tuple[str, ...], tuple[str, ...]]
 """The nodes on which a service is active, and the nodes on which it is promoted."""
 
 
@@ -347,7 +347,7 @@ class FaultSimulation:
                 return True
         return False
 
-    def _collect_service_outcomes(self, before: dict[str, Places], *, rests: bool) -> FaultOutcome:
+    def _collect_service_outcomes(self, before: dict[str, ActiveAndPromotedNodes], *, rests: bool) -> FaultOutcome:
         world = self._world
         lost = [name for name, record in world.records.items() if self._cut_off >= set(record.places)]
         why, causes, blocked = self._explain_lost_services(lost)

@@ -21,7 +21,7 @@ from standfast.cib.cib_document import Cib
 from standfast.config.cluster_config import ClusterConfig
 from standfast.diagnosis.failure_proof import HOST, NETWORK, MembershipSimulationInput, Partition, PartitionsAfterFault
 from standfast.engine.embedded.engine_settings import EngineConfig
-from standfast.engine.engine_contract import ClientEvent, LostNodes
+from standfast.engine.engine_contract import ClientEvent, NodesDeclaredLost
 from standfast.engine.engine_effects import NodeConfig, SendDatagram
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.cluster import simulated_kernel
@@ -306,7 +306,7 @@ class _PartitionSimulation(RehearsalWorld):
         self.update_service_records()
 
     def deliver_to_manager(self, host: EngineHost, event: ClientEvent) -> None:
-        for node in event.nodes if isinstance(event, LostNodes) else ():
+        for node in event.nodes if isinstance(event, NodesDeclaredLost) else ():
             self._lost_us.setdefault(node, self.now_us)
         super().deliver_to_manager(host, event)
 

@@ -16,7 +16,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
+from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote
 from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import (
@@ -89,10 +89,10 @@ class SimulatedQuorumDevice:
         self._inbox.pop(host.id, None)
         self._close_connection(host.id, is_powered=host.is_powered)
 
-    def on_vote_request(self, host: EngineHost, effect: AskThirdVote | ReleaseThirdVote) -> None:
+    def on_vote_request(self, host: EngineHost, effect: RequestThirdVote | ReleaseThirdVote) -> None:
         view = effect.view
         ring = QnetdRingId(view.coordinator, view.seq)
-        if isinstance(effect, AskThirdVote):
+        if isinstance(effect, RequestThirdVote):
             alone = Membership(ring, (host.id,), effect.nodes)
             loss = qnetd.PeerLost(alone, effect.free_us, self._is_serving(host.id), effect.peer_acked_us)
             self._deliver_to_client(host.id, host.life, loss)

@@ -81,7 +81,7 @@ class SimulationWorld(Protocol):
     def on_engine_report(self, host: EngineHost, report: Report) -> None: ...
 
 
-Wire = tuple[int, int, int]
+LinkDirection = tuple[int, int, int]
 """One direction of a link, as (source node, target node, link number)."""
 
 
@@ -103,9 +103,9 @@ class SimulatedNetwork:
         self._chance = stream
         self._probes = probes
         self.conditions = conditions
-        self.cuts: dict[Wire, bool] = {}
-        self.lossy: dict[Wire, int] = {}
-        self.mtu_bytes: dict[Wire, int] = {}
+        self.cuts: dict[LinkDirection, bool] = {}
+        self.lossy: dict[LinkDirection, int] = {}
+        self.mtu_bytes: dict[LinkDirection, int] = {}
         """The MTU of each link direction that has one. `heal` does not reset it."""
 
     def cut(self, source: int, target: int, link: int) -> None:

@@ -11,7 +11,7 @@ from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.side_by_side import FalseFailovers
 from standfast.lab.tuned_stacks import EQUAL_SILENCE_PAIRS
 
-Values = dict[tuple[str, str], list[float | None]]
+MeasuredOutages = dict[tuple[str, str], list[float | None]]
 """The measured outages, by (name of the benchmarked setup, kind of measurement). None means that the service never recovered."""
 
 OUTAGE_RATIO_GOALS = {"cut": 1.0, "move": 0.5}
@@ -38,7 +38,7 @@ def median(values: Sequence[float | None]) -> float | None:
     return None if number == math.inf else number
 
 
-def outage_ratios(values: Values) -> list[OutageRatio]:
+def outage_ratios(values: MeasuredOutages) -> list[OutageRatio]:
     """Return Standfast's median outage relative to keepalived's, for each two measured setups with equal detection timeouts."""
     ratios = []
     for measure, goal in OUTAGE_RATIO_GOALS.items():

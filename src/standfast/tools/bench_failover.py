@@ -46,7 +46,7 @@ from standfast.lab.namespaces import enter_user_namespace
 from standfast.lab.outage_measurements import FAULTS, MEASURES, BusyHost, Measure, idle_run, one_run
 from standfast.lab.side_by_side import FAULTS_IN_TURNS, count_false_failovers, outages_in_turns, running_rigs
 from standfast.lab.tuned_stacks import ALL_STACKS, TUNED_STACKS
-from standfast.tools.bench_comparison import Values, false_failover_limits, median, outage_ratios
+from standfast.tools.bench_comparison import MeasuredOutages, false_failover_limits, median, outage_ratios
 
 THROUGHPUT_CASES = ((64, 3000), (1024, 3000), (65_536, 400))
 """The cases of the throughput benchmark, as (message size in bytes, number of messages)."""
@@ -289,13 +289,13 @@ def _bench_false_failovers(stack_classes: list[type[Stack]], load: BusyHost, min
 
 def run_failover_benchmark(
     stack_classes: list[type[Stack]], faults: frozenset[str], load: BusyHost, runs: int | None
-) -> tuple[Values, list[str]]:
+) -> tuple[MeasuredOutages, list[str]]:
     """Run the failover tests named in `faults`, and return the measured values and a description of each failed run.
 
     The HA products (stacks) take turns, so that noise affects them equally. If `runs` is None, the tests of a planned move and
     of a network cut are run RUNS times. The other tests take much longer and are run once.
     """
-    values: Values = {}
+    values: MeasuredOutages = {}
     failures: list[str] = []
     if in_turns := [fault for fault in FAULTS_IN_TURNS if fault in faults]:
         try:
@@ -327,7 +327,7 @@ def _stacks_with_default_settings(stack_classes: list[type[Stack]]) -> list[type
     return [kind for kind in stack_classes if kind.name in STACKS]
 
 
-def failover_results_as_json(values: Values, failures: list[str], missing: dict[str, str], runs: int) -> dict[str, Any]:
+def failover_results_as_json(values: MeasuredOutages, failures: list[str], missing: dict[str, str], runs: int) -> dict[str, Any]:
     """Return the results as JSON, with one entry for each stack and measure that holds the median and all values."""
     rows = [
         {
@@ -364,7 +364,7 @@ def failover_results_as_json(values: Values, failures: list[str], missing: dict[
 
 
 def _measure_stack_once(
-    stack_class: type[Stack], faults: frozenset[str], load: BusyHost, label: str, values: Values, failures: list[str]
+    stack_class: type[Stack], faults: frozenset[str], load: BusyHost, label: str, values: MeasuredOutages, failures: list[str]
 ) -> None:
     start_s = time.monotonic()
     try:
@@ -376,7 +376,7 @@ def _measure_stack_once(
     _log(f"{label}: done in {time.monotonic() - start_s:.0f} s")
 
 
-def _print_results(values: Values, stack_classes: list[type[Stack]], failures: list[str]) -> None:
+def _print_results(values: MeasuredOutages, stack_classes: list[type[Stack]], failures: list[str]) -> None:
     console = _make_console(120)
     tables = [_default_settings_results_table(values, _stacks_with_default_settings(stack_classes))]
     if stack_classes != _stacks_with_default_settings(stack_classes):
@@ -388,7 +388,7 @@ def _print_results(values: Values, stack_classes: list[type[Stack]], failures: l
         console.print(f"failed: {failure}", style="red", markup=False)
 
 
-def _all_stacks_table(values: Values, stack_classes: list[type[Stack]]) -> Table:
+def _all_stacks_table(values: MeasuredOutages, stack_classes: list[type[Stack]]) -> Table:
     measures = [m for m in MEASURES if m.key in (*FAULTS_IN_TURNS, "idle") and any(key == m.key for _, key in values)]
     table = Table("stack, tolerated silence", *(m.title for m in measures), title="Defaults and tuned: medians (all values)")
     for kind in stack_classes if measures else ():
@@ -396,7 +396,7 @@ def _all_stacks_table(values: Values, stack_classes: list[type[Stack]]) -> Table
     return table
 
 
-def _outage_ratios_table(values: Values) -> Table:
+def _outage_ratios_table(values: MeasuredOutages) -> Table:
     titles = {m.key: m.title for m in MEASURES}
     table = Table("outage", "tolerated silence", "ratio", "goal", "", title="Standfast's median divided by keepalived's")
     for each in outage_ratios(values):
@@ -415,7 +415,7 @@ def _format_goal_result(*, is_reached: bool) -> str:
     return "[green]reached[/green]" if is_reached else "[red]missed[/red]"
 
 
-def _default_settings_results_table(values: Values, stack_classes: list[type[Stack]]) -> Table:
+def _default_settings_results_table(values: MeasuredOutages, stack_classes: list[type[Stack]]) -> Table:
     table = Table(title="What a client sees: medians (all values)", caption="two nodes in network namespaces, no tuning")
     table.add_column("measure", no_wrap=True)
     for kind in stack_classes:

@@ -39,7 +39,7 @@ from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.history.failover_list import Failover, PlacementReconstructor, ReplayedResourceState, failovers
 from standfast.history.history_entries import resource_with_new_target_role
 from standfast.history.history_observer import failover_ips_by_resource
-from standfast.history.history_text import Clock, describe_entry, replace_node_ids_with_names, without_duplicates
+from standfast.history.history_text import TimeFormatter, describe_entry, replace_node_ids_with_names, without_duplicates
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -175,7 +175,7 @@ class StaleCibStatusError(Exception):
     """Raised if the page needs the CIB's status section, but the cached copy is outdated. The caller must fetch the CIB again."""
 
 
-def build_cluster_view(sources: ViewApiReplies, clock: Clock) -> ClusterView:
+def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter) -> ClusterView:
     """Build the cluster state that the web interface shows from the daemons' replies.
 
     Raise Malformed for an invalid status, and StaleCibStatusError if the CIB must be fetched again.
@@ -263,7 +263,7 @@ def _overall_status_severity(services: Sequence[ServiceView], *, has_troubles: b
     return NOTE if has_troubles else OFF if any(service.is_held_back for service in services) else GOOD
 
 
-def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry], clock: Clock) -> tuple[Stopped, ...]:
+def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry], clock: TimeFormatter) -> tuple[Stopped, ...]:
     """Return the resources that an administrator has stopped or keeps unpromoted, each with who did so and when."""
     by = {}
     for entry in entries:

@@ -11,7 +11,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.history.failover_list import Failover
 from standfast.history.history_entries import Entry
-from standfast.history.history_text import PHASE_DESCRIPTIONS, Clock, describe_entry, format_outage_phrase
+from standfast.history.history_text import PHASE_DESCRIPTIONS, TimeFormatter, describe_entry, format_outage_phrase
 from standfast.web.cluster_html import actions_offered_for_service, node_link, resource_link
 from standfast.web.cluster_view import BAD, GOOD, NOTE, ClusterView
 from standfast.web.page_frame import (
@@ -199,7 +199,7 @@ def _render_forecast(forecast: ClusterForecast) -> Html:
     )
 
 
-def failover_page(failover: Failover, entries: Sequence[Entry], clock: Clock) -> Html:
+def failover_page(failover: Failover, entries: Sequence[Entry], clock: TimeFormatter) -> Html:
     phases = [(str(name), float(ms)) for name, ms in failover.entry.facts.get("phases", ())]
     rows = [(name, format_duration(ms), PHASE_DESCRIPTIONS.get(name, "")) for name, ms in phases]
     basis = failover.entry.facts.get("basis")

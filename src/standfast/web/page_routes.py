@@ -269,7 +269,7 @@ class Response:
     stream: AsyncIterator[bytes] | None = None
 
 
-Handle = Callable[[PageRequest], Awaitable[Response]]
+PageRequestHandler = Callable[[PageRequest], Awaitable[Response]]
 
 
 class RequestLimitExceeded(h11.RemoteProtocolError):
@@ -279,7 +279,7 @@ class RequestLimitExceeded(h11.RemoteProtocolError):
 class HttpServer:
     """An HTTP server that passes each request to `handle`."""
 
-    def __init__(self, handle: Handle) -> None:
+    def __init__(self, handle: PageRequestHandler) -> None:
         self._handle = handle
         self._open: dict[asyncio.Task[None], str] = {}
         self._server: asyncio.Server | None = None

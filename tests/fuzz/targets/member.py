@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from standfast.base.ids import NodeId
-from standfast.engine.engine_effects import Address, DatagramReceived, Halt, NodeConfig, SendDatagram
+from standfast.engine.engine_effects import Address, DatagramReceived, HaltEngine, NodeConfig, SendDatagram
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
-from standfast.engine.embedded.links.links import Inbound, LinkHealth, Links, Message
+from standfast.engine.embedded.links.links import ReceiveOutcome, LinkHealth, Links, Message
 from standfast.engine.packet_format import HEAD, VERSION
 from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.base.effects import SetTimer, TimerFired
@@ -26,9 +26,9 @@ CPU_MS = 400
 class Open(Links):
     """Links without encryption. Each datagram is a plain packet, and every peer has a session."""
 
-    def receive(self, now_us: int, link: int, source: Address, datagram: bytes) -> Inbound:
+    def receive(self, now_us: int, link: int, source: Address, datagram: bytes) -> ReceiveOutcome:
         node = NodeId(int(source[0].rpartition(".")[2]))
-        return Inbound(messages=(Message(node, BOOTS[node], link, datagram),))
+        return ReceiveOutcome(messages=(Message(node, BOOTS[node], link, datagram),))
 
     def send(self, now_us: int, peer: NodeId, data: bytes, *, all_links: bool = False) -> tuple[SendDatagram, ...]:
         return (SendDatagram(0, (f"10.0.0.{peer}", 5405), data),)
@@ -56,7 +56,7 @@ def one(data: bytes) -> None:
             now_us = max(now_us, timer_us) if is_due else until_us
             event = TimerFired() if is_due else DatagramReceived(0, (f"10.0.0.{sender}", 5405), packet)
             effects = engine.step(now_us, event)
-            if any(isinstance(effect, Halt) for effect in effects):
+            if any(isinstance(effect, HaltEngine) for effect in effects):
                 return
             timer_us = next((effect.at_us for effect in effects if isinstance(effect, SetTimer)), timer_us)
             engine.check()

@@ -20,8 +20,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, QuorumChanged, ViewInstalled
-from standfast.engine.engine_effects import EngineEffect, Halt, OperatorCommand, ToClient
+from standfast.engine.engine_contract import BroadcastDelivered, ClientAbsent, ClientEvent, QuorumChanged, ViewInstalled
+from standfast.engine.engine_effects import EngineEffect, HaltEngine, OperatorCommand, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.sim.simulated_engine import NetworkConditions
 from tests.sim.world.checked_engines import CheckedEngines
@@ -138,7 +138,7 @@ class EngineTranscript:
         text = ""
         if isinstance(effect, ToClient):
             text = _sentence(effect.event)
-        elif isinstance(effect, Halt):
+        elif isinstance(effect, HaltEngine):
             text = f"halts: {effect.report.what}"
         if text:
             after_ms = (now_us - self._since_us) // US_PER_MS // ROUND_MS * ROUND_MS
@@ -168,7 +168,7 @@ def _sentence(event: ClientEvent) -> str:
             return f"installs {_nodes(view.members)}{changes}, {'quorate' if quorum.quorate else 'not quorate'}"
         case QuorumChanged(quorum):
             return f"quorum: {quorum.reason}"
-        case Delivered(_, seq, sender, payload):
+        case BroadcastDelivered(_, seq, sender, payload):
             return f"delivers {seq}: {payload.split(b'/', 3)[3].decode()} (of {sender})"
         case ClientAbsent(_, seq, gone):
             return f"delivers {seq}: the manager of {gone} is absent"

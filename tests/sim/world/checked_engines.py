@@ -16,13 +16,13 @@ from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import LogReport, Refused
 from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, encode_conf_version_file
 from standfast.engine.embedded.embedded_engine import Engine
-from standfast.engine.engine_contract import Alive, Attach, Broadcast, ClientEvent, Congested, MembershipConfirmed
+from standfast.engine.engine_contract import Alive, AttachManager, Broadcast, ClientEvent, CongestionChanged, MembershipConfirmed
 from standfast.engine.engine_effects import (
     ClientGone,
     DatagramReceived,
     EngineEffect,
     EngineInput,
-    Halt,
+    HaltEngine,
     OperatorCommand,
     Requested,
     SendDatagram,
@@ -78,7 +78,7 @@ class CheckedEngines(EngineWorld):
 
     def give(self, node: NodeId, event: EngineInput) -> None:
         match event:
-            case Requested(Attach()):
+            case Requested(AttachManager()):
                 self.checks.attaching(self.hosts[node])
             case ClientGone():
                 self.checks.detached(self.hosts[node])
@@ -94,7 +94,7 @@ class CheckedEngines(EngineWorld):
         if isinstance(event, MembershipConfirmed) and not host.is_hung:
             life = host.life
             self.at(100, lambda: self._deliver_now(host, life, Requested(Alive(self.ignores_quorum))))
-        elif isinstance(event, Congested):
+        elif isinstance(event, CongestionChanged):
             host.congested = event.congested
 
     def adjust(self, node: NodeId, order: OperatorCommand) -> None:
@@ -159,9 +159,9 @@ class CheckedEngines(EngineWorld):
                 return
             if type(effect) is ToClient and host.is_attached:
                 self.checks.told(host, effect.event)
-            if type(effect) is Halt and host is self.twins.get(host.id):
+            if type(effect) is HaltEngine and host is self.twins.get(host.id):
                 self.end_twin(host.id)
-            elif type(effect) is Halt and effect.newer_file is not None:
+            elif type(effect) is HaltEngine and effect.newer_file is not None:
                 self.caught_up(host, effect.newer_file)
             else:
                 self._perform_one(host, effect)

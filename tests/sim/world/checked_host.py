@@ -68,7 +68,7 @@ class CheckedScheduler(SimulatedScheduler):
         super().__init__()
         self._check = plans
 
-    def handle_request(self, news: fx.ForScheduler, wall_s: int) -> fx.PlanMade | None:
+    def handle_request(self, news: fx.SchedulerRequest, wall_s: int) -> fx.PlanMade | None:
         self._check.planned += isinstance(news, fx.AskPlan)
         made = super().handle_request(news, wall_s)
         if isinstance(news, fx.Follow) and self._check.after_every_change:
@@ -255,11 +255,11 @@ class CheckedHost(SimulatedHost):
 
     def _perform_one(self, effect: fx.NodeEffect) -> None:
         match effect:
-            case fx.Answer(connection, message):
+            case fx.ReplyToClient(connection, message):
                 self._promises[connection] = self.world.invariants.promises(self, message)
             case fx.AskPlan(keep=True):
                 self.idle.planned_s = effect.wall_s
-            case fx.Stop(exit_code, _):
+            case fx.ExitManager(exit_code, _):
                 self.world.invariants.stopped(self, exit_code)
             case CallCloudApi() | ReadCloudIdentity():
                 assert self.world.neutron is not None, "no cloud is configured here"
@@ -268,7 +268,7 @@ class CheckedHost(SimulatedHost):
                 raise AssertionError(f"no units, no agents of an earlier manager here: {effect}")
         super()._perform_one(effect)
 
-    def _send_message(self, effect: fx.ToEngine | fx.Answer) -> None:
-        if isinstance(effect, fx.Answer):
+    def _send_message(self, effect: fx.ToEngine | fx.ReplyToClient) -> None:
+        if isinstance(effect, fx.ReplyToClient):
             self.is_promise = self._promises.pop(effect.connection, False)
         super()._send_message(effect)

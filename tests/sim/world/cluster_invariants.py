@@ -26,7 +26,7 @@ from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
 from standfast.controller.keeper_policy import address_keeper_settings
 from standfast.engine.embedded.engine_settings import FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
-from standfast.engine.engine_contract import ClientAbsent, ClientEvent, Delivered, ViewId, ViewInstalled
+from standfast.engine.engine_contract import BroadcastDelivered, ClientAbsent, ClientEvent, ViewId, ViewInstalled
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE, AgentProcess
 from standfast.sim.simulated_engine import EngineHost
@@ -381,10 +381,14 @@ class ClusterInvariants:
                 self._read_to[machine.id] = view.id, 0
                 known = self._member_since_us.get(machine.id, {})
                 self._member_since_us[machine.id] = {node: known.get(node, self._world.now_us) for node in view.members}
-            case Delivered(view_id, seq) | ClientAbsent(view_id, seq):
+            case BroadcastDelivered(view_id, seq) | ClientAbsent(view_id, seq):
                 self._read_to[machine.id] = view_id, seq
         level = machine.node.controller.identity.level if machine.node is not None else NEWEST_PROTOCOL_LEVEL
-        if level == NEWEST_PROTOCOL_LEVEL or not isinstance(event, Delivered) or event.payload[:1] != MANAGER_MESSAGE_PREFIX:
+        if (
+            level == NEWEST_PROTOCOL_LEVEL
+            or not isinstance(event, BroadcastDelivered)
+            or event.payload[:1] != MANAGER_MESSAGE_PREFIX
+        ):
             return
         message = manager_messages.decode(event.payload[1:])
         parts = [type(each) for entry in message.all_attachments for each in (entry.order, entry.event)]

@@ -19,13 +19,13 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import (
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
-    Delivered,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -155,13 +155,13 @@ class EngineInvariants:
             case QuorumChanged(quorum):
                 self._counted(life, quorum)
                 self._no_two_quorate()
-            case Delivered(view_id, seq, sender, payload):
+            case BroadcastDelivered(view_id, seq, sender, payload):
                 self._ordered(host, life, view_id, seq, sender, payload)
                 self._once(host, life, sender, payload)
             case ClientAbsent(view_id, seq, node) if seq:  # seq 0 repeats an earlier event for a late client.
                 if life.seq is not None:  # Otherwise this may be a repeat for a manager that attached late.
                     self._ordered(host, life, view_id, seq, node, b"absent")
-            case Stable(view_id, seq):
+            case MessagesBecameStable(view_id, seq):
                 self._stable(host, life, view_id, seq)
             case MembershipConfirmed(until_us):
                 self._on_confirmation(host, life, host.to_simulation_time_us(until_us))

@@ -13,7 +13,7 @@ from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, Pu
 from standfast.base.byte_reader import Malformed
 from standfast.runtime.keeper import netlink_messages
 from standfast.runtime.keeper.arp_ndp import (
-    Instruction,
+    BpfInstruction,
     arp_announcements,
     arp_filter,
     arp_probe,
@@ -100,7 +100,7 @@ def test_arbitrary_frame_is_parsed_or_ignored(data: bytes, kind: bytes) -> None:
 # ---- BPF filters, run by a small interpreter ------------------------------------------------------------------------
 
 
-def run_filter(program: tuple[Instruction, ...], frame: bytes) -> bool:
+def run_filter(program: tuple[BpfInstruction, ...], frame: bytes) -> bool:
     accumulator, at = 0, 0
     while True:
         code, yes, no, value = program[at]

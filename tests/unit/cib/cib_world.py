@@ -20,12 +20,12 @@ from standfast.cib import merge_conflicts
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.cib.cib_document import Version, compact_xml
 from standfast.cib.cib_effects import (
-    Append,
-    Applied,
+    AppendToJournal,
+    BackUpDroppedCib,
     Broadcast,
     ChangeDelivered,
+    CibChangeProcessed,
     Hello,
-    KeepDropped,
     MemberAbsent,
     MessageDelivered,
     ReplicaInput,
@@ -73,8 +73,8 @@ class Host:
     view: View | None = None
     at: int = 0
     outbox: list[Sent] = field(default_factory=list)
-    kept: list[KeepDropped] = field(default_factory=list)
-    applied: list[Applied] = field(default_factory=list)
+    kept: list[BackUpDroppedCib] = field(default_factory=list)
+    applied: list[CibChangeProcessed] = field(default_factory=list)
     synced: list[Synced] = field(default_factory=list)
     is_told_absent: bool = True
     said: list[Report] = field(default_factory=list)
@@ -257,14 +257,14 @@ class World:
                     if isinstance(message, Hello) and node in self.merge_rules:
                         message = replace(message, merge_rules=self.merge_rules[node])
                     host.outbox.append(Sent(node, encode_message(message), boot=host.boot))
-                case Append(data):
+                case AppendToJournal(data):
                     assert host.disk, "an append to a file that was never begun"
                     host.disk += data
                 case Rewrite(data):
                     host.disk = data
-                case KeepDropped():
+                case BackUpDroppedCib():
                     host.kept.append(effect)
-                case Applied():
+                case CibChangeProcessed():
                     host.applied.append(effect)
                     if effect.sender == node:
                         self.unanswered.pop((node, effect.number), None)
@@ -276,7 +276,7 @@ class World:
         host.machine.check()
         self.watch(node)
 
-    def note_applied(self, node: int, applied: Applied) -> None:
+    def note_applied(self, node: int, applied: CibChangeProcessed) -> None:
         """Record that the node has applied a change.
 
         A change counts as acknowledged once every member has applied it, in a quorate view in which all members have a

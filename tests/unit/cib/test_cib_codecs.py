@@ -23,7 +23,7 @@ from standfast.cib.change_format import (
     decompress_if_needed,
     encode_change,
 )
-from standfast.cib.cib_effects import MESSAGE_BYTES_MAX, Hello, SnapshotPart, Taken, decode_message, encode_message
+from standfast.cib.cib_effects import MESSAGE_BYTES_MAX, Hello, LastProcessedChange, SnapshotPart, decode_message, encode_message
 from tests.repeats import examples
 
 CHANGE = Change(
@@ -33,7 +33,7 @@ CHANGE = Change(
     ),
     Origin("root", "crm", "n1", 1596896556),
 )
-HELLO = Hello(4, (0, 0, 0), 2**64 - 1, 3, 2, (0, 5, 1), "d" * 64, True, (3,), (Taken(1, 2, 3),))
+HELLO = Hello(4, (0, 0, 0), 2**64 - 1, 3, 2, (0, 5, 1), "d" * 64, True, (3,), (LastProcessedChange(1, 2, 3),))
 
 
 @pytest.mark.parametrize("change", [CHANGE, Change((Operation(OpKind.REPLACE, xml="<x>" + "é" * 300_000 + "</x>"),), Origin())])

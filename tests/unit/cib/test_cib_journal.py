@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from standfast.base.report import Refused
 from standfast.cib import journal
 from standfast.cib.cib_document import Cib, Version
-from standfast.cib.cib_effects import Append, Rewrite
+from standfast.cib.cib_effects import AppendToJournal, Rewrite
 from standfast.cib.journal import JournalPayload, JournalWritePlanner, encode_record, recover_newest_record
 from tests.repeats import examples
 
@@ -99,7 +99,7 @@ def test_journal_is_appended_to_until_it_is_too_large_and_is_then_compacted(monk
     plan, disk, kinds = JournalWritePlanner(None), b"", ""
     for epoch in range(1, 30):
         effect = plan.write(JournalPayload(3, document(epoch, padding=epoch)))
-        if isinstance(effect, Append):
+        if isinstance(effect, AppendToJournal):
             disk += effect.data
             kinds += "a"
         else:
@@ -117,7 +117,7 @@ def test_journal_is_appended_to_until_it_is_too_large_and_is_then_compacted(monk
 def test_damaged_journal_is_rewritten_instead_of_appended_to() -> None:
     data, _ = file_of(1, 2)
     whole, cut = recover_newest_record(data), recover_newest_record(data + b"torn")
-    assert isinstance(JournalWritePlanner(whole).write(JournalPayload(0, document(3))), Append)
+    assert isinstance(JournalWritePlanner(whole).write(JournalPayload(0, document(3))), AppendToJournal)
     effect = JournalWritePlanner(cut).write(JournalPayload(0, document(3)))
     assert isinstance(effect, Rewrite)
     found = recover_newest_record(effect.data)

@@ -18,12 +18,12 @@ from standfast.cib import merge_conflicts
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Origin
 from standfast.cib.cib_document import Cib, compact_xml
-from standfast.cib.cib_effects import Past, State
+from standfast.cib.cib_effects import ConfigurationAncestry, ConfigurationStateId
 from standfast.cib.merge_documents import RECORDED_CONFLICTS_MAX, MergedCib, MergeSource, merge_source_cibs
 from standfast.cib.schema_validation import schema_violation_reports
 from tests.repeats import examples
 
-BEFORE, HERE, THERE = State(7, (0, 5, 0)), State(8, (0, 6, 0)), State(9, (0, 6, 0))
+BEFORE, HERE, THERE = ConfigurationStateId(7, (0, 5, 0)), ConfigurationStateId(8, (0, 6, 0)), ConfigurationStateId(9, (0, 6, 0))
 
 
 @dataclass
@@ -91,7 +91,7 @@ def services(**values: str) -> Model:
 
 def apart(base: Cib, here: Cib, there: Cib) -> list[MergeSource]:
     """Return the merge sources for two CIBs that diverged from `base`. `here` wins any conflict."""
-    past, text = Past().extended_with_change(BEFORE, b"<configuration/>"), compact_xml(base.configuration)
+    past, text = ConfigurationAncestry().extended_with_change(BEFORE, b"<configuration/>"), compact_xml(base.configuration)
     return [
         MergeSource(here, past.extended_with_change(HERE, text), "n1"),
         MergeSource(there, past.extended_with_change(THERE, text), "n2"),
@@ -179,7 +179,7 @@ def databases(*states: str, third: str = "", connected_by: int = 0) -> Cib:
 @pytest.mark.parametrize("order", [1, -1])
 def test_merge_takes_the_attributes_of_each_node_from_the_partition_it_was_in(order: int) -> None:
     """The PostgreSQL agent marks every lost host as outdated. If both marks were kept, neither host could be promoted."""
-    past = Past().extended_with_change(BEFORE, b"<configuration/>")
+    past = ConfigurationAncestry().extended_with_change(BEFORE, b"<configuration/>")
     text = compact_xml(databases("LATEST", "SYNC", third="SYNC").configuration)
     sides = [
         MergeSource(databases("LATEST", "DISCONNECT", third="DISCONNECT"), past.extended_with_change(HERE, text), "n1"),
@@ -299,9 +299,12 @@ def test_merge_keeps_one_host_usable_if_two_partitions_banned_each_other(here: C
     ids=["standby", "ban", "own-standby", "own-ban"],
 )
 def test_merge_keeps_a_ban_from_the_minority_partition_only_if_it_bans_a_minority_host(wish: Cib, *, stands: bool) -> None:
-    unchanged = Past((BEFORE,))
+    unchanged = ConfigurationAncestry((BEFORE,))
     found = merge_source_cibs(
-        [MergeSource(closed(), unchanged, "n1"), MergeSource(wish, Past((BEFORE, THERE)), "n2", frozenset(["n1"]))]
+        [
+            MergeSource(closed(), unchanged, "n1"),
+            MergeSource(wish, ConfigurationAncestry((BEFORE, THERE)), "n2", frozenset(["n1"])),
+        ]
     )
     assert _same_places(found.cib, wish if stands else closed())
     assert len(found.conflicts) == (not stands)
@@ -333,7 +336,10 @@ def test_conflicts_beyond_the_limit_are_combined_into_one_record() -> None:
 
 def test_merge_without_a_common_ancestor_keeps_only_the_preferred_cib() -> None:
     found = merge_source_cibs(
-        [MergeSource(services(a="1").cib(), Past((HERE,)), "n1"), MergeSource(services(b="1").cib(), Past((THERE,)), "n2")]
+        [
+            MergeSource(services(a="1").cib(), ConfigurationAncestry((HERE,)), "n1"),
+            MergeSource(services(b="1").cib(), ConfigurationAncestry((THERE,)), "n2"),
+        ]
     )
     assert list(things(found.cib.configuration)) == ["a"]
     assert (found.is_merged, found.past.states) == (False, (HERE,))

@@ -17,9 +17,9 @@ from standfast.base.ids import NodeId
 from standfast.base.report import InvariantBroken
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_effects import (
-    Applied,
     Broadcast,
     ChangeDelivered,
+    CibChangeProcessed,
     Hello,
     MessageDelivered,
     Rewrite,
@@ -588,17 +588,17 @@ def test_changes_during_a_cib_sync_are_queued_in_order_until_the_queue_is_full()
     for number in range(1, QUEUED_CHANGES_MAX + 1):
         assert machine.step(ChangeDelivered(NodeId(2), number, b"")) == ()
     (refused,) = machine.step(ChangeDelivered(NodeId(2), QUEUED_CHANGES_MAX + 1, b""))
-    assert isinstance(refused, Applied)
+    assert isinstance(refused, CibChangeProcessed)
     assert refused.exit_code == 75
     effects = machine.step(MessageDelivered(NodeId(2), hello_of(3, machine.cib.digest(), version=(0, 0, 0), is_live=False)))
-    applied = [effect for effect in effects if isinstance(effect, Applied)]
+    applied = [effect for effect in effects if isinstance(effect, CibChangeProcessed)]
     assert [effect.number for effect in applied] == list(range(1, QUEUED_CHANGES_MAX + 1))
-    assert [type(effect) for effect in effects[:3]] != [Applied] * 3
+    assert [type(effect) for effect in effects[:3]] != [CibChangeProcessed] * 3
     (copy,) = machine.step(ChangeDelivered(NodeId(2), QUEUED_CHANGES_MAX, b""))
-    assert isinstance(copy, Applied)
+    assert isinstance(copy, CibChangeProcessed)
     assert copy.duplicate
     (bad,) = machine.step(ChangeDelivered(NodeId(2), QUEUED_CHANGES_MAX + 2, b"\0nonsense"))
-    assert isinstance(bad, Applied)
+    assert isinstance(bad, CibChangeProcessed)
     assert (bad.outcome, bad.exit_code) == (None, 65)
     (unsynced, *given_back, _) = [*machine.step(ViewInstalled(5, (NodeId(1),), True)), None]
     assert type(unsynced).__name__ == "Unsynced"

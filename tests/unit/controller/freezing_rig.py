@@ -7,7 +7,7 @@ from standfast.base.ids import NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.controller import node_effects as fx
-from standfast.controller.manager_messages import Cancel, Execute, RunFencing, decode
+from standfast.controller.manager_messages import CancelRecurringOperation, ExecuteOperation, RunFencing, decode
 from standfast.controller.outgoing_messages import BROADCAST_TIMER_NAME
 from standfast.engine.engine_contract import ClientAbsent, ClientEvent, MembershipConfirmed
 from standfast.processes.keeper import KeeperInput
@@ -25,7 +25,7 @@ class FreezingRig(Rig):
     """
 
     frozen = ""
-    freezes_at: type[Execute | Cancel | RunFencing] | None = None
+    freezes_at: type[ExecuteOperation | CancelRecurringOperation | RunFencing] | None = None
     missed: tuple[tuple[Host, fx.NodeInput | KeeperInput | NetworkChange], ...] = ()
     unsent: tuple[tuple[NodeId, int, bytes], ...] = ()
 

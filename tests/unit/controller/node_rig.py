@@ -24,13 +24,13 @@ from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import (
     Alive,
     Broadcast,
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
-    Delivered,
-    Leave,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -86,7 +86,7 @@ class Host(SimulatedHost):
         self.is_node_started = False
         self.answers: dict[int, list[dict[str, Any]]] = {}
         self.told: list[str] = []
-        self.stopped: fx.Stop | None = None
+        self.stopped: fx.ExitManager | None = None
         self.left = False
         self.alive = Alive()
         self.foreseen: tuple[bytes, ...] = ()
@@ -124,15 +124,15 @@ class Host(SimulatedHost):
     def _perform_one(self, effect: fx.NodeEffect) -> None:
         self.rig.touch(self, effect)
 
-    def _send_message(self, effect: fx.ToEngine | fx.Answer) -> None:
+    def _send_message(self, effect: fx.ToEngine | fx.ReplyToClient) -> None:
         match effect:
             case fx.ToEngine(Broadcast(payload)):
                 self.rig.broadcast(self.id, payload)
             case fx.ToEngine(Alive() as alive):
                 self.alive = alive
-            case fx.ToEngine(Leave()):
+            case fx.ToEngine(LeaveCluster()):
                 self.left = True
-            case fx.Answer(connection, message):
+            case fx.ReplyToClient(connection, message):
                 answer = msgspec.json.decode(msgspec.json.encode(message))
                 assert undocumented(answer) == []
                 self.answers.setdefault(connection, []).append(answer)
@@ -337,10 +337,10 @@ class Rig:
         for member in members:
             self.view[member] = (self.view[member][0], count)
             if self.hosts[member].is_up:
-                self.step(self.hosts[member], fx.EngineEvent(Delivered(view.id, count, sender, payload)))
+                self.step(self.hosts[member], fx.EngineEvent(BroadcastDelivered(view.id, count, sender, payload)))
         for member in members:
             if self.hosts[member].is_up:
-                self.step(self.hosts[member], fx.EngineEvent(Stable(view.id, count)))
+                self.step(self.hosts[member], fx.EngineEvent(MessagesBecameStable(view.id, count)))
 
     def step(self, host: Host, event: fx.NodeInput) -> None:
         if host.is_up and host.stopped is None and self.hosts[host.id] is host:
@@ -396,7 +396,7 @@ class Rig:
     def touch(self, host: Host, effect: Any) -> None:
         """Perform an effect of the manager. Agents answer as the test has set up; the simulated host handles the rest."""
         match effect:
-            case fx.Stop():
+            case fx.ExitManager():
                 host.stopped = effect
             case fx.PreparePlans(changes):
                 host.foreseen = changes

@@ -44,7 +44,7 @@ class RemoteRig(Rig):
     def touch(self, host: Host, effect: Any) -> None:
         """Perform an effect of the manager, including connections to the remote host and answers to commands run there."""
         match effect:
-            case fx.Answer(connection, message) if connection < 0:
+            case fx.ReplyToClient(connection, message) if connection < 0:
                 reply = ManagerRepliedToTool(-connection, message)
                 self.at(10, lambda: self.step(host, reply))
             case ForwardToolRequestToManager():

@@ -8,7 +8,7 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.controller import node_effects as fx
-from standfast.engine.engine_contract import LostNodes
+from standfast.engine.engine_contract import NodesDeclaredLost
 from tests.repeats import repeats
 from tests.unit.controller.fencing_rig import FencedRig, device, fenced
 from tests.unit.controller.node_rig import DUMMY, Host, options
@@ -49,12 +49,12 @@ def test_fencing_of_a_lost_node_does_not_wait_for_the_fence_device_to_finish_sta
     assert set(rig.asked) == {"n1 monitor"}
     rig.replies["monitor"] = None
     for host in rig.hosts.values():
-        rig.say(host, LostNodes(()))
+        rig.say(host, NodesDeclaredLost(()))
     cut(rig)
     assert "n2 monitor" in rig.asked, "its start"
     rig.run(3)
     assert "n2 reboot n1" not in rig.asked
-    rig.say(rig.host("n2"), LostNodes((NodeId(1),)))
+    rig.say(rig.host("n2"), NodesDeclaredLost((NodeId(1),)))
     rig.run(1)
     assert "n2 reboot n1" in rig.asked
     assert rig.where("n2")["dummy"] == "n2"
@@ -499,7 +499,7 @@ def test_member_with_a_stalled_disk_is_fenced_after_a_long_stall_but_not_a_short
         view = slow.node.controller.managers.view
         if view is not None and view.id.seq == rig.seq and slow.node.controller.is_cib_synced and not slow.is_slow:
             slow.is_slow = True
-            touch(slow, fx.Store(b"", rewrite=False))
+            touch(slow, fx.WriteJournalData(b"", rewrite=False))
         touch(host, effect)
 
     with mock.patch.object(rig, "touch", stalls_when_agreed):

@@ -10,7 +10,7 @@ from standfast.base.ids import NodeId
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.change_format import Operation, OpKind
 from standfast.controller import manager_messages
-from standfast.controller.manager_messages import ManagerPresent, Settled
+from standfast.controller.manager_messages import ClusterSettled, ManagerPresent
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import BATCH_DELAY_US, BROADCAST_TIMER_NAME
 from standfast.engine.engine_contract import Broadcast
@@ -48,11 +48,11 @@ def test_operation_results_are_delayed_for_batching_only_while_the_node_is_busy(
     assert host.node.controller.identity.at_a_time == 4
     out = host.node.controller._out
     now_us = out.now.us
-    out.propose(event=Settled(NodeId(1), 1), may_wait=True)
+    out.propose(event=ClusterSettled(NodeId(1), 1), may_wait=True)
     assert out.take_effects()[-1] == SetTimer(now_us + BATCH_DELAY_US, BROADCAST_TIMER_NAME)
-    out.propose(event=Settled(NodeId(1), 2), may_wait=True)
+    out.propose(event=ClusterSettled(NodeId(1), 2), may_wait=True)
     assert out.take_effects() == (), "it goes with the first one"
-    out.propose(event=Settled(NodeId(1), 3))
+    out.propose(event=ClusterSettled(NodeId(1), 3))
     assert out.take_effects() == (SetTimer(now_us, BROADCAST_TIMER_NAME),), "and both with what may not wait"
     out.flush()
     (sent,) = out.take_effects()

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 
-from standfast.controller.node_effects import Store
+from standfast.controller.node_effects import WriteJournalData
 from tests.unit.controller.fencing_rig import device, fenced
 from tests.unit.controller.node_rig import DUMMY, Host, Rig, options
 
@@ -20,7 +20,7 @@ def install_view_while_disk_stalls(rig: Rig, name: str, *members: int) -> None:
         view = controller.managers.view
         if view is not None and view.id.seq == rig.seq and controller.is_cib_synced and not slow.is_slow:
             slow.is_slow = True
-            touch(slow, Store(b"", rewrite=False))
+            touch(slow, WriteJournalData(b"", rewrite=False))
         touch(host, effect)
 
     with mock.patch.object(rig, "touch", stalls_when_agreed):

@@ -14,7 +14,7 @@ from types import FunctionType, ModuleType
 import pytest
 
 from standfast.cib import journal
-from standfast.cib.cib_effects import Hello, Past
+from standfast.cib.cib_effects import ConfigurationAncestry, Hello
 from standfast.controller.node_effects import SaveDroppedCib
 from tests.unit.controller.node_rig import DUMMY, SECOND, Host, Rig, options
 
@@ -88,14 +88,17 @@ class LivingCluster(Rig):
 def in_memory(host: Host) -> Counter[str]:
     """Count the object references that the manager and its scheduler hold, by owning class, and the elements of the CIB.
 
-    The configuration's ancestry (`Past`, `Hello`) is not counted. It takes hours to reach its limit, which its own `check`
-    asserts.
+    The configuration's ancestry (`ConfigurationAncestry`, `Hello`) is not counted. It takes hours to reach its limit, which
+    its own `check` asserts.
     """
     found, seen = Counter[str](), set[int]()
     rest: list[tuple[object, str]] = [(host.node, ""), (host.scheduler.cib_replica, "")]
     while rest:
         thing, owner = rest.pop()
-        if isinstance(thing, type | ModuleType | FunctionType | Enum | int | str | bytes | Past | Hello) or id(thing) in seen:
+        if (
+            isinstance(thing, type | ModuleType | FunctionType | Enum | int | str | bytes | ConfigurationAncestry | Hello)
+            or id(thing) in seen
+        ):
             continue
         seen.add(id(thing))
         owner = type(thing).__name__ if type(thing).__module__.startswith("standfast") else owner

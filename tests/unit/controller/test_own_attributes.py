@@ -7,7 +7,7 @@ from unittest import mock
 import pytest
 from lxml import etree
 
-from standfast.controller.node_effects import Store
+from standfast.controller.node_effects import WriteJournalData
 from tests.unit.controller.node_rig import Host, Rig, options
 
 SCORE = "master-db"
@@ -176,7 +176,7 @@ def test_node_attributes_are_restored_after_a_slow_disk_delays_the_nodes_announc
         view = slow.node.controller.managers.view
         if view is not None and view.id.seq == pair.seq and slow.node.controller.is_cib_synced and not slow.is_slow:
             slow.is_slow = True
-            touch(slow, Store(b"", rewrite=False))
+            touch(slow, WriteJournalData(b"", rewrite=False))
         touch(host, effect)
 
     with mock.patch.object(pair, "touch", stalls_when_agreed):

@@ -15,10 +15,10 @@ from standfast.base.secret_versions import SECRET_FILE_NAME_BYTES_MAX, SECRETS_M
 from standfast.controller import manager_messages
 from standfast.controller.secret_exchange import (
     SECRET_SEND_ATTEMPTS_MAX,
-    Announcement,
-    Batch,
+    SecretBatch,
     SecretExchange,
-    Value,
+    SecretInTransit,
+    SecretVersionList,
     decode,
     encode,
 )
@@ -50,13 +50,17 @@ class Member:
             yield encode(announcement, self.node, 1)
         if keys := self.exchange.secrets_to_broadcast(now_us):
             yield encode(
-                Batch(tuple(Value(key, *secret_files.read_secret_with_version(self.folder, key)) for key in keys)), self.node, 1
+                SecretBatch(
+                    tuple(SecretInTransit(key, *secret_files.read_secret_with_version(self.folder, key)) for key in keys)
+                ),
+                self.node,
+                1,
             )
         self.exchange.check()
 
     def receive(self, now_us, sender, payload):
         message = decode(payload)
-        if isinstance(message, Announcement):
+        if isinstance(message, SecretVersionList):
             self.exchange.on_announcement(now_us, sender, message)
         elif not self.is_disk_full:
             for value in self.exchange.values_to_store(message):
@@ -180,7 +184,7 @@ def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
 
 
 def test_member_with_an_older_release_delays_secret_synchronization_only_briefly():
-    payload = encode(Batch((Value(KEY, SecretVersion(1, "x"), b"hush"),)), NodeId(7), 12)
+    payload = encode(SecretBatch((SecretInTransit(KEY, SecretVersion(1, "x"), b"hush"),)), NodeId(7), 12)
     assert manager_messages.decode(payload[1:]) == manager_messages.ManagerMessage(NodeId(7), 0, 12)
     exchange = SecretExchange(NodeId(1), is_encrypted=True)
     exchange.on_view(0, (NodeId(1), NodeId(2)), (NodeId(2),))
@@ -190,9 +194,9 @@ def test_member_with_an_older_release_delays_secret_synchronization_only_briefly
 @pytest.mark.parametrize("key", [("..", "x"), ("db", "a/b"), ("", "x"), (".versions", "x"), ("db", "x.sign"), ("db", "x\0")])
 def test_secret_name_that_is_not_a_plain_file_name_is_rejected(key):
     with pytest.raises(Malformed):
-        decode(encode(Batch((Value(SecretParameterId(*key), SecretVersion(1, "x"), b""),)), NodeId(1), 1))
+        decode(encode(SecretBatch((SecretInTransit(SecretParameterId(*key), SecretVersion(1, "x"), b""),)), NodeId(1), 1))
 
 
 def test_announcement_of_the_maximum_number_of_secrets_fits_into_one_message():
     entry = SecretParameterId("r" * SECRET_FILE_NAME_BYTES_MAX, "n" * SECRET_FILE_NAME_BYTES_MAX), SecretVersion(2**61, "f" * 32)
-    assert len(encode(Announcement((entry,) * SECRETS_MAX), NodeId(1), 1)) < PAYLOAD_BYTES_MAX
+    assert len(encode(SecretVersionList((entry,) * SECRETS_MAX), NodeId(1), 1)) < PAYLOAD_BYTES_MAX

@@ -14,7 +14,7 @@ MAINTENANCE = options(stonith_enabled="false", no_quorum_policy="ignore", mainte
 def signal(rig: Rig, name: str, times: int = 1, *, apart_s: float = 0.0) -> None:
     """Send the stop signal to the node's manager `times` times."""
     for _ in range(times):
-        rig.step(rig.host(name), fx.Terminate())
+        rig.step(rig.host(name), fx.TerminationRequested())
         rig.run(apart_s)
 
 
@@ -107,7 +107,7 @@ def test_one_signal_to_both_engine_and_manager_does_not_force_an_exit(is_engine_
     other.is_up, other.carrier, other.addresses = False, False, {}
     rig.install(rig.host(holder).id)
     rig.run(1)
-    events = [fx.Terminate(), fx.ClientRequested(99, 0, 0, {"id": 1, "verb": "node.shutdown", "by_engine": True})]
+    events = [fx.TerminationRequested(), fx.ClientRequested(99, 0, 0, {"id": 1, "verb": "node.shutdown", "by_engine": True})]
     for event in reversed(events) if is_engine_first else events:
         rig.step(rig.host(holder), event)
         rig.run(0.5)

@@ -21,10 +21,10 @@ from standfast.engine.corosync.corosync_effects import (
     CorosyncEngineTimeouts,
     CorosyncInput,
     CpgChangeReason,
+    CpgMember,
     CpgMembersChanged,
     LeaveGroup,
     MessageReceived,
-    Process,
     QueryRingStats,
     QuorumReported,
     RejoinGroup,
@@ -39,15 +39,15 @@ from standfast.engine.engine_contract import (
     Alive,
     Broadcast,
     ClientAbsent,
-    Congested,
-    Leave,
+    CongestionChanged,
+    LeaveCluster,
     MembershipConfirmed,
     MembershipWithdrawn,
+    MessagesBecameStable,
     QuorumChanged,
-    Stable,
     ViewInstalled,
 )
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.engine.engine_effects import PersistStateFile, Requested, ToClient
 from standfast.engine.view_numbers import VIEW_NUMBER_FILE
 from standfast.lab.engine_clusters import Life
 from tests.engine_contract_check import History
@@ -86,7 +86,7 @@ class Host:
         return self.life
 
     @property
-    def process(self) -> Process:
+    def process(self) -> CpgMember:
         return (self.node, self.pid)
 
     def start(self) -> None:
@@ -137,7 +137,7 @@ class Host:
                     self.life.events.append((self.world.now_us, said))
                 case SetTimer(at_us):
                     self.timer_us = at_us
-                case Persist(name, data):
+                case PersistStateFile(name, data):
                     self.disk[name] = data
                 case LeaveGroup():
                     self.stop(CpgChangeReason.LEAVE)
@@ -218,7 +218,7 @@ class World:
                 if isinstance(event, QuorumReported) and nth == len(queue) - 1:
                     queue[nth] = QuorumReported(new, event.quorate, event.votes, event.votes_needed, event.expected_votes)
 
-    def joined(self, node: NodeId) -> Process | None:
+    def joined(self, node: NodeId) -> CpgMember | None:
         host = self.hosts[node]
         return host.process if host.is_joined else None
 
@@ -228,7 +228,7 @@ class World:
             said = QuorumReported((host.ring[0], host.ring_seq), 2 * votes > all_votes, votes, all_votes // 2 + 1, all_votes)
             host.quorum.append(said)
 
-    def group_changed(self, ring: tuple[NodeId, ...], left: tuple[tuple[Process, CpgChangeReason], ...]) -> None:
+    def group_changed(self, ring: tuple[NodeId, ...], left: tuple[tuple[CpgMember, CpgChangeReason], ...]) -> None:
         processes = tuple(p for node in ring if (p := self.joined(node)))
         for node in ring:
             if self.joined(node):
@@ -314,7 +314,7 @@ def test_three_managers_form_one_quorate_view_and_deliver_in_the_same_order() ->
     assert orders[0] == orders[1] == orders[2]
     assert sorted(orders[0]) == sorted(payloads)
     assert all(host.life is not None and host.life.is_quorate for host in world.hosts.values())
-    assert all(told(host, Stable)[-1].seq == 15 for host in world.hosts.values())
+    assert all(told(host, MessagesBecameStable)[-1].seq == 15 for host in world.hosts.values())
     world.history.check()
 
 
@@ -439,7 +439,7 @@ def test_manager_that_stays_down_is_announced_absent_and_rejoins_the_same_view()
     assert told(world.hosts[C], ClientAbsent) == absent
     payload = world.hosts[A].say()
     world.run(100 * MS)
-    assert told(world.hosts[A], Stable)[-1].seq == 2  # Messages become stable without B.
+    assert told(world.hosts[A], MessagesBecameStable)[-1].seq == 2  # Messages become stable without B.
     world.hosts[B].start()
     world.run(500 * MS)
     assert len(told(world.hosts[A], ViewInstalled)) == views
@@ -489,7 +489,7 @@ def test_frozen_manager_is_declared_absent_and_is_told_so_when_it_resumes() -> N
     assert [event.node for event in told(world.hosts[B], ClientAbsent)] == [B]
     world.hosts[A].say()
     world.run(100 * MS)
-    assert told(world.hosts[A], Stable)[-1].seq == 2  # B takes part in acknowledging again.
+    assert told(world.hosts[A], MessagesBecameStable)[-1].seq == 2  # B takes part in acknowledging again.
     world.history.check()
 
 
@@ -599,7 +599,7 @@ def test_node_is_not_quorate_without_a_quorum_provider() -> None:
 
 def test_graceful_leave_removes_the_node_from_the_view() -> None:
     world = cluster()
-    world.hosts[C].step(Requested(Leave()))
+    world.hosts[C].step(Requested(LeaveCluster()))
     world.run(200 * MS)
     assert world.views() == {A: (A, B), B: (A, B)}
 
@@ -648,7 +648,7 @@ def test_broadcast_overload_signals_congestion_and_then_refuses_messages() -> No
     host = world.hosts[A]
     assert host.group is not None
     said = [e for _ in range(5000) for e in host.group.step(world.now_us, Requested(Broadcast(b"x" * 100)))]
-    assert ToClient(Congested(True)) in said
+    assert ToClient(CongestionChanged(True)) in said
     assert any(isinstance(e, LogReport) and e.report.code == "engine.congested" for e in said)
     assert len([e for e in said if isinstance(e, SendFrameToGroup)]) <= 64
     too_large = host.group.step(world.now_us, Requested(Broadcast(b"x" * ((1 << 20) + 1))))
@@ -683,7 +683,7 @@ def test_nodes_on_the_corosync_engine_agree_again_after_random_faults(seed: int)
         if fault == 0 and host.group is not None:
             host.stop(CpgChangeReason.PROCESS_DOWN)
         elif fault == 1 and host.group is not None and not host.is_frozen:
-            host.step(Requested(Leave()))
+            host.step(Requested(LeaveCluster()))
         elif fault == 2:
             world.part(*chance.choice(rings))
         elif fault == 3 and host.group is not None:
@@ -726,12 +726,12 @@ def test_arbitrary_bytes_decode_to_a_frame_or_raise_malformed(data: bytes) -> No
 
 
 def test_corosync_frames_survive_an_encoding_round_trip() -> None:
-    state = corosync_effects.State(b"g" * 16, 7, (5, 1), (1, 2), 3, b"t", (2,), (), ((2, 77),))
+    state = corosync_effects.ViewAgreementState(b"g" * 16, 7, (5, 1), (1, 2), 3, b"t", (2,), (), ((2, 77),))
     for frame in (
         state,
         corosync_effects.Heartbeat((5, 1), 9, 3, ((2, 8),)),
         corosync_effects.ManagerMissing((5, 1), 2),
-        corosync_effects.Exclude(b"g", ((2, 77),)),
+        corosync_effects.ExcludeProcesses(b"g", ((2, 77),)),
     ):
         assert corosync_effects.decode_cpg_frame(corosync_effects.encode(frame)) == frame
     with pytest.raises(Malformed):

@@ -14,21 +14,21 @@ from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.engine_contract import (
     PAYLOAD_BYTES_MAX,
     Alive,
-    Attach,
+    AttachManager,
     Broadcast,
+    BroadcastDelivered,
     ClientEvent,
-    Congested,
-    Delivered,
+    CongestionChanged,
     MembershipConfirmed,
-    Stable,
+    MessagesBecameStable,
     ViewInstalled,
 )
 from standfast.engine.engine_effects import (
     DatagramReceived,
     EngineEffect,
-    Halt,
+    HaltEngine,
     OperatorCommand,
-    Persist,
+    PersistStateFile,
     Requested,
     SendDatagram,
     ToClient,
@@ -69,9 +69,9 @@ def test_sender_knows_after_one_round_trip_that_all_members_have_its_message(sen
     sent_us = world.now_us
     world.broadcast(sender, b"1/1/1")
     world.run(5 * US_PER_MS)
-    delivered = {node: at - sent_us for at, node, _ in ears.events(Delivered)}
+    delivered = {node: at - sent_us for at, node, _ in ears.events(BroadcastDelivered)}
     assert max(delivered.values()) <= 2_000
-    stable = {node: at - sent_us for at, node, _ in ears.events(Stable)}
+    stable = {node: at - sent_us for at, node, _ in ears.events(MessagesBecameStable)}
     assert max(stable.values()) <= 3_000
     assert stable[sender] <= 2_000, "whoever waits for it has it after one round trip"
 
@@ -146,7 +146,7 @@ def test_host_restored_from_a_snapshot_stays_silent_while_its_peer_takes_over(re
     let_go_us = next(at_us for at_us, effect in its if isinstance(effect, ToKeeper) and effect.membership.is_left_behind)
     assert let_go_us <= world.times.suspect_us
     assert not [effect for at_us, effect in its if at_us > let_go_us and isinstance(effect, SendDatagram | ToKeeper | ToClient)]
-    ((halted_us, halt),) = [(at_us, effect) for at_us, effect in its if isinstance(effect, Halt)]
+    ((halted_us, halt),) = [(at_us, effect) for at_us, effect in its if isinstance(effect, HaltEngine)]
     assert halted_us - let_go_us == 30 * US_PER_S
     assert halt.report.severity is Severity.ERROR, "only then is the engine started again"
     ((_, other, told),) = ears.events(ViewInstalled)
@@ -248,9 +248,9 @@ def test_largest_message_is_delivered_intact_over_a_lossy_network() -> None:
     payload = b"2/1/1/" + bytes(PAYLOAD_BYTES_MAX - 6)
     world.broadcast(B, payload)
     world.run(20 * US_PER_S)
-    got = [event for _, _, event in ears.events(Delivered)]
+    got = [event for _, _, event in ears.events(BroadcastDelivered)]
     assert len(got) == 3
-    assert all(isinstance(event, Delivered) and event.payload == payload for event in got)
+    assert all(isinstance(event, BroadcastDelivered) and event.payload == payload for event in got)
 
 
 def test_oversized_message_is_refused_and_logged() -> None:
@@ -263,10 +263,10 @@ def test_flow_control_signals_congestion_and_clears_it_when_the_queue_drains() -
     world, ears = settled(conditions=NetworkConditions(delay_us=5_000))
     for n in range(3_000):
         world.give(B, Requested(Broadcast(b"2/1/%d" % n)))
-    assert ears.events(Congested)[-1][2] == Congested(True)
+    assert ears.events(CongestionChanged)[-1][2] == CongestionChanged(True)
     world.run(20 * US_PER_S)
-    assert ears.events(Congested)[-1][2] == Congested(False)
-    assert len(ears.events(Delivered)) == 6_000
+    assert ears.events(CongestionChanged)[-1][2] == CongestionChanged(False)
+    assert len(ears.events(BroadcastDelivered)) == 6_000
 
 
 def test_membership_lease_is_renewed_regularly_only_while_peers_hear_this_node() -> None:
@@ -288,7 +288,7 @@ def test_view_number_is_persisted_before_any_datagram_is_sent() -> None:
     world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     effects = engine.start(0)
-    assert isinstance(effects[0], Persist)
+    assert isinstance(effects[0], PersistStateFile)
     assert effects[0].name == VIEW_NUMBER_FILE
     first_send = next((i for i, e in enumerate(effects) if isinstance(e, SendDatagram)), len(effects))
     assert first_send > 0
@@ -365,7 +365,7 @@ def test_lone_node_that_leaves_halts_immediately_and_only_once() -> None:
     world, ears = settled(1)
     world.leave(A)
     world.run(US_PER_MS)
-    assert len([e for _, _, e in ears.heard if isinstance(e, Halt)]) == 1
+    assert len([e for _, _, e in ears.heard if isinstance(e, HaltEngine)]) == 1
 
 
 def test_status_lists_every_configured_node_with_its_links() -> None:
@@ -409,7 +409,7 @@ def test_lone_node_short_of_cpu_keeps_confirming_its_membership() -> None:
     world = CheckedEngines(5, 1)
     engine = Engine(world.config(A), bytes, {})
     timer_us, confirmations = 0, []
-    effects = (*engine.start(0), *engine.step(0, Requested(Attach())))
+    effects = (*engine.start(0), *engine.step(0, Requested(AttachManager())))
     for turn in range(80):
         timer_us = next((e.at_us for e in reversed(effects) if isinstance(e, SetTimer)), timer_us)
         now_us = timer_us + (200 * US_PER_MS if turn > 20 else 0)
@@ -425,8 +425,8 @@ def test_lone_node_short_of_cpu_keeps_confirming_its_membership() -> None:
 def pair_with_idle_manager(*, accepts_fewer_confirmations):
     class Pair(CheckedEngines):
         def give(self, node, event):
-            if isinstance(event, Requested) and isinstance(event.request, Attach):
-                event = Requested(Attach(wants_lost=True, accepts_fewer_confirmations=accepts_fewer_confirmations))
+            if isinstance(event, Requested) and isinstance(event.request, AttachManager):
+                event = Requested(AttachManager(wants_lost=True, accepts_fewer_confirmations=accepts_fewer_confirmations))
             super().give(node, event)
 
     world = Pair(5, 2)

@@ -14,8 +14,16 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import LogReport, Refused
-from standfast.engine.engine_contract import ETCD_GUARANTEES, Broadcast, Congested, Delivered, Leave, Stable, ViewInstalled
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.engine.engine_contract import (
+    ETCD_GUARANTEES,
+    Broadcast,
+    BroadcastDelivered,
+    CongestionChanged,
+    LeaveCluster,
+    MessagesBecameStable,
+    ViewInstalled,
+)
+from standfast.engine.engine_effects import PersistStateFile, Requested, ToClient
 from standfast.engine.etcd import etcd_effects
 from standfast.engine.etcd.etcd_effects import (
     EtcdInput,
@@ -99,7 +107,7 @@ class Host:
                     self.told.events.append((self.world.now_us, said))
                 case SetTimer(at_us):
                     self.timer_us = at_us
-                case Persist(name, data):
+                case PersistStateFile(name, data):
                     self.disk[name] = data
                 case RenewLease() | ProposeView() | PutMessageBatch():
                     self.asks.append((effect, self.world.now_us))
@@ -269,7 +277,7 @@ def test_three_nodes_form_one_membership_and_receive_messages_in_the_same_order(
     orders = [host.told.delivered() for host in world.hosts.values()]
     assert orders[0] == orders[1] == orders[2]
     assert sorted(orders[0]) == sorted(payloads)
-    assert all(told(host, Stable)[-1].seq == 15 for host in world.hosts.values())
+    assert all(told(host, MessagesBecameStable)[-1].seq == 15 for host in world.hosts.values())
     world.history.check()
 
 
@@ -303,7 +311,7 @@ def test_node_cut_off_from_etcd_leaves_the_cluster_before_its_etcd_lease_expires
 
 def test_graceful_leave_removes_the_node_from_the_view_immediately() -> None:
     world = cluster()
-    world.hosts[C].step(Requested(Leave()))
+    world.hosts[C].step(Requested(LeaveCluster()))
     world.run(100 * MS)
     assert world.views() == {A: (A, B), B: (A, B)}
 
@@ -333,12 +341,12 @@ def test_message_in_flight_during_a_view_change_is_delivered_once_in_the_new_vie
     world = cluster()
     world.hosts[A].is_cut = True  # This delays the write of A.
     payload = world.hosts[A].say()
-    world.hosts[C].step(Requested(Leave()))
+    world.hosts[C].step(Requested(LeaveCluster()))
     world.run(500 * MS)
     world.hosts[A].is_cut = False
     world.run(500 * MS)
     assert world.hosts[B].told.delivered() == [payload]
-    assert told(world.hosts[B], Delivered)[0].view == world.hosts[B].told.views()[-1][1].id
+    assert told(world.hosts[B], BroadcastDelivered)[0].view == world.hosts[B].told.views()[-1][1].id
     world.history.check()
 
 
@@ -372,11 +380,11 @@ def test_broadcast_overload_signals_congestion_and_then_refuses_messages() -> No
     store = world.hosts[A].store
     assert store is not None
     said = [e for _ in range(5000) for e in store.step(world.now_us, Requested(Broadcast(b"x" * 100)))]
-    assert ToClient(Congested(congested=True)) in said
+    assert ToClient(CongestionChanged(congested=True)) in said
     assert any(isinstance(e, LogReport) and e.report.code == "engine.congested" for e in said)
     assert len([e for e in said if isinstance(e, PutMessageBatch)]) == 1
     refused = store.step(world.now_us, WriteRefused("etcd is full", "free space"))
-    assert ToClient(Congested(True, "etcd is full", "free space")) in refused, "whoever waits is told why"
+    assert ToClient(CongestionChanged(True, "etcd is full", "free space")) in refused, "whoever waits is told why"
 
 
 @pytest.mark.slow
@@ -394,7 +402,7 @@ def test_etcd_engine_keeps_its_membership_and_ordering_guarantees_under_random_f
         if fault == 0 and host.store is not None:
             host.kill()
         elif fault == 1 and host.store is not None and not host.is_frozen and host.has_session:
-            host.step(Requested(Leave()))
+            host.step(Requested(LeaveCluster()))
         elif fault == 2:
             host.is_cut = not host.is_cut
         elif fault == 3 and host.store is not None:

@@ -26,28 +26,28 @@ from standfast.engine.embedded.impossible_claims import (
 from standfast.engine.embedded.links.fragments import MESSAGE_BYTES_MAX
 from standfast.engine.embedded.links.sessions import DATA_DATAGRAMS_PER_S_MAX
 from standfast.engine.embedded.total_order import OUT_OF_ORDER_DISTANCE_MAX
-from standfast.engine.engine_contract import Delivered, MembershipConfirmed, ViewId, ViewInstalled
+from standfast.engine.engine_contract import BroadcastDelivered, MembershipConfirmed, ViewId, ViewInstalled
 from standfast.engine.engine_effects import DatagramReceived, EngineEffect, SendDatagram, ToClient
 from standfast.engine.packet_format import (
     NO_VIEW,
     REACHABILITY_ROWS_MAX,
     VIEW_NUMBER_MAX,
-    Accept,
-    Entry,
+    AcceptView,
     EntryKind,
-    Fetch,
+    FetchSegments,
     Gossip,
     Heartbeat,
     Incarnation,
-    Install,
-    Origin,
-    Progress,
-    Propose,
+    InstallView,
+    MemberPreviousView,
+    OrderedSegment,
     ReachabilityRow,
     Record,
-    Recover,
-    Refuse,
-    Submit,
+    RecoverMissedMessages,
+    RefuseView,
+    StableSequenceNotice,
+    SubmitSegment,
+    ViewProposal,
     write_packet,
     write_record,
 )
@@ -124,7 +124,7 @@ class Scene:
             self.world.broadcast(node, b"%d/1/%d" % (node, number + 1))
         self.world.run(US_PER_S)
         for node in self.honest:
-            assert len(self.told(node, Delivered)) == len(self.honest)
+            assert len(self.told(node, BroadcastDelivered)) == len(self.honest)
         assert self.world.checks.unsettled(tuple(self.world.hosts)) == ""
 
 
@@ -134,25 +134,27 @@ def impossible(scene: Scene) -> dict[str, Record]:
     high = ViewId(view.seq + 1, A)
     far = ViewId(VIEW_NUMBER_MAX, C)
     return {
-        "an entry in the coordinator's name": Entry(view, 1, B, 1, EntryKind.DATA, True, b"2/1/1"),
-        "an order of an operator in the coordinator's name": Entry(view, 1, B, 1, EntryKind.COMMAND, True, b"\3" + bytes(8)),
-        "what is stable, in the coordinator's name": Progress(view, 500),
-        "a proposal in another's name": Propose(high, (a, b, c)),
-        "an installation in another's name": Install(high, (Origin(a, view, 0, AnnouncedQuorumState(1, 3)),)),
-        "a view with a stranger": Install(
+        "an entry in the coordinator's name": OrderedSegment(view, 1, B, 1, EntryKind.DATA, True, b"2/1/1"),
+        "an order of an operator in the coordinator's name": OrderedSegment(
+            view, 1, B, 1, EntryKind.COMMAND, True, b"\3" + bytes(8)
+        ),
+        "what is stable, in the coordinator's name": StableSequenceNotice(view, 500),
+        "a proposal in another's name": ViewProposal(high, (a, b, c)),
+        "an installation in another's name": InstallView(high, (MemberPreviousView(a, view, 0, AnnouncedQuorumState(1, 3)),)),
+        "a view with a stranger": InstallView(
             ViewId(view.seq + 1, C),
             (
-                Origin(c, view, 0, AnnouncedQuorumState(1, 3)),
-                Origin(Incarnation(NodeId(9), 1), NO_VIEW, 0, AnnouncedQuorumState(1, 3)),
+                MemberPreviousView(c, view, 0, AnnouncedQuorumState(1, 3)),
+                MemberPreviousView(Incarnation(NodeId(9), 1), NO_VIEW, 0, AnnouncedQuorumState(1, 3)),
             ),
         ),
-        "a cut in another's name": Recover(high, view, 5, C),
+        "a cut in another's name": RecoverMissedMessages(high, view, 5, C),
         "a view number that leaves no higher one": Heartbeat(False, 1, 0, 0, NO_VIEW, far, 0),
-        "the same in a refusal": Refuse(view, far),
-        "the same in a proposal": Propose(far, (c,)),
-        "more than can have been ordered": Accept(high, view, OUT_OF_ORDER_DISTANCE_MAX + 100, AnnouncedQuorumState(1, 3)),
+        "the same in a refusal": RefuseView(view, far),
+        "the same in a proposal": ViewProposal(far, (c,)),
+        "more than can have been ordered": AcceptView(high, view, OUT_OF_ORDER_DISTANCE_MAX + 100, AnnouncedQuorumState(1, 3)),
         "a node that hears two lives of another": Gossip((ReachabilityRow(c, 1 << 30, (Incarnation(A, 1), Incarnation(A, 2))),)),
-        "a segment that fills memory": Submit(view, 1, EntryKind.DATA, False, bytes(1 << 20)),
+        "a segment that fills memory": SubmitSegment(view, 1, EntryKind.DATA, False, bytes(1 << 20)),
     }
 
 
@@ -232,8 +234,8 @@ def test_gossip_with_many_invented_boot_numbers_keeps_memory_and_packet_size_bou
 
 GIANTS: dict[str, Callable[[Scene], list[Record]]] = {
     "a thousand probes": lambda s: [Heartbeat(True, n, 0, 0, s.id, s.id, 0) for n in range(1000)],
-    "ten thousand requests to send again": lambda s: [Fetch(s.id, 1, 1 << 60)] * 10_000,
-    "ten thousand entries": lambda s: [Entry(ViewId(1, C), n, C, n, EntryKind.DATA, False, b"") for n in range(10_000)],
+    "ten thousand requests to send again": lambda s: [FetchSegments(s.id, 1, 1 << 60)] * 10_000,
+    "ten thousand entries": lambda s: [OrderedSegment(ViewId(1, C), n, C, n, EntryKind.DATA, False, b"") for n in range(10_000)],
     "as many gossips as fit": lambda s: [Gossip(())] * (CONTROL_RECORDS_PER_PACKET_MAX + 1),
 }
 
@@ -291,6 +293,6 @@ def test_flood_of_fragments_uses_at_most_four_megabytes() -> None:
 
 def test_protocol_violation_by_the_coordinator_is_logged() -> None:
     scene = Scene(liar=A)
-    scene.say(Recover(ViewId(scene.id.seq + 1, A), scene.id, 1 << 40, A))
+    scene.say(RecoverMissedMessages(ViewId(scene.id.seq + 1, A), scene.id, 1 << 40, A))
     assert all(scene.codes(node) == ["engine.lie"] for node in scene.honest)
     scene.unharmed()

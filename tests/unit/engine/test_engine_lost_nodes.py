@@ -10,7 +10,7 @@ from standfast.base.report import LogReport
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer, PeerEvent
 from standfast.engine.embedded.lost_nodes import LostNodeTracker
-from standfast.engine.engine_contract import LostNodes
+from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.engine.engine_effects import CheckLinks, EngineEffect, StepOutput, ToClient
 
 P, Q = NodeId(2), NodeId(3)
@@ -42,10 +42,10 @@ class Rig:
             self.peers[node].on_event(now_us, PeerEvent.SILENT)
         self.watch.update_missing_nodes(now_us, (P, Q), [node for node in (P, Q) if node not in nodes])
 
-    def told(self, now_us: int) -> list[LostNodes]:
-        """Run the timers at `now_us`, and return the LostNodes events that are sent to the manager."""
+    def told(self, now_us: int) -> list[NodesDeclaredLost]:
+        """Run the timers at `now_us`, and return the NodesDeclaredLost events that are sent to the manager."""
         self.watch.run_timers(now_us, self.peers, self.output)
-        out: list[LostNodes] = []
+        out: list[NodesDeclaredLost] = []
         effects: list[EngineEffect] = self.output.drain()[0]
         while effects:
             effect = effects.pop(0)
@@ -54,7 +54,7 @@ class Rig:
                 effects += self.output.drain()[0]
             elif isinstance(effect, LogReport):
                 self.log.append(effect.report.as_one_line())
-            elif isinstance(effect, ToClient) and isinstance(effect.event, LostNodes):
+            elif isinstance(effect, ToClient) and isinstance(effect.event, NodesDeclaredLost):
                 out.append(effect.event)
         self.watch.check()
         return out
@@ -62,13 +62,13 @@ class Rig:
 
 def test_missing_node_is_declared_lost_after_3500_ms_of_silence() -> None:
     rig = Rig()
-    assert rig.told(US_PER_S) == [LostNodes(())], "from the beginning it is clear that somebody says so"
+    assert rig.told(US_PER_S) == [NodesDeclaredLost(())], "from the beginning it is clear that somebody says so"
     rig.lose(US_PER_S, P)
     assert rig.watch.next_deadline_us(rig.peers) == 1 + SILENT_US
     assert rig.told(SILENT_US) == []
-    assert rig.told(1 + SILENT_US) == [LostNodes((P,))]
+    assert rig.told(1 + SILENT_US) == [NodesDeclaredLost((P,))]
     rig.watch.update_missing_nodes(5 * US_PER_S, (P, Q), (P, Q))
-    assert rig.told(5 * US_PER_S) == [LostNodes(())]
+    assert rig.told(5 * US_PER_S) == [NodesDeclaredLost(())]
 
 
 def test_missing_node_that_is_still_heard_gets_time_to_rejoin_before_fencing() -> None:
@@ -78,7 +78,7 @@ def test_missing_node_that_is_still_heard_gets_time_to_rejoin_before_fencing() -
     for second in range(2, 16):
         rig.hear(P, second * US_PER_S)
         assert rig.told(second * US_PER_S) == []
-    assert rig.told(US_PER_S + RETURN_US_MAX) == [LostNodes((P,))]
+    assert rig.told(US_PER_S + RETURN_US_MAX) == [NodesDeclaredLost((P,))]
 
 
 def test_host_that_lost_its_carrier_reports_isolation_until_its_switch_port_has_settled() -> None:
@@ -86,12 +86,12 @@ def test_host_that_lost_its_carrier_reports_isolation_until_its_switch_port_has_
     rig.told(US_PER_S)
     rig.fault = "eth0 has no carrier"
     rig.lose(US_PER_S, P, Q)
-    assert rig.told(4 * US_PER_S) == [LostNodes((P, Q), "eth0 has no carrier")]
+    assert rig.told(4 * US_PER_S) == [NodesDeclaredLost((P, Q), "eth0 has no carrier")]
     (said,) = rig.log
     assert said.startswith("this host is cut off: eth0 has no carrier: it neither fences nor takes over services (check")
     rig.fault = ""
-    assert rig.told(6 * US_PER_S) == [LostNodes((P, Q), "its carrier is back, and its switch may not forward yet")]
-    assert rig.told(5 * US_PER_S + SWITCH_PORT_SETTLING_US) == [LostNodes((P, Q))]
+    assert rig.told(6 * US_PER_S) == [NodesDeclaredLost((P, Q), "its carrier is back, and its switch may not forward yet")]
+    assert rig.told(5 * US_PER_S + SWITCH_PORT_SETTLING_US) == [NodesDeclaredLost((P, Q))]
 
 
 def test_host_that_regained_its_carrier_stops_reporting_isolation_once_it_hears_a_peer() -> None:
@@ -107,7 +107,7 @@ def test_host_that_regained_its_carrier_stops_reporting_isolation_once_it_hears_
     assert rig.peers[P].is_reachable
     rig.watch.update_missing_nodes(9 * US_PER_S, (P, Q), (P,))
     rig.lose(10 * US_PER_S, P, Q)
-    assert rig.told(15 * US_PER_S) == [LostNodes((P, Q))]
+    assert rig.told(15 * US_PER_S) == [NodesDeclaredLost((P, Q))]
 
 
 def test_host_that_hears_a_peer_does_not_report_isolation() -> None:
@@ -115,7 +115,7 @@ def test_host_that_hears_a_peer_does_not_report_isolation() -> None:
     rig.told(US_PER_S)
     rig.fault = "eth0 has no carrier"
     rig.lose(US_PER_S, P)
-    assert rig.told(4 * US_PER_S) == [LostNodes((P,))]
+    assert rig.told(4 * US_PER_S) == [NodesDeclaredLost((P,))]
 
 
 def test_wait_to_declare_a_peer_lost_is_skipped_by_a_clean_leave_and_extended_by_a_stall() -> None:
@@ -123,7 +123,7 @@ def test_wait_to_declare_a_peer_lost_is_skipped_by_a_clean_leave_and_extended_by
     rig.told(US_PER_S)
     rig.watch.on_peer_left(P)
     rig.lose(US_PER_S, P)
-    assert rig.told(US_PER_S) == [LostNodes((P,))]
+    assert rig.told(US_PER_S) == [NodesDeclaredLost((P,))]
 
     rig = Rig()
     rig.told(US_PER_S)
@@ -146,7 +146,7 @@ def test_host_that_loses_all_peers_checks_its_own_links_first() -> None:
     rig.fault = "eth0 has no carrier"
     rig.lose(US_PER_S, P, Q)
     assert rig.watch.next_deadline_us(rig.peers) == US_PER_S
-    assert rig.told(US_PER_S) == [LostNodes((), "eth0 has no carrier")]
+    assert rig.told(US_PER_S) == [NodesDeclaredLost((), "eth0 has no carrier")]
 
     rig = Rig()
     rig.told(US_PER_S)
@@ -154,12 +154,12 @@ def test_host_that_loses_all_peers_checks_its_own_links_first() -> None:
     assert rig.told(US_PER_S) == []
     rig.fault = "eth0 has no carrier"
     assert rig.watch.next_deadline_us(rig.peers) == 2 * US_PER_S
-    assert rig.told(2 * US_PER_S) == [LostNodes((), "eth0 has no carrier")]
+    assert rig.told(2 * US_PER_S) == [NodesDeclaredLost((), "eth0 has no carrier")]
 
 
 def test_link_checks_stop_once_all_missing_peers_are_declared_lost() -> None:
     rig = Rig()
     rig.told(US_PER_S)
     rig.lose(US_PER_S, P, Q)
-    assert rig.told(60 * US_PER_S) == [LostNodes((P, Q))]
+    assert rig.told(60 * US_PER_S) == [NodesDeclaredLost((P, Q))]
     assert rig.watch.next_deadline_us(rig.peers) is None

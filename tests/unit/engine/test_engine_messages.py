@@ -12,25 +12,25 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.packet_format import (
-    Accept,
+    AcceptView,
     Ack,
-    Entry,
     EntryKind,
-    Fetch,
+    FetchSegments,
     Gossip,
     Heartbeat,
     Incarnation,
-    Install,
+    InstallView,
     Leaving,
-    Origin,
-    Progress,
-    Propose,
+    MemberPreviousView,
+    OrderedSegment,
     ReachabilityRow,
-    Ready,
     Record,
-    Recover,
-    Refuse,
-    Submit,
+    RecoverMissedMessages,
+    RecoveryCompleted,
+    RefuseView,
+    StableSequenceNotice,
+    SubmitSegment,
+    ViewProposal,
     read_packet,
     write_packet,
     write_record,
@@ -50,23 +50,23 @@ RECORDS: tuple[Record, ...] = (
         )
     ),
     Gossip(()),
-    Propose(V, (A, B)),
-    Accept(W, V, 17, AnnouncedQuorumState(1, 2, is_quorate=True)),
-    Refuse(V, W),
-    Recover(W, V, 20, NodeId(2)),
-    Ready(W),
-    Install(
+    ViewProposal(V, (A, B)),
+    AcceptView(W, V, 17, AnnouncedQuorumState(1, 2, is_quorate=True)),
+    RefuseView(V, W),
+    RecoverMissedMessages(W, V, 20, NodeId(2)),
+    RecoveryCompleted(W),
+    InstallView(
         W,
         (
-            Origin(A, V, 20, AnnouncedQuorumState(1, 2)),
-            Origin(B, ViewId(0, NodeId(0)), 0, AnnouncedQuorumState(3, 4, is_waiting=True)),
+            MemberPreviousView(A, V, 20, AnnouncedQuorumState(1, 2)),
+            MemberPreviousView(B, ViewId(0, NodeId(0)), 0, AnnouncedQuorumState(3, 4, is_waiting=True)),
         ),
     ),
-    Fetch(V, 3, 9),
-    Submit(V, 5, EntryKind.DATA, False, b"half a mess"),
-    Entry(V, 6, NodeId(2), 5, EntryKind.ABSENT, True, b""),
+    FetchSegments(V, 3, 9),
+    SubmitSegment(V, 5, EntryKind.DATA, False, b"half a mess"),
+    OrderedSegment(V, 6, NodeId(2), 5, EntryKind.ABSENT, True, b""),
     Ack(V, 6, ((8, 9), (12, 12))),
-    Progress(V, 4),
+    StableSequenceNotice(V, 4),
     Leaving(False),
 )
 
@@ -105,4 +105,4 @@ def test_packet_with_a_changed_byte_is_malformed_or_decodes_to_a_valid_record(re
 
 def test_view_number_above_the_limit_is_malformed() -> None:
     with pytest.raises(Malformed, match=r"view\.seq"):
-        read_packet(write_packet(1, [write_record(Ready(ViewId(1 << 63, NodeId(1))))]))
+        read_packet(write_packet(1, [write_record(RecoveryCompleted(ViewId(1 << 63, NodeId(1))))]))

@@ -6,13 +6,13 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import (
     Broadcast,
+    BroadcastDelivered,
     ClientEvent,
-    Delivered,
-    Leave,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -103,7 +103,7 @@ def test_long_daemon_outage_yields_a_single_node_membership_without_quorum() -> 
     assert (alone.view.members, alone.quorum.quorate, alone.quorum.flags) == ((A,), False, (NO_CLUSTER_LAYER_FLAG,))
     layer.told.clear()
     layer.step(Requested(Broadcast(b"stop it")))
-    assert layer.told == [Delivered(alone.view.id, 1, A, b"stop it"), Stable(alone.view.id, 1)]
+    assert layer.told == [BroadcastDelivered(alone.view.id, 1, A, b"stop it"), MessagesBecameStable(alone.view.id, 1)]
     layer.is_connected = True
     layer.step(ClusterLayerEventReceived(view(200, A, B)))
     assert layer.told[-2:] == ["etcd is back", view(200, A, B)]
@@ -124,9 +124,9 @@ def test_evicted_node_forms_a_single_node_view_at_once_unless_it_is_leaving() ->
     layer.lose(0)
     assert layer.outage.has_single_node_view
     layer = Layer()
-    layer.step(Requested(Leave()))
+    layer.step(Requested(LeaveCluster()))
     layer.lose(4 * SECOND)
-    assert (layer.told, layer.asked) == (["it went"], [Leave()])
+    assert (layer.told, layer.asked) == (["it went"], [LeaveCluster()])
 
 
 def test_membership_is_extended_if_the_cluster_layer_reconnects_before_it_expires() -> None:

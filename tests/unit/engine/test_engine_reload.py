@@ -12,7 +12,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused
 from standfast.engine.embedded.cluster_reload import FIRST_RELOAD_MESSAGE_TYPE, SETTING_DIGESTS_MAX, ConfigReloadProtocol
-from standfast.engine.engine_effects import FileRead, ReadFile, ReloadedSettings, ReloadEnded, StepOutput
+from standfast.engine.engine_effects import ConfFileValidated, ReadAndValidateConfFile, ReloadedSettings, ReloadEnded, StepOutput
 
 ONE, TWO = NodeId(1), NodeId(2)
 DRAFT = ReloadedSettings(2000, 375, 0, (("totem.token", 7),))
@@ -33,8 +33,8 @@ class Line:
     def deliver(self, to: NodeId, sender: NodeId, word: bytes) -> ReloadedSettings | None:
         return self.rooms[to].on_message(0, self.output, sender, word, (ONE, TWO))
 
-    def effects(self) -> list[ReadFile | ReloadEnded]:
-        return [each for each in self.output.drain()[0] if isinstance(each, ReadFile | ReloadEnded)]
+    def effects(self) -> list[ReadAndValidateConfFile | ReloadEnded]:
+        return [each for each in self.output.drain()[0] if isinstance(each, ReadAndValidateConfFile | ReloadEnded)]
 
 
 def test_reload_is_applied_once_all_nodes_agree_and_duplicate_answers_are_ignored() -> None:
@@ -43,8 +43,8 @@ def test_reload_is_applied_once_all_nodes_agree_and_duplicate_answers_are_ignore
     [(_, ask)] = line.words
     assert line.deliver(ONE, ONE, ask) is None
     [read] = line.effects()
-    assert isinstance(read, ReadFile)
-    line.rooms[ONE].on_file_read(0, FileRead(read.number, DRAFT), "")
+    assert isinstance(read, ReadAndValidateConfFile)
+    line.rooms[ONE].on_file_read(0, ConfFileValidated(read.number, DRAFT), "")
     yes = line.words[-1][1]
     assert line.deliver(ONE, ONE, yes) is None
     assert line.deliver(ONE, ONE, yes) is None
@@ -60,7 +60,7 @@ def test_peer_cannot_consent_to_a_reload_for_this_node_or_cancel_one_it_did_not_
     [(_, ask)] = line.words
     line.deliver(TWO, ONE, ask)
     [read] = line.effects()
-    assert isinstance(read, ReadFile)
+    assert isinstance(read, ReadAndValidateConfFile)
     number = ask[1:9]
     drop = bytes([FIRST_RELOAD_MESSAGE_TYPE + 2]) + number + (3).to_bytes(4, "big") + b"bye"
     yes = bytes([FIRST_RELOAD_MESSAGE_TYPE + 1]) + number + bytes(4)
@@ -78,7 +78,7 @@ def test_reload_refusal_text_is_sanitized_and_truncated() -> None:
     line.rooms[ONE].request(0, DRAFT)
     line.deliver(ONE, ONE, line.words[0][1])
     [read] = line.effects()
-    line.rooms[ONE].on_file_read(0, FileRead(read.number, None, "\x1b[2J" + "ä" * 5000), "")
+    line.rooms[ONE].on_file_read(0, ConfFileValidated(read.number, None, "\x1b[2J" + "ä" * 5000), "")
     line.deliver(ONE, ONE, line.words[-1][1])
     [ended] = line.effects()
     assert isinstance(ended, ReloadEnded)

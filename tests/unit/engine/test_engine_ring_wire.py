@@ -10,19 +10,19 @@ from standfast.base.report import warning
 from standfast.engine import engine_protocols
 from standfast.engine.engine_contract import (
     Alive,
-    Attach,
+    AttachManager,
     Broadcast,
+    BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
     ClientRequest,
-    Congested,
-    Delivered,
-    Leave,
+    CongestionChanged,
+    EngineReportLogged,
+    LeaveCluster,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
     QuorumChanged,
-    Reported,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -35,14 +35,20 @@ EVENTS: list[ClientEvent] = [
     ViewInstalled(View(VIEW_ID, (ONE, TWO), (TWO,), (), (ONE,)), QUORUM),
     ViewInstalled(View(VIEW_ID, (ONE,), (), (TWO,), None), QUORUM),
     QuorumChanged(QUORUM),
-    Delivered(VIEW_ID, 1, TWO, b"\x00\xffpayload"),
-    Stable(VIEW_ID, 1),
+    BroadcastDelivered(VIEW_ID, 1, TWO, b"\x00\xffpayload"),
+    MessagesBecameStable(VIEW_ID, 1),
     ClientAbsent(VIEW_ID, 2, TWO),
     MembershipConfirmed(1_500_000),
-    Congested(True),
-    Reported(warning("engine.stalled", "this node stood still", "for 3 s")),
+    CongestionChanged(True),
+    EngineReportLogged(warning("engine.stalled", "this node stood still", "for 3 s")),
 ]
-REQUESTS: list[ClientRequest] = [Attach(), Attach(wants_reports=True), Broadcast(b"x" * 5000), Alive(), Leave()]
+REQUESTS: list[ClientRequest] = [
+    AttachManager(),
+    AttachManager(wants_reports=True),
+    Broadcast(b"x" * 5000),
+    Alive(),
+    LeaveCluster(),
+]
 
 
 def bodies(frame: bytes) -> list[bytes]:

@@ -9,7 +9,7 @@ import pytest
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, Quorum, QuorumChanged, View, ViewInstalled
-from standfast.engine.engine_effects import AskThirdVote, EngineEffect, ReleaseThirdVote, ToClient
+from standfast.engine.engine_effects import EngineEffect, ReleaseThirdVote, RequestThirdVote, ToClient
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied, HttpFault, HttpReply
 from standfast.openstack.third_vote_lock import (
@@ -71,7 +71,7 @@ class Pair:
     def heard(self, _now_us: int, node: NodeId, effect: EngineEffect) -> None:
         now_us = self.world.now_us
         match effect:
-            case AskThirdVote(free_us):
+            case RequestThirdVote(free_us):
                 self.soon(0, lambda: self.step(node, PeerLost(free_us)))
             case ReleaseThirdVote():
                 self.soon(0, lambda: self.step(node, PeerIsMember()))

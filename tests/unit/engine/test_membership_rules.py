@@ -21,19 +21,19 @@ from standfast.engine.embedded.membership_lease import StallRecovery
 from standfast.engine.embedded.operator_requests import KILL_REASON_NODE_REMOVED
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.engine_contract import MembershipConfirmed, ViewId
-from standfast.engine.engine_effects import Halt, OperatorCommand, StepOutput, ToClient
+from standfast.engine.engine_effects import HaltEngine, OperatorCommand, StepOutput, ToClient
 from standfast.engine.packet_format import (
     NO_VIEW,
-    Accept,
+    AcceptView,
     Heartbeat,
     Incarnation,
-    Install,
+    InstallView,
     Leaving,
-    Origin,
-    Propose,
-    Ready,
-    Recover,
-    Refuse,
+    MemberPreviousView,
+    RecoverMissedMessages,
+    RecoveryCompleted,
+    RefuseView,
+    ViewProposal,
     write_record,
 )
 from standfast.engine.quorum.third_vote import QuorumDeviceVoteRequester
@@ -92,7 +92,7 @@ def started(me: Incarnation, peer: Incarnation, *, is_heard: bool = True) -> tup
 def test_membership_proposal_that_omits_its_own_coordinator_is_ignored() -> None:
     member, output = started(SECOND, FIRST)
 
-    member.on_propose(NOW_US, output, FIRST, Propose(ViewId(5, A), (SECOND,)))
+    member.on_propose(NOW_US, output, FIRST, ViewProposal(ViewId(5, A), (SECOND,)))
 
     assert member.promised == NO_VIEW
 
@@ -101,10 +101,10 @@ def test_membership_proposal_that_omits_its_own_coordinator_is_ignored() -> None
 def test_membership_is_installed_only_if_this_release_supports_its_protocol_level(level: int, is_installed: bool) -> None:
     member, output = started(SECOND, FIRST)
     view = ViewId(5, A)
-    member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
-    origins = tuple(Origin(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
+    member.on_propose(NOW_US, output, FIRST, ViewProposal(view, (FIRST, SECOND)))
+    origins = tuple(MemberPreviousView(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
 
-    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(view, origins, level))
+    member.handlers_by_record_type(output)[InstallView](NOW_US, FIRST, InstallView(view, origins, level))
 
     assert (member.view == view) is is_installed
 
@@ -119,15 +119,15 @@ def test_refusal_that_names_no_newer_view_does_not_abort_a_proposal() -> None:
     coordinator, output = started(FIRST, SECOND)
     view = coordinator.promised
 
-    coordinator.on_refuse(NOW_US, Refuse(view, NO_VIEW))
-    coordinator.on_accept(NOW_US, output, SECOND, Accept(view, NO_VIEW, 0, ONE_VOTE))
+    coordinator.on_refuse(NOW_US, RefuseView(view, NO_VIEW))
+    coordinator.on_accept(NOW_US, output, SECOND, AcceptView(view, NO_VIEW, 0, ONE_VOTE))
 
     assert coordinator.view == view
 
 
 def test_coordinator_stops_retransmitting_once_every_member_has_installed_the_membership() -> None:
     coordinator, output = started(FIRST, SECOND)
-    coordinator.on_accept(NOW_US, output, SECOND, Accept(coordinator.promised, NO_VIEW, 0, ONE_VOTE))
+    coordinator.on_accept(NOW_US, output, SECOND, AcceptView(coordinator.promised, NO_VIEW, 0, ONE_VOTE))
 
     coordinator.record_peer_installed_view(B)
     coordinator.run_timers(NOW_US + RETRANSMIT_INTERVAL_US, output)
@@ -276,9 +276,11 @@ def test_last_man_standing_does_not_plan_to_lower_the_quorum_of_a_two_node_clust
 def test_view_that_leaves_this_node_out_is_not_installed() -> None:
     member, output = started(SECOND, FIRST)
     view = ViewId(5, A)
-    member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
+    member.on_propose(NOW_US, output, FIRST, ViewProposal(view, (FIRST, SECOND)))
 
-    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(view, (Origin(FIRST, NO_VIEW, 0, ONE_VOTE),)))
+    member.handlers_by_record_type(output)[InstallView](
+        NOW_US, FIRST, InstallView(view, (MemberPreviousView(FIRST, NO_VIEW, 0, ONE_VOTE),))
+    )
 
     assert member.view == NO_VIEW
 
@@ -319,18 +321,18 @@ def test_host_restored_from_a_vm_snapshot_can_be_stopped_while_it_waits_to_rejoi
     engine.start(NOW_US)
     assert engine._stall.detect_snapshot_restore(NOW_US, Heartbeat(False, NOW_US, NOW_US + US_PER_S, 0, NO_VIEW, NO_VIEW, 0))
 
-    assert [effect for effect in engine.step(NOW_US + 1, OperatorCommand("leave", A, 0)) if isinstance(effect, Halt)]
+    assert [effect for effect in engine.step(NOW_US + 1, OperatorCommand("leave", A, 0)) if isinstance(effect, HaltEngine)]
 
 
 def test_member_that_missed_no_messages_answers_a_recover_request_with_ready() -> None:
     member, output = started(SECOND, FIRST)
     view = ViewId(5, A)
-    member.on_propose(NOW_US, output, FIRST, Propose(view, (FIRST, SECOND)))
+    member.on_propose(NOW_US, output, FIRST, ViewProposal(view, (FIRST, SECOND)))
     output.drain()
 
-    member.on_recover(NOW_US, output, FIRST, Recover(view, NO_VIEW, 0, A))
+    member.on_recover(NOW_US, output, FIRST, RecoverMissedMessages(view, NO_VIEW, 0, A))
 
-    assert output.drain()[1] == {A: [write_record(Ready(view))]}
+    assert output.drain()[1] == {A: [write_record(RecoveryCompleted(view))]}
 
 
 def test_new_coordinator_that_missed_a_message_forms_a_view_on_its_first_try() -> None:
@@ -372,7 +374,9 @@ def test_halt_report_of_a_killed_node_says_whether_it_was_removed_from_the_clust
     world.start(B)
     world.run(2 * US_PER_S)
     halts = []
-    world.listeners.append(lambda _now_us, node, effect: isinstance(effect, Halt) and halts.append((node, effect.report.code)))
+    world.listeners.append(
+        lambda _now_us, node, effect: isinstance(effect, HaltEngine) and halts.append((node, effect.report.code))
+    )
 
     world.give(A, OperatorCommand("kill", B, value))
     world.run(US_PER_S)
@@ -382,10 +386,10 @@ def test_halt_report_of_a_killed_node_says_whether_it_was_removed_from_the_clust
 
 def test_late_duplicate_of_the_proposal_for_the_current_membership_is_ignored() -> None:
     member, output = started(SECOND, FIRST)
-    proposal = Propose(ViewId(5, A), (FIRST, SECOND))
+    proposal = ViewProposal(ViewId(5, A), (FIRST, SECOND))
     member.on_propose(NOW_US, output, FIRST, proposal)
-    origins = tuple(Origin(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
-    member.handlers_by_record_type(output)[Install](NOW_US, FIRST, Install(proposal.id, origins))
+    origins = tuple(MemberPreviousView(node, NO_VIEW, 0, ONE_VOTE) for node in (FIRST, SECOND))
+    member.handlers_by_record_type(output)[InstallView](NOW_US, FIRST, InstallView(proposal.id, origins))
     output.drain()
 
     member.on_propose(NOW_US, output, FIRST, proposal)
@@ -413,4 +417,4 @@ def test_unanswered_proposal_is_repeated_only_after_the_retransmit_interval(afte
 
     coordinator.run_timers(NOW_US + after_us, output)
 
-    assert (write_record(Propose(coordinator.promised, (FIRST, SECOND))) in output.drain()[1].get(B, ())) is is_repeated
+    assert (write_record(ViewProposal(coordinator.promised, (FIRST, SECOND))) in output.drain()[1].get(B, ())) is is_repeated

@@ -210,9 +210,9 @@ class Manager:
             match effect:
                 case fx.ToEngine(request):
                     self.line.say(request)
-                case fx.Store(data, rewrite):
+                case fx.WriteJournalData(data, rewrite):
                     self.disk = data if rewrite else self.disk + data
-                case fx.Answer(connection, message):
+                case fx.ReplyToClient(connection, message):
                     self.answers.setdefault(connection, []).append(msgspec.json.decode(msgspec.json.encode(message)))
                 case fx.Document(xml):
                     self.follower.load_cib(xml)

@@ -9,8 +9,16 @@ import pytest
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.controller import manager_messages
-from standfast.history.entry_exchange import BATCH_ROWS_MAX, HistoryReplicator, Holdings, Part, build_entry_batch, decode, encode
-from standfast.history.history_entries import Row
+from standfast.history.entry_exchange import (
+    BATCH_ROWS_MAX,
+    EntryBatch,
+    HighestEntryNumbers,
+    HistoryReplicator,
+    build_entry_batch,
+    decode,
+    encode,
+)
+from standfast.history.history_entries import EntryRow
 
 SECOND = 1_000_000
 
@@ -20,14 +28,14 @@ class Member:
 
     def __init__(self, node: NodeId) -> None:
         self.node = node
-        self.rows: dict[tuple[str, int], Row] = {}
+        self.rows: dict[tuple[str, int], EntryRow] = {}
         self.exchange = HistoryReplicator(node, {})
 
     def write(self, number: int) -> None:
         self.store(((f"n{self.node}", number, number, "report", "{}"),))
         self.exchange.on_entry_written(f"n{self.node}", number)
 
-    def store(self, rows: tuple[Row, ...]) -> None:
+    def store(self, rows: tuple[EntryRow, ...]) -> None:
         self.rows |= {(row[0], row[1]): row for row in rows}
 
     def says(self, now_us: int) -> bytes | None:
@@ -98,14 +106,14 @@ def test_member_knows_which_peers_have_history_entries_that_it_lacks() -> None:
     run([[one, two]], 0, 1)
     assert one.exchange.members_with_newer_entries(SECOND) == (2,), "nobody has said anything yet"
     assert one.exchange.members_with_newer_entries(60 * SECOND) == (), "an older release keeps no record, and never will"
-    one.exchange.on_message(Holdings(NodeId(2), {"n2": 5}))
+    one.exchange.on_message(HighestEntryNumbers(NodeId(2), {"n2": 5}))
     assert one.exchange.members_with_newer_entries(60 * SECOND) == (2,)
-    one.exchange.on_message(Part(NodeId(2), "n2", 0, tuple(two.rows.values())))
+    one.exchange.on_message(EntryBatch(NodeId(2), "n2", 0, tuple(two.rows.values())))
     assert one.exchange.members_with_newer_entries(SECOND) == ()
 
 
 def test_history_messages_and_ordinary_manager_messages_are_not_mistaken_for_each_other() -> None:
-    payload = encode(Holdings(NodeId(7), {"a": 3}, asks=True), 12)
+    payload = encode(HighestEntryNumbers(NodeId(7), {"a": 3}, asks=True), 12)
     message = manager_messages.decode(payload[1:])
     assert (message.sender, message.view, message.change, message.order, message.event, message.action) == (
         7,
@@ -120,7 +128,7 @@ def test_history_messages_and_ordinary_manager_messages_are_not_mistaken_for_eac
 
 
 def test_truncated_history_message_is_rejected() -> None:
-    payload = encode(Part(NodeId(1), "a", 0, (("a", 1, 1, "report", "{}"),)), 1)
+    payload = encode(EntryBatch(NodeId(1), "a", 0, (("a", 1, 1, "report", "{}"),)), 1)
     for length in range(9, len(payload)):
         with pytest.raises(Malformed):
             decode(payload[:length])

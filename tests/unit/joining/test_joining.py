@@ -13,13 +13,13 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.report import Refused, error
 from standfast.joining.join_exchange import (
     JOIN_CONVERSATIONS_MAX,
-    Admit,
-    Admitted,
+    AdmissionFinished,
+    AdmitHost,
     JoinClient,
+    JoinDatagramReceived,
     JoinServer,
-    Received,
-    Save,
-    SendTo,
+    SaveJoinTokens,
+    SendJoinDatagram,
 )
 from standfast.joining.join_messages import Handshake, JoinPackage, JoinRequest
 from standfast.joining.join_token import INVITATIONS_MAX, TOKEN_USES_MAX, Invitations, JoinToken, parse_token
@@ -40,10 +40,10 @@ class Join:
         self.now_us = 0
         self.now_s = NOW_S
         self.server = JoinServer(Invitations(None), self.chance.bytes)
-        self.admitted: list[Admit] = []
+        self.admitted: list[AdmitHost] = []
         self.saved = b""
         self.recorded: list[bytes] = []
-        self.answer: Callable[[Admit], Admitted] = lambda admit: Admitted(admit.number, PACKAGE)
+        self.answer: Callable[[AdmitHost], AdmissionFinished] = lambda admit: AdmissionFinished(admit.number, PACKAGE)
 
     def invite(self, count: int = 1, ttl_s: int = 1800, addresses: tuple[tuple[str, int], ...] = (MEMBER,)) -> JoinToken:
         token, _ = self.server.invite(self.now_s, addresses, ttl_s, count)
@@ -52,14 +52,14 @@ class Join:
     def to_server(self, source: tuple[str, int], data: bytes) -> list[bytes]:
         """Deliver a datagram to the join server, and return its replies."""
         out: list[bytes] = []
-        for effect in self.server.step(self.now_us, self.now_s, Received(source, data)):
-            if isinstance(effect, SendTo):
+        for effect in self.server.step(self.now_us, self.now_s, JoinDatagramReceived(source, data)):
+            if isinstance(effect, SendJoinDatagram):
                 assert effect.address == source
                 out.append(effect.data)
-            elif isinstance(effect, Admit):
+            elif isinstance(effect, AdmitHost):
                 self.admitted.append(effect)
                 for more in self.server.step(self.now_us, self.now_s, self.answer(effect)):
-                    self.saved = more.data if isinstance(more, Save) else self.saved
+                    self.saved = more.data if isinstance(more, SaveJoinTokens) else self.saved
         self.server.check()
         return out
 
@@ -176,10 +176,12 @@ def test_join_timeout_lists_the_addresses_that_were_tried() -> None:
 def test_failed_admission_is_reported_and_does_not_use_up_the_token() -> None:
     world = Join()
     token = world.invite()
-    world.answer = lambda admit: Admitted(admit.number, None, (error("config.name-taken", "the cluster has a node-2 already"),))
+    world.answer = lambda admit: AdmissionFinished(
+        admit.number, None, (error("config.name-taken", "the cluster has a node-2 already"),)
+    )
     with pytest.raises(Refused, match="the cluster has a node-2 already"):
         world.run(token)
-    world.answer = lambda admit: Admitted(admit.number, PACKAGE)
+    world.answer = lambda admit: AdmissionFinished(admit.number, PACKAGE)
     assert world.run(token, b"b" * 16) == PACKAGE
 
 

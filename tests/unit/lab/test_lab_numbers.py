@@ -108,7 +108,7 @@ def test_benchmark_goal_is_judged_by_the_median_with_timeouts_ranked_worst(
 
 
 def test_benchmark_json_contains_the_results_the_failed_runs_and_the_skipped_ha_stacks() -> None:
-    values: bench_failover.Values = {("standfast", "cut"): [0.31234567, None, 0.4], ("keepalived", "cut"): [2.5]}
+    values: bench_failover.MeasuredOutages = {("standfast", "cut"): [0.31234567, None, 0.4], ("keepalived", "cut"): [2.5]}
     document = json.loads(
         json.dumps(bench_failover.failover_results_as_json(values, ["run 2: broke"], {"pacemaker": "not here"}, 3))
     )
@@ -154,7 +154,7 @@ def test_lab_corosync_conf_parses_with_notices_about_ignored_keys() -> None:
 
 
 def test_benchmark_ratios_compare_median_outages_of_stacks_with_the_same_failure_timeout() -> None:
-    values: bench_comparison.Values = {
+    values: bench_comparison.MeasuredOutages = {
         ("standfast-375", "cut"): [0.3, 0.2, 0.9],
         ("keepalived-375", "cut"): [0.4],
         ("keepalived", "cut"): [3.0],

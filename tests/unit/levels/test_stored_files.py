@@ -7,7 +7,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from standfast.base.ids import NodeId
-from standfast.cib.cib_effects import Broadcast, Hello, Past, State, ViewInstalled
+from standfast.cib.cib_effects import Broadcast, ConfigurationAncestry, ConfigurationStateId, Hello, ViewInstalled
 from standfast.cib.journal import JournalPayload, encode_record, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.config.corosync_conf_edit import setting_digests
@@ -43,10 +43,15 @@ def test_journal_of_release_0_2_0_is_readable_although_it_has_no_state_history()
     assert pasts[0] == pasts[1] is not None, "two nodes with the same configuration know that they have it in common"
 
     head = recover_newest_record(
-        encode_record(4, JournalPayload(80, found.cib.xml_without_status(), (0, 3), Past((State(5, (0, 3, 0)),))))
+        encode_record(
+            4,
+            JournalPayload(
+                80, found.cib.xml_without_status(), (0, 3), ConfigurationAncestry((ConfigurationStateId(5, (0, 3, 0)),))
+            ),
+        )
     )
     assert head is not None
-    assert head.past == Past((State(5, (0, 3, 0)),))
+    assert head.past == ConfigurationAncestry((ConfigurationStateId(5, (0, 3, 0)),))
 
 
 def test_corosync_conf_digests_match_those_of_release_0_2_0() -> None:

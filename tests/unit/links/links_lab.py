@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.report import Report
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
-from standfast.engine.embedded.links.links import Inbound, Links, LinksConfig, Message
+from standfast.engine.embedded.links.links import Links, LinksConfig, Message, ReceiveOutcome
 from standfast.engine.engine_effects import Address, SendDatagram
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
@@ -72,7 +72,7 @@ class Lab:
         self.recorded += found
         return found
 
-    def deliver(self, flight: Flight) -> Inbound:
+    def deliver(self, flight: Flight) -> ReceiveOutcome:
         """Deliver one datagram, and record its results. Replies are returned but not delivered."""
         node = self.nodes[flight.receiver]
         inbound = node.receive(self.now_us, flight.link, flight.source, flight.data)

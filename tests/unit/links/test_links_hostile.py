@@ -17,7 +17,7 @@ from standfast.engine.embedded.links.encryption import (
     cluster_name_hash,
     encrypt_datagram,
 )
-from standfast.engine.embedded.links.links import Inbound
+from standfast.engine.embedded.links.links import ReceiveOutcome
 from standfast.engine.embedded.links.rejected_datagrams import (
     REJECTION_LOG_INTERVAL_US,
     TRACKED_SOURCES_MAX,
@@ -126,7 +126,7 @@ def _assert_ignored(lab: Lab, flights: list[Flight]) -> None:
     before = snapshot(lab.nodes[B])
     for flight in flights:
         inbound = lab.nodes[B].receive(lab.now_us, flight.link, flight.source, flight.data)
-        assert inbound == Inbound(reports=inbound.reports), flight
+        assert inbound == ReceiveOutcome(reports=inbound.reports), flight
     assert snapshot(lab.nodes[B]) == before
     lab.nodes[B].check()
 

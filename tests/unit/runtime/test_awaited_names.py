@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from standfast.base.ids import NodeId
 from standfast.base.report import Refused, Report, error
-from standfast.engine.engine_effects import NodeConfig, NodesFound
+from standfast.engine.engine_effects import NodeConfig, NodeNamesResolved
 from standfast.runtime.engine.corosync_conf_reload import nodes_without_address, wait_for_name_resolution
 
 A = NodeConfig(NodeId(1), "a", (("10.0.0.1", 5405),))
@@ -28,7 +28,7 @@ def test_engine_gets_each_node_address_as_soon_as_its_name_resolves() -> None:
         (moved, B, unknown(C)),
         (moved, B, C),
     ]
-    steps: list[NodesFound] = []
+    steps: list[NodeNamesResolved] = []
     told: list[Report] = []
 
     def load() -> tuple[NodeConfig, ...]:
@@ -38,7 +38,7 @@ def test_engine_gets_each_node_address_as_soon_as_its_name_resolves() -> None:
         return answer
 
     asyncio.run(wait_for_name_resolution((A, unknown(B), unknown(C)), load, steps.append, told.append, retry_s=0))
-    assert steps == [NodesFound((A, B, unknown(C))), NodesFound((A, B, C))]
+    assert steps == [NodeNamesResolved((A, B, unknown(C))), NodeNamesResolved((A, B, C))]
     assert ["b is known" in told[0].what, "c is known" in told[1].what] == [True, True]
 
 

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from standfast.base.report import Report
-from standfast.controller.node_effects import Answer, DiskFailed, DiskRecovered, Store
+from standfast.controller.node_effects import DiskFailed, DiskRecovered, ReplyToClient, WriteJournalData
 from standfast.runtime import journal_file
 from standfast.runtime.journal_file import JournalFile
 from standfast.runtime.manager import manager_process
 from standfast.runtime.manager.manager_process import JournalWriter
 
-WORD = Answer(1, {})
+WORD = ReplyToClient(1, {})
 
 
 class SlowJournal(JournalFile):
@@ -52,10 +52,10 @@ def test_outgoing_message_waits_only_for_the_journal_writes_queued_before_it(tmp
         writer = JournalWriter(journal, print, print)
         writer.run_after_writes_synced(WORD, lambda: said.append("at once"))
         assert said == ["at once"]
-        writer.store(Store(b"1", rewrite=False))
+        writer.store(WriteJournalData(b"1", rewrite=False))
         writer.run_after_writes_synced(WORD, lambda: said.append("after 1"))
         for number in b"234":  # the first message must not wait for these later writes
-            writer.store(Store(bytes([number]), rewrite=False))
+            writer.store(WriteJournalData(bytes([number]), rewrite=False))
             writer.run_after_writes_synced(WORD, lambda number=number: said.append(f"after {number:c}"))  # type: ignore[misc]
         assert said == ["at once"]
         journal.allowed.release()
@@ -80,7 +80,7 @@ def test_journal_rewrite_supersedes_the_appends_queued_before_it(tmp_path: Path)
         journal, said = SlowJournal(tmp_path / "journal"), list[str]()
         writer = JournalWriter(journal, print, print)
         for data, rewrite in ((b"a", False), (b"b", False), (b"C", True), (b"d", False)):
-            writer.store(Store(data, rewrite=rewrite))
+            writer.store(WriteJournalData(data, rewrite=rewrite))
         writer.run_after_writes_synced(WORD, lambda: said.append("stored"))
         journal.allowed.release(2)
         await until(lambda: said)
@@ -100,18 +100,18 @@ def test_node_continues_without_its_journal_until_the_disk_is_writable_again(
         writer = JournalWriter(journal, heard.append, print)
         with monkeypatch.context() as patched:
             patched.setattr(journal_file, "_sync", fail)
-            writer.store(Store(b"1", rewrite=False))
+            writer.store(WriteJournalData(b"1", rewrite=False))
             writer.run_after_writes_synced(WORD, lambda: said.append("as if it were stored"))
             await until(lambda: heard)
             assert heard == [DiskFailed("[Errno 30] Read-only file system", (WORD,))]
-            writer.store(Store(b"2", rewrite=False))
+            writer.store(WriteJournalData(b"2", rewrite=False))
             writer.run_after_writes_synced(WORD, lambda: said.append("without a journal"))
             assert said == ["without a journal"]
             await asyncio.sleep(0.05)
             assert len(heard) == 1, "tried in vain"
         await until(lambda: len(heard) > 1)
         assert heard[1] == DiskRecovered()
-        writer.store(Store(b"all", rewrite=True))
+        writer.store(WriteJournalData(b"all", rewrite=True))
         writer.run_after_writes_synced(WORD, lambda: said.append("stored"))
         await until(lambda: len(said) > 1)
         writer.close()
@@ -133,7 +133,7 @@ def test_full_disk_is_reported_once_each_time_it_fills_up(tmp_path: Path, monkey
             monkeypatch.setattr(journal, "_reserve_space", lambda: None)
             journal.is_disk_full = is_cramped
             stored = asyncio.Event()
-            writer.store(Store(b"x", rewrite=False))
+            writer.store(WriteJournalData(b"x", rewrite=False))
             writer.run_after_writes_synced(WORD, stored.set)
             await stored.wait()
         assert [report.code for report in told] == ["manager.disk-full", "manager.disk-full"]

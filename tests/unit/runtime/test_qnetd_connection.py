@@ -10,7 +10,7 @@ import pytest
 
 from standfast.base.ids import NodeId
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.engine_effects import AskThirdVote
+from standfast.engine.engine_effects import RequestThirdVote
 from standfast.engine.quorum.qnetd_client import PeerLost, QnetdClient
 from standfast.engine.quorum.qnetd_messages import QnetdRingId
 from standfast.engine.quorum.qnetd_session import ClientIdentity, Membership
@@ -28,7 +28,7 @@ def test_protocol_client_learns_the_lost_peers_lease_and_last_acknowledgement(
     async def ask_for_vote() -> None:
         server = QnetdServerSettings("127.0.0.1")
         connection = QnetdConnection(ClientIdentity("demo", A), server, tmp_path, asyncio.get_running_loop(), Mock(), Mock())
-        connection.perform(AskThirdVote(free_us=7_000, view=ViewId(9, A), nodes=(A, B), peer_acked_us=5_000))
+        connection.perform(RequestThirdVote(free_us=7_000, view=ViewId(9, A), nodes=(A, B), peer_acked_us=5_000))
         await asyncio.sleep(0)
 
     asyncio.run(ask_for_vote())

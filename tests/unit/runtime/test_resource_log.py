@@ -9,7 +9,7 @@ import pytest
 
 from standfast.controller import resource_log
 from standfast.controller.resource_log import LogReply, LogRequest, last_lines_mentioning
-from standfast.engine.engine_contract import Delivered
+from standfast.engine.engine_contract import BroadcastDelivered
 from standfast.host.secret_files import write_secret
 from standfast.runtime.api_server import Caller
 from standfast.runtime.manager import resource_log_requests
@@ -37,7 +37,7 @@ def ask_first_node(rig, folder, caller=ROOT_USER, *, is_delivered=True, has_log_
         def broadcast(request):
             broadcasts.append(request.payload)
             for each in nodes if is_delivered else ():
-                each.on_engine_event(Delivered(rig.view[host.id][0].id, 1, host.id, request.payload))
+                each.on_engine_event(BroadcastDelivered(rig.view[host.id][0].id, 1, host.id, request.payload))
 
         log_file = str(folder / f"{host.name}.log") if has_log_file else ""
         return ResourceLogServer(host.node.controller, broadcast, log_file, folder / "secrets")

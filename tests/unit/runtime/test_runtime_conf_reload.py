@@ -14,7 +14,14 @@ from standfast.config.cluster_config import ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, NO_FILE_CHANGE
 from standfast.engine.engine_contract import ViewId
-from standfast.engine.engine_effects import ChangeSettled, EngineInput, FileRead, ReadFile, ReloadAsked, ReloadEnded
+from standfast.engine.engine_effects import (
+    ConfChangeSettled,
+    ConfFileValidated,
+    EngineInput,
+    ReadAndValidateConfFile,
+    ReloadEnded,
+    ReloadRequested,
+)
 from standfast.engine.packet_format import FileChange, FileTransfer, FileVersion
 from standfast.engine.quorum_settings import QuorumSettings
 from standfast.processes.main import engine_nodes_from_config
@@ -59,16 +66,16 @@ class Host:
     def load(self, text: str) -> ClusterConfig:
         return parse_config((text or self.path.read_text()).encode(), str(self.path))
 
-    def perform(self, effect: ReadFile | ReloadEnded | ChangeSettled) -> None:
+    def perform(self, effect: ReadAndValidateConfFile | ReloadEnded | ConfChangeSettled) -> None:
         self.reloading.perform(effect, self.events.append, self.told.append)
 
-    async def answered(self) -> FileRead:
+    async def answered(self) -> ConfFileValidated:
         for _ in range(5000):
             if self.events:
                 break
             await asyncio.sleep(0.001)
         event = self.events.pop()
-        assert isinstance(event, FileRead)
+        assert isinstance(event, ConfFileValidated)
         return event
 
 
@@ -90,7 +97,7 @@ def names(host: Host) -> list[str]:
 
 def test_change_accepted_by_all_nodes_replaces_corosync_conf_and_keeps_its_permissions(host: Host) -> None:
     async def play() -> None:
-        host.perform(ReadFile(1, NEW))
+        host.perform(ReadAndValidateConfFile(1, NEW))
         answer = await host.answered()
         assert answer.draft is not None
         assert answer.draft.token_ms == 2000
@@ -109,7 +116,7 @@ def test_change_accepted_by_all_nodes_replaces_corosync_conf_and_keeps_its_permi
 @pytest.mark.parametrize("is_late", [True, False])
 def test_staged_corosync_conf_is_removed_when_another_member_refuses_it(host: Host, is_late: bool) -> None:
     async def play() -> None:
-        host.perform(ReadFile(1, NEW))
+        host.perform(ReadAndValidateConfFile(1, NEW))
         if not is_late:
             await host.answered()
         host.perform(ReloadEnded(1, is_applied=False, is_asker=False, reports=()))
@@ -124,11 +131,11 @@ def test_staged_corosync_conf_is_removed_when_another_member_refuses_it(host: Ho
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_previous_corosync_conf_is_kept_until_the_change_is_confirmed_or_rolled_back(host: Host, is_kept: bool) -> None:
     async def play() -> None:
-        host.perform(ReadFile(1, NEW))
+        host.perform(ReadAndValidateConfFile(1, NEW))
         await host.answered()
         host.perform(ReloadEnded(1, is_applied=True, is_asker=False, reports=(), confirm_s=60))
         assert names(host) == ["corosync.conf", "corosync.conf.former"]
-        host.perform(ChangeSettled(is_kept))
+        host.perform(ConfChangeSettled(is_kept))
 
     asyncio.run(play())
     assert names(host) == ["corosync.conf"]
@@ -181,8 +188,8 @@ def test_node_that_requested_a_reload_logs_the_user_and_the_changed_settings(hos
             if host.events:
                 break
             await asyncio.sleep(0.001)
-        assert isinstance(host.events.pop(), ReloadAsked)
-        host.perform(ReadFile(1, NEW))
+        assert isinstance(host.events.pop(), ReloadRequested)
+        host.perform(ReadAndValidateConfFile(1, NEW))
         await host.answered()
         host.perform(ReloadEnded(1, is_applied=True, is_asker=True, reports=(), confirm_s=60))
 
@@ -216,7 +223,7 @@ def test_reload_that_hits_a_bug_does_not_block_the_next_reload(host: Host) -> No
 
     asyncio.run(play())
     assert answers == ["reload.failed"]
-    assert isinstance(host.events[0], ReloadAsked)
+    assert isinstance(host.events[0], ReloadRequested)
 
 
 class PowerCutError(Exception):

@@ -16,7 +16,7 @@ from lxml import etree
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin, encode_change
 from standfast.cib.cib_document import Cib, Version
-from standfast.controller.node_effects import AskPlan, Document, Follow, ForScheduler, PlanMade, PreparePlans
+from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
 from standfast.runtime.manager.scheduler_process import PlanPrecomputer, encode_frame, fork_scheduler_process, read_plan_reply
 from standfast.scheduler.incremental_planner import IncrementalPlanner
 from standfast.scheduler.plan import schedule
@@ -34,7 +34,7 @@ class Talk:
         self.cib = Cib.parse(etree.tostring(settled(3, 41)))
         self.number = 0
 
-    def tell(self, news: ForScheduler) -> None:
+    def tell(self, news: SchedulerRequest) -> None:
         self.planner.line.sendall(encode_frame(news))
 
     def ask(self, xml: bytes | None = None, *, keep: bool = False) -> PlanMade:

@@ -14,7 +14,7 @@ from lxml import etree
 from standfast.client.cib_file import CibFile
 from standfast.compat import alert_calls
 from standfast.compat.status_text import failure_prediction_line
-from standfast.controller.node_effects import Answer, FailureProofUpdated
+from standfast.controller.node_effects import FailureProofUpdated, ReplyToClient
 from standfast.runtime.manager import background_job, proof_process
 from standfast.runtime.manager.proof_process import (
     DAY_S,
@@ -96,7 +96,7 @@ def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path 
         process = FailureSimulationJob(("sh", "-c", script), told.put_nowait, lambda _report: None)
 
         def publish(*events: dict[str, object]) -> None:
-            process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": event}) for event in events])
+            process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": event}) for event in events])
 
         publish({"kind": "hello"})
         if busy_at is not None:
@@ -148,10 +148,10 @@ def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analys
     async def scenario() -> list[FailureProofUpdated]:
         told: asyncio.Queue[FailureProofUpdated] = asyncio.Queue()
         process = FailureSimulationJob(("sh", "-c", script), told.put_nowait, lambda _report: None)
-        process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": {"kind": "hello"}})])
+        process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": {"kind": "hello"}})])
         while not begun.exists():  # noqa: ASYNC110 - another process makes it
             await asyncio.sleep(0.01)
-        process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": dict(CHANGE)})])
+        process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": dict(CHANGE)})])
         changed.touch()
         found = [await asyncio.wait_for(told.get(), 60) for _ in range(2)]
         process.stop()

@@ -10,7 +10,7 @@ from lxml import etree
 
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
-from standfast.controller.node_effects import Answer
+from standfast.controller.node_effects import ReplyToClient
 from standfast.executor.agent_environment import Settings
 from standfast.runtime.manager import proof_process, readiness_process
 from standfast.runtime.manager.readiness_process import ReadinessTestJob
@@ -33,7 +33,7 @@ class Manager:
         self.process = ReadinessTestJob(settings, lambda: self.root, self.published.put_nowait, self.logged.append, command)
 
     def event(self, event: dict[str, object]) -> None:
-        self.process.on_step([Answer(RECORDER_API_CONNECTION_ID, {"event": event})])
+        self.process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": event})])
 
     async def next_value(self) -> str:
         effect = await asyncio.wait_for(self.published.get(), 30)

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.engine.engine_contract import Attach
+from standfast.engine.engine_contract import AttachManager
 from standfast.engine.engine_protocols import FrameBuffer, decode_request
 from standfast.runtime.manager.engine_connection import connect_to_engine_before_imports
 from standfast.runtime.supervisor import Child, Supervisor, has_restart_marker
@@ -233,7 +233,7 @@ def test_manager_connects_to_a_running_engine_while_it_is_still_loading(tmp_path
         assert place is not None
         with place, engine.accept()[0] as line:
             (request,) = FrameBuffer().feed(line.recv(1024))
-            assert decode_request(request) == Attach()
+            assert decode_request(request) == AttachManager()
 
 
 OUTLIVING = """

@@ -7,7 +7,7 @@ import asyncio
 from standfast.base.ids import NodeId
 from standfast.base.operations import KillAgent, RunAgent
 from standfast.controller.secret_exchange import SecretExchange
-from standfast.engine.engine_contract import Delivered, View, ViewId, ViewInstalled
+from standfast.engine.engine_contract import BroadcastDelivered, View, ViewId, ViewInstalled
 from standfast.host.secret_files import read_secret, write_secret
 from standfast.runtime.manager.share_secrets import SecretSynchronizer
 
@@ -22,7 +22,7 @@ def pair(top, log):
     def member(node):
         def broadcast(request):
             for each in members:
-                asyncio.get_running_loop().call_soon(each.on_engine_event, Delivered(VIEW.id, 1, node, request.payload))
+                asyncio.get_running_loop().call_soon(each.on_engine_event, BroadcastDelivered(VIEW.id, 1, node, request.payload))
 
         return SecretSynchronizer(SecretExchange(node, is_encrypted=True), node, broadcast, str, log.append, top / str(node))
 

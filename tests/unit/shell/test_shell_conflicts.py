@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from standfast.cib.cib_document import Cib, compact_xml
-from standfast.cib.cib_effects import Past, State
+from standfast.cib.cib_effects import ConfigurationAncestry, ConfigurationStateId
 from standfast.cib.merge_conflicts import CONFLICTS_OPTION_SET_ID, read_conflict_records
 from standfast.cib.merge_documents import MergeSource, merge_source_cibs
 from tests.unit.shell.shell_rig import FakeManager, Shell
@@ -25,10 +25,13 @@ def manager() -> FakeManager:
         Cib.parse(empty.replace("<resources/>", f"<resources>{SERVICE.replace('VALUE', value)}</resources>").encode())
         for value in ("1", "2", "3")
     )
-    past, text = Past((State(1, (0, 5, 0)),)), compact_xml(before.configuration)
+    past, text = ConfigurationAncestry((ConfigurationStateId(1, (0, 5, 0)),)), compact_xml(before.configuration)
     sides = [(here, 2, "test-node-1"), (there, 3, "test-node-2")]
     found = merge_source_cibs(
-        [MergeSource(cib, past.extended_with_change(State(number, (0, 6, 0)), text), node) for cib, number, node in sides]
+        [
+            MergeSource(cib, past.extended_with_change(ConfigurationStateId(number, (0, 6, 0)), text), node)
+            for cib, number, node in sides
+        ]
     )
     return FakeManager(found.cib.xml())
 

@@ -24,7 +24,7 @@ from standfast.diagnosis.explain.explanation import (
     BLOCKED_CAUSE_CODE,
     UNPROMOTED_CAUSE_CODE,
     Cause,
-    Edit,
+    CibEditFunction,
     ExplainContext,
     Explanation,
     NodeEvaluation,
@@ -520,7 +520,7 @@ class _RemedySimulator:
         is_placed = bool(explanation.nodes or explanation.target)
         self._lacks_promoted = any(cause.code == UNPROMOTED_CAUSE_CODE for cause in explanation.causes)
         cures: list[RemedyWithPrediction] = []
-        every: list[Edit] = []
+        every: list[CibEditFunction] = []
         is_enough = False
         for command, group in by_command.items():
             found = [cause.edit for cause in group if cause.edit is not None]
@@ -556,7 +556,7 @@ class _RemedySimulator:
 
         return tuple(cures)
 
-    def _simulate_cib_edit(self, edit: Edit, before: Explanation) -> _RemedyPrediction:
+    def _simulate_cib_edit(self, edit: CibEditFunction, before: Explanation) -> _RemedyPrediction:
         if self._left == 0:
             return _RemedyPrediction()
         self._left -= 1

@@ -37,7 +37,7 @@ BLOCKED_CAUSE_CODE = "why.blocked"
 NON_CLUSTER_HOST_NOTE = "that host is not part of the cluster"
 """Tells the user why no cluster command can help when a foreign host uses one of the cluster's IP addresses."""
 
-Edit = Callable[["Element"], None]
+CibEditFunction = Callable[["Element"], None]
 """A function that applies a suggested fix to a copy of the CIB, so that the scheduler can predict the fix's effect."""
 
 
@@ -122,7 +122,7 @@ class Cause:
     source: str = ""
     remedy: str = ""
     blames: str = ""
-    edit: Edit | None = field(default=None, compare=False, repr=False)
+    edit: CibEditFunction | None = field(default=None, compare=False, repr=False)
     brief: str = ""
     deletes_constraint: bool = False
     guarded_command: CommandWithPrecondition | None = None

@@ -34,7 +34,7 @@ from standfast.diagnosis.explain.explanation import (
     UNPROMOTED_CAUSE_CODE,
     Advice,
     Cause,
-    Edit,
+    CibEditFunction,
     Explanation,
     ExplanationClause,
     OutageHeadline,
@@ -79,7 +79,7 @@ class _RemedyStep(NamedTuple):
 
     effort: RemedyInvasiveness
     advice: Advice
-    edit: Edit | None = None
+    edit: CibEditFunction | None = None
 
 
 class Advisor:
@@ -232,7 +232,7 @@ class Advisor:
         elif cause.code != "why.offline" or node is not None:
             yield _RemedyStep(RemedyInvasiveness.BY_HAND, Advice(cause.remedy), cause.edit)
 
-    def _remedy_by_confirming_power_off(self, disable_fencing: Edit | None) -> _RemedyStep:
+    def _remedy_by_confirming_power_off(self, disable_fencing: CibEditFunction | None) -> _RemedyStep:
         """Return the remedy in which an administrator confirms that the lost nodes are powered off.
 
         If `disable_fencing` is given, the remedy also advises turning fencing off. That argument is the CIB edit that does so.

@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterable, Iterator
 from lxml import etree
 
 from standfast.base.renamed_options import names_of_option
-from standfast.diagnosis.explain.explanation import Edit
+from standfast.diagnosis.explain.explanation import CibEditFunction
 from standfast.scheduler.injected_events import get_or_create_child, get_or_create_ticket_state, inject_node_shutdown
 from standfast.scheduler.unpack.fail_count_and_failure_timeout import strip_instance_number
 
 
-def combine_edits(*edits: Edit) -> Edit:
+def combine_edits(*edits: CibEditFunction) -> CibEditFunction:
     """Return an edit that applies the given edits in order."""
 
     def apply(root: etree._Element) -> None:
@@ -22,7 +22,7 @@ def combine_edits(*edits: Edit) -> Edit:
     return apply
 
 
-def delete_element(element_id: str) -> Edit:
+def delete_element(element_id: str) -> CibEditFunction:
     """Return an edit that deletes the element with this id. Deleting a location rule deletes its whole constraint."""
 
     def apply(root: etree._Element) -> None:
@@ -38,7 +38,7 @@ def is_move_or_ban(constraint: etree._Element, resource: str) -> bool:
     return name == f"cli-prefer-{resource}" or (constraint.get("rsc") == resource and name.startswith(f"cli-ban-{resource}-on-"))
 
 
-def clear_moves(resource: str) -> Edit:
+def clear_moves(resource: str) -> CibEditFunction:
     """Return an edit like `crm resource clear`, which deletes the moves and bans of the resource and of its clone or bundle."""
 
     def apply(root: etree._Element) -> None:
@@ -51,7 +51,7 @@ def clear_moves(resource: str) -> Edit:
     return apply
 
 
-def clean_up_resource(resource: str, node: str = "", running: Collection[str] = ()) -> Edit:
+def clean_up_resource(resource: str, node: str = "", running: Collection[str] = ()) -> CibEditFunction:
     """Return an edit like `crm resource cleanup`, which deletes the resource's failures and history on one node or on all.
 
     On the nodes in `running`, only the failures are deleted, because the next probe would find the resource running again.
@@ -78,7 +78,7 @@ def _is_failure_attribute(attribute: str, resource: str) -> bool:
     return False
 
 
-def set_option(name: str, value: str) -> Edit:
+def set_option(name: str, value: str) -> CibEditFunction:
     """Return an edit like `crm configure property NAME=VALUE`."""
 
     def apply(root: etree._Element) -> None:
@@ -95,7 +95,7 @@ def set_option(name: str, value: str) -> Edit:
     return apply
 
 
-def set_meta_attribute(names: Iterable[str], key: str, value: str) -> Edit:
+def set_meta_attribute(names: Iterable[str], key: str, value: str) -> CibEditFunction:
     """Return an edit that sets a meta attribute on the named resources and removes it from their children."""
     wanted = frozenset(names)
 
@@ -112,7 +112,7 @@ def set_meta_attribute(names: Iterable[str], key: str, value: str) -> Edit:
     return apply
 
 
-def set_node_attribute(node: str, key: str, value: str) -> Edit:
+def set_node_attribute(node: str, key: str, value: str) -> CibEditFunction:
     """Return an edit that sets a permanent node attribute, as `crm node standby` does.
 
     The edit also removes a transient attribute of the same name.
@@ -135,7 +135,7 @@ def set_node_attribute(node: str, key: str, value: str) -> Edit:
     return apply
 
 
-def delete_node_attributes(node: str, names: Iterable[str]) -> Edit:
+def delete_node_attributes(node: str, names: Iterable[str]) -> CibEditFunction:
     """Return an edit that deletes these attributes of a node, whether they are permanent or transient."""
     wanted = frozenset(names)
 
@@ -148,7 +148,7 @@ def delete_node_attributes(node: str, names: Iterable[str]) -> Edit:
     return apply
 
 
-def confirm_node_down(node_name: str) -> Edit:
+def confirm_node_down(node_name: str) -> CibEditFunction:
     """Return an edit like `crm node clearstate`, which marks a lost node as safely down."""
 
     def apply(root: etree._Element) -> None:
@@ -157,7 +157,7 @@ def confirm_node_down(node_name: str) -> Edit:
     return apply
 
 
-def grant_ticket(name: str) -> Edit:
+def grant_ticket(name: str) -> CibEditFunction:
     """Return an edit that grants and activates a ticket, like `crm_ticket --grant` and `--activate`."""
 
     return lambda root: get_or_create_ticket_state(root, name).attrib.update({"granted": "true", "standby": "false"})

@@ -34,7 +34,7 @@ class CpgChangeReason(IntEnum):
     PROCESS_DOWN = 5
 
 
-Process = tuple[NodeId, int]
+CpgMember = tuple[NodeId, int]
 """One member of the process group: (node, process id)."""
 
 RingId = tuple[int, int]
@@ -45,8 +45,8 @@ RingId = tuple[int, int]
 class CpgMembersChanged:
     """Event: the CPG group changed. Lists the current processes, and those that left with their reasons."""
 
-    members: tuple[Process, ...]
-    left: tuple[tuple[Process, CpgChangeReason], ...] = ()
+    members: tuple[CpgMember, ...]
+    left: tuple[tuple[CpgMember, CpgChangeReason], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class RingChanged:
 class MessageReceived:
     """Event: CPG delivered a message in total order. A process also receives its own messages."""
 
-    process: Process
+    process: CpgMember
     data: bytes
 
 
@@ -217,7 +217,7 @@ ViewKey = tuple[int, int]
 """A view id (the id of an agreed list of members) as sent in frames: (seq, coordinator). (0, 0) means no view."""
 
 
-class Data(msgspec.Struct, frozen=True):
+class DataFrame(msgspec.Struct, frozen=True):
     """A frame that carries one segment of a message. `view` identifies the membership in which the sender sent it."""
 
     view: ViewId
@@ -227,7 +227,7 @@ class Data(msgspec.Struct, frozen=True):
     data: bytes
 
 
-class State(msgspec.Struct, frozen=True, array_like=True, tag=1):
+class ViewAgreementState(msgspec.Struct, frozen=True, array_like=True, tag=1):
     """The message that each process multicasts after the CPG group has changed, so that all can agree on the next view.
 
     A view is a numbered list of members.
@@ -278,7 +278,7 @@ class ManagerMissing(msgspec.Struct, frozen=True, array_like=True, tag=4):
     node: int
 
 
-class Exclude(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class ExcludeProcesses(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A message that drops unresponsive processes from the group.
 
     After a membership change, every process must send a State message. This message lets the others go on without the
@@ -289,15 +289,15 @@ class Exclude(msgspec.Struct, frozen=True, array_like=True, tag=5):
     processes: tuple[tuple[int, int], ...]
 
 
-_CONTROL_FRAME = State | Heartbeat | Ack | ManagerMissing | Exclude
-Frame = Data | _CONTROL_FRAME
+_CONTROL_FRAME = ViewAgreementState | Heartbeat | Ack | ManagerMissing | ExcludeProcesses
+Frame = DataFrame | _CONTROL_FRAME
 _CONTROL_FRAME_TYPE = 1
 _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(_CONTROL_FRAME)
 _ENCODER = msgspec.msgpack.Encoder()
 
 
 def encode(frame: Frame) -> bytes:
-    if isinstance(frame, Data):
+    if isinstance(frame, DataFrame):
         view = frame.view
         return (
             _DATA_FRAME_HEADER.pack(_DATA_FRAME_TYPE, view.seq, view.coordinator, frame.number, frame.kind, frame.is_last)
@@ -318,20 +318,23 @@ def decode_cpg_frame(data: bytes) -> Frame:
         frame: Frame = _DECODER.decode(data[1:])
     except DECODE_ERRORS as bad:
         raise Malformed("frame.body", str(bad)) from bad
-    if isinstance(frame, State) and max(len(frame.members), len(frame.away), len(frame.absent), len(frame.excluded)) > NODES_MAX:
+    if (
+        isinstance(frame, ViewAgreementState)
+        and max(len(frame.members), len(frame.away), len(frame.absent), len(frame.excluded)) > NODES_MAX
+    ):
         raise Malformed("frame.state", f"a list is longer than {NODES_MAX}")
     if isinstance(frame, Heartbeat) and len(frame.echoes) > NODES_MAX:
         raise Malformed("frame.beat", f"more than {NODES_MAX} echoes")
     return frame
 
 
-def _decode_data_frame(data: bytes) -> Data:
+def _decode_data_frame(data: bytes) -> DataFrame:
     if len(data) < _DATA_FRAME_HEADER.size:
         raise Malformed("frame.data", f"{len(data)} bytes, {_DATA_FRAME_HEADER.size} are the least")
     _, seq, coordinator, number, kind, is_last = _DATA_FRAME_HEADER.unpack_from(data)
     if kind != EntryKind.DATA or is_last > 1 or len(data) - _DATA_FRAME_HEADER.size > FRAME_PAYLOAD_BYTES_MAX:
         raise Malformed("frame.data", "no such kind, or too long")
-    return Data(ViewId(seq, NodeId(coordinator)), number, EntryKind.DATA, bool(is_last), data[_DATA_FRAME_HEADER.size :])
+    return DataFrame(ViewId(seq, NodeId(coordinator)), number, EntryKind.DATA, bool(is_last), data[_DATA_FRAME_HEADER.size :])
 
 
 NO_VIEW: ViewKey = (0, 0)

@@ -45,15 +45,15 @@ from standfast.engine.corosync.corosync_effects import (
     CorosyncEngineTimeouts,
     CorosyncInput,
     CpgChangeReason,
+    CpgMember,
     CpgMembersChanged,
-    Data,
-    Exclude,
+    DataFrame,
+    ExcludeProcesses,
     Frame,
     Heartbeat,
     LeaveGroup,
     ManagerMissing,
     MessageReceived,
-    Process,
     QueryRingStats,
     QuorumReported,
     RejoinGroup,
@@ -61,7 +61,7 @@ from standfast.engine.corosync.corosync_effects import (
     RingId,
     RingStatsReported,
     SendFrameToGroup,
-    State,
+    ViewAgreementState,
     ViewKey,
     decode_cpg_frame,
     encode,
@@ -79,13 +79,13 @@ from standfast.engine.engine_contract import (
     LEASE_EXTENSION_US_MIN,
     PAYLOAD_BYTES_MAX,
     Alive,
+    BroadcastDelivered,
     ClientAbsent,
-    Delivered,
     MembershipConfirmed,
     MembershipWithdrawn,
+    MessagesBecameStable,
     Quorum,
     QuorumChanged,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -119,7 +119,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
 
     def __init__(
         self,
-        me: Process,
+        me: CpgMember,
         votes: Mapping[NodeId, int],
         times: CorosyncEngineTimeouts,
         stored_file: bytes | None = None,
@@ -132,7 +132,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
 
     def _reset_group_state(self) -> None:
         """Reset all group state, as before joining."""
-        self._processes: tuple[Process, ...] = ()
+        self._processes: tuple[CpgMember, ...] = ()
         self._ring: RingId = (0, 0)
         self._ring_nodes: tuple[NodeId, ...] = ()
         self._reports = QuorumReportTracker()
@@ -257,7 +257,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
                 remedy = "check corosync-quorumtool -s, journalctl -u corosync"
                 self._out.append(LogReport(warning("corosync.no-view", what, why, remedy)))
         elif silent and self._state_sent_for == self._round.group:
-            self._multicast(Exclude(self._round.group, tuple((int(node), pid) for node, pid in silent)))
+            self._multicast(ExcludeProcesses(self._round.group, tuple((int(node), pid) for node, pid in silent)))
 
     # ---- the group changes ------------------------------------------------------------------------------------------
 
@@ -313,7 +313,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._reserved.reserve_ahead()
         excluded = tuple((int(node), pid) for node, pid in self._members.excluded if (node, pid) in self._processes)
         self._multicast(
-            State(
+            ViewAgreementState(
                 group=self._round.group,
                 highest=self._reserved.seq,
                 view=self._wire_view_id,
@@ -440,7 +440,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
 
     # ---- messages ---------------------------------------------------------------------------------------------------
 
-    def _on_frame(self, now_us: int, process: Process, data: bytes) -> None:
+    def _on_frame(self, now_us: int, process: CpgMember, data: bytes) -> None:
         if process not in self._processes:
             return
         try:
@@ -456,10 +456,10 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         if process in self._members.excluded:
             return
         match frame:
-            case State() if self._round is not None and frame.group == self._round.group:
+            case ViewAgreementState() if self._round is not None and frame.group == self._round.group:
                 self._round.on_state(process, frame)
                 self._end_membership_round_if_done(now_us)
-            case Exclude() if self._round is not None and frame.group == self._round.group:
+            case ExcludeProcesses() if self._round is not None and frame.group == self._round.group:
                 self._round.exclude_processes(
                     [process for process in self._round.awaited_processes if process in frame.processes]
                 )
@@ -467,7 +467,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             case _ if self._round is not None or self.view is None:
                 # Messages and heartbeats are ignored while this node has no view, and during a view change.
                 return
-            case Data(view) if view == self._view_id:
+            case DataFrame(view) if view == self._view_id:
                 self._on_data(process[0], frame)
             case Heartbeat(view) if view == self._wire_view_id:
                 self._on_heartbeat(now_us, process[0], frame)
@@ -477,7 +477,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             case ManagerMissing(view, node) if view == self._wire_view_id:
                 self._on_manager_missing(NodeId(node))
 
-    def _on_data(self, sender: NodeId, data: Data) -> None:
+    def _on_data(self, sender: NodeId, data: DataFrame) -> None:
         if sender == self._local:
             is_next = self._outbox.mark_delivered(data.number)
             assert is_next, "CPG keeps the order of one sender"
@@ -489,7 +489,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         if data.is_last:
             payload = b"".join(self._parts.pop(sender))
             self._count += 1
-            self._notify_client(Delivered(self._view_id, self._count, sender, payload))
+            self._notify_client(BroadcastDelivered(self._view_id, self._count, sender, payload))
             self._acknowledge_delivered()
         if sender == self._local:
             self._send_queued_messages()
@@ -506,7 +506,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         stable = self._members.message_count_acked_by_all()
         if stable is not None and stable > self._stable:
             self._stable = stable
-            self._notify_client(Stable(self._view_id, stable))
+            self._notify_client(MessagesBecameStable(self._view_id, stable))
         if (
             self._acked_count < self._count
             and not self._is_ack_in_flight
@@ -556,7 +556,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
     def _send_queued_messages(self) -> None:
         if self.view is not None and self._round is None:
             for segment in self._outbox.next_segments():
-                self._multicast(Data(self._view_id, segment.number, segment.kind, segment.is_last, segment.data))
+                self._multicast(DataFrame(self._view_id, segment.number, segment.kind, segment.is_last, segment.data))
         self._report_congestion()
 
     def _multicast(self, frame: Frame) -> None:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, node_name_or_id, warning
-from standfast.engine.corosync.corosync_effects import NO_VIEW, Process, QuorumReported, RingId, State, ViewKey
+from standfast.engine.corosync.corosync_effects import NO_VIEW, CpgMember, QuorumReported, RingId, ViewAgreementState, ViewKey
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.quorum.votequorum import downgrade_if_quorum_ignored
 
@@ -46,7 +46,7 @@ class MembershipRoundResult:
     count: int
     highest: int
     coordinator: NodeId
-    processes: tuple[Process, ...]
+    processes: tuple[CpgMember, ...]
     histories: tuple[tuple[NodeId, ViewKey, bytes], ...]
 
     def transitional_members(self, node: NodeId) -> tuple[NodeId, ...]:
@@ -75,34 +75,34 @@ class MembershipRound:
     Invariant: only the latest State of each process in the group is stored.
     """
 
-    def __init__(self, group: bytes, processes: tuple[Process, ...]) -> None:
+    def __init__(self, group: bytes, processes: tuple[CpgMember, ...]) -> None:
         """Start a round that waits for one State message from each of the manager `processes`, which must be sorted.
 
         `group` is a hash that identifies this set of processes.
         """
         self.group = group
         self._processes = processes
-        self._states: dict[Process, State] = {}
-        self._excluded: dict[Process, None] = {}
+        self._states: dict[CpgMember, ViewAgreementState] = {}
+        self._excluded: dict[CpgMember, None] = {}
 
-    def on_state(self, process: Process, state: State) -> None:
+    def on_state(self, process: CpgMember, state: ViewAgreementState) -> None:
         if process in self._processes:
             self._states[process] = state
             self.exclude_processes((NodeId(node), pid) for node, pid in state.excluded)
 
-    def exclude_processes(self, processes: Iterable[Process]) -> None:
+    def exclude_processes(self, processes: Iterable[CpgMember]) -> None:
         """Stop waiting for a State message from these manager processes, and agree on the next view without them."""
         for process in processes:
             if process in self._processes:
                 self._excluded[process] = None
 
     @property
-    def excluded_processes(self) -> tuple[Process, ...]:
+    def excluded_processes(self) -> tuple[CpgMember, ...]:
         """Return the sorted manager processes that this round no longer waits for and leaves out of its result."""
         return tuple(process for process in self._processes if process in self._excluded)
 
     @property
-    def awaited_processes(self) -> tuple[Process, ...]:
+    def awaited_processes(self) -> tuple[CpgMember, ...]:
         """Return the sorted processes that have not yet sent their State message in this round and are not excluded."""
         return tuple(p for p in self._processes if p not in self._excluded and p not in self._states)
 
@@ -127,7 +127,9 @@ class MembershipRound:
         return MembershipRoundResult(common.view, members, away, absent, common.count, highest, coordinator, tuple(states), ways)
 
     @staticmethod
-    def _member_state_if_view_can_be_kept(state_by_node: dict[NodeId, State], ring: dict[NodeId, None]) -> State | None:
+    def _member_state_if_view_can_be_kept(
+        state_by_node: dict[NodeId, ViewAgreementState], ring: dict[NodeId, None]
+    ) -> ViewAgreementState | None:
         """Return a current member's State message if the existing view can be kept, or None if a new view is needed.
 
         This is decided whenever a process joins or leaves the CPG group. `state_by_node` holds each node's State message.
@@ -173,7 +175,7 @@ class ViewMembers:
         self._away: dict[NodeId, int] = {}
         self._gone: dict[NodeId, None] = {}
         self.absent: dict[NodeId, int] = {}
-        self.excluded: tuple[Process, ...] = ()
+        self.excluded: tuple[CpgMember, ...] = ()
 
     def start_silence_timers(self, now_us: int) -> None:
         """At the beginning of the view, start measuring for how long each member with a running manager has been silent."""

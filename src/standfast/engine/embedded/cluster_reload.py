@@ -32,13 +32,13 @@ from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.embedded.engine_status import peer_display_names
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.engine_effects import (
-    FileRead,
+    ConfFileValidated,
     NodeConfig,
     PeerFileReceived,
-    ReadFile,
+    ReadAndValidateConfFile,
+    ReadConfFileForPeer,
     ReloadedSettings,
     ReloadEnded,
-    ShowFile,
     StepOutput,
 )
 from standfast.engine.packet_format import (
@@ -240,9 +240,9 @@ class ConfigReloadProtocol:
         if reload.asker == self._local and reload.number != self._own_request:
             self._broadcast_reload_answer(now_us, reload, "cancelled by the requester")
         else:
-            output.add_effect(ReadFile(reload.number, reload.text))
+            output.add_effect(ReadAndValidateConfFile(reload.number, reload.text))
 
-    def on_file_read(self, now_us: int, event: FileRead, refusal: str) -> None:
+    def on_file_read(self, now_us: int, event: ConfFileValidated, refusal: str) -> None:
         """Tell all members whether this node accepts the corosync.conf that it has just read for a reload.
 
         `refusal` is the reason why the engine cannot apply the new settings, or "" if it can.
@@ -561,7 +561,7 @@ class CorosyncConfSynchronizer:
         return {
             FileVersionNotice: lambda *_: None,
             FileTransfer: lambda *_: None,
-            FileRequest: lambda _, life, record: ask(ShowFile(record.number, life.node)),
+            FileRequest: lambda _, life, record: ask(ReadConfFileForPeer(record.number, life.node)),
             FileReply: lambda _, life, record: ask(PeerFileReceived(record.number, life.node, record.text, record.fault)),
         }
 

@@ -39,12 +39,12 @@ from standfast.engine.embedded.step_down import StepDownTimer
 from standfast.engine.embedded.total_order import TotalOrderBroadcast
 from standfast.engine.engine_contract import (
     Alive,
-    Attach,
+    AttachManager,
     Broadcast,
     ClientAbsent,
     ClientRequest,
     EngineStatus,
-    Leave,
+    LeaveCluster,
     MembershipConfirmed,
     Quorum,
     QuorumChanged,
@@ -70,16 +70,16 @@ from standfast.engine.packet_format import (
     LINK_OVERHEAD_BYTES,
     NO_VIEW,
     Ack,
-    Entry,
     EntryKind,
-    Fetch,
+    FetchSegments,
     Gossip,
     Heartbeat,
     Incarnation,
     Leaving,
-    Progress,
-    Propose,
-    Submit,
+    OrderedSegment,
+    StableSequenceNotice,
+    SubmitSegment,
+    ViewProposal,
     read_packet,
 )
 from standfast.engine.quorum.third_vote import QuorumDeviceVoteRequester
@@ -217,7 +217,11 @@ class Engine:
         """
         assert self._stall.quarantine
         until_us, why = self._stall.quarantine
-        if now_us >= until_us or event == Requested(Leave()) or (isinstance(event, OperatorCommand) and event.verb == "leave"):
+        if (
+            now_us >= until_us
+            or event == Requested(LeaveCluster())
+            or (isinstance(event, OperatorCommand) and event.verb == "leave")
+        ):
             self._output.request_engine_exit(why)
         elif isinstance(event, TimerFired):
             self._timer_us = None
@@ -402,19 +406,19 @@ class Engine:
         output = self._output
         return {
             Heartbeat: self._on_heartbeat,
-            Entry: self._on_ordered_entry,
-            Submit: lambda now_us, life, record: o.on_submit(now_us, output, life.node, record),
+            OrderedSegment: self._on_ordered_entry,
+            SubmitSegment: lambda now_us, life, record: o.on_submit(now_us, output, life.node, record),
             Ack: self._on_ack,
-            Progress: lambda _, __, record: o.on_progress(output, record),
-            Fetch: lambda _, life, record: o.on_fetch(output, life.node, record),
-            Propose: self._on_view_proposal,
+            StableSequenceNotice: lambda _, __, record: o.on_progress(output, record),
+            FetchSegments: lambda _, life, record: o.on_fetch(output, life.node, record),
+            ViewProposal: self._on_view_proposal,
             Leaving: self._on_leaving,
             **self._files.record_handlers(),
             **self._membership.handlers_by_record_type(output),
             Gossip: self._on_gossip,
         }
 
-    def _on_ordered_entry(self, now_us: int, _: Incarnation, entry: Entry) -> None:
+    def _on_ordered_entry(self, now_us: int, _: Incarnation, entry: OrderedSegment) -> None:
         self._ordering.on_entry(now_us, self._output, entry)
         if self._membership.is_view_changing and self._ordering.is_recovery_complete:
             self._membership.on_recovery_complete(now_us, self._output)
@@ -424,7 +428,7 @@ class Engine:
             self._membership.record_peer_installed_view(sender.node)
         self._ordering.on_ack(now_us, self._output, sender.node, ack)
 
-    def _on_view_proposal(self, now_us: int, sender: Incarnation, propose: Propose) -> None:
+    def _on_view_proposal(self, now_us: int, sender: Incarnation, propose: ViewProposal) -> None:
         if not self._graceful_leave.has_announced_leave:
             self._membership.on_propose(now_us, self._output, sender, propose)
 
@@ -606,7 +610,7 @@ class Engine:
 
     def _on_request(self, now_us: int, request: ClientRequest) -> None:
         match request:
-            case Attach(_, wants_lost, accepts_fewer_confirmations):
+            case AttachManager(_, wants_lost, accepts_fewer_confirmations):
                 self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=accepts_fewer_confirmations)
                 self._client.on_event(now_us, ManagerEvent.ATTACHED)
                 self._output.set_manager_absent(absent=False)
@@ -630,7 +634,7 @@ class Engine:
                 self._faults.set_quorum_policy(ignores_quorum=ignores_quorum)
                 self._client.on_event(now_us, ManagerEvent.ANSWERED)
                 self._output.set_manager_absent(absent=False)
-            case Leave():
+            case LeaveCluster():
                 self.leave(now_us)
 
     def _announce_manager_absent(self, now_us: int) -> None:

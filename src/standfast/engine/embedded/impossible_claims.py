@@ -15,19 +15,19 @@ from standfast.engine.embedded.membership import Membership
 from standfast.engine.embedded.total_order import OUT_OF_ORDER_DISTANCE_MAX
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.packet_format import (
-    Accept,
+    AcceptView,
     Ack,
-    Entry,
     Gossip,
     Heartbeat,
     Incarnation,
-    Install,
-    Progress,
-    Propose,
+    InstallView,
+    OrderedSegment,
     Record,
-    Recover,
-    Refuse,
-    Submit,
+    RecoverMissedMessages,
+    RefuseView,
+    StableSequenceNotice,
+    SubmitSegment,
+    ViewProposal,
 )
 
 RECORDS_PER_PACKET_MAX = 4096
@@ -117,7 +117,9 @@ def _describe_impossible_record(sender: Incarnation, records: Sequence[Record], 
     if len(records) > RECORDS_PER_PACKET_MAX:
         return f"{len(records)} records in one packet"
     if len(records) > CONTROL_RECORDS_PER_PACKET_MAX:
-        control = sum(1 for record in records if not isinstance(record, Entry | Submit | Ack | Progress))
+        control = sum(
+            1 for record in records if not isinstance(record, OrderedSegment | SubmitSegment | Ack | StableSequenceNotice)
+        )
         if control > CONTROL_RECORDS_PER_PACKET_MAX:
             return f"{control} requests in one packet"
     for record in records:
@@ -130,30 +132,30 @@ def _why_record_is_invalid(sender: Incarnation, record: Record, membership: Memb
     match record:
         case Heartbeat(view=view, promised=promised):
             return _view_number_error(max(view.seq, promised.seq), membership)
-        case Entry(view=view, data=data):
+        case OrderedSegment(view=view, data=data):
             if len(data) > SEGMENT_BYTES_MAX:
                 return f"a segment of {len(data)} bytes"
             # Outside a view change, only the coordinator may send ordered messages.
             if view == membership.view and not membership.is_view_changing and view.coordinator != sender.node:
                 return f"an entry of view {view.seq}.{view.coordinator}, which only node {view.coordinator} orders"
-        case Submit(data=data):
+        case SubmitSegment(data=data):
             if len(data) > SEGMENT_BYTES_MAX:
                 return f"a segment of {len(data)} bytes"
             return ""
-        case Progress(view=view):
+        case StableSequenceNotice(view=view):
             return _wrong_coordinator_error("progress", view, sender)
-        case Propose(id=view):
+        case ViewProposal(id=view):
             return _wrong_coordinator_error("a proposal", view, sender) or _view_number_error(view.seq, membership)
-        case Install(id=view, origins=origins):
+        case InstallView(id=view, origins=origins):
             # A node outside the local nodelist cannot talk to this node, and a valid view has only members that can.
             strangers = [origin.incarnation.node for origin in origins if origin.incarnation.node not in membership.configured]
             stranger = f"a view with node {strangers[0]}, which the nodelist does not have" if strangers else ""
             return _wrong_coordinator_error("a view", view, sender) or _view_number_error(view.seq, membership) or stranger
-        case Recover(id=view, old=old, cut=cut):
+        case RecoverMissedMessages(id=view, old=old, cut=cut):
             return _wrong_coordinator_error("a cut", view, sender) or _sequence_number_error(old, cut, membership, last_seq)
-        case Accept(id=view, old=old, held=theirs):
+        case AcceptView(id=view, old=old, held=theirs):
             return _view_number_error(view.seq, membership) or _sequence_number_error(old, theirs, membership, last_seq)
-        case Refuse(promised=promised):
+        case RefuseView(promised=promised):
             return _view_number_error(promised.seq, membership)
         case Gossip(rows=rows):
             twice = (row.incarnation.node for row in rows if len({life.node for life in row.hears}) != len(row.hears))

@@ -22,13 +22,13 @@ from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import warning
 from standfast.engine.embedded.failure_detector import Peer
-from standfast.engine.engine_contract import LostNodes
+from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.engine.engine_effects import CheckLinks, StepOutput
 
 LINK_CHECK_INTERVAL_US = US_PER_S
 """How often a host that hears no peer checks whether its own network links have a carrier."""
 
-_NOTHING_LOST = LostNodes((), "")
+_NOTHING_LOST = NodesDeclaredLost((), "")
 
 
 class LostNodeTracker:
@@ -46,7 +46,7 @@ class LostNodeTracker:
         self._left: dict[NodeId, None] = {}
         self._lost: tuple[NodeId, ...] = ()
         self._is_wanted = False
-        self._last_reported: LostNodes | None = None
+        self._last_reported: NodesDeclaredLost | None = None
         self._next_check_us = 0
         self._settled_us = 0
         self._merged_us = 0
@@ -56,7 +56,8 @@ class LostNodeTracker:
     def on_manager_attached(self, output: StepOutput, *, is_wanted: bool) -> None:
         """Tell a manager that has just connected which nodes may be fenced.
 
-        `is_wanted` is False for a manager of an earlier release that does not know the LostNodes event. Nothing is sent to it.
+        `is_wanted` is False for a manager of an earlier release that does not know the NodesDeclaredLost event. Nothing is
+        sent to it.
         """
         self._is_wanted = is_wanted
         self._last_reported = None
@@ -192,7 +193,7 @@ class LostNodeTracker:
         return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0))
 
     def _notify_manager(self, output: StepOutput) -> None:
-        news = LostNodes(self._lost, self.cut_off)
+        news = NodesDeclaredLost(self._lost, self.cut_off)
         if self._is_wanted and news != self._last_reported:
             self._last_reported = news
             output.notify_client(news)

@@ -29,16 +29,16 @@ from standfast.engine.engine_contract import ViewId
 from standfast.engine.engine_effects import StepOutput
 from standfast.engine.packet_format import (
     NO_VIEW,
-    Accept,
+    AcceptView,
     Gossip,
     Heartbeat,
     Incarnation,
-    Install,
-    Origin,
-    Propose,
-    Ready,
-    Recover,
-    Refuse,
+    InstallView,
+    MemberPreviousView,
+    RecoverMissedMessages,
+    RecoveryCompleted,
+    RefuseView,
+    ViewProposal,
 )
 from standfast.engine.quorum_settings import AnnouncedQuorumState
 from standfast.engine.view_numbers import (
@@ -115,7 +115,7 @@ class AgreedView:
     """A newly agreed view. `origins` holds each member's previous view, and `old` is this node's previous view."""
 
     id: ViewId
-    origins: tuple[Origin, ...]
+    origins: tuple[MemberPreviousView, ...]
     old: ViewId
 
     @property
@@ -191,7 +191,7 @@ class Membership:
         self._target: tuple[Incarnation, ...] = (me,)
         self._repeat_us: int | None = None
         self._consider_us: int | None = None
-        self._install: Install | None = None
+        self._install: InstallView | None = None
         self._unconfirmed: dict[NodeId, bool] = {}
 
         self._gossiped_us = -GOSSIP_INTERVAL_US_MIN
@@ -208,11 +208,11 @@ class Membership:
     def handlers_by_record_type(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
         """Return the function that handles each type of view change message: Accept, Refuse, Recover, Ready and Install."""
         return {
-            Accept: lambda now_us, life, record: self.on_accept(now_us, output, life, record),
-            Refuse: lambda now_us, _, record: self.on_refuse(now_us, record),
-            Recover: lambda now_us, life, record: self.on_recover(now_us, output, life, record),
-            Ready: lambda now_us, life, record: self.on_ready(now_us, output, life, record),
-            Install: lambda now_us, life, record: self._on_install(now_us, output, life, record),
+            AcceptView: lambda now_us, life, record: self.on_accept(now_us, output, life, record),
+            RefuseView: lambda now_us, _, record: self.on_refuse(now_us, record),
+            RecoverMissedMessages: lambda now_us, life, record: self.on_recover(now_us, output, life, record),
+            RecoveryCompleted: lambda now_us, life, record: self.on_ready(now_us, output, life, record),
+            InstallView: lambda now_us, life, record: self._on_install(now_us, output, life, record),
         }
 
     @property
@@ -416,9 +416,9 @@ class Membership:
         if self._proposal is not None:
             self._send_proposal(output, self._proposal, is_again=False)
 
-    def _build_accept_record(self, now_us: int, view: ViewId, members: Sequence[Incarnation], last_seq: int) -> Accept:
+    def _build_accept_record(self, now_us: int, view: ViewId, members: Sequence[Incarnation], last_seq: int) -> AcceptView:
         assert view == self.promised, "what is accepted is what was promised last"
-        return Accept(view, self.view, last_seq, self._engine.votes_to_announce(now_us, view, members), self._level.in_use)
+        return AcceptView(view, self.view, last_seq, self._engine.votes_to_announce(now_us, view, members), self._level.in_use)
 
     def _promise_view(self, view: ViewId) -> None:
         assert view > self.promised
@@ -437,19 +437,19 @@ class Membership:
                 node
             ) != self.table.digest:
                 output.send_encoded(node, self.table.encoded)
-            output.send(node, Propose(proposal.id, proposal.members))
+            output.send(node, ViewProposal(proposal.id, proposal.members))
         if not missing:
             for node, old, cut, holder in proposal.members_with_missing_entries():
                 if node != self.me.node:
-                    output.send(node, Recover(proposal.id, old, cut, holder))
+                    output.send(node, RecoverMissedMessages(proposal.id, old, cut, holder))
 
-    def on_accept(self, now_us: int, output: StepOutput, sender: Incarnation, accept: Accept) -> None:
+    def on_accept(self, now_us: int, output: StepOutput, sender: Incarnation, accept: AcceptView) -> None:
         """Handle a member's Accept, if it refers to this node's pending proposal."""
         proposal = self._proposal
         if proposal is not None and accept.id == proposal.id and sender in proposal.members:
             self._record_accept(now_us, output, sender.node, accept)
 
-    def _record_accept(self, now_us: int, output: StepOutput, node: NodeId, accept: Accept) -> None:
+    def _record_accept(self, now_us: int, output: StepOutput, node: NodeId, accept: AcceptView) -> None:
         proposal = self._proposal
         assert proposal is not None
         if node in proposal.accepts:
@@ -459,7 +459,7 @@ class Membership:
             return
         for laggard, old, cut, holder in proposal.members_with_missing_entries():
             if laggard != self.me.node:
-                output.send(laggard, Recover(proposal.id, old, cut, holder))
+                output.send(laggard, RecoverMissedMessages(proposal.id, old, cut, holder))
             elif self._engine.fetch_missing_entries(now_us, output, cut, holder):
                 proposal.ready[laggard] = True
         self._install_proposed_view_if_ready(now_us, output)
@@ -481,14 +481,14 @@ class Membership:
                 output.send(life.node, install)
         self._begin_view(now_us, output, install)
 
-    def on_ready(self, now_us: int, output: StepOutput, sender: Incarnation, ready: Ready) -> None:
+    def on_ready(self, now_us: int, output: StepOutput, sender: Incarnation, ready: RecoveryCompleted) -> None:
         """Handle a member's report that it has fetched its missing messages. Install the new view once no member lacks any."""
         proposal = self._proposal
         if proposal is not None and ready.id == proposal.id and sender in proposal.members:
             proposal.ready[sender.node] = True
             self._install_proposed_view_if_ready(now_us, output)
 
-    def on_refuse(self, now_us: int, refuse: Refuse) -> None:
+    def on_refuse(self, now_us: int, refuse: RefuseView) -> None:
         """Handle a member's refusal of this node's view proposal.
 
         If the member has already agreed to a view with a higher id, abandon the proposal and retry after PROPOSAL_BACKOFF_US.
@@ -501,7 +501,7 @@ class Membership:
 
     # ---- accepting ------------------------------------------------------------------------------------------------
 
-    def on_propose(self, now_us: int, output: StepOutput, sender: Incarnation, propose: Propose) -> None:
+    def on_propose(self, now_us: int, output: StepOutput, sender: Incarnation, propose: ViewProposal) -> None:
         """Handle another node's proposal of a new view: either accept it and stop delivering messages, or refuse it."""
         if propose.id.coordinator != sender.node or sender not in propose.members or self.me not in propose.members:
             return
@@ -511,13 +511,13 @@ class Membership:
         # Refuse a proposal if this node has already agreed to a higher view id (view number, coordinator).
         # Also refuse one that does not raise the view number, even if its coordinator's node id is higher.
         if propose.id < self.promised or propose.id.seq <= self.view.seq:
-            output.send(sender.node, Refuse(propose.id, self.promised))
+            output.send(sender.node, RefuseView(propose.id, self.promised))
             return
 
         if propose.id > self.promised:
             mine = self.table.reachable_peers
             if any(life != self.me and life not in mine for life in propose.members):
-                output.send(sender.node, Refuse(propose.id, self.promised))
+                output.send(sender.node, RefuseView(propose.id, self.promised))
                 self._gossip_to(now_us, output, sender.node, -1)
                 return
             self._proposal = None
@@ -525,7 +525,7 @@ class Membership:
             self._promise_view(propose.id)
         output.send(sender.node, self._build_accept_record(now_us, propose.id, propose.members, self._engine.held()))
 
-    def on_recover(self, now_us: int, output: StepOutput, sender: Incarnation, recover: Recover) -> None:
+    def on_recover(self, now_us: int, output: StepOutput, sender: Incarnation, recover: RecoverMissedMessages) -> None:
         """Handle the coordinator's instruction to fetch the old view's messages that this node lacks.
 
         If none are missing, reply at once that this node is ready for the new view.
@@ -533,7 +533,7 @@ class Membership:
         if recover.id != self.promised or sender.node != recover.id.coordinator or recover.old != self.view:
             return
         if self._engine.fetch_missing_entries(now_us, output, recover.cut, recover.holder):
-            output.send(sender.node, Ready(recover.id))
+            output.send(sender.node, RecoveryCompleted(recover.id))
 
     def on_recovery_complete(self, now_us: int, output: StepOutput) -> None:
         """Continue the view change, now that this node has fetched the messages that it lacked from the old view."""
@@ -542,12 +542,12 @@ class Membership:
         if self.promised.coordinator != self.me.node:
             if not self._ready_sent:
                 self._ready_sent = True
-                output.send(self.promised.coordinator, Ready(self.promised))
+                output.send(self.promised.coordinator, RecoveryCompleted(self.promised))
         elif self._proposal is not None:
             self._proposal.ready[self.me.node] = True
             self._install_proposed_view_if_ready(now_us, output)
 
-    def _on_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: Install) -> None:
+    def _on_install(self, now_us: int, output: StepOutput, sender: Incarnation, install: InstallView) -> None:
         """Begin the new view, as the coordinator orders in `install`, the last message of a view change.
 
         Ignore the order if this node has not agreed to join that view. Also ignore it unless this node has delivered the old
@@ -560,7 +560,7 @@ class Membership:
             return
         self._begin_view(now_us, output, install)
 
-    def _begin_view(self, now_us: int, output: StepOutput, install: Install) -> None:
+    def _begin_view(self, now_us: int, output: StepOutput, install: InstallView) -> None:
         self._reserve_view_number(output, install.id.seq)
         if install.level > self._level.in_use:
             self._level.install(install.level)
@@ -640,7 +640,7 @@ class _Proposal:
         self.begun_us = now_us
         self.id = view
         self.members = tuple(members)
-        self.accepts: dict[NodeId, Accept] = {}
+        self.accepts: dict[NodeId, AcceptView] = {}
         self.ready: dict[NodeId, bool] = {}
 
     @property
@@ -675,15 +675,15 @@ class _Proposal:
                 out.append((life.node, accept.old, cut, holder))
         return out
 
-    def build_install_record(self, level: int) -> Install:
+    def build_install_record(self, level: int) -> InstallView:
         """Return the message that tells all members to begin the proposed view, using protocol version `level`.
 
         All members must have accepted the proposal.
         """
         cuts = self.last_entry_per_old_view()
         accepts = [(life, self.accepts[life.node]) for life in self.members]
-        origins = [Origin(life, accept.old, cuts[accept.old][0], accept.votes) for life, accept in accepts]
-        return Install(self.id, tuple(origins), level)
+        origins = [MemberPreviousView(life, accept.old, cuts[accept.old][0], accept.votes) for life, accept in accepts]
+        return InstallView(self.id, tuple(origins), level)
 
     def check(self) -> None:
         nodes = [life.node for life in self.members]

@@ -57,7 +57,7 @@ FAULT_CODES_LOGGED_ELSEWHERE = frozenset(
 )
 """Fault codes that other modules already log (graceful leaves and rejected datagrams), so they are not logged again here."""
 
-Key = tuple[str, NodeId, int]
+NetworkFaultKey = tuple[str, NodeId, int]
 """Identifies a network fault by (report code, peer, link number)."""
 
 KernelEvent = PortUnreachable | PingAnswered | DatagramTooLarge | AddressClaimed
@@ -89,9 +89,9 @@ class NetworkFaultMonitor:
     def __init__(self, output: StepOutput, links: Links) -> None:
         self._output = output
         self._links = links
-        self.current: dict[Key, Report] = {}
-        self._since_us: dict[Key, int] = {}
-        self._logged_us: dict[Key, int] = {}
+        self.current: dict[NetworkFaultKey, Report] = {}
+        self._since_us: dict[NetworkFaultKey, int] = {}
+        self._logged_us: dict[NetworkFaultKey, int] = {}
         self._absent: dict[NodeId, _AbsentPeerIcmpResults] = {}
         self._claims: dict[str, tuple[int, str]] = {}
         self._next_us: int | None = None
@@ -142,7 +142,7 @@ class NetworkFaultMonitor:
             return
         self._next_us = now_us + FAULT_CHECK_INTERVAL_US
         members = () if view is None else view.members
-        found: dict[Key, Report] = {}
+        found: dict[NetworkFaultKey, Report] = {}
         if (reason := quorum.no_quorum_report) is not None:
             found["quorum.none", quorum.local, 0] = reason
         self._claims = {
@@ -178,7 +178,7 @@ class NetworkFaultMonitor:
                 found["links.twin", node, 0] = _cloned_node_report(name, self._links.health(node))
         self._update_faults(now_us, found)
 
-    def _update_faults(self, now_us: int, faults: dict[Key, Report]) -> None:
+    def _update_faults(self, now_us: int, faults: dict[NetworkFaultKey, Report]) -> None:
         """Replace the list of current network faults with `faults`.
 
         Log each fault that has lasted long enough, and each link that has recovered.
@@ -203,7 +203,7 @@ class NetworkFaultMonitor:
 
     # ---- diagnosis of a member --------------------------------------------------------------------------------------
 
-    def _link_faults(self, now_us: int, node: NodeId, name: str) -> Iterator[tuple[Key, Report]]:
+    def _link_faults(self, now_us: int, node: NodeId, name: str) -> Iterator[tuple[NetworkFaultKey, Report]]:
         health = self._links.health(node)
         silent = [
             each for each in health if each.last_heard_us is None or now_us - each.last_heard_us >= LINK_SILENCE_THRESHOLD_US
@@ -227,7 +227,7 @@ class NetworkFaultMonitor:
 
     def _faults_of_absent_peer(
         self, now_us: int, node: NodeId, name: str, nodelist: NodelistIndex
-    ) -> Iterator[tuple[Key, Report]]:
+    ) -> Iterator[tuple[NetworkFaultKey, Report]]:
         absence = self._absent.setdefault(node, _AbsentPeerIcmpResults(now_us))
         if now_us - absence.since_us < ABSENCE_DIAGNOSIS_DELAY_US:
             return

@@ -27,15 +27,15 @@ from standfast.engine.embedded.engine_settings import EngineConfig
 from standfast.engine.embedded.total_order import TotalOrderBroadcast
 from standfast.engine.engine_contract import Quorum
 from standfast.engine.engine_effects import (
-    ChangeSettled,
-    FileFound,
-    FileRead,
-    FilesWanted,
-    NodesFound,
+    ConfChangeSettled,
+    ConfFileReadForPeer,
+    ConfFileValidated,
+    NodeNamesResolved,
     OperatorCommand,
     OperatorInput,
-    ReloadAsked,
+    PeerConfFilesRequested,
     ReloadedSettings,
+    ReloadRequested,
     StepOutput,
 )
 from standfast.engine.packet_format import EntryKind, FileReply, FileRequest, Incarnation
@@ -115,7 +115,7 @@ class OperatorRequestHandler:
             before = self._unconfirmed.before
             self._unconfirmed = None
             self._apply_config(now_us, before)
-            self._output.add_effect(ChangeSettled(is_kept=False))
+            self._output.add_effect(ConfChangeSettled(is_kept=False))
         self.run_delivered_commands(now_us)
 
     def before_view_install(self, now_us: int, members: Sequence[NodeId]) -> None:
@@ -137,20 +137,20 @@ class OperatorRequestHandler:
                 return
             case OperatorCommand():
                 self._submit_command(now_us, event)
-            case ReloadAsked():
+            case ReloadRequested():
                 self._start_reload(now_us, event)
-            case FileRead():
+            case ConfFileValidated():
                 refusal = ""
                 if event.draft is not None:
                     refusal = self._why_settings_are_refused(event.draft)
                 self._reload.on_file_read(now_us, event, refusal)
-            case FilesWanted(number, nodes):
+            case PeerConfFilesRequested(number, nodes):
                 for node in nodes:
                     self._output.send(node, FileRequest(number))
-            case NodesFound(nodes) if {node.id for node in nodes} == set(self._nodes):
+            case NodeNamesResolved(nodes) if {node.id for node in nodes} == set(self._nodes):
                 self.config = replace(self.config, nodes=nodes)
                 self._engine.apply_config(now_us, self.config)
-            case FileFound(number, asker, text, fault) if asker in self._nodes:
+            case ConfFileReadForPeer(number, asker, text, fault) if asker in self._nodes:
                 self._output.send(asker, FileReply(number, text, fault))
         self.run_delivered_commands(now_us)
 
@@ -181,7 +181,7 @@ class OperatorRequestHandler:
         except QueueFull as full:
             raise Refused(error("engine.congested", "too many messages are queued", str(full), "try again")) from None
 
-    def _start_reload(self, now_us: int, event: ReloadAsked) -> None:
+    def _start_reload(self, now_us: int, event: ReloadRequested) -> None:
         """Validate and start a cluster-wide reload or replacement of corosync.conf. Raise Refused if it is not allowed."""
         refusal = self._why_settings_are_refused(event.draft)
         if not refusal and event.text:
@@ -237,7 +237,7 @@ class OperatorRequestHandler:
             self._files.on_change_confirmed(now_us, sender, checksum)
             return
         self._unconfirmed = None
-        self._output.add_effect(ChangeSettled(is_kept=True))
+        self._output.add_effect(ConfChangeSettled(is_kept=True))
         self._files.advance_version()
 
     def _broadcast(self, now_us: int, command: bytes) -> None:

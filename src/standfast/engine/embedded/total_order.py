@@ -21,18 +21,25 @@ from collections.abc import Sequence
 
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.report import warning
-from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX, ClientAbsent, Congested, Delivered, Stable, ViewId
+from standfast.engine.engine_contract import (
+    PAYLOAD_BYTES_MAX,
+    BroadcastDelivered,
+    ClientAbsent,
+    CongestionChanged,
+    MessagesBecameStable,
+    ViewId,
+)
 from standfast.engine.engine_effects import StepOutput
 from standfast.engine.outbox import SEGMENTS_IN_FLIGHT_MAX, MessageSegment, SegmentingOutbox
 from standfast.engine.packet_format import (
     MISSING_RANGES_PER_ACK_MAX,
     NO_VIEW,
     Ack,
-    Entry,
     EntryKind,
-    Fetch,
-    Progress,
-    Submit,
+    FetchSegments,
+    OrderedSegment,
+    StableSequenceNotice,
+    SubmitSegment,
     write_record,
 )
 
@@ -139,7 +146,7 @@ class TotalOrderBroadcast:
     def _request_missing_entries(self, now_us: int, output: StepOutput) -> None:
         assert self._cut is not None
         last = min(self._cut, self._log.held + RESEND_BATCH_ENTRIES_MAX)
-        output.send(self._holder, Fetch(self._log.view, self._log.held + 1, last))
+        output.send(self._holder, FetchSegments(self._log.view, self._log.held + 1, last))
         self.next_us = now_us + self._base_us
 
     def install(self, now_us: int, output: StepOutput, view: ViewId, members: Sequence[NodeId]) -> None:
@@ -180,10 +187,10 @@ class TotalOrderBroadcast:
         self._arm_retry_timer(now_us)
         if self.outbox.is_congested(was_congested=self._is_congested) != self._is_congested:
             self._is_congested = not self._is_congested
-            output.notify_client(Congested(self._is_congested))
+            output.notify_client(CongestionChanged(self._is_congested))
 
-    def _build_submit_record(self, segment: MessageSegment) -> Submit:
-        return Submit(self._log.view, segment.number, segment.kind, segment.is_last, segment.data)
+    def _build_submit_record(self, segment: MessageSegment) -> SubmitSegment:
+        return SubmitSegment(self._log.view, segment.number, segment.kind, segment.is_last, segment.data)
 
     def _sequence_waiting_segments(self, now_us: int, output: StepOutput) -> None:
         """As coordinator, assign sequence numbers to the waiting segments, send them to all members and deliver them locally."""
@@ -201,14 +208,14 @@ class TotalOrderBroadcast:
 
     # ---- receiving ------------------------------------------------------------------------------------------------
 
-    def on_submit(self, now_us: int, output: StepOutput, sender: NodeId, submit: Submit) -> None:
+    def on_submit(self, now_us: int, output: StepOutput, sender: NodeId, submit: SubmitSegment) -> None:
         """As coordinator, queue and order a segment that a member has submitted."""
         if self._sequencer is None or self._frozen or submit.view != self._log.view or sender not in self._sequencer.acked:
             return
         self._sequencer.enqueue(sender, submit)
         self._sequence_waiting_segments(now_us, output)
 
-    def on_entry(self, now_us: int, output: StepOutput, entry: Entry) -> None:
+    def on_entry(self, now_us: int, output: StepOutput, entry: OrderedSegment) -> None:
         """Handle a numbered message segment, and deliver any messages that it completes.
 
         Segments come from the coordinator or, during a view change, from any member.
@@ -231,7 +238,7 @@ class TotalOrderBroadcast:
             self._send_ack(output)
         self.send_queued_segments(now_us, output)
 
-    def _on_entry_during_view_change(self, now_us: int, output: StepOutput, entry: Entry) -> None:
+    def _on_entry_during_view_change(self, now_us: int, output: StepOutput, entry: OrderedSegment) -> None:
         if self._cut is None or entry.seq > self._cut:
             return
         before = self._log.held
@@ -242,7 +249,7 @@ class TotalOrderBroadcast:
         elif self._log.held > before and self._log.held % RESEND_BATCH_ENTRIES_MAX == 0:
             self._request_missing_entries(now_us, output)
 
-    def _add_and_deliver(self, output: StepOutput, entry: Entry) -> bool:
+    def _add_and_deliver(self, output: StepOutput, entry: OrderedSegment) -> bool:
         """Add a numbered message segment to the log, and deliver the messages that it completes.
 
         Return True if at least one message was delivered.
@@ -260,12 +267,12 @@ class TotalOrderBroadcast:
                 self._deliver_message(output, each, payload)
         return completed
 
-    def _deliver_message(self, output: StepOutput, last_entry: Entry, payload: bytes) -> None:
+    def _deliver_message(self, output: StepOutput, last_entry: OrderedSegment, payload: bytes) -> None:
         view = self._log.view
         seq = self._log.seq
         if last_entry.kind is EntryKind.DATA:
             self.absent.pop(last_entry.sender, None)
-            output.notify_client(Delivered(view, seq, last_entry.sender, payload))
+            output.notify_client(BroadcastDelivered(view, seq, last_entry.sender, payload))
         elif last_entry.kind is EntryKind.ABSENT:
             self.absent[last_entry.sender] = None
             output.notify_client(ClientAbsent(view, seq, last_entry.sender))
@@ -297,20 +304,20 @@ class TotalOrderBroadcast:
             self._mark_stable(output, stable)
             if len(self._members) > 2:
                 self._remind_until_us = now_us + PROGRESS_RECORD_RESEND_WINDOW_US
-                progress = write_record(Progress(self._log.view, stable))
+                progress = write_record(StableSequenceNotice(self._log.view, stable))
                 for each in sequencer.acked:
                     output.send_encoded(each, progress)
 
         self._sequence_waiting_segments(now_us, output)
         self.send_queued_segments(now_us, output)
 
-    def on_progress(self, output: StepOutput, progress: Progress) -> None:
+    def on_progress(self, output: StepOutput, progress: StableSequenceNotice) -> None:
         """Handle the coordinator's notice of how many message segments all members have received."""
         if self._frozen or self._sequencer is not None or progress.view != self._log.view:
             return
         self._mark_stable(output, progress.stable)
 
-    def on_fetch(self, output: StepOutput, node: NodeId, fetch: Fetch) -> None:
+    def on_fetch(self, output: StepOutput, node: NodeId, fetch: FetchSegments) -> None:
         """Send `node` one batch of the message segments that it has asked for during a view change."""
         if fetch.view != self._log.view:
             return
@@ -321,7 +328,7 @@ class TotalOrderBroadcast:
 
     def _mark_stable(self, output: StepOutput, stable_seq: int) -> None:
         if self._log.mark_stable(stable_seq):
-            output.notify_client(Stable(self._log.view, self._log.seq_stable))
+            output.notify_client(MessagesBecameStable(self._log.view, self._log.seq_stable))
 
     def _resend_entries(self, now_us: int, output: StepOutput, member: NodeId, first_seq: int, last_seq: int) -> None:
         assert self._sequencer is not None
@@ -336,7 +343,7 @@ class TotalOrderBroadcast:
         """Set the base retransmission timeout to four times `rtt_us`, the slowest round trip to a peer, within fixed limits."""
         self._base_us = min(max(4 * rtt_us, RETRANSMIT_TIMEOUT_US_MIN), RETRANSMIT_TIMEOUT_US_MAX)
 
-    def progress_record_for_heartbeat(self, now_us: int) -> Progress | None:
+    def progress_record_for_heartbeat(self, now_us: int) -> StableSequenceNotice | None:
         """Return the Progress record that the coordinator attaches to a heartbeat, or None if none is needed.
 
         The record says up to which sequence number all members have received the message segments. Members do not acknowledge
@@ -344,7 +351,7 @@ class TotalOrderBroadcast:
         """
         if self._sequencer is None or self._frozen or now_us >= self._remind_until_us:
             return None
-        return Progress(self._log.view, self._log.stable)
+        return StableSequenceNotice(self._log.view, self._log.stable)
 
     def run_timers(self, now_us: int, output: StepOutput) -> None:
         """Retransmit unacknowledged entries, segments or Fetch requests if the retransmission timer has expired."""
@@ -411,12 +418,12 @@ class _OrderedEntryLog:
         self.highest = 0
         self.stable = 0
         self.seq_stable = 0
-        self.entries: dict[int, Entry] = {}
+        self.entries: dict[int, OrderedSegment] = {}
         self._parts: dict[NodeId, bytearray] = {}
         self.seq = 0  # The count of complete messages in this view, not including operator commands.
         self._marks: deque[tuple[int, int]] = deque()
 
-    def add(self, entry: Entry) -> list[Entry] | None:
+    def add(self, entry: OrderedSegment) -> list[OrderedSegment] | None:
         """Add a numbered message segment, and return the segments that are now in order and can be delivered.
 
         Return None for a duplicate, or for a segment that is too far ahead.
@@ -425,13 +432,13 @@ class _OrderedEntryLog:
             return None
         self.entries[entry.seq] = entry
         self.highest = max(self.highest, entry.seq)
-        placed: list[Entry] = []
+        placed: list[OrderedSegment] = []
         while (following := self.entries.get(self.held + 1)) is not None:
             self.held += 1
             placed.append(following)
         return placed
 
-    def assemble_message(self, entry: Entry) -> bytes | None:
+    def assemble_message(self, entry: OrderedSegment) -> bytes | None:
         """Append an in-order entry to its sender's message. Return the message if it is complete, and None otherwise."""
         parts = self._parts.setdefault(entry.sender, bytearray())
         if len(parts) <= PAYLOAD_BYTES_MAX:
@@ -508,9 +515,9 @@ class _Sequencer:
         self.acked: dict[NodeId, int] = {node: 0 for node in members if node != local}
         self.resent_us: dict[int, int] = {}
         self._placed: dict[NodeId, int] = dict.fromkeys(members, 0)
-        self._waiting: dict[NodeId, dict[int, Submit]] = {node: {} for node in members}
+        self._waiting: dict[NodeId, dict[int, SubmitSegment]] = {node: {} for node in members}
 
-    def enqueue(self, sender: NodeId, submit: Submit) -> None:
+    def enqueue(self, sender: NodeId, submit: SubmitSegment) -> None:
         """Queue a message segment from `sender` until it gets its sequence number.
 
         Drop a duplicate. Also drop a segment that is more than SEGMENTS_IN_FLIGHT_MAX ahead, which the sender will retransmit.
@@ -519,9 +526,9 @@ class _Sequencer:
         if placed < submit.number <= placed + SEGMENTS_IN_FLIGHT_MAX:
             self._waiting[sender][submit.number] = submit
 
-    def assign_sequence_numbers(self, stable_seq: int) -> list[Entry]:
+    def assign_sequence_numbers(self, stable_seq: int) -> list[OrderedSegment]:
         """Assign sequence numbers to waiting segments, round-robin over the senders, until the window is full."""
-        out: list[Entry] = []
+        out: list[OrderedSegment] = []
         progress = True
         while progress:
             progress = False
@@ -533,7 +540,7 @@ class _Sequencer:
                 if submit is not None:
                     self._placed[sender] = number
                     self.last += 1
-                    out.append(Entry(self._view, self.last, sender, number, submit.kind, submit.is_last, submit.data))
+                    out.append(OrderedSegment(self._view, self.last, sender, number, submit.kind, submit.is_last, submit.data))
                     progress = True
         return out
 

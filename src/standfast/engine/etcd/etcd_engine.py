@@ -36,11 +36,11 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import LogReport, warning
 from standfast.engine.engine_contract import (
     LEASE_EXTENSION_US_MIN,
-    Congested,
-    Delivered,
+    BroadcastDelivered,
+    CongestionChanged,
     MembershipConfirmed,
+    MessagesBecameStable,
     Quorum,
-    Stable,
     View,
     ViewId,
     ViewInstalled,
@@ -202,7 +202,7 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
         self._propose_at_us: int | None = None
         self._keep_members_until_us = 0
         self._outbox = _BatchOutbox()
-        self._congestion = Congested(congested=False)
+        self._congestion = CongestionChanged(congested=False)
         self._refusal = ("", "")
 
     def _on_event(self, now_us: int, event: EtcdInput) -> None:
@@ -433,5 +433,5 @@ class EtcdEngine(ExternalEngine[EtcdInput, EtcdEffect]):
             self._outbox.on_delivered(len(batch.payloads))
         for payload in batch.payloads:
             self._count += 1
-            self._notify_client(Delivered(self.view.id, self._count, sender, payload))
-        self._notify_client(Stable(self.view.id, self._count))
+            self._notify_client(BroadcastDelivered(self.view.id, self._count, sender, payload))
+        self._notify_client(MessagesBecameStable(self.view.id, self._count))

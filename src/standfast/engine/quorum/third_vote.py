@@ -11,7 +11,7 @@ from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_contract import Quorum, View, ViewId
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote, StepOutput
+from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote, StepOutput
 from standfast.engine.quorum.votequorum import VoteQuorum
 
 QDEVICE_DECISION_TIMEOUT_US = 21 * US_PER_S
@@ -142,7 +142,7 @@ class QuorumDeviceVoteRequester:
             self._is_asked = True
             self._answer = _PENDING_ANSWER
             self._held_back_until_us = self._free_us
-            self._output.add_effect(AskThirdVote(self._free_us, self._view, self._quorum.nodes, self._peer_acked_us))
+            self._output.add_effect(RequestThirdVote(self._free_us, self._view, self._quorum.nodes, self._peer_acked_us))
             if self._held_back_until_us is not None:
                 self._output.defer_client_events()
 

@@ -34,19 +34,19 @@ from standfast.engine.embedded.cluster_reload import (
 )
 from standfast.engine.engine_effects import (
     Address,
-    ChangeSettled,
+    ConfChangeSettled,
+    ConfFileReadForPeer,
+    ConfFileValidated,
     EngineInput,
-    FileFound,
-    FileRead,
-    FilesWanted,
     NodeConfig,
-    NodesFound,
+    NodeNamesResolved,
+    PeerConfFilesRequested,
     PeerFileReceived,
-    ReadFile,
-    ReloadAsked,
+    ReadAndValidateConfFile,
+    ReadConfFileForPeer,
     ReloadedSettings,
     ReloadEnded,
-    ShowFile,
+    ReloadRequested,
 )
 from standfast.engine.packet_format import FileTransfer
 from standfast.engine.quorum_settings import QuorumSettings
@@ -56,9 +56,9 @@ from standfast.runtime.journal_file import PRIVATE_FILE_MODE, write_file
 REFUSAL_REASONS_SHOWN_MAX = 3
 CHANGED_KEYS_SHOWN_MAX = 12
 
-Answer = Callable[[int, Json], None]
+ReplySender = Callable[[int, Json], None]
 
-Step = Callable[[EngineInput], None]
+EngineInputHandler = Callable[[EngineInput], None]
 
 
 class BackgroundTasks:
@@ -208,7 +208,7 @@ class ConfigReloader:
         self._node = node
         self._source = source
         self._relog = apply_logging
-        self._read: tuple[ReadFile, ClusterConfig] | None = None
+        self._read: tuple[ReadAndValidateConfFile, ClusterConfig] | None = None
         self._ended: int | None = None
         self._former: ClusterConfig | None = None
         self._waiting: Callable[[ReloadOutcome], None] | None = None
@@ -229,7 +229,7 @@ class ConfigReloader:
         nodes, _ = self._source.settings(config)
         return tuple(address for node in nodes if node.id == self._node for address in node.addresses if address is not None)
 
-    def on_reload_request(self, caller: Caller, request: Json, step: Step, send_reply: Answer) -> None:
+    def on_reload_request(self, caller: Caller, request: Json, step: EngineInputHandler, send_reply: ReplySender) -> None:
         """Handle a tool's request to reload corosync.conf or, if the request has `text`, to replace it on all members.
 
         `send_reply` is called at once if the request is invalid, and otherwise when all members have replied.
@@ -253,7 +253,7 @@ class ConfigReloader:
     def change(
         self,
         text: str,
-        step: Step,
+        step: EngineInputHandler,
         done: Callable[[ReloadOutcome], None],
         confirm_s: int = 0,
         user: str = "a host that joins",
@@ -272,12 +272,12 @@ class ConfigReloader:
                 )
             )
 
-    async def _request_reload(self, text: str, confirm_s: int, step: Step) -> None:
+    async def _request_reload(self, text: str, confirm_s: int, step: EngineInputHandler) -> None:
         try:
             config, draft = await asyncio.to_thread(self._parse_proposed_config, text)
             if text:
                 self._changed = describe_changed_keys(await asyncio.to_thread(self._source.load, ""), config)
-            step(ReloadAsked(draft, text, confirm_s))
+            step(ReloadRequested(draft, text, confirm_s))
         except Refused as refused:
             self._send_reload_outcome(_failed_outcome(*refused.reports))
         except Exception as bug:  # Always reply, or all later reloads would be refused as "in progress".
@@ -286,11 +286,16 @@ class ConfigReloader:
             )
             raise
 
-    def perform(self, effect: ReadFile | ReloadEnded | ChangeSettled, step: Step, on_report: Callable[[Report], None]) -> None:
-        if isinstance(effect, ReadFile):
+    def perform(
+        self,
+        effect: ReadAndValidateConfFile | ReloadEnded | ConfChangeSettled,
+        step: EngineInputHandler,
+        on_report: Callable[[Report], None],
+    ) -> None:
+        if isinstance(effect, ReadAndValidateConfFile):
             self._tasks.start_task(self._read_and_stage_file(effect, step))
             return
-        if isinstance(effect, ChangeSettled):
+        if isinstance(effect, ConfChangeSettled):
             on_report(self._keep_or_roll_back_new_file(is_kept=effect.is_kept))
             return
         reports, self._ended = effect.reports, effect.number
@@ -315,7 +320,7 @@ class ConfigReloader:
             self._source.staged_path.unlink(missing_ok=True)
         return effect.reports
 
-    async def _read_and_stage_file(self, effect: ReadFile, step: Step) -> None:
+    async def _read_and_stage_file(self, effect: ReadAndValidateConfFile, step: EngineInputHandler) -> None:
         try:
             config, draft = await asyncio.to_thread(self._parse_proposed_config, effect.text)
             self.listen(self._own_addresses_in(config))
@@ -324,9 +329,11 @@ class ConfigReloader:
         except Refused as refused:
             shown = [f"{report.where}: {report.what}" if report.where else report.what for report in refused.reports]
             more = f"; and {len(shown) - REFUSAL_REASONS_SHOWN_MAX} more" if len(shown) > REFUSAL_REASONS_SHOWN_MAX else ""
-            step(FileRead(effect.number, None, "; ".join(shown[:REFUSAL_REASONS_SHOWN_MAX]) + more))
+            step(ConfFileValidated(effect.number, None, "; ".join(shown[:REFUSAL_REASONS_SHOWN_MAX]) + more))
         except OSError as fault:
-            step(FileRead(effect.number, None, f"{self._source.staged_path} cannot be written: {fault.strerror or fault}"))
+            step(
+                ConfFileValidated(effect.number, None, f"{self._source.staged_path} cannot be written: {fault.strerror or fault}")
+            )
         else:
             # Another member may have refused the change while this node was writing the new corosync.conf.
             # In that case, delete the staged file again.
@@ -334,7 +341,7 @@ class ConfigReloader:
                 self._source.staged_path.unlink(missing_ok=True)
                 return
             self._read = effect, config
-            step(FileRead(effect.number, draft))
+            step(ConfFileValidated(effect.number, draft))
 
     def _parse_proposed_config(self, text: str) -> tuple[ClusterConfig, ReloadedSettings]:
         """Parse a proposed corosync.conf: `text`, or the file on disk if `text` is empty. Raise Refused if it cannot be used.
@@ -473,7 +480,9 @@ class MemberConfigFetcher:
         self._count = 0
         self._tasks = BackgroundTasks()
 
-    def on_fetch_request(self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, send_reply: Answer) -> None:
+    def on_fetch_request(
+        self, caller: Caller, request: Json, peers: Sequence[NodeId], step: EngineInputHandler, send_reply: ReplySender
+    ) -> None:
         """Handle a tool's request for the corosync.conf of each of `peers`. Send the reply through `send_reply`."""
         if caller.uid != 0:
             refusal = error("engine.not-root", "only root may read corosync.conf of the others", "", "use sudo")
@@ -482,7 +491,7 @@ class MemberConfigFetcher:
         self._tasks.start_task(self._fetch_from_peers(caller, request, peers, step, send_reply))
 
     async def _fetch_from_peers(
-        self, caller: Caller, request: Json, peers: Sequence[NodeId], step: Step, send_reply: Answer
+        self, caller: Caller, request: Json, peers: Sequence[NodeId], step: EngineInputHandler, send_reply: ReplySender
     ) -> None:
         self._count += 1
         number = self._count
@@ -493,7 +502,7 @@ class MemberConfigFetcher:
                 missing = tuple(node for node in peers if node not in came)
                 if not missing:
                     break
-                step(FilesWanted(number, missing))
+                step(PeerConfFilesRequested(number, missing))
                 for _ in range(10):
                     await asyncio.sleep(FETCH_RETRY_INTERVAL_S / 10)
                     if len(came) == len(peers):
@@ -508,18 +517,18 @@ class MemberConfigFetcher:
         files = [{"node": each.node, "text": each.text, "fault": each.fault} for each in found]
         send_reply(caller.connection, success(request, files=files))
 
-    def perform(self, effect: ShowFile | PeerFileReceived, step: Step) -> None:
-        if isinstance(effect, ShowFile):
+    def perform(self, effect: ReadConfFileForPeer | PeerFileReceived, step: EngineInputHandler) -> None:
+        if isinstance(effect, ReadConfFileForPeer):
             self._tasks.start_task(self._send_own_file(effect, step))
         elif effect.number in self._open:
             self._open[effect.number][effect.node] = effect
 
-    async def _send_own_file(self, effect: ShowFile, step: Step) -> None:
+    async def _send_own_file(self, effect: ReadConfFileForPeer, step: EngineInputHandler) -> None:
         try:
             text, fault = await asyncio.to_thread(self._source.text), ""
         except OSError as refused:
             text, fault = "", f"{self._source.path} cannot be read: {refused.strerror or refused}"
-        step(FileFound(effect.number, effect.asker, text, fault))
+        step(ConfFileReadForPeer(effect.number, effect.asker, text, fault))
 
 
 NAME_RESOLUTION_RETRY_INTERVAL_S = 3.0
@@ -533,7 +542,7 @@ def nodes_without_address(nodes: tuple[NodeConfig, ...]) -> tuple[str, ...]:
 async def wait_for_name_resolution(
     nodes: tuple[NodeConfig, ...],
     load: Callable[[], tuple[NodeConfig, ...]],
-    step: Callable[[NodesFound], None],
+    step: Callable[[NodeNamesResolved], None],
     on_report: Callable[[Report], None],
     retry_s: float = NAME_RESOLUTION_RETRY_INTERVAL_S,
 ) -> None:
@@ -554,5 +563,5 @@ async def wait_for_name_resolution(
             if node.id in known
         )
         if found := [name for name in names if name not in nodes_without_address(nodes)]:
-            step(NodesFound(nodes))
+            step(NodeNamesResolved(nodes))
             on_report(notice("engine.names-known", f"the address of {', '.join(found)} is known now"))

@@ -31,34 +31,34 @@ from standfast.config.cluster_config import ClusterConfig
 from standfast.engine import engine_protocols
 from standfast.engine.embedded.embedded_engine import Engine
 from standfast.engine.embedded.operator_requests import OPERATOR_COMMAND_NAMES
-from standfast.engine.engine_contract import Attach, QuorumDeviceStatus, Reported
+from standfast.engine.engine_contract import AttachManager, EngineReportLogged, QuorumDeviceStatus
 from standfast.engine.engine_effects import (
     Address,
     AddressClaimed,
-    AskThirdVote,
-    ChangeSettled,
     CheckLinks,
     ClientGone,
+    ConfChangeSettled,
     DatagramReceived,
     DatagramTooLarge,
     EngineEffect,
     EngineInput,
-    Halt,
+    HaltEngine,
     KeysReloaded,
     LinkCheckResult,
-    NodesFound,
+    NodeNamesResolved,
     OperatorCommand,
     PeerFileReceived,
-    Persist,
+    PersistStateFile,
     PingAnswered,
     PortUnreachable,
-    ReadFile,
+    ReadAndValidateConfFile,
+    ReadConfFileForPeer,
     ReleaseThirdVote,
     ReloadEnded,
     Requested,
+    RequestThirdVote,
     SendDatagram,
     SendPing,
-    ShowFile,
     ToClient,
     ToKeeper,
 )
@@ -78,7 +78,7 @@ from standfast.runtime.supervisor import has_restart_marker
 class QuorumDevice(Protocol):
     """A connection to a quorum device."""
 
-    def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
+    def perform(self, effect: RequestThirdVote | ReleaseThirdVote) -> None:
         """Request or release the device's vote. The answer is delivered later, from the event loop."""
 
     async def close(self) -> None:
@@ -138,7 +138,7 @@ class EngineProcessRunner:
         self._keys = keys
         self._device_factory_for = third_vote
         self._third_vote: QuorumDevice | None = None
-        self._last_device_request: AskThirdVote | ReleaseThirdVote | None = None
+        self._last_device_request: RequestThirdVote | ReleaseThirdVote | None = None
         self._device_change = asyncio.Lock()
         self._tasks = BackgroundTasks()
         self._engine = engine
@@ -162,7 +162,7 @@ class EngineProcessRunner:
         self._client_wants_reports = False
         self._membership = ConfirmedMembership()
         self._keepers: set[HangDetectingWriter] = set()
-        self._halted: asyncio.Future[Halt] | None = None
+        self._halted: asyncio.Future[HaltEngine] | None = None
 
         self._stopping_manager: asyncio.Task[None] | None = None
         self._ring_path = run_dir / "ring.sock"
@@ -178,7 +178,7 @@ class EngineProcessRunner:
             "engine.invite": joining.issue_join_token,
         }
 
-    async def run(self) -> Halt:
+    async def run(self) -> HaltEngine:
         """Run until the engine halts, and return the reason."""
         loop = asyncio.get_running_loop()
         self._halted = loop.create_future()
@@ -294,9 +294,9 @@ class EngineProcessRunner:
                     await asyncio.Future()
         what = "the engine is stopping although the manager is still running"
         why = "the manager goes on stopping this node's resources, and the other nodes treat this node as lost"
-        self._halt(Halt(warning("engine.stopped-first", what, why, "next time, stop the manager first: crm cluster stop")))
+        self._halt(HaltEngine(warning("engine.stopped-first", what, why, "next time, stop the manager first: crm cluster stop")))
 
-    def on_nodes_resolved(self, nodes: NodesFound) -> None:
+    def on_nodes_resolved(self, nodes: NodeNamesResolved) -> None:
         """Pass newly resolved addresses of other nodes to the engine."""
         self._step_engine(nodes)
 
@@ -318,21 +318,21 @@ class EngineProcessRunner:
                     asyncio.get_running_loop().call_soon(self._step_engine, LinkCheckResult(isolation_reason()))
                 case LogReport(report):
                     self._log_and_forward_report(report)
-                case Persist(name, data):
+                case PersistStateFile(name, data):
                     if not self._write_state_file(name, data):
                         return
-                case AskThirdVote() | ReleaseThirdVote():
+                case RequestThirdVote() | ReleaseThirdVote():
                     self._send_to_quorum_device(effect)
-                case ShowFile() | PeerFileReceived():
+                case ReadConfFileForPeer() | PeerFileReceived():
                     self._compared.perform(effect, self._step_engine)
-                case ReadFile() | ReloadEnded() | ChangeSettled():
+                case ReadAndValidateConfFile() | ReloadEnded() | ConfChangeSettled():
                     self._perform_reload_effect(effect)
-                case Halt():
+                case HaltEngine():
                     self._halt(effect)
 
-    def _perform_reload_effect(self, effect: ReadFile | ReloadEnded | ChangeSettled) -> None:
+    def _perform_reload_effect(self, effect: ReadAndValidateConfFile | ReloadEnded | ConfChangeSettled) -> None:
         self._reloading.perform(effect, self._step_engine, self._log_and_forward_report)
-        if not isinstance(effect, ReadFile):
+        if not isinstance(effect, ReadAndValidateConfFile):
             self._tasks.start_task(self._open_or_close_quorum_device(self._reloading.config))
             try:
                 self._move_links_to_addresses(self._reloading.own_addresses())
@@ -351,7 +351,7 @@ class EngineProcessRunner:
                 removed, self._third_vote = self._third_vote, None
                 await removed.close()
 
-    def _send_to_quorum_device(self, request: AskThirdVote | ReleaseThirdVote) -> None:
+    def _send_to_quorum_device(self, request: RequestThirdVote | ReleaseThirdVote) -> None:
         # A reload of corosync.conf may be adding a quorum device that is not connected yet.
         # Keep the latest vote request, so that `_open_quorum_device` can send it to the new device.
         self._last_device_request = request
@@ -450,11 +450,11 @@ class EngineProcessRunner:
         except OSError as fault:
             what = f"cannot write {self._state_dir / name}: this node leaves the cluster"
             remedy = "free space or repair the disk, then start again"
-            self._halt(Halt(error("engine.state-not-written", what, fault.strerror or str(fault), remedy)))
+            self._halt(HaltEngine(error("engine.state-not-written", what, fault.strerror or str(fault), remedy)))
             return False
         return True
 
-    def _halt(self, halt: Halt) -> None:
+    def _halt(self, halt: HaltEngine) -> None:
         if self._halted is not None and not self._halted.done():
             self._halted.set_result(halt)
 
@@ -470,7 +470,7 @@ class EngineProcessRunner:
                 for body in buffer.feed(data):
                     if self._client is writer:
                         request = engine_protocols.decode_request(body)
-                        if isinstance(request, Attach):
+                        if isinstance(request, AttachManager):
                             self._client_wants_reports = request.wants_reports
                         self._step_engine(Requested(request))
         except (ConnectionError, Malformed) as fault:
@@ -503,7 +503,7 @@ class EngineProcessRunner:
         """Log the report, and forward it to the manager for the cluster's history."""
         self._log(report)
         if self._client_wants_reports:
-            self._send_to_manager(engine_protocols.encode_event(Reported(report)))
+            self._send_to_manager(engine_protocols.encode_event(EngineReportLogged(report)))
 
     # ---- the address keeper --------------------------------------------------------------------------------------
 

@@ -19,7 +19,15 @@ from standfast.config.authkey_check import KEY_BYTES_DEFAULT
 from standfast.config.corosync_conf_edit import with_node_added, with_replaced_node
 from standfast.engine.embedded.links.encryption import AuthKey, KeyRing
 from standfast.host.secret_files import load_cluster_key
-from standfast.joining.join_exchange import Admit, Admitted, JoinInput, JoinServer, Received, Save, SendTo
+from standfast.joining.join_exchange import (
+    AdmissionFinished,
+    AdmitHost,
+    JoinDatagramReceived,
+    JoinInput,
+    JoinServer,
+    SaveJoinTokens,
+    SendJoinDatagram,
+)
 from standfast.joining.join_messages import JoinPackage
 from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, NEW_TOKEN_REMEDY, Address, Invitations
 from standfast.runtime.api_server import Caller, Json, failure, success
@@ -92,26 +100,26 @@ class JoinServerIo:
     def on_datagram(self, sock: socket.socket, source: Address, data: bytes) -> None:
         """Handle a datagram from a host that wants to join."""
         self._socket = sock
-        self._step_join_server(Received(source, data))
+        self._step_join_server(JoinDatagramReceived(source, data))
 
     def _step_join_server(self, event: JoinInput) -> None:
         for effect in self._server.step(time.monotonic_ns() // 1000, _now_s(), event):
             match effect:
-                case SendTo(address, data):
+                case SendJoinDatagram(address, data):
                     if self._socket is not None:
                         with contextlib.suppress(OSError):  # Treat an error as packet loss. The joining host retries.
                             self._socket.sendto(data, address)
-                case Save(data):
+                case SaveJoinTokens(data):
                     try:
                         write_file(self._path, data)
                     except OSError as fault:
                         self._log(error("join.not-stored", f"cannot write {self._path}", fault.strerror or str(fault)))
                 case LogReport(report):
                     self._log(report)
-                case Admit():
+                case AdmitHost():
                     self._tasks.start_task(self._admit_joining_host(effect))
 
-    async def _admit_joining_host(self, admission: Admit) -> None:
+    async def _admit_joining_host(self, admission: AdmitHost) -> None:
         """Add the joining host to the nodelist, and then send that host corosync.conf and the cluster key.
 
         The nodelist stays unchanged if an earlier attempt has already added the host.
@@ -119,24 +127,26 @@ class JoinServerIo:
         name = admission.request.name
         if admission.request.is_replacing and not admission.node and name in self.running():
             why, remedy = "a host can only replace one that is gone", "stop it there first: crm cluster stop"
-            self._step_join_server(Admitted(admission.number, None, (error("join.running", f"{name} is running", why, remedy),)))
+            self._step_join_server(
+                AdmissionFinished(admission.number, None, (error("join.running", f"{name} is running", why, remedy),))
+            )
             return
         try:
             text, package = await asyncio.to_thread(
                 self._prepare_admission, admission
             )  # Use a thread, because resolving the host names in corosync.conf can take seconds.
         except Refused as refused:
-            self._step_join_server(Admitted(admission.number, None, refused.reports))
+            self._step_join_server(AdmissionFinished(admission.number, None, refused.reports))
         except (OSError, ValueError) as fault:
             report = error("join.unreadable-file", f"{self._source.path} cannot be read", str(fault))
-            self._step_join_server(Admitted(admission.number, None, (report,)))
+            self._step_join_server(AdmissionFinished(admission.number, None, (report,)))
         else:
             if text:
                 self.change(text, lambda outcome: self._on_nodelist_changed(admission, outcome))
             else:
                 self._step_join_server(package)
 
-    def _prepare_admission(self, admission: Admit) -> tuple[str, Admitted]:
+    def _prepare_admission(self, admission: AdmitHost) -> tuple[str, AdmissionFinished]:
         """Return the text of corosync.conf with the joining host added, and the files to send to that host.
 
         The text is "" if the host is already listed. The files are read now, so that a read error occurs before the nodelist
@@ -154,24 +164,24 @@ class JoinServerIo:
         after = edit(text, config, request.name, admission.address, request.addresses)
         return "" if after == text else after, self._files_for_joining_host(admission, request.name)
 
-    def _on_nodelist_changed(self, admission: Admit, outcome: ReloadOutcome) -> None:
+    def _on_nodelist_changed(self, admission: AdmitHost, outcome: ReloadOutcome) -> None:
         if not outcome.is_applied:
-            self._step_join_server(Admitted(admission.number, None, outcome.reports))
+            self._step_join_server(AdmissionFinished(admission.number, None, outcome.reports))
             return
         try:
             self._step_join_server(self._files_for_joining_host(admission, admission.request.name))
         except (Refused, OSError) as fault:
             report = error("join.failed", "the cluster has the new node, but its files cannot be read", str(fault), "join again")
-            self._step_join_server(Admitted(admission.number, None, (report,)))
+            self._step_join_server(AdmissionFinished(admission.number, None, (report,)))
 
-    def _files_for_joining_host(self, admission: Admit, node: str) -> Admitted:
+    def _files_for_joining_host(self, admission: AdmitHost, node: str) -> AdmissionFinished:
         key = b""
         if self._keys is not None:
             if self._keys.next.exists():
                 remedy = "finish that first: crm cluster rotate-key"
                 raise Refused(error("join.key-changes", "the cluster's key is being changed", "", remedy))
             key = self._keys.load_key_ring().send.secret_bytes()
-        return Admitted(admission.number, JoinPackage(node, self._source.path.read_text(encoding="utf-8"), key))
+        return AdmissionFinished(admission.number, JoinPackage(node, self._source.path.read_text(encoding="utf-8"), key))
 
 
 def archive_files_of_removed_node(files: Iterable[Path]) -> Report:

@@ -26,7 +26,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.report import LogReport, Refused, Report, error
 from standfast.engine.engine_contract import QuorumDeviceStatus
-from standfast.engine.engine_effects import AskThirdVote, ReleaseThirdVote
+from standfast.engine.engine_effects import ReleaseThirdVote, RequestThirdVote
 from standfast.engine.quorum import qnetd_client as qnetd
 from standfast.engine.quorum.qnetd_client import QnetdClient
 from standfast.engine.quorum.qnetd_messages import QnetdRingId
@@ -78,10 +78,10 @@ class QnetdConnection:
         self._context_ns = 0
         self._no_context = ""
 
-    def perform(self, effect: AskThirdVote | ReleaseThirdVote) -> None:
+    def perform(self, effect: RequestThirdVote | ReleaseThirdVote) -> None:
         ring = QnetdRingId(effect.view.coordinator, effect.view.seq)
         event: qnetd.ClientInput
-        if isinstance(effect, AskThirdVote):
+        if isinstance(effect, RequestThirdVote):
             is_serving = bool(HeldAddressesFile(self._run_dir).read())
             alone = Membership(ring, (self._identity.node,), effect.nodes)
             event = qnetd.PeerLost(alone, effect.free_us, is_serving, effect.peer_acked_us)

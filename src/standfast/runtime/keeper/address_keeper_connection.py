@@ -34,7 +34,7 @@ from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.message_frames import FrameBuffer, MessageFrameCodec
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import Report, notice
-from standfast.engine.engine_contract import Reported
+from standfast.engine.engine_contract import EngineReportLogged
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
@@ -55,11 +55,18 @@ REQUEST_FRAMING = MessageFrameCodec(
     FRAME_BYTES_MAX,
 )
 ANSWER_FRAMING = MessageFrameCodec(
-    (NativeOperationDone, NativeResourceStateChanged, LateLeaseRenewalCount, Reported, TakeoverExpected, ClusterLinkState),
+    (
+        NativeOperationDone,
+        NativeResourceStateChanged,
+        LateLeaseRenewalCount,
+        EngineReportLogged,
+        TakeoverExpected,
+        ClusterLinkState,
+    ),
     FRAME_BYTES_MAX,
 )
 Request = KeeperRequest | ConfirmedMembership
-Answer = KeeperAnswer | LateLeaseRenewalCount | Reported
+Answer = KeeperAnswer | LateLeaseRenewalCount | EngineReportLogged
 
 RECONNECT_INTERVAL_S = 0.05
 KEEPER_START_DELAY_S = 2.0

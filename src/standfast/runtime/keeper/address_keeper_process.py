@@ -32,7 +32,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport, Report, error
-from standfast.engine.engine_contract import Reported
+from standfast.engine.engine_contract import EngineReportLogged
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.runtime.keeper.address_keeper_connection import (
@@ -155,7 +155,7 @@ class AddressKeeperProcessRunner:
         """Log the report, and forward it to the manager for the cluster's history."""
         self._log(report)
         if self._reported_late_renewals is not None and self._manager is not None:
-            self._manager.write(ANSWER_FRAMING.encode(Reported(report)))
+            self._manager.write(ANSWER_FRAMING.encode(EngineReportLogged(report)))
 
     def _perform(self, effects: tuple[KeeperEffect, ...]) -> None:
         assert self._network is not None

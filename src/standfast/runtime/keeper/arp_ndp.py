@@ -212,10 +212,10 @@ def _parse_nd_claim(frame: bytes) -> tuple[str, bytes, str] | None:
 
 _LD_W, _LD_H, _LD_B = 0x20, 0x28, 0x30  # BPF opcodes that load a word, half word or byte from an absolute offset.
 _JEQ, _RET = 0x15, 0x06
-Instruction = tuple[int, int, int, int]
+BpfInstruction = tuple[int, int, int, int]
 
 
-def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
+def arp_filter(ips: tuple[str, ...]) -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts ARP frames sent from one of `ips`, and ARP probes for one of `ips`."""
     words = [int(IPv4Address(ip)) for ip in ips[:BPF_FILTER_IPS_MAX]]
     if len(words) < len(ips):
@@ -225,7 +225,7 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     # If the sender is 0.0.0.0 (an ARP probe), the program compares the target IP instead.
     # All other frames are rejected.
     accept = 2 * n + 4
-    program: list[Instruction] = [(_LD_W, 0, 0, 28)]
+    program: list[BpfInstruction] = [(_LD_W, 0, 0, 28)]
     program += [(_JEQ, accept - at - 1, 0, word) for at, word in enumerate(words, 1)]
     program.append((_JEQ, 0, accept - 1 - (n + 1) - 1, 0))
     program.append((_LD_W, 0, 0, 38))
@@ -234,23 +234,23 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
     return tuple(program)
 
 
-def netlink_address_change_filter(ips: tuple[str, ...]) -> tuple[Instruction, ...]:
+def netlink_address_change_filter(ips: tuple[str, ...]) -> tuple[BpfInstruction, ...]:
     """Return a BPF program for a netlink socket that accepts only messages about these IPv4 addresses.
 
     The program reads the address at a fixed offset. That works because Linux puts IFA_ADDRESS first (see inet_fill_ifaddr).
     """
-    program: list[Instruction] = [(_LD_W, 0, 0, 28)]
+    program: list[BpfInstruction] = [(_LD_W, 0, 0, 28)]
     for ip in ips:
         program += [(_JEQ, 0, 1, int(IPv4Address(ip))), (_RET, 0, 0, 0xFFFF)]
     return (*program, (_RET, 0, 0, 0))
 
 
-def accept_all_filter() -> tuple[Instruction, ...]:
+def accept_all_filter() -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts every frame of the socket's Ethernet type."""
     return ((_RET, 0, 0, 0xFFFF),)
 
 
-def nd_filter() -> tuple[Instruction, ...]:
+def nd_filter() -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts all neighbour solicitations and advertisements.
 
     IPv6 addresses are four words long, so they are compared later, in Python.
@@ -266,19 +266,19 @@ def nd_filter() -> tuple[Instruction, ...]:
     )
 
 
-def echo_reply_filter() -> tuple[Instruction, ...]:
+def echo_reply_filter() -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts ICMP echo replies (type 0)."""
     return ((_LD_B, 0, 0, 23), (_JEQ, 0, 3, _ICMP), (_LD_B, 0, 0, 34), (_JEQ, 0, 1, 0), (_RET, 0, 0, 0xFFFF), (_RET, 0, 0, 0))
 
 
-def failover_ip_traffic_filter(ips: tuple[str, ...], version: int) -> tuple[Instruction, ...]:
+def failover_ip_traffic_filter(ips: tuple[str, ...], version: int) -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts packets sent to one of `ips`, truncated to their headers.
 
     `version` is 4 or 6. For IPv4, the program also accepts ICMP echo replies. For IPv6, it compares only the last 32 bits of
     each address.
     """
     words = [int(ip) & 0xFFFF_FFFF for ip in map(ip_address, ips) if ip.version == version][:BPF_FILTER_IPS_MAX]
-    program: list[Instruction] = [(_LD_W, 0, 0, 30 if version == 4 else 50)]
+    program: list[BpfInstruction] = [(_LD_W, 0, 0, 30 if version == 4 else 50)]
     for word in words:
         program += [(_JEQ, 0, 1, word), (_RET, 0, 0, 64)]
     return (*program, *(echo_reply_filter() if version == 4 else ((_RET, 0, 0, 0),)))
@@ -291,7 +291,7 @@ def destination_ip_of_frame(frame: bytes) -> str:
     return str(IPv6Address(frame[38:54])) if len(frame) >= 54 and frame[12:14] == b"\x86\xdd" else ""
 
 
-def attach_filter(sock: socket.socket, program: tuple[Instruction, ...]) -> None:
+def attach_filter(sock: socket.socket, program: tuple[BpfInstruction, ...]) -> None:
     code = b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
     buffer = ctypes.create_string_buffer(code, len(code))
     sock.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HL", len(program), ctypes.addressof(buffer)))
@@ -300,7 +300,7 @@ def attach_filter(sock: socket.socket, program: tuple[Instruction, ...]) -> None
 # ---- the sockets ----------------------------------------------------------------------------------------------------
 
 
-def open_packet_socket(interface: str, ether_type: int, program: tuple[Instruction, ...]) -> socket.socket:
+def open_packet_socket(interface: str, ether_type: int, program: tuple[BpfInstruction, ...]) -> socket.socket:
     """Open a packet socket for one Ethernet type on one interface, with the BPF filter `program`. Raises OSError."""
     # Protocol 0 keeps the socket from receiving frames until its filter is attached and it is bound.
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, 0)

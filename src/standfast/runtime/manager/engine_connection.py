@@ -22,7 +22,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Report, Severity, warning
 from standfast.engine import engine_protocols
-from standfast.engine.engine_contract import Attach, ClientRequest, Congested, Leave
+from standfast.engine.engine_contract import AttachManager, ClientRequest, CongestionChanged, LeaveCluster
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 
@@ -42,7 +42,7 @@ def connect_to_engine_before_imports(run_dir: Path) -> socket.socket | None:
     line = socket.socket(socket.AF_UNIX)
     try:
         line.connect(str(run_dir / ENGINE_SOCKET_NAME))
-        line.sendall(engine_protocols.encode_request(Attach()))
+        line.sendall(engine_protocols.encode_request(AttachManager()))
     except OSError:
         line.close()
         return None
@@ -74,11 +74,11 @@ class EngineConnection:
                 continue
             told = False
             self._writer = writer
-            attach = Attach(wants_reports=True, wants_lost=True, accepts_fewer_confirmations=True)
+            attach = AttachManager(wants_reports=True, wants_lost=True, accepts_fewer_confirmations=True)
             writer.write(engine_protocols.encode_request(attach))
             # Reset the congestion state for the new connection.
             # The event also tells the manager that an engine is running, even before the first membership arrives.
-            said(Congested(congested=False))
+            said(CongestionChanged(congested=False))
             reason = "the engine closed it"
             buffer = engine_protocols.FrameBuffer()
             try:
@@ -94,7 +94,7 @@ class EngineConnection:
     def say(self, request: ClientRequest) -> None:
         if self._writer is None:
             return
-        if isinstance(request, Leave) and self._leaving_supervisor_pidfd is None:
+        if isinstance(request, LeaveCluster) and self._leaving_supervisor_pidfd is None:
             self._leaving_supervisor_pidfd = _open_engine_supervisor_pidfd(self._writer)
         self._writer.write(engine_protocols.encode_request(request))
 

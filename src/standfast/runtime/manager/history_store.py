@@ -20,7 +20,7 @@ from standfast.history.history_entries import (
     SCHEMA_SQL_STATEMENTS,
     SELECT_ENTRIES_SQL,
     STORE_FORMAT_VERSION,
-    Row,
+    EntryRow,
 )
 
 ENTRIES_WRITTEN_BETWEEN_PRUNES = 500
@@ -117,7 +117,7 @@ class HistoryStore:
         """Clear the note that this node may have lost history entries, once the other members have sent them back."""
         self._db.execute("DELETE FROM gap")
 
-    def add(self, rows: Iterable[Row], now_us: int) -> None:
+    def add(self, rows: Iterable[EntryRow], now_us: int) -> None:
         """Insert the rows, and skip those that are already stored."""
         listed = list(rows)
         with self._transaction():
@@ -141,12 +141,12 @@ class HistoryStore:
     def last_entry_number_by_node(self) -> dict[str, int]:
         return dict(self._db.execute("SELECT node, max(number) FROM entry GROUP BY node"))
 
-    def node_rows_after_number(self, node: str, number: int, limit: int) -> tuple[Row, ...]:
+    def node_rows_after_number(self, node: str, number: int, limit: int) -> tuple[EntryRow, ...]:
         """Return up to `limit` of the node's entries with a number above `number`, in ascending order."""
         query = "SELECT node, number, at_us, kind, facts FROM entry WHERE node = ? AND number > ? ORDER BY number LIMIT ?"
         return tuple(self._db.execute(query, (node, number, limit)))
 
-    def rows_between(self, since_us: int, until_us: int, limit: int) -> list[Row]:
+    def rows_between(self, since_us: int, until_us: int, limit: int) -> list[EntryRow]:
         """Return the newest `limit` entries in the time range, oldest first."""
         return list(self._db.execute(SELECT_ENTRIES_SQL, (since_us, until_us, limit)))[::-1]
 

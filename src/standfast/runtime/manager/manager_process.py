@@ -1,7 +1,7 @@
 """The I/O of the manager process: feeds events to the manager's decision logic, and performs the effects that it returns.
 
-No change is made known before it is on disk. After a `Store` effect, messages to the cluster engine and to clients wait until
-the journal is synced. Only status replies do not wait.
+No change is made known before it is on disk. After a `WriteJournalData` effect, messages to the cluster engine and to
+clients wait until the journal is synced. Only status replies do not wait.
 
 A separate process, the address keeper, holds the failover IPs. With Corosync or etcd, the manager forwards the confirmed
 membership to the address keeper.
@@ -43,7 +43,7 @@ from standfast.controller import node_commands
 from standfast.controller import node_effects as fx
 from standfast.controller.secret_exchange import SecretExchange
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
-from standfast.engine.engine_contract import ClientEvent, Reported
+from standfast.engine.engine_contract import ClientEvent, EngineReportLogged
 from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
@@ -52,7 +52,13 @@ from standfast.host.sbd_host import read_watcher_state
 from standfast.openstack.openstack_effects import CallCloudApi
 from standfast.openstack.openstack_node import ReadCloudIdentity
 from standfast.processes.manager import ManagerEventRouter
-from standfast.remote.remote_effects import CloseConnection, ForLine, ManagerRepliedToTool, OpenConnection, WriteToConnection
+from standfast.remote.remote_effects import (
+    CloseConnection,
+    ConnectionEffect,
+    ManagerRepliedToTool,
+    OpenConnection,
+    WriteToConnection,
+)
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
@@ -156,12 +162,12 @@ class ManagerProcessRunner:
         log_file = node.settings.agents.log_file if node.settings.agents else ""
         self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file)
 
-    async def run(self) -> fx.Stop:
+    async def run(self) -> fx.ExitManager:
         """Run until the node stops, and return its final Stop effect."""
         self._loop = asyncio.get_running_loop()
-        self._stopped: asyncio.Future[fx.Stop] = self._loop.create_future()
+        self._stopped: asyncio.Future[fx.ExitManager] = self._loop.create_future()
         for signal_number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(signal_number, self._handle_manager_event, fx.Terminate())
+            self._loop.add_signal_handler(signal_number, self._handle_manager_event, fx.TerminationRequested())
 
         self._processes = OperationProcesses(self._handle_manager_event, runner=self._runner)
         self._services = ServiceHealthChecker(self._handle_manager_event)
@@ -236,7 +242,7 @@ class ManagerProcessRunner:
             match effect:
                 case fx.ToEngine(request):
                     self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, request))
-                case fx.Answer():
+                case fx.ReplyToClient():
                     self._send_api_reply(effect)
                 case fx.ToKeeper(request):
                     self._keeper.send(request)
@@ -245,7 +251,7 @@ class ManagerProcessRunner:
                     self._perform_agent_effect(effect)
                 case SetTimer():
                     self._set_timer(effect)
-                case fx.Store():
+                case fx.WriteJournalData():
                     self._write_to_journal(effect)
                 case fx.AskPlan() | fx.Document() | fx.Follow() | fx.PreparePlans():
                     self._planner.send(effect)
@@ -263,7 +269,7 @@ class ManagerProcessRunner:
                     self._log(report)
                 case fx.SaveDroppedCib(name, data):
                     self._save_discarded_cib(name, data)
-                case fx.Stop():
+                case fx.ExitManager():
                     if not self._stopped.done():
                         self._stopped.set_result(effect)
 
@@ -278,7 +284,7 @@ class ManagerProcessRunner:
     def _send_outbound_request(self, request: fx.OutboundRequest) -> None:
         if isinstance(request, ProbeTcpService):
             self._services.start_check(request)
-        elif isinstance(request, ForLine):
+        elif isinstance(request, ConnectionEffect):
             self._remote.perform(request)
         elif isinstance(request, ForwardToolRequestToManager):
             self._loop.call_soon(
@@ -287,7 +293,7 @@ class ManagerProcessRunner:
         else:
             self._cloud.perform(request)
 
-    def _send_api_reply(self, answer: fx.Answer) -> None:
+    def _send_api_reply(self, answer: fx.ReplyToClient) -> None:
         send: Callable[[], object] = partial(self._api.send, answer.connection, answer.message)
         if answer.connection < 0:  # A negative connection number marks a reply to a tool on a Pacemaker Remote host.
             send = partial(
@@ -305,7 +311,7 @@ class ManagerProcessRunner:
 
     # ---- disk ----------------------------------------------------------------------------------------------------
 
-    def _write_to_journal(self, effect: fx.Store) -> None:
+    def _write_to_journal(self, effect: fx.WriteJournalData) -> None:
         self._journal.store(effect)
         if self._cib_copy is not None:
             self._cib_copy.on_journal_record(effect.data)
@@ -376,7 +382,7 @@ class ManagerProcessRunner:
                 await asyncio.sleep(DRILL_RETRY_S)
 
     def _on_engine_event(self, event: ClientEvent) -> None:
-        if isinstance(event, Reported):
+        if isinstance(event, EngineReportLogged):
             self._history.on_report(event.report)
             self._proof.on_engine_report(event.report)
             return
@@ -402,7 +408,7 @@ class ManagerProcessRunner:
     def _on_keeper_answer(self, answer: KeeperAnswer) -> None:
         if isinstance(answer, LateLeaseRenewalCount):
             self._late_renewals = answer.count
-        elif isinstance(answer, Reported):
+        elif isinstance(answer, EngineReportLogged):
             self._history.on_report(answer.report)
         else:
             self._tickler.on_keeper_answer(answer)
@@ -493,7 +499,7 @@ FAILED_DISK_RETRY_INTERVAL_S = 5.0
 WRITE_LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0)
 
 
-OutgoingEffect = fx.ToEngine | fx.Answer
+OutgoingEffect = fx.ToEngine | fx.ReplyToClient
 
 
 class JournalWriter:
@@ -520,7 +526,7 @@ class JournalWriter:
         self._tell = on_report
         self._was_disk_full = False
         self._disk = ThreadPoolExecutor(1, "journal", initializer=inherit_main_thread_priority)
-        self._waiting: deque[fx.Store | tuple[OutgoingEffect, Callable[[], object]]] = deque()
+        self._waiting: deque[fx.WriteJournalData | tuple[OutgoingEffect, Callable[[], object]]] = deque()
         self._is_busy = False
         self.durations = DurationHistogram(WRITE_LATENCY_BUCKETS_S)
         """A histogram of the durations of journal writes, including fsync."""
@@ -530,7 +536,7 @@ class JournalWriter:
         if self._journal.fault:
             self._on_disk_failed(self._journal.fault)
 
-    def store(self, effect: fx.Store) -> None:
+    def store(self, effect: fx.WriteJournalData) -> None:
         """Queue a journal write, and start it if no other write is running. Drop it if the disk has failed."""
         if self._is_lost:
             return
@@ -554,7 +560,7 @@ class JournalWriter:
 
     def _write(self) -> None:
         self._is_busy = True
-        stores = [entry for entry in self._waiting if isinstance(entry, fx.Store)]
+        stores = [entry for entry in self._waiting if isinstance(entry, fx.WriteJournalData)]
         done = asyncio.get_running_loop().run_in_executor(self._disk, _write_batch, self._journal, stores)
         count = len(self._waiting)
         done.add_done_callback(lambda written: self._on_write_done(written, count))
@@ -572,17 +578,17 @@ class JournalWriter:
         self._was_disk_full = self._journal.is_disk_full
         while self._waiting:
             entry = self._waiting[0]
-            if isinstance(entry, fx.Store) and count <= 0:
+            if isinstance(entry, fx.WriteJournalData) and count <= 0:
                 self._write()
                 return
             self._waiting.popleft()
             count -= 1
-            if not isinstance(entry, fx.Store):
+            if not isinstance(entry, fx.WriteJournalData):
                 entry[1]()
         self._is_busy = False
 
     def _on_disk_failed(self, reason: str) -> None:
-        held = tuple(entry[0] for entry in self._waiting if not isinstance(entry, fx.Store))
+        held = tuple(entry[0] for entry in self._waiting if not isinstance(entry, fx.WriteJournalData))
         self._waiting.clear()
         self._is_busy, self._is_lost = False, True
         self._retry = asyncio.get_running_loop().call_later(FAILED_DISK_RETRY_INTERVAL_S, self._try_reopening_journal)
@@ -607,7 +613,7 @@ def _disk_full_report(path: Path) -> Report:
     return warning("manager.disk-full", what, why, f"free space: df {quoted(path.parent)}")
 
 
-def _write_batch(journal: JournalFile, stores: Sequence[fx.Store]) -> float:
+def _write_batch(journal: JournalFile, stores: Sequence[fx.WriteJournalData]) -> float:
     """Write a batch of changes to the journal with a single fsync, and return how many seconds that took.
 
     If one of `stores` rewrites the whole journal, those before it are skipped.

@@ -19,7 +19,7 @@ import msgspec
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Report, notice
 from standfast.compat.status_text import mark_prediction_if_outdated
-from standfast.controller.node_effects import Answer, FailureProofUpdated, NodeEffect
+from standfast.controller.node_effects import FailureProofUpdated, NodeEffect, ReplyToClient
 from standfast.runtime.api_server import Json
 from standfast.runtime.manager.background_job import BackgroundJob, JobResult
 from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
@@ -120,7 +120,7 @@ class FailureSimulationJob:
         Cancel a running simulation if the cluster has become busy.
         """
         for effect in effects:
-            if isinstance(effect, Answer) and effect.connection == RECORDER_API_CONNECTION_ID:
+            if isinstance(effect, ReplyToClient) and effect.connection == RECORDER_API_CONNECTION_ID:
                 if self._schedule.on_cluster_event(time.monotonic(), effect.message.get("event", {})):
                     self._job.cancel()
                 self._start_simulation_when_due()

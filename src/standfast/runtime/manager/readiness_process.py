@@ -19,7 +19,7 @@ from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.node_attributes import READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import Report, warning
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH
-from standfast.controller.node_effects import Answer, NodeEffect
+from standfast.controller.node_effects import NodeEffect, ReplyToClient
 from standfast.executor.agent_environment import Settings
 from standfast.processes.manager import ManagerStartupSettings
 from standfast.runtime.manager.background_job import BackgroundJob, JobResult
@@ -88,7 +88,7 @@ class ReadinessTestJob:
         Cancel running tests if the cluster has become busy.
         """
         for effect in effects:
-            if isinstance(effect, Answer) and effect.connection == RECORDER_API_CONNECTION_ID:
+            if isinstance(effect, ReplyToClient) and effect.connection == RECORDER_API_CONNECTION_ID:
                 event = effect.message.get("event", {})
                 if event.get("kind") != "cib" and self._schedule.on_cluster_event(time.monotonic(), event):
                     self._job.cancel()

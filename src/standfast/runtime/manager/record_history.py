@@ -29,15 +29,15 @@ from standfast.base.secret_values import masked_text
 from standfast.cib import access_control_lists
 from standfast.cib.access_control_lists import is_restricted_by_acls
 from standfast.client.daemon_connection import Connection
-from standfast.controller.node_effects import Answer, ClientRequested, EngineEvent, NodeEffect, NodeInput, Stop
-from standfast.engine.engine_contract import Broadcast, Delivered, ViewInstalled
+from standfast.controller.node_effects import ClientRequested, EngineEvent, ExitManager, NodeEffect, NodeInput, ReplyToClient
+from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ViewInstalled
 from standfast.executor.agent_metadata import printable_line
 from standfast.history import entry_exchange
 from standfast.history.history_entries import (
     ENTRIES_MAX,
     Entry,
+    EntryRow,
     NodeLossTimestamps,
-    Row,
     entry_from_row,
     entry_to_row,
     summarize_cib_change,
@@ -136,7 +136,7 @@ class HistoryRecorder:
     def _record_manager_step(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
         now_us = _now_us()
         match event:
-            case EngineEvent(Delivered(payload=payload)):
+            case EngineEvent(BroadcastDelivered(payload=payload)):
                 if payload.startswith(entry_exchange.HISTORY_MESSAGE_PREFIX):
                     self._on_peer_message(payload)
             case EngineEvent(ViewInstalled(view=view)):
@@ -162,7 +162,7 @@ class HistoryRecorder:
 
     def _on_effect(self, now_us: int, effect: NodeEffect) -> None:
         match effect:
-            case Answer(connection, message):
+            case ReplyToClient(connection, message):
                 self._record_api_reply_or_event(now_us, connection, message)
             case RunAgent(run=run, argv=argv, resource=resource) if resource:
                 self._runs[run] = (resource, argv[-1])
@@ -170,7 +170,7 @@ class HistoryRecorder:
                     del self._runs[next(iter(self._runs))]
             case LogReport(report):
                 self.on_report(report)
-            case Stop(_, report):
+            case ExitManager(_, report):
                 self._write("ended", {"reason": report.as_one_line()})
 
     def on_report(self, report: Report) -> None:
@@ -354,7 +354,7 @@ class HistoryRecorder:
         said = self._exchange.step(_now_us())
         if had_gap and not self._exchange.is_missing_own_entries:
             self._run_in_store_thread(self._store.mark_own_entries_recovered).add_done_callback(self._did_write_succeed)
-        if isinstance(said, entry_exchange.Holdings):
+        if isinstance(said, entry_exchange.HighestEntryNumbers):
             self._broadcast_message(said)
         elif said is not None:
             node, after = said
@@ -366,7 +366,7 @@ class HistoryRecorder:
         if not self._exchange.is_in_sync:
             self._set_timer("exchange", ENTRY_EXCHANGE_INTERVAL_S, self._sync_entries_with_peers)
 
-    def _read_entry_batch(self, node: str, after_number: int) -> entry_exchange.Part:
+    def _read_entry_batch(self, node: str, after_number: int) -> entry_exchange.EntryBatch:
         rows = self._store.node_rows_after_number(node, after_number, entry_exchange.BATCH_ROWS_MAX)
         return entry_exchange.build_entry_batch(self._controller.identity.id, node, after_number, rows)
 
@@ -379,7 +379,7 @@ class HistoryRecorder:
             return
         try:
             message = entry_exchange.decode(payload)
-            rows: tuple[Row, ...] = self._exchange.on_message(message) if message is not None else ()
+            rows: tuple[EntryRow, ...] = self._exchange.on_message(message) if message is not None else ()
             for row in rows:
                 entry_from_row(row)
         except Malformed:
@@ -448,7 +448,7 @@ class HistoryRecorder:
         return {"on_their_way": [managers.name(node) for node in lacking], "out_of_reach": [managers.name(node) for node in away]}
 
 
-def _history_query_reply(request: Json, future: asyncio.Future[list[Row]], nodes_with_missing_entries: Json) -> Json:
+def _history_query_reply(request: Json, future: asyncio.Future[list[EntryRow]], nodes_with_missing_entries: Json) -> Json:
     if future.cancelled() or (fault := future.exception()) is not None:
         why = "" if future.cancelled() else str(fault)
         return failure(request, warning("history.unreadable", "the history cannot be read", why, "check the disk"))

@@ -20,7 +20,7 @@ from standfast.cib import access_control_lists
 from standfast.controller import cib_queries, resource_log
 from standfast.controller.controller import Controller
 from standfast.controller.resource_log import LogReply, LogRequest
-from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered
+from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent
 from standfast.host import secret_files
 from standfast.runtime.api_server import Caller, Json, failure, success
 
@@ -76,7 +76,7 @@ class ResourceLogServer:
         self._send(LogRequest(target, token, resource))
 
     def on_engine_event(self, event: ClientEvent) -> None:
-        if isinstance(event, Delivered) and event.payload.startswith(resource_log.LOG_MESSAGE_PREFIX):
+        if isinstance(event, BroadcastDelivered) and event.payload.startswith(resource_log.LOG_MESSAGE_PREFIX):
             with contextlib.suppress(Malformed):
                 self._on_message(event.sender, resource_log.decode_log_message(event.payload))
 

@@ -30,7 +30,7 @@ from lxml import etree
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import error
-from standfast.controller.node_effects import AskPlan, Document, Follow, ForScheduler, PlanMade, PreparePlans
+from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans, SchedulerRequest
 from standfast.host.process_priority import raise_process_priority
 from standfast.runtime.manager.pe_input_files import SchedulerInputArchive
 from standfast.runtime.supervisor import die_with_parent, set_process_name
@@ -234,7 +234,7 @@ NEW_OBJECTS_BEFORE_GC_MAX = 2_000_000
 """The scheduler process runs the garbage collector after this many new objects (about 200 MB), even if it is busy."""
 
 _ENCODE_MSGPACK = msgspec.msgpack.Encoder().encode
-_MESSAGE_TYPE_BY_TAG: dict[bytes, type[ForScheduler]] = {b"A": AskPlan, b"D": Document, b"F": Follow, b"S": PreparePlans}
+_MESSAGE_TYPE_BY_TAG: dict[bytes, type[SchedulerRequest]] = {b"A": AskPlan, b"D": Document, b"F": Follow, b"S": PreparePlans}
 _TAG_BY_MESSAGE_TYPE = {kind: mark for mark, kind in _MESSAGE_TYPE_BY_TAG.items()}
 _DECODER_BY_TAG = {mark[0]: msgspec.msgpack.Decoder(kind).decode for mark, kind in _MESSAGE_TYPE_BY_TAG.items()}
 _PLAN_REPLY_DECODER = msgspec.msgpack.Decoder(PlanMade)
@@ -262,14 +262,14 @@ class SchedulerConnection:
         finally:
             self._writer.close()
 
-    def send(self, news: ForScheduler) -> None:
+    def send(self, news: SchedulerRequest) -> None:
         assert self._writer is not None, "told before serve() began"
         if isinstance(news, Follow) and self._writer.transport.get_write_buffer_size() > UNSENT_BYTES_MAX:
             return
         self._writer.write(encode_frame(news))
 
 
-def encode_frame(message: ForScheduler) -> bytes:
+def encode_frame(message: SchedulerRequest) -> bytes:
     body = _TAG_BY_MESSAGE_TYPE[type(message)] + _ENCODE_MSGPACK(message)
     return len(body).to_bytes(4, "big") + body
 
@@ -358,7 +358,7 @@ class _SchedulerWorker:
         gc.freeze()  # The objects that remain, mainly the CIB, are long-lived, so let later garbage collections skip them.
         self._needs_gc = False
 
-    def _on_message(self, message: ForScheduler) -> None:
+    def _on_message(self, message: SchedulerRequest) -> None:
         self._prepared_plans.interrupt_precomputation()
         match message:
             case Document(xml):

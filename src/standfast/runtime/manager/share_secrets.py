@@ -19,8 +19,8 @@ from standfast.base.operations import KillAgent, RunAgent
 from standfast.base.report import Report, notice, warning
 from standfast.base.secret_versions import SecretParameterId
 from standfast.controller import secret_exchange
-from standfast.controller.secret_exchange import Batch, SecretExchange, Value
-from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered, ViewInstalled
+from standfast.controller.secret_exchange import SecretBatch, SecretExchange, SecretInTransit
+from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
 from standfast.host import secret_files
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing
 from standfast.runtime.api_server import Json
@@ -71,7 +71,7 @@ class SecretSynchronizer:
                 self._exchange.on_view(_now_us(), view.members, view.joined)
                 if view.joined:
                     self._wake.set()
-            case Delivered(sender=sender, payload=payload) if payload.startswith(secret_exchange.SECRET_MESSAGE_PREFIX):
+            case BroadcastDelivered(sender=sender, payload=payload) if payload.startswith(secret_exchange.SECRET_MESSAGE_PREFIX):
                 with contextlib.suppress(Malformed):
                     self._received.append((sender, secret_exchange.decode(payload)))
                 self._wake.set()
@@ -139,7 +139,7 @@ class SecretSynchronizer:
         await self._scan_secret_files()
         for _ in range(len(self._received)):
             sender, message = self._received.popleft()
-            if not isinstance(message, Batch):
+            if not isinstance(message, SecretBatch):
                 self._exchange.on_announcement(_now_us(), sender, message)
             elif values := self._exchange.values_to_store(message):
                 for report in await asyncio.to_thread(self._store_received_secrets, self._name_of(sender), values):
@@ -148,7 +148,7 @@ class SecretSynchronizer:
         if announcement := self._exchange.take_due_version_announcement(_now_us()):
             self._send(announcement)
         if keys := self._exchange.secrets_to_broadcast(_now_us()):
-            self._send(Batch(await asyncio.to_thread(self._read_secret_values, keys)))
+            self._send(SecretBatch(await asyncio.to_thread(self._read_secret_values, keys)))
 
     async def _scan_secret_files(self) -> None:
         versions = await asyncio.to_thread(secret_files.stored_secret_versions, self._folder)
@@ -177,11 +177,11 @@ class SecretSynchronizer:
 
     # ---- in the thread ----
 
-    def _read_secret_values(self, keys: Sequence[SecretParameterId]) -> tuple[Value, ...]:
+    def _read_secret_values(self, keys: Sequence[SecretParameterId]) -> tuple[SecretInTransit, ...]:
         found = ((key, secret_files.read_secret_with_version(self._folder, key)) for key in keys)
-        return tuple(Value(key, *stored) for key, stored in found if stored is not None)
+        return tuple(SecretInTransit(key, *stored) for key, stored in found if stored is not None)
 
-    def _store_received_secrets(self, sender: str, values: Sequence[Value]) -> list[Report]:
+    def _store_received_secrets(self, sender: str, values: Sequence[SecretInTransit]) -> list[Report]:
         reports = []
         for value in values:
             secret = f"the secret {value.key.name} of {value.key.owner}"

@@ -19,7 +19,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.report import LogReport, Report, error
 from standfast.engine.engine_contract import ClientEvent, ClientRequest, EngineStatus
-from standfast.engine.engine_effects import Persist, Requested, ToClient
+from standfast.engine.engine_effects import PersistStateFile, Requested, ToClient
 from standfast.engine.layer_outage import (
     ClusterLayerEventReceived,
     ClusterLayerLost,
@@ -155,7 +155,7 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
                 self._timer.arm(effect.at_us)
             elif isinstance(effect, LogReport):
                 self._tell(effect.report)
-            elif not isinstance(effect, Persist):
+            elif not isinstance(effect, PersistStateFile):
                 self._perform(effect)
             elif not write_file_or_report_error(self._state_dir / effect.name, effect.data, self._tell):
                 self._mark_session_lost("its number could not be stored", keeps_place=False)
@@ -225,7 +225,7 @@ class OutageTolerantConnection:
                     self._lost(reason)
                 case SetTimer(at_us):
                     self._timer.arm(at_us)
-                case Persist(name, data):
+                case PersistStateFile(name, data):
                     if not write_file_or_report_error(self._state_dir / name, data, self._tell):
                         return
 

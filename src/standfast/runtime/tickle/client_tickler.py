@@ -30,7 +30,7 @@ from standfast.controller.connection_exchange import (
     TcpConnectionListExchange,
 )
 from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
-from standfast.engine.engine_contract import Broadcast, ClientEvent, Delivered, ViewInstalled
+from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
 from standfast.runtime.local_host import inherit_main_thread_priority
 from standfast.runtime.tickle.open_connections import connection_counters, list_open_connections
 from standfast.runtime.tickle.tickle_sender import send_tickles
@@ -106,7 +106,7 @@ class ClientTickler:
             case ViewInstalled(view=view):
                 self._view_seq = view.id.seq
                 self._exchange.on_view(view)
-            case Delivered(sender=sender, payload=payload) if payload.startswith(connection_exchange.MESSAGE_PREFIX):
+            case BroadcastDelivered(sender=sender, payload=payload) if payload.startswith(connection_exchange.MESSAGE_PREFIX):
                 with contextlib.suppress(Malformed):
                     self._exchange.on_message(sender, connection_exchange.decode(payload))
                 if self._send_timer is None:

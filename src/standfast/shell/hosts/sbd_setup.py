@@ -471,7 +471,7 @@ def _format_host_errors(failed: Sequence[NodeResult]) -> str:
     return "; ".join(f"{each.node}: {each.err.splitlines()[-1] if each.err else f'exit code {each.code}'}" for each in failed)
 
 
-Change = Callable[[ClusterHostNames, contextlib.ExitStack], None]
+SbdSetupChange = Callable[[ClusterHostNames, contextlib.ExitStack], None]
 """A function that changes the SBD setup of the given hosts. It adds callbacks that undo its work to the given ExitStack."""
 
 
@@ -514,7 +514,7 @@ def stop_watchers_temporarily(session: CommandContext) -> Iterator[ClusterHostNa
         signal.signal(signal.SIGHUP, on_hangup)
 
 
-def apply_change_and_restart_watchers(session: CommandContext, change: Change, driver: str = SOFTWARE_WATCHDOG) -> None:
+def apply_change_and_restart_watchers(session: CommandContext, change: SbdSetupChange, driver: str = SOFTWARE_WATCHDOG) -> None:
     """Stop all SBD watchers, apply a change, and start them again.
 
     If any step fails, roll the change back and raise Refused. The error says whether all watchers are running again.

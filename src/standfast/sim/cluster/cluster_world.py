@@ -89,7 +89,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
             self._restart_engine(host)
         else:
             machine.is_wanted = False
-            machine.handle_or_queue_event(fx.Terminate())
+            machine.handle_or_queue_event(fx.TerminationRequested())
 
     def _restart_engine(self, host: EngineHost) -> None:
         machine = self.machines[host.id]
@@ -156,7 +156,7 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
         machine.is_wanted = machine.starts_again = False
         if machine.node is not None:
             machine.is_stopping = True
-            machine.handle_or_queue_event(fx.Terminate())
+            machine.handle_or_queue_event(fx.TerminationRequested())
         elif self.hosts[node].is_up:
             self.leave(node)
 

@@ -23,7 +23,7 @@ from standfast.base.report import LogReport, Refused, Report, error
 from standfast.cib.journal import RecoveredRecord, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
-from standfast.engine.engine_contract import ClientEvent, ClientRequest, Congested, Leave
+from standfast.engine.engine_contract import ClientEvent, ClientRequest, CongestionChanged, LeaveCluster
 from standfast.engine.engine_effects import Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor import executor_effects as ex
@@ -296,7 +296,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     `units` maps systemd unit names to resource ids.
 
     Invariants: `node` is not None exactly while the process runs. As in production, messages that follow a journal write
-    (`Store`) are held back until that write is on disk.
+    (`WriteJournalData`) are held back until that write is on disk.
     """
 
     def __init__(self, world: WorldSeenByHost, host: EngineHost) -> None:
@@ -315,7 +315,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.wall_us = self.frozen_us = 0
         self.thawed_us = DISTANT_PAST_TIMESTAMP_US
         self._storing = self._connections = 0
-        self._held: deque[fx.ToEngine | fx.Answer] = deque()
+        self._held: deque[fx.ToEngine | fx.ReplyToClient] = deque()
         self._reply_callbacks: dict[int, Callable[[Json], None]] = {}
 
     @property
@@ -398,7 +398,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
             return
         if self.host.is_up and not self.is_paused:
             if is_reconnect:
-                self.on_engine_event(Congested(congested=False))
+                self.on_engine_event(CongestionChanged(congested=False))
             self.world.attach(self.id)
         else:
             self._schedule(ENGINE_RECONNECT_INTERVAL_US, partial(self._connect_to_engine, is_reconnect=is_reconnect))
@@ -423,11 +423,11 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _perform_one(self, effect: fx.NodeEffect) -> None:
         match effect:
-            case fx.ToEngine() | fx.Answer(at_once=False) if self._storing:
+            case fx.ToEngine() | fx.ReplyToClient(at_once=False) if self._storing:
                 self._held.append(effect)
-            case fx.ToEngine() | fx.Answer():
+            case fx.ToEngine() | fx.ReplyToClient():
                 self._send_message(effect)
-            case fx.Store(data, rewrite):
+            case fx.WriteJournalData(data, rewrite):
                 self._queue_journal_write(data, rewrite=rewrite)
             case SetTimer():
                 self._arm_timer(effect)
@@ -447,17 +447,17 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.agents.begin_agent_action(AgentProcess(effect.run, self.life, self.units.get(unit, unit), action))
             case KillAgent():
                 self.agents.end(self.life, effect)
-            case fx.Stop(exit_code, _):
+            case fx.ExitManager(exit_code, _):
                 self.end()
                 self.world.on_manager_exit(self.id, exit_code)
 
     def _on_plan_made(self, made: fx.PlanMade) -> None:
         self.deliver_soon(made, self.world.random_planning_time_us())
 
-    def _send_message(self, effect: fx.ToEngine | fx.Answer) -> None:
+    def _send_message(self, effect: fx.ToEngine | fx.ReplyToClient) -> None:
         if isinstance(effect, fx.ToEngine):
             if self.host.is_attached:
-                self.is_engine_leaving |= isinstance(effect.request, Leave)
+                self.is_engine_leaving |= isinstance(effect.request, LeaveCluster)
                 self.world.at(IPC_LATENCY_US, partial(self._send_request_to_engine, self.host.life, effect.request))
         elif (asker := self._reply_callbacks.get(effect.connection)) is not None:
             if effect.message.get("end", True):
@@ -466,7 +466,7 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
 
     def _send_request_to_engine(self, incarnation: int, request: ClientRequest) -> None:
         host = self.host
-        if host.is_up and host.life == incarnation and (host.is_attached or isinstance(request, Leave)):
+        if host.is_up and host.life == incarnation and (host.is_attached or isinstance(request, LeaveCluster)):
             self.world.give(self.id, Requested(request))
 
     def _queue_journal_write(self, data: bytes, *, rewrite: bool) -> None:

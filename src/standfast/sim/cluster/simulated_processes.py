@@ -16,7 +16,7 @@ from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.controller import node_effects as fx
-from standfast.engine.engine_contract import Delivered
+from standfast.engine.engine_contract import BroadcastDelivered
 from standfast.executor.started_resources import METADATA_ACTION
 from standfast.scheduler.incremental_planner import PREPARED_MAX, IncrementalPlanner
 from standfast.scheduler.plan import schedule
@@ -43,7 +43,7 @@ A shorter delay would have no visible effect.
 def manager_cpu_cost_us(event: fx.NodeInput, effects: tuple[fx.NodeEffect, ...]) -> int:
     """Return the CPU time that a manager spends on one event and its effects."""
     if type(event) is fx.EngineEvent:
-        work_us = CIB_CHANGE_CPU_TIME_US if type(event.event) is Delivered else DEFAULT_EVENT_CPU_TIME_US
+        work_us = CIB_CHANGE_CPU_TIME_US if type(event.event) is BroadcastDelivered else DEFAULT_EVENT_CPU_TIME_US
     else:
         work_us = EVENT_US.get(type(event), DEFAULT_EVENT_CPU_TIME_US)
     for effect in effects:
@@ -211,7 +211,7 @@ class SimulatedScheduler:
             self._follower.apply_committed_change(news.before, news.after, news.change)
         return self._follower
 
-    def handle_request(self, request: fx.ForScheduler, wall_s: int) -> fx.PlanMade | None:
+    def handle_request(self, request: fx.SchedulerRequest, wall_s: int) -> fx.PlanMade | None:
         """Handle a message from the manager. Return the plan if one was requested, and otherwise None."""
         match request:
             case fx.Document(xml):

@@ -14,7 +14,7 @@ from standfast.base.exit_codes import EXIT_USAGE, refusal
 from standfast.cli.manager_client import make_delete_operation, make_modify_operation, nested_xml
 from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import resource_attributes as attributes
-from standfast.crm_language.resource_attributes import AttributeSelector, ChangedNvpair, Tell
+from standfast.crm_language.resource_attributes import AttributeSelector, ChangedNvpair, MessagePrinter
 from standfast.scheduler.cluster_model import Resource, walk_resources
 from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, strip_clone_suffix
 
@@ -183,5 +183,5 @@ def _resource_element(invocation: CrmResourceInvocation, resource: Resource) -> 
     return next(element for element in found.iter() if element.get("id") == strip_clone_suffix(resource.id))
 
 
-def _message_printer(invocation: CrmResourceInvocation) -> Tell:
+def _message_printer(invocation: CrmResourceInvocation) -> MessagePrinter:
     return lambda line: invocation.output.say_unless_quiet(f"{line}\n")

@@ -46,14 +46,14 @@ _OPTIONS = (
     *OUTPUT_OPTIONS,
 )
 
-Line = tuple[str, str, str]
+LabelledResult = tuple[str, str, str]
 """One result: its label in Pacemaker's text output, its XML element name, and its value."""
 
 
 @entry_point_with_static_help_text("iso8601", HELP, _OPTIONS, version=f"{VERSION}\n")
 def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     check_output_options("iso8601", options)
-    lines: list[Line] = []
+    lines: list[LabelledResult] = []
     try:
         code = _evaluate_date_options(options, int(time.time()), lines)
         problems: list[str] = []
@@ -68,7 +68,7 @@ def main(options: ParsedOptions, argv: Sequence[str]) -> int:
     return code
 
 
-def _evaluate_date_options(options: ParsedOptions, now_s: int, lines: list[Line]) -> int:
+def _evaluate_date_options(options: ParsedOptions, now_s: int, lines: list[LabelledResult]) -> int:
     from standfast.scheduler.iso8601_dates import format_time, parse_date, parse_duration, parse_period
 
     form = next((name for name in _DATE_FORMATS if name in options), "")
@@ -126,7 +126,7 @@ def _invalid_input_error(message: str) -> Refused:
     return refusal("iso8601.invalid", message, exit_code=EXIT_INVALID_PARAMETER)
 
 
-def _result_xml(request: str, code: int, lines: list[Line], problems: list[str]) -> str:
+def _result_xml(request: str, code: int, lines: list[LabelledResult], problems: list[str]) -> str:
     from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
 
     tree = begin_pacemaker_result(request)

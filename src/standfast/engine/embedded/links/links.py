@@ -114,7 +114,7 @@ class Message(Struct, frozen=True):
     data: bytes
 
 
-class Inbound(Struct, frozen=True):
+class ReceiveOutcome(Struct, frozen=True):
     """The outcome of receiving one datagram: complete messages, datagrams to send in reply, and reports to log.
 
     `established` holds the sender's node id if the datagram started a new session.
@@ -145,7 +145,7 @@ class LinkHealth:
     is_narrow: bool = False
 
 
-_EMPTY_INBOUND = Inbound()
+_EMPTY_INBOUND = ReceiveOutcome()
 
 
 class Links:
@@ -412,7 +412,7 @@ class Links:
 
     # ---- receiving ------------------------------------------------------------------------------------------------
 
-    def receive(self, now_us: int, link: int, source: Address, datagram: bytes) -> Inbound:
+    def receive(self, now_us: int, link: int, source: Address, datagram: bytes) -> ReceiveOutcome:
         """Authenticate and process one datagram from the network. Invalid input is rejected and never raises an exception."""
         try:
             head = parse_datagram_header(datagram)
@@ -444,13 +444,13 @@ class Links:
         host, port = peer_links.addresses[link]
         return f"they claim to be from node {header.sender}, whose address on link {link} is {host} port {port}"
 
-    def _reject_datagram(self, now_us: int, kind: RejectReason, source: Address, detail: str = "") -> Inbound:
+    def _reject_datagram(self, now_us: int, kind: RejectReason, source: Address, detail: str = "") -> ReceiveOutcome:
         reports = self._rejections.record(now_us, kind, source[0], detail)
         if reports:
-            return Inbound(reports=reports)
+            return ReceiveOutcome(reports=reports)
         return _EMPTY_INBOUND
 
-    def _reject_stale_session_datagram(self, now_us: int, peer_links: PeerLinks, source: Address) -> Inbound:
+    def _reject_stale_session_datagram(self, now_us: int, peer_links: PeerLinks, source: Address) -> ReceiveOutcome:
         """Reject a datagram that belongs to an outdated or unknown session.
 
         Such datagrams are normal shortly after a change of the session or the keys, so they are logged only after
@@ -461,7 +461,9 @@ class Links:
         kind = RejectReason.STALE if now_us - peer_links.settled_us < STALE_SESSION_GRACE_US else RejectReason.OUTLIVED
         return self._reject_datagram(now_us, kind, source)
 
-    def _on_data(self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, source: Address, datagram: bytes) -> Inbound:
+    def _on_data(
+        self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, source: Address, datagram: bytes
+    ) -> ReceiveOutcome:
         session = peer_links.session
         traffic = None if session is None else session.opens.get(header.name)
         if session is None or traffic is None:
@@ -483,7 +485,7 @@ class Links:
 
     def _on_decrypted_content(
         self, now_us: int, peer_links: PeerLinks, session: Session, link: int, content: bytes, size: int
-    ) -> Inbound:
+    ) -> ReceiveOutcome:
         """Process the decrypted `content` of a DATA datagram whose total length was `size` bytes."""
         if len(content) < _CONTENT_HEADER_BYTES:
             raise Malformed("content", f"{len(content)} bytes are too short")
@@ -496,7 +498,7 @@ class Links:
                 + _CONTENT_MTU_PROBE_REPLY
                 + size.to_bytes(_PROBE_SIZE_FIELD_BYTES, "big")
             )
-            return Inbound(replies=(self._encrypt(peer_links, session, link, answer, is_probe=True),))
+            return ReceiveOutcome(replies=(self._encrypt(peer_links, session, link, answer, is_probe=True),))
         if kind == _CONTENT_MTU_PROBE_REPLY:
             return self._on_probe_reply(now_us, peer_links, session, link, body)
         if kind == _CONTENT_WHOLE_MESSAGE:
@@ -508,16 +510,16 @@ class Links:
         # Drop the message if the peer's links carry only tiny datagrams, because such a peer cannot work as a member.
         if data is None or peer_links.is_cut_off:
             return _EMPTY_INBOUND
-        return Inbound(messages=(Message(peer_links.id, session.number, link, data),))
+        return ReceiveOutcome(messages=(Message(peer_links.id, session.number, link, data),))
 
-    def _on_probe_reply(self, now_us: int, peer_links: PeerLinks, session: Session, link: int, body: bytes) -> Inbound:
+    def _on_probe_reply(self, now_us: int, peer_links: PeerLinks, session: Session, link: int, body: bytes) -> ReceiveOutcome:
         if len(body) != _PROBE_SIZE_FIELD_BYTES:
             raise Malformed("probed", f"a size has {_PROBE_SIZE_FIELD_BYTES} bytes, not {len(body)}")
         path = peer_links.paths.get(link)
         if path is None or not path.on_probe_reply(now_us, int.from_bytes(body, "big")):
             return _EMPTY_INBOUND
         size = path.next_probe_size(now_us, now_us)
-        return Inbound(
+        return ReceiveOutcome(
             replies=(
                 self._mtu_probe_datagram(peer_links, session, link, _link_bitmap(peer_links.working_links(self._lag_us)), size),
             )
@@ -525,7 +527,7 @@ class Links:
 
     def _on_handshake(
         self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, source: Address, datagram: bytes
-    ) -> Inbound:
+    ) -> ReceiveOutcome:
         key = next((key for key in self._keys if key.fingerprint == header.name), None)
         # An unknown key is normal during a key rotation, because the peer may get the new authkey before this node does.
         if key is None:
@@ -586,7 +588,7 @@ class Links:
 
     def _reply_with_challenge(
         self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, peer_challenge: bytes = b""
-    ) -> Inbound:
+    ) -> ReceiveOutcome:
         """Reply to the peer's handshake message with a challenge, a value that the peer must echo to authenticate itself.
 
         The reply to a HELLO datagram is a CHALLENGE datagram. The reply to a CHALLENGE datagram is an ANSWER datagram, which
@@ -600,13 +602,13 @@ class Links:
         else:
             kind = LinkDatagramKind.ANSWER
             proof = HandshakeProof(header.boot, peer_challenge, ours, self.levels)
-        return Inbound(
+        return ReceiveOutcome(
             replies=(self._handshake_datagram(peer_links, header.link, kind, header.name, encode_handshake_proof(proof)),)
         )
 
     def _on_challenge_response(
         self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, source: Address, proof: HandshakeProof
-    ) -> Inbound:
+    ) -> ReceiveOutcome:
         """Handle a handshake message in which the peer echoes this node's challenge. Start a session if the echo is correct."""
         if not self._challenger.is_valid_answer(now_us, peer_links.id, header.boot, peer_links.epoch, proof.given):
             return self._reject_stale_session_datagram(now_us, peer_links, source)
@@ -619,9 +621,9 @@ class Links:
             replies = (self._handshake_datagram(peer_links, header.link, LinkDatagramKind.CONFIRM, header.name, content),)
         if not is_new:
             # The peer has repeated its handshake because this node's last reply was lost. Reply again, and keep the session.
-            return Inbound(replies=replies)
+            return ReceiveOutcome(replies=replies)
         self._begin_session(now_us, peer_links, header, proof.levels.newest)
-        return Inbound(replies=replies, established=(peer_links.id,))
+        return ReceiveOutcome(replies=replies, established=(peer_links.id,))
 
     def _begin_session(self, now_us: int, peer_links: PeerLinks, header: DatagramHeader, level: int) -> None:
         """Start a session with a peer that has completed the handshake. `level` is the peer's newest protocol version.
