@@ -174,10 +174,17 @@ def test_standby_booted_with_a_read_only_disk_reports_it_and_joins_after_the_rep
     stack.boot_host(standby)
     named = f"{standby.name} cannot write to its disk, so it cannot join the cluster"
     wait_until("it is named", lambda: named in standby.type("crm status", check=False), 20, 0.5)
-    for command in ("crm cluster health", "crm doctor"):
-        said = standby.type(command, check=False)
-        assert named in said.splitlines()[0]
-        assert "offline" not in said, "the other node is fine"
+
+    def assert_disk_is_named_first() -> None:
+        for command in ("crm cluster health", "crm doctor"):
+            said = standby.type(command, check=False)
+            assert named in said.splitlines()[0]
+            assert "offline" not in said, "the other node is fine"
+
+    assert_disk_is_named_first()
+    gave_up = "the engine is not running, and other nodes may take over"
+    wait_until("the manager stops waiting for its engine", lambda: gave_up in stack.log(standby).read_text(), 30, 0.2)
+    assert_disk_is_named_first()
     assert f"crm cluster start {standby.name}" in holder.type("crm doctor", check=False)
     assert f"the disk under {DISK} is read-only" in standby.type("crm cluster start", check=False)
     assert "Traceback" not in stack.log(standby).read_text()

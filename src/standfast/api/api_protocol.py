@@ -51,6 +51,7 @@ STATUS_FIELDS = (
     # Fencing history records, with id, target, action, client, origin, phase, delegate, began_s, completed_s and reason.
     "fencing",
     "without_journal",  # Maps each node that cannot write to its disk to the reason, which is known only for the replying node.
+    "without_engine",  # True if the replying node has stopped waiting for its engine, and acts as a lone node without quorum.
     "without_manager",  # The names of the members whose manager is hung or not running.
     # This field lists the configuration changes that were discarded when network partitions merged again.
     # Each item has an id, a text and a remedy.

@@ -38,6 +38,7 @@ from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.pending_answers import Json, Requester, congestion_report
 from standfast.controller.status_records import NodeKey
 from standfast.engine.engine_contract import CongestionChanged
+from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 
 CIB_SYNC_TIMEOUT_US = 10 * US_PER_S
 """How long a request may wait for the members to agree on a CIB. This is shorter than the tools' own timeout."""
@@ -259,6 +260,7 @@ class ApiRequest:
                 "situation": msgspec.Raw(situation),
                 "fencing": [asdict(record) for record in self.fencing.history.records()],
                 "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
+                "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
                 "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
                 "proof": None if self.is_restricted else self._tools.proof,
             }

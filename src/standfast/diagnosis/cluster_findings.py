@@ -178,6 +178,8 @@ def cluster_status_headline(
     status: Mapping[str, Any], situation: ObservedClusterState, problem_findings: Sequence[Finding]
 ) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
+    if disk_reports := join_blocked_by_disk_reports(status):
+        return disk_reports[0].what
     here, found, problems = str(status["local_node"]), unavailable_services(situation), len(problem_findings)
     if down := [lack.resource for lack in found if lack.what == NOWHERE]:
         place = f" on {here}, which is alone" if is_local_node_isolated(status, situation) else ""

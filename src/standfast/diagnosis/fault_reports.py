@@ -224,10 +224,12 @@ def join_blocked_by_disk_reports(status: Mapping[str, Any]) -> tuple[Report, ...
     """Return a report if this node cannot join the cluster because its disk is unwritable.
 
     The cluster engine must save a membership's number to disk before it joins that membership. While the node cannot join, the
-    rest of its status is outdated.
+    rest of its status is outdated. A manager that has stopped waiting for its engine is active, but has not joined either.
     """
     node, without = status.get("local_node"), status.get("without_journal", {})
-    if node not in without or status["local_state"] != "disconnected":
+    if node not in without:
+        return ()
+    if status["local_state"] != "disconnected" and not status.get("without_engine"):
         return ()
     what = f"{node} cannot write to its disk, so it cannot join the cluster"
     remedy = f"repair the disk of {node} (dmesg, df /var/lib/standfast); the node then joins automatically"

@@ -8,10 +8,12 @@ import pytest
 
 from standfast.api import permissions
 from standfast.api.api_protocol import FIELDS_BY_EVENT_KIND, STATUS_FIELDS
+from standfast.api.status_json import cluster_state_from_json
 from standfast.base.ids import NodeId
 from standfast.cib.journal import recover_newest_record
 from standfast.controller.api_verbs import VERBS
-from standfast.controller.node_effects import FailureProofUpdated
+from standfast.controller.node_effects import EngineLost, FailureProofUpdated
+from standfast.diagnosis.cluster_findings import cluster_status_headline, find_cluster_problems
 from standfast.engine.engine_contract import Quorum, View, ViewId, ViewInstalled
 from standfast.scheduler.plan import schedule
 from standfast.sim.cluster.simulated_kernel import DiskFault
@@ -366,6 +368,26 @@ def test_address_in_use_by_a_foreign_host_is_not_started() -> None:
     assert rig.holders() == []
     assert failures
     assert all("aa:00:00:00:00:01" in f["exit_reason"] for f in failures)
+
+
+def test_unwritable_disk_is_the_only_problem_shown_after_the_manager_stops_waiting_for_its_engine() -> None:
+    rig = served()
+    host = rig.host("n2")
+    host.disk.disk_fault = DiskFault.FULL
+    rig.configure("n1", "constraints", PREFER_N2)
+    rig.run(1)
+    assert not rig.ask("n2", "status")["without_engine"]
+    del rig.view[host.id]
+    rig.step(host, EngineLost("it cannot save its view number"))
+    rig.install(1)
+    rig.run(5)
+    status = rig.ask("n2", "status")
+    assert status["local_state"] == "active"
+    situation = cluster_state_from_json(status["situation"])
+    problems = [*find_cluster_problems(status, situation)]
+    named = "n2 cannot write to its disk, so it cannot join the cluster"
+    assert [each.headline for each in problems] == [named]
+    assert cluster_status_headline(status, situation, problems) == named
 
 
 def test_node_with_a_full_disk_keeps_running_and_reports_the_failure() -> None:
