@@ -68,7 +68,7 @@ class IdleClients:
         """Wait until all connections are reset, and return the monotonic time of the last reset."""
         with contextlib.suppress(TimeoutError):
             wait_until("all connections are reset", lambda: self.reset_count == self.count, 30, 0.1)
-        assert self.reset_count == self.count
+        assert self.reset_count == self.count, f"{self.reset_count} of {self.count} connections were reset"
         return self._last_line()[0]
 
 

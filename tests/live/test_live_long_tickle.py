@@ -57,8 +57,8 @@ def test_connections_are_reset_through_stateful_firewalls_on_client_and_server(p
 
 
 def test_all_connections_are_reset_even_if_the_client_rate_limits_tcp_challenge_acks(pair):
-    """With this rate limit, four rounds of challenge ACKs are not enough to reset all the connections."""
-    pair.lab.client.run(["sysctl", "-w", "net.ipv4.tcp_challenge_ack_limit=100"])
+    """The client sends at most 15 challenge ACKs a second, so plain ACKs must reset the connections whose SYN-ACK it ignored."""
+    pair.lab.client.run(["sysctl", "-w", "net.ipv4.tcp_challenge_ack_limit=10"])
     pair.start()
     clients = pair.connect(VIP, 1500)
     pair.wait_until_known(pair.second, {VIP: 1500})

@@ -45,10 +45,11 @@ CONNECTION_SCAN_CPU_SHARE_MAX = 0.02
 
 A host with very many connections lists them less often.
 """
-PAUSES_BEFORE_TICKLE_ROUNDS_S = (0.0, 1.0, 4.0, 15.0)
+PAUSES_BEFORE_TICKLE_ROUNDS_S = (0.0, 1.0, 4.0, 15.0, 1.0)
 """The pause before each repetition of the tickle ACKs that are sent to all clients after a takeover.
 
 The repetitions make up for lost packets, and for a cloud that is slow to route the failover IP to this node.
+The rounds alternate between two orders of sending, so the longest pause is followed by one round in each order.
 """
 
 SENDING_THREADS_MAX = 2
@@ -182,9 +183,11 @@ class ClientTickler:
         listed = list(connections)
         shares = [(cpus, listed[first :: len(cpu_sets)]) for first, cpus in enumerate(cpu_sets)]
         try:
-            for pause_s in PAUSES_BEFORE_TICKLE_ROUNDS_S:
+            for round_index, pause_s in enumerate(PAUSES_BEFORE_TICKLE_ROUNDS_S):
                 await asyncio.sleep(pause_s)
-                for is_fallback in (False, True):
+                # A Linux client ignores a connection's second tickle within half a second, even if its limit on challenge ACKs
+                # left the first one unanswered. So the two kinds of tickle take turns at going first.
+                for is_fallback in (True, False) if round_index % 2 else (False, True):
                     send = partial(send_tickles, address.ip, address.interface, cancelled=cancelled, is_fallback=is_fallback)
                     await asyncio.gather(
                         *(loop.run_in_executor(threads, _pin_thread_and_send_tickles, send, *share) for share in shares)

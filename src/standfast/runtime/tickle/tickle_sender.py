@@ -51,7 +51,7 @@ def send_tickles(ip: str, interface: str, connections: Iterable[bytes], *, cance
 
     `interface` is the resource's parameter `nic`, or "". It is needed for an address that is in a VRF or is link-local.
 
-    A tickle is either an ACK or a SYN-ACK. The caller sends both in turn: `is_fallback` marks the second call, which sends
+    A tickle is either an ACK or a SYN-ACK. The caller sends both in turn: the call with `is_fallback` sends
     each connection the other kind.
     """
     source = packed_ip(ip)
