@@ -24,24 +24,22 @@ _BYTE_ORDER_MARKS = (
 _ENCODING_SAMPLE_BYTES = 512
 WARNING_EXCERPT_CHARS_MAX = 60
 
-_INVALID_BYTE_PATTERN = re.compile(
-    "[\udc80-\udcff]"
-)  # Python's surrogateescape error handler turns each byte that is invalid UTF-8 into one of these code points.
-_TERMINAL_ESCAPE_PATTERN = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)?|[()][0-9A-B]|[=>78c])")
-_INVISIBLE_CHAR_PATTERN = re.compile("[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2064\u2066-\u2069\ufeff]")
+# The patterns are compiled on first use. Every tool that reads a file imports this module, and few files need them.
+_INVALID_BYTE_PATTERN = "[\udc80-\udcff]"
+"""Python's surrogateescape error handler turns each byte that is invalid UTF-8 into one of these code points."""
+_TERMINAL_ESCAPE_PATTERN = r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b\n]*(?:\x07|\x1b\\)?|[()][0-9A-B]|[=>78c])"
+_INVISIBLE_CHAR_PATTERN = "[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2064\u2066-\u2069\ufeff]"
 """Matches zero-width spaces, direction marks and soft hyphens. Joiners are kept because emoji and several scripts need them."""
-_UNICODE_LINE_SEPARATORS = re.compile("[\u2028\u2029]")
+_UNICODE_LINE_SEPARATORS = "[\u2028\u2029]"
 """Matches the Unicode line and paragraph separators that word processors use."""
-_NUL_PADDING_PATTERN = re.compile("(?<!\0)\0+(?=\n|\\Z)")
+_NUL_PADDING_PATTERN = "(?<!\0)\0+(?=\n|\\Z)"
 """Matches the NUL padding that fixed-width exports leave at the end of a line. Other NULs are left for the parser to reject."""
 _DOS_END_OF_FILE = "\x1a"
 """The Ctrl-Z character, which DOS editors append to a file."""
-_UNICODE_SPACE_PATTERN = re.compile("[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]")
-_XML_DECLARATION = re.compile(r"(?<!\s)\s*<\?xml\s[^>]*\?>")
-_DECLARED_ENCODING_PATTERN = re.compile(rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
-_COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN = re.compile(
-    r"""<!--.*?-->|"[^"]*"|'[^']*'|[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]""", re.DOTALL
-)
+_UNICODE_SPACE_PATTERN = "[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]"
+_XML_DECLARATION = r"(?<!\s)\s*<\?xml\s[^>]*\?>"
+_DECLARED_ENCODING_PATTERN = rb"""\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']"""
+_COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN = r"""(?s)<!--.*?-->|"[^"]*"|'[^']*'|[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]"""
 
 
 class DecodedText(NamedTuple):
@@ -61,18 +59,18 @@ def decode_text_file(data: bytes, source: str) -> DecodedText:
     if "\r" in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     if not text.isascii():
-        text = _UNICODE_LINE_SEPARATORS.sub("\n", text)
+        text = re.sub(_UNICODE_LINE_SEPARATORS, "\n", text)
     if "\x1b" in text:
-        text = _TERMINAL_ESCAPE_PATTERN.sub("", text)
+        text = re.sub(_TERMINAL_ESCAPE_PATTERN, "", text)
     if "\0" in text:
-        text = _NUL_PADDING_PATTERN.sub("", text)
+        text = re.sub(_NUL_PADDING_PATTERN, "", text)
     text = text.removesuffix(_DOS_END_OF_FILE)
-    return DecodedText(text if text.isascii() else _INVISIBLE_CHAR_PATTERN.sub("", text), tuple(notes))
+    return DecodedText(text if text.isascii() else re.sub(_INVISIBLE_CHAR_PATTERN, "", text), tuple(notes))
 
 
 def replace_unicode_spaces(text: str) -> str:
     """Replace no-break spaces and other Unicode spaces with ASCII spaces."""
-    return text if text.isascii() else _UNICODE_SPACE_PATTERN.sub(" ", text)
+    return text if text.isascii() else re.sub(_UNICODE_SPACE_PATTERN, " ", text)
 
 
 def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]]:
@@ -81,7 +79,7 @@ def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]
     The declared encoding is honoured. Whitespace before the declaration and no-break spaces between attributes are tolerated.
     No-break spaces inside values are kept.
     """
-    declared = _DECLARED_ENCODING_PATTERN.match(data)
+    declared = re.match(_DECLARED_ENCODING_PATTERN, data)
     name = declared.group(1).decode().lower() if declared else "utf-8"
     # Convert the file from its declared encoding, unless that is a Unicode encoding.
     # A declared UTF-16 would be wrong here, because the declaration was readable as ASCII.
@@ -91,9 +89,11 @@ def decode_xml_file(data: bytes, source: str) -> tuple[bytes, tuple[Report, ...]
             data = data.decode(name).encode()
     text, notes = decode_text_file(data, source)
     if "<?xml" in text:  # This test is much faster than the regular expression on a large document.
-        text = _XML_DECLARATION.sub(lambda found: "\n" * found.group().count("\n"), text, count=1)
-    if not text.isascii() and _UNICODE_SPACE_PATTERN.search(text):
-        text = _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN.sub(lambda found: " " if len(found.group()) == 1 else found.group(), text)
+        text = re.sub(_XML_DECLARATION, lambda found: "\n" * found.group().count("\n"), text, count=1)
+    if not text.isascii() and re.search(_UNICODE_SPACE_PATTERN, text):
+        text = re.sub(
+            _COMMENT_QUOTED_OR_UNICODE_SPACE_PATTERN, lambda found: " " if len(found.group()) == 1 else found.group(), text
+        )
     return text.encode("utf-8", "replace"), notes
 
 
@@ -111,7 +111,7 @@ def _decode_with_detected_encoding(data: bytes, source: str, warnings: list[Repo
     try:
         return data.decode()
     except UnicodeDecodeError as bad:
-        text = _INVALID_BYTE_PATTERN.sub(_decode_windows_1252_byte, data.decode("utf-8", "surrogateescape"))
+        text = re.sub(_INVALID_BYTE_PATTERN, _decode_windows_1252_byte, data.decode("utf-8", "surrogateescape"))
         before = re.sub("\r\n?", "\n", data[: bad.start].decode())
         number = before.count("\n") + 1
         shown = re.split("\r\n?|\n", text)[number - 1].strip()

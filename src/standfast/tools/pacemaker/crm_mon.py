@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -368,6 +367,8 @@ def _forward_events_until(deadline: float, agent: str, options: ParsedOptions) -
     if not agent:
         time.sleep(max(0.0, deadline - time.monotonic()))
         return
+    import subprocess  # It takes 9 ms to import, and only this option needs it.
+
     with Connection("manager", timeout_s=max(0.1, deadline - time.monotonic())) as connection:
         try:
             for reply in connection.stream("events"):
