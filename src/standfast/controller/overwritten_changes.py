@@ -112,7 +112,7 @@ class OverwrittenChangeReplay:
     def on_change_applied(self, message_number: int) -> None:
         """Log that overwritten configuration changes are restored, if the applied message `message_number` carried them.
 
-        Then go on to the next overwritten configuration.
+        Then continue with the next overwritten configuration.
         """
         if message_number == self._number:
             what = "the changes made on this node during the split have been reapplied"

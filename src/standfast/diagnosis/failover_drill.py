@@ -494,7 +494,7 @@ class Drill:
         )
 
     def _find_abort_reason(self, now_s: float, snapshot: ClusterSnapshot) -> str:
-        """Return the reason why the drill must be aborted, or "" if it can go on.
+        """Return the reason why the drill must be aborted, or "" if it can continue.
 
         A stopped service or a lagging replica is normal during a move, and is then no reason to abort.
         """
@@ -520,7 +520,7 @@ class Drill:
         return ""
 
     def _reason_to_keep_waiting(self, snapshot: ClusterSnapshot) -> str:
-        """Describe what the drill is still waiting for before its next step, or return "" if it can go on.
+        """Describe what the drill is still waiting for before its next step, or return "" if it can continue.
 
         Once the drill is aborted, general cluster problems are ignored, so that the services can move back.
         """

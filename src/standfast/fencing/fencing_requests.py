@@ -285,7 +285,7 @@ class Requests:
             elif self._now_us >= request.answer_by_us:
                 self._on_device_action_failed(request, f"{request.node} did not answer in time")
 
-    # ---- how a request goes on -----------------------------------------------------------------------------------
+    # ---- progress of a request -----------------------------------------------------------------------------------
 
     def _begin_device_action(self, request: _FencingRequestState) -> None:
         device, action = request.alternatives[0][request.step]

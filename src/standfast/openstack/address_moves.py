@@ -126,7 +126,7 @@ def detach_floating_ips(
     request = neutron_api.list_neutron_collection_request("floatingips", *(("port_id", port.id) for port, _, _ in leaving))
     (reply,) = yield (replace(request, lane=FLOATING_IP_READ_BUCKET),)
     if classify_response(request, reply) is not ResponseVerdict.DONE or reply.body is None:
-        # The floating IPs could not be listed, which some clouds forbid, so go on without detaching any.
+        # The floating IPs could not be listed, which some clouds forbid, so continue without detaching any.
         # If one is attached after all, Neutron refuses the port change, and that refusal is reported.
         return [], []
 

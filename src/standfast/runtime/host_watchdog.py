@@ -211,7 +211,7 @@ class HostReset:
 
 
 def _write_ignoring_errors(path: Path, text: str) -> None:
-    with contextlib.suppress(OSError):  # Ignore a failed write, so that the caller goes on to its next way of resetting the host.
+    with contextlib.suppress(OSError):  # Ignore a failed write, so that the caller tries its next way of resetting the host.
         handle = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
         try:
             os.write(handle, text.encode())

@@ -283,7 +283,7 @@ class AddressConflictResponse:
 class AddressConflictHistory:
     """Records when other hosts claimed a failover IP that this node holds, and how this node responded.
 
-    The first claim is answered with a gratuitous ARP. If the claims go on, an error is logged (RFC 5227 2.4 (c)).
+    The first claim is answered with a gratuitous ARP. If the claims continue, an error is logged (RFC 5227 2.4 (c)).
 
     A host outside the cluster can never make this node release the address. If it could, one forged frame would cause an
     outage.

@@ -52,7 +52,7 @@ The time covers the first burst of gratuitous ARP, which takes 11 s, and leaves 
 PERSISTENT_PEER_PROBING_US_MIN = US_PER_S
 """How long a peer must keep sending ARP probes for this node's failover IP, to show that it doubts this node's health.
 
-A peer that gets no reply stops probing after a tenth of this time. It goes on despite replies only if it doubts that the
+A peer that gets no reply stops probing after a tenth of this time. It continues despite replies only if it doubts that the
 holder can serve clients.
 """
 

@@ -281,7 +281,7 @@ class ManagerMissing(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class ExcludeProcesses(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A message that drops unresponsive processes from the group.
 
-    After a membership change, every process must send a State message. This message lets the others go on without the
+    After a membership change, every process must send a State message. This message lets the others continue without the
     processes that did not do so in time.
     """
 

@@ -293,7 +293,7 @@ class EngineProcessRunner:
                     # Wait forever: the timeout ends this wait, or the task is cancelled once the engine has left.
                     await asyncio.Future()
         what = "the engine is stopping although the manager is still running"
-        why = "the manager goes on stopping this node's resources, and the other nodes treat this node as lost"
+        why = "the manager continues to stop this node's resources, and the other nodes treat this node as lost"
         self._halt(HaltEngine(warning("engine.stopped-first", what, why, "next time, stop the manager first: crm cluster stop")))
 
     def on_nodes_resolved(self, nodes: NodeNamesResolved) -> None:
