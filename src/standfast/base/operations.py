@@ -3,7 +3,7 @@
     Request -> the executor -> RunAgent  (a process)                     -> AgentExited -> Result
                             -> RunNativeOperation (address, check, or connection) -> NativeOperationDone
 
-A `OperationRequest` is built once from an action of the plan and is sent unchanged to the node that runs it. Fence agents
+An `OperationRequest` is built once from an action of the plan and is sent unchanged to the node that runs it. Fence agents
 and health check commands also run through RunAgent. The field names are part of the wire format between nodes, and between
 the manager and the address keeper.
 """

@@ -340,7 +340,7 @@ class EngineStatus:
     """The version of the built-in engine's protocol that the cluster uses. It is 0 with Corosync or etcd."""
     faults: tuple[NetworkFault, ...] = ()
     cut_off: str = ""
-    """The reason why this host is isolated from the network, or "" if it is not (see NodesDeclaredLost)."""
+    """The reason why this host is isolated from the network, or "" if it is not isolated."""
     notices: tuple[NetworkFault, ...] = ()
     """Observations that are not network faults but may explain why a node is absent, such as a closed port."""
     port: int = 0

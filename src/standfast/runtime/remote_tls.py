@@ -293,14 +293,15 @@ class TlsSession:
         return self._socket_wait_for_code(self._lib.gnutls_handshake(self._session))
 
     def send(self, record: bytes) -> int | AwaitedSocketCondition:
-        """Send one TLS record, and return how many bytes were accepted. If a AwaitedSocketCondition is returned instead,
-        retry later with the same data. Raises TlsFailed.
+        """Send one TLS record, and return how many bytes were accepted. Raise TlsFailed on a fatal error.
+
+        If the socket is not ready, return the condition to wait for. The caller must then retry with the same data.
         """
         sent: int = self._lib.gnutls_record_send(self._session, record, len(record))
         return self._socket_wait_for_code(sent) or sent
 
     def receive(self) -> bytes | AwaitedSocketCondition:
-        """Return the next TLS record, b"" at the end of the stream, or a AwaitedSocketCondition if no record is
+        """Return the next TLS record, b"" at the end of the stream, or an AwaitedSocketCondition if no record is
         ready. Raises TlsFailed."""
         count: int = self._lib.gnutls_record_recv(self._session, self._receive_buffer, RECORD_BYTES_MAX)
         return self._socket_wait_for_code(count) or bytes(self._ffi.buffer(self._receive_buffer, max(count, 0)))

@@ -101,8 +101,7 @@ class PeerArpProbeSeries:
         return PeerArpProbeSeries(now_us, now_us)
 
     def is_peer_probing_persistently(self, now_us: int) -> bool:
-        """Return True if a peer has been probing this node's failover IP for PERSISTENT_PEER_PROBING_US_MIN or more, until
-        just now.
+        """Return True if a peer is still sending ARP probes for this node's failover IP after PERSISTENT_PEER_PROBING_US_MIN.
 
         A peer probes that long only if this node answers ARP but not pings. The peer then concludes that this node cannot
         serve clients.

@@ -167,8 +167,7 @@ def did_only_private_params_change(entry: HistoryEntry, digest: DigestComparison
 
 
 def compare_history_digest_with_config(cluster: Cluster, rsc: Resource, node: Node, entry: HistoryEntry) -> DigestComparison:
-    """Compare a history entry's digests with the current configuration. The outcome is in the returned
-    `DigestComparison.result`."""
+    """Compare the parameters with which the operation `entry` ran with the resource's current ones, by their digests."""
     key = op_key(rsc.id, entry.task, entry.interval_ms)
     digest = node.digests.get(key)
     if digest is None:
