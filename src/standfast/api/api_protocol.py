@@ -1,9 +1,11 @@
 """The protocol of the local API: one JSON object per line over a Unix stream socket.
 
-A request is `{"id": n, "verb": ..., ...}`, and a successful reply is `{"id": n, "ok": true, ...}`. A failure is `{"id": n,
-"ok": false, "exit_code": c, "reports": [{code, severity, what, why, remedy, where}]}`. Several requests may be open on one
-connection. A streaming verb replies with several lines of the same id, and the last one has `"end": true`. A line has at most
-JSON_LINE_BYTES_MAX bytes.
+    request   {"id": n, "verb": ..., ...}
+    success   {"id": n, "ok": true, ...}
+    failure   {"id": n, "ok": false, "exit_code": c, "reports": [{code, severity, what, why, remedy, where}]}
+
+Several requests may be open on one connection. A streaming verb replies with several lines of the same id, and the last one
+has `"end": true`. A line has at most JSON_LINE_BYTES_MAX bytes.
 
 This module uses only the standard library, so that short-lived tools start quickly.
 

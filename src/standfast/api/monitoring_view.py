@@ -90,8 +90,8 @@ def _change_summary_without_values(change: str) -> str:
 def _exit_reason_without_secrets(text: object) -> object:
     """Return an operation's exit reason without any text that might contain a secret.
 
-    The reason is unchanged only if Standfast's own code wrote all of it. For a failed health check, the command and its error
-    are masked.
+    The reason is unchanged only if Standfast's own code wrote all of it. For a failed health check, the command and
+    its error are masked.
     """
     if not text or text == MANAGER_UNRESPONSIVE_REASON:
         return text

@@ -4,8 +4,8 @@ The caller's identity comes from the kernel (SO_PEERCRED), never from the reques
 to root on all nodes, because the CIB names programs that run as root (Pacemaker Explained, ACLs). Only root and the group
 haclient have that permission, as in Pacemaker.
 
-Monitoring clients, such as the exporter, use a separate socket. It serves only replies that contain no secrets or resource
-parameters.
+Monitoring clients, such as the exporter, use a separate socket. It serves only replies that contain no
+secrets or resource parameters.
 """
 
 from __future__ import annotations

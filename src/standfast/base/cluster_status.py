@@ -78,8 +78,7 @@ class ResourceStatus:
     - `lock` is the shut-down node to which the resource is locked.
     - A bundle's children are its replicas, whose children are the resources. For a bundle and a replica, `label` is the image
       or the replica's address, and `agent` is the container type.
-    - A clone has at most `instances_max` instances on the nodes `candidates`. Both are None if the daemon does not report
-      them.
+    - A clone has at most `instances_max` instances on the nodes `candidates`. Both are None if the daemon does not report them.
     """
 
     id: str
@@ -130,9 +129,7 @@ class Ban:
 
 @dataclass(frozen=True, slots=True)
 class ObservedClusterState:
-    """The current state of the nodes and resources according to the CIB's status section, before the scheduler plans any
-    action.
-    """
+    """The state of the nodes and resources according to the CIB's status section, before any action is planned."""
 
     nodes: tuple[NodeStatus, ...] = ()
     resources: tuple[ResourceStatus, ...] = ()

@@ -1,10 +1,9 @@
-"""A `dataclass` decorator that defines classes three times as fast as the standard one. Every command defines dozens at
-startup.
+"""A `dataclass` decorator that defines classes three times as fast as the standard one.
 
-Up to Python 3.12, the standard library compiles each method of each class separately, six for a frozen class. That took a
-quarter of the run time of `crm_simulate`. This decorator compiles only `__init__` immediately, and the comparison and hash
-methods on first use. A frozen class sets its slots through their descriptors, which is three times as fast as
-`object.__setattr__`.
+Every command defines dozens of dataclasses at startup. Up to Python 3.12, the standard library compiles each method of each
+class separately, six for a frozen class. That took a quarter of the run time of `crm_simulate`. This decorator compiles only
+`__init__` immediately, and the comparison and hash methods on first use. A frozen class sets its slots through their
+descriptors, which is three times as fast as `object.__setattr__`.
 
 The result is a standard dataclass for `fields`, `replace`, `asdict`, `match`, msgspec and the type checker. Classes without
 slots, `kw_only`, `InitVar` and `unsafe_hash` are not supported.

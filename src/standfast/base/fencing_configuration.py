@@ -34,8 +34,8 @@ class FenceDevice:
 class FenceLevel:
     """One level of the fencing topology.
 
-    `kind` is target, target-pattern or target-attribute, and `key` is the node name, pattern or attribute name. `value` is the
-    attribute's value.
+    `kind` is target, target-pattern or target-attribute, and `key` is the node name, pattern or attribute name. `value`
+    is the attribute's value.
     """
 
     index: int

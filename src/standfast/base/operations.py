@@ -1,7 +1,7 @@
 """The types that describe a resource operation and the execution of its agent. All components that handle agents share them.
 
-    Request -> the executor -> RunAgent  (a process)                     -> AgentExited -> Result
-                            -> RunNativeOperation (address, check, or connection) -> NativeOperationDone
+    OperationRequest -> executor -> RunAgent           (a process)                    -> AgentExited         -> Result
+                                 -> RunNativeOperation (address, check or connection) -> NativeOperationDone -> Result
 
 An `OperationRequest` is built once from an action of the plan and is sent unchanged to the node that runs it. Fence agents
 and health check commands also run through RunAgent. The field names are part of the wire format between nodes, and between
@@ -97,8 +97,8 @@ class OperationRequest:
     - `handover`, on a start, means that the resource has just been stopped on its previous node. The built-in failover IP
       agent then need not check whether another host has the address.
     - `is_restart`, on a stop, means that a start on the same node follows.
-    - `successor`, on the stop of a failover IP, is the id of the node that starts the IP directly afterwards, or 0
-      (agents/ip/direct_handover.py).
+    - `successor`, on the stop of a failover IP, is the id of the node that starts the IP directly afterwards,
+      or 0 (agents/ip/direct_handover.py).
     """
 
     resource: str

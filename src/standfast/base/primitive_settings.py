@@ -1,7 +1,7 @@
 """Reads a primitive's agent, parameters and meta attributes from the CIB, and computes the digest of its parameters.
 
-Settings from the primitive's template are included. Rules are not evaluated, because this module serves code outside the
-scheduler.
+Settings from the primitive's template are included. Rules are not evaluated, because this module serves code
+outside the scheduler.
 
 The digest shows whether a resource's definition has changed since an operation ran. The executor stores it in the history, and
 the scheduler recomputes it from the configuration. If the two differ, the resource is restarted. The format is that of

@@ -30,9 +30,9 @@ class Severity(StrEnum):
 class Report(NamedTuple):
     """One user-facing message.
 
-    `code` is a stable identifier of the form package.noun, such as `config.unknown-key`. `what` states the fact, `why` its
-    cause, and `remedy` the next thing to type or check. `where` is a node, a resource or a position such as
-    `corosync.conf:12:3`.
+    `code` is a stable identifier of the form package.noun, such as `config.unknown-key`. `what` states the
+    fact, `why` its cause, and `remedy` the next thing to type or check. `where` is a node, a resource or a
+    position such as `corosync.conf:12:3`.
 
     This is a named tuple because every tool imports it, and importing dataclasses takes 10 ms.
     """

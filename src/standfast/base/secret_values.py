@@ -29,8 +29,9 @@ _SECRET_NAME_PATTERN = (
 )
 _NON_SECRET_SUFFIX_PATTERN = r"(?i)[_-](?:file|path|dir|script|timeout)$"
 _TOTEM_TOKEN_KEY_PATTERN = r"(?:^|\.)totem\.\w*token\w*$"
-"""Matches corosync.conf keys such as `totem.token`. They hold protocol timeouts, and are not secret although their names
-contain "token".
+"""Matches corosync.conf keys such as `totem.token`.
+
+These keys hold protocol timeouts. They are not secret, although their names contain "token".
 """
 _PER_RESOURCE_ATTRIBUTE_PREFIXES = ("master-", "fail-count-", "last-failure-")
 """Prefixes of the node attributes that hold a number about a resource. The resource's name follows the prefix."""

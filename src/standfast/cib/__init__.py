@@ -6,6 +6,6 @@
     replication     replicated_cib.py with cib_effects.py, document_choice.py and journal.py
     split brain     merge_documents.py, merge_configurations.py, merge_conflicts.py
 
-Owns: all of the above, without I/O. Does not own: the total order (engine/), the meaning of the configuration (scheduler/),
-files (runtime/).
+Owns: all of the above, without I/O. Does not own: the total order (engine/), the meaning of the configuration
+(scheduler/), files (runtime/).
 """

@@ -96,8 +96,8 @@ def apply(
 
     If the caller passes a list as `written`, an (element, attribute name) pair is appended to it for each write.
 
-    `is_accepted` means that the cluster has already validated this change and applied it to the same CIB. Schema validation is
-    then skipped.
+    `is_accepted` means that the cluster has already validated this change and applied it to the same CIB. Schema
+    validation is then skipped.
     """
     edit = CibTransaction(cib.root)
     before = cib.version

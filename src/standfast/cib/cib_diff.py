@@ -1,9 +1,9 @@
 """Create and apply patchsets in Pacemaker's format (`<diff format="2">`).
 
-A patchset has a source version, a target version, the target's digest, and a list of changes by path: `create` (the parent's
-path, a position and the element), `modify` (the new attributes), `move` (to a position) and `delete`. Children are paired by
-tag and id. A path consists of tags, with `[@id='...']` for elements that have an id (lib/common/patchset.c and xml.c in
-Pacemaker 3).
+A patchset has a source version, a target version, the target's digest, and a list of changes by path: `create` (the
+parent's path, a position and the element), `modify` (the new attributes), `move` (to a position) and `delete`. Children are
+paired by tag and id. A path consists of tags, with `[@id='...']` for elements that have an id (lib/common/patchset.c and
+xml.c in Pacemaker 3).
 
 `make_patchset` verifies each patchset by applying it. If the result differs, it falls back to a patchset that replaces all
 children of the root. This happens if paths are ambiguous (siblings with the same tag and no id, or an id that contains a

@@ -86,9 +86,9 @@ class Version:
 class Cib:
     """One CIB document.
 
-    Invariants: the root is `cib` and has three numeric version counters. It holds exactly one `status`, and one
-    `configuration` with the four required sections. The cached `to_compact_xml()` and `version` match the tree (see
-    `invalidate_caches`).
+    Invariants: the root is `cib` and has three numeric version counters. It holds exactly one `status`, and
+    one `configuration` with the four required sections. The cached `to_compact_xml()` and `version` match the
+    tree (see `invalidate_caches`).
 
     `changes` counts all changes, and `configurations` counts configuration changes.
     """

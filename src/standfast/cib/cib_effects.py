@@ -1,10 +1,10 @@
 """Defines the inputs (events), outputs (effects) and network messages of the replicated CIB's state machine.
 
-The state machine is in replicated_cib.py. This module also defines the history of configuration states (the ancestry) that the
-messages carry.
+The state machine is in replicated_cib.py. This module also defines the history of configuration states (the ancestry)
+that the messages carry.
 
-The journal writes `AppendToJournal` and `Rewrite` precede the `CibChangeProcessed` and `Synced` effects that depend on them.
-The writes must reach the disk before those results are reported.
+A journal write must reach the disk before its result is reported. The effects that write (`AppendToJournal`, `Rewrite`)
+therefore come before the effects that report (`CibChangeProcessed`, `Synced`).
 """
 
 from __future__ import annotations
@@ -85,8 +85,8 @@ class ChangeDelivered(Struct, frozen=True):
 class WriteJournal(Struct, frozen=True):
     """Asks this node's CIB replica to save the configuration that the members have agreed on in the journal on disk.
 
-    The journal record also names the last quorate membership that synchronized the CIB. With `anew`, the replica starts a new
-    journal file.
+    The journal record also names the last quorate membership that synchronized the CIB. With `anew`, the replica starts
+    a new journal file.
     """
 
     anew: bool = False

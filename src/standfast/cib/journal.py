@@ -239,9 +239,9 @@ RECORDS_BEFORE_COMPACTION = 8
 NUM_UPDATES_RESERVED_PER_RECORD = 65536
 """How many future values of the CIB's num_updates counter one journal record reserves.
 
-Status changes raise num_updates but are not saved, and the CIB version must not decrease after a restart. Counting therefore
-resumes above the reserved values. After 32767 reservations, the counter has no room left, and the epoch is incremented
-instead.
+Status changes raise num_updates but are not saved, and the CIB version must not decrease after a restart.
+Counting therefore resumes above the reserved values. After 32767 reservations, the counter has no room left, and
+the epoch is incremented instead.
 """
 
 JOURNAL_BYTES_MAX = RECORDS_BEFORE_COMPACTION * (HEAD.size + CHECKSUM_BYTES + PAYLOAD_BYTES_MAX)

@@ -127,9 +127,9 @@ def merge_shadow_cib_object(
 ) -> Element | Conflict | None:
     """Merge one configuration object of a shadow CIB (a draft) into the cluster's CIB, when the draft is committed.
 
-    `base` is the object as it was originally, `first` is the draft's copy, and `second` is the cluster's copy. Return the
-    merged object, or None if it is deleted. Return a Conflict if the cluster's copy has changed and now differs from the
-    draft's.
+    `base` is the object as it was originally, `first` is the draft's copy, and `second` is the cluster's copy.
+    Return the merged object, or None if it is deleted. Return a Conflict if the cluster's copy has changed and now
+    differs from the draft's.
 
     `is_same` decides whether two copies differ. Differences that `is_same` ignores are merged attribute by attribute, and the
     draft wins even if it deletes something. Only the draft's XML comments are kept.

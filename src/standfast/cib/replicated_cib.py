@@ -15,13 +15,13 @@ num_updates then moves on to its next reserved block (journal.py). This gives th
 - The version never decreases on any node.
 - Repeated restarts do not make a node's configuration look newer than one that was really changed.
 
-Up to QUEUED_CHANGES_MAX changes that arrive during a synchronization are queued and applied afterwards. A manager that starts
-on a node that is already a member has missed Hellos and perhaps queued changes. Its Hello starts a new synchronization, and
-every node rejects its own queue of changes with exit code 75. A membership change does the same, because the members may have
-different queues.
+Up to QUEUED_CHANGES_MAX changes that arrive during a synchronization are queued and applied afterwards. A manager that
+starts on a node that is already a member has missed Hellos and perhaps queued changes. Its Hello starts a new
+synchronization, and every node rejects its own queue of changes with exit code 75. A membership change does the same,
+because the members may have different queues.
 
-The engine may deliver a change twice if its sender was cut off and sent it again. Duplicates are detected by their sequence
-number.
+The engine may deliver a change twice if its sender was cut off and sent it again. Duplicates are detected by
+their sequence number.
 """
 
 from __future__ import annotations
@@ -214,8 +214,7 @@ class ReplicatedCib:
     def newest_journal_record_version(self) -> JournalRecordId:
         """Return (membership sequence number, CIB version) of the last record that was passed to the journal on disk.
 
-        The record may not be written yet. The sequence number is that of the last quorate membership that synchronized the
-        CIB.
+        The record may not be written yet. The sequence number is that of the last quorate membership that synchronized the CIB.
         """
         return self._record
 

@@ -268,8 +268,8 @@ def _upgrade_meta_attribute(nvpair: Element) -> None:
 def _upgrade_op_element(resource: Element, op: Element) -> None:
     """Upgrade an `op` element to schema 3.
 
-    The `requires` setting of a start or promote operation becomes a meta attribute of the resource. Other operations lose that
-    setting.
+    The `requires` setting of a start or promote operation becomes a meta attribute of the resource. Other
+    operations lose that setting.
 
     Properties such as `timeout` move from the operation's instance attributes to its meta attributes.
     """

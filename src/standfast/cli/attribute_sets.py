@@ -41,8 +41,9 @@ class FoundAttribute:
 
 
 class AttributeFilter:
-    """A filter that selects attributes. An empty field matches anything. `pattern` is a regex that is searched for in the
-    name.
+    """A filter that selects attributes. An empty field matches anything.
+
+    `pattern` is a regular expression that may match any part of the attribute's name.
     """
 
     __slots__ = ("name", "nvpair_id", "pattern", "set_id")
@@ -114,8 +115,8 @@ def _compile_pattern(pattern: str) -> Pattern[str]:
 def expand_increment_syntax(current_value: str, value: str) -> str:
     """Return an attribute's new value, expanding Pacemaker's increment syntax.
 
-    The literal text `value++` means `current_value` plus 1, and `value+=N` means `current_value` plus N. Any other `value` is
-    returned unchanged.
+    The literal text `value++` means `current_value` plus 1, and `value+=N` means `current_value` plus N. Any other
+    `value` is returned unchanged.
     """
     step = "1" if value == "value++" else value.removeprefix("value+=") if value.startswith("value+=") else ""
     if not _is_number(step):

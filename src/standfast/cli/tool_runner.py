@@ -232,8 +232,9 @@ def entry_point_with_static_help_text(
 
 
 def run_tool_with_output_collector(command: CommandLineDefinition, work: CommandWork, argv: Sequence[str] | None) -> int:
-    """Parse a tool's options, call `work` with them and an Output, and return the exit code. This also handles --help and
-    --version.
+    """Parse a tool's options, call `work` with the options and an output collector, and return the exit code.
+
+    This function also handles --help and --version.
     """
 
     def with_output(options: ParsedOptions, words: Sequence[str]) -> int:
@@ -250,7 +251,7 @@ def run_tool_with_output_collector(command: CommandLineDefinition, work: Command
 
 
 def run_tool_that_prints_directly(command: CommandLineDefinition, work: PlainWork, argv: Sequence[str] | None) -> int:
-    """Run a tool that writes its own output instead of using an Output object, and return its exit code.
+    """Run a tool that writes its own output instead of using an output collector, and return its exit code.
 
     `work` is the tool's function. It is called with the parsed options and the raw arguments.
     """
@@ -369,8 +370,7 @@ def run_fence_agent(
 ) -> int:
     """Run a fence agent's command line and return its exit code.
 
-    --help prints `usage`. The action `metadata` prints the result of `metadata()`. Every other action is passed to
-    `run_action`.
+    --help prints `usage`. The action `metadata` prints the result of `metadata()`. Every other action is passed to `run_action`.
     """
 
     def work(words: Sequence[str]) -> int:

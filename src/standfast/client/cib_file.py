@@ -1,7 +1,7 @@
 """Lets tools work on a CIB file instead of the running cluster, as Pacemaker's tools do with CIB_file.
 
-Requests that need a running cluster are refused. Changes follow the same rules as in the cluster, and are validated against
-the schema.
+Requests that need a running cluster are refused. Changes follow the same rules as in the cluster, and are
+validated against the schema.
 
 The file may have any encoding and may be compressed: scheduler inputs (`pe-input-12.bz2`) use bzip2, and backups often use
 gzip or xz. The file is rewritten in place, because pcs and other callers keep it open and read the result from it.

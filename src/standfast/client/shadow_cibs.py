@@ -1,7 +1,7 @@
 """Creates, compares and commits shadow CIBs, which are drafts of the configuration. Both `crm_shadow` and `crm cib` use this.
 
-This module manages the files. It asks the user nothing and prints nothing. local_files.py decides whether a command works on a
-shadow CIB.
+This module manages the files. It asks the user nothing and prints nothing. local_files.py decides whether a command works
+on a shadow CIB.
 """
 
 from __future__ import annotations

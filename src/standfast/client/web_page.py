@@ -3,9 +3,9 @@
 The certificate is self-signed, so users verify its fingerprint once and the browser remembers it. A certificate from a CA can
 replace it in the same file.
 
-To log in, the user's process connects to the daemons and passes these connections to standfast-web (SCM_RIGHTS in unix(7)).
-standfast-web replies with a one-time ticket (web/user_access.py). The exchange is one SOCK_SEQPACKET message in each
-direction.
+To log in, the user's process connects to the daemons and passes these connections to standfast-web (SCM_RIGHTS in
+unix(7)). standfast-web replies with a one-time ticket (web/user_access.py). The exchange is one SOCK_SEQPACKET
+message in each direction.
 """
 
 from __future__ import annotations

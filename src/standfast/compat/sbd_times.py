@@ -1,11 +1,11 @@
 """Checks that the SBD timeouts are long enough relative to each other. No I/O.
 
-With a disk, watchdog < msgwait < stonith-timeout must hold. Without a disk, SBD_WATCHDOG_TIMEOUT < stonith-watchdog-timeout
-must hold.
+With a disk, watchdog < msgwait < stonith-timeout must hold. Without a disk, SBD_WATCHDOG_TIMEOUT <
+stonith-watchdog-timeout must hold.
 
-A host that receives a fencing message, or loses all its disks, is down once its watchdog expires. The node that wrote the
-message waits for msgwait and then considers the host fenced. The fencing action takes that long, so it must fit into
-stonith-timeout.
+A host that receives a fencing message, or loses all its disks, is down once its watchdog expires. The node that
+wrote the message waits for msgwait and then considers the host fenced. The fencing action takes that long, so it
+must fit into stonith-timeout.
 """
 
 from __future__ import annotations

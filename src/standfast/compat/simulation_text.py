@@ -201,8 +201,8 @@ def _score_or_utilization_line(item: AllocationScore | UtilizationRecord) -> str
 def run(cib: etree._Element, asked: SimulateOptions, now_s: int, utc_offset_s: int = 0) -> SimulationResult:
     """Simulate the cluster's reaction to `cib` with the crm_simulate options in `asked`, and return the result.
 
-    `utc_offset_s` applies to dates without a time zone. Raise Refused with exit code 64 for an invalid date, or 105 for an
-    unknown node.
+    `utc_offset_s` applies to dates without a time zone. Raise Refused with exit code 64 for an invalid date, or 105
+    for an unknown node.
     """
     date_s = parse_date(asked.date, utc_offset_s) if asked.date else None
     if asked.date and date_s is None:

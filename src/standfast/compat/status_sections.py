@@ -2,8 +2,8 @@
 
 The cluster status uses this output, and so do the commands that show only the history or the tickets.
 
-The history is worded as in lib/fencing/st_output.c of Pacemaker 2.1.5. Its records come from the API requests `status` and
-`fence.history` (api/api_protocol.py).
+The history is worded as in lib/fencing/st_output.c of Pacemaker 2.1.5. Its records come from the API requests
+`status` and `fence.history` (api/api_protocol.py).
 """
 
 from __future__ import annotations

@@ -96,8 +96,9 @@ class CheckedCorosyncConf:
                 self._record_keys_of_unknown_section(item, inner)
 
     def _record_keys_of_unknown_section(self, section: Section, path: str) -> None:
-        """Add all keys of an unknown section to `self.unknown`. No warning is added, because the section itself already has
-        one.
+        """Add all keys of an unknown section to `self.unknown`.
+
+        The keys get no warnings of their own, because the section already has one.
         """
         for item in section.items:
             if isinstance(item, KeyValueLine):

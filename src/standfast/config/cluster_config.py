@@ -399,8 +399,8 @@ class StandfastSectionConfig:
 class ClusterConfig:
     """A parsed corosync.conf. Two configurations are equal if their settings are equal, regardless of layout.
 
-    `tree` preserves the file's structure, and `unknown` holds (path, value) for unrecognized keys. The caller logs `notices`
-    once.
+    `tree` preserves the file's structure, and `unknown` holds (path, value) for unrecognized keys. The caller
+    logs `notices` once.
 
     Invariants (`check`): node ids, names and addresses are unique, and every link in the nodelist is in `totem.links`.
     """

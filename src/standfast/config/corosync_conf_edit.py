@@ -266,8 +266,8 @@ _KEYS_NOT_REPORTED_AS_CHANGED = (
 )
 """The settings that are ignored when listing what has changed in corosync.conf, because no change has to be applied for them.
 
-`totem.config_version` only numbers the file's versions. The others are computed by the parser, and record which keys the file
-sets.
+`totem.config_version` only numbers the file's versions. The others are computed by the parser, and record which
+keys the file sets.
 """
 
 _PER_NODE_KEY_PREFIXES = ("logging.", "system.")
@@ -281,8 +281,8 @@ _KEYS_NOT_COMPARED_WITH_PEERS = (
 )
 """The settings that are left out when nodes compare digests of their corosync.conf.
 
-Earlier Standfast releases compute no digest for these settings. Including them would make identical files look different
-between releases.
+Earlier Standfast releases compute no digest for these settings. Including them would make identical files
+look different between releases.
 """
 
 

@@ -304,8 +304,9 @@ def broken_link_reports(
 ) -> tuple[Report, ...]:
     """Return reports on this host's cluster links that do not work.
 
-    `usable_addresses` holds the nodelist addresses that the host can use. If the host has none of its configured addresses,
-    the result is one HOST_LACKS_ADDRESS_REPORT_CODE error. Otherwise there is a warning for each broken link.
+    `usable_addresses` holds the nodelist addresses that the host can use. If the host has none of its configured
+    addresses, the result is a single error with the code HOST_LACKS_ADDRESS_REPORT_CODE. Otherwise there is a warning
+    for each broken link.
     """
     try:
         node = local_node(config, usable_addresses, uname)

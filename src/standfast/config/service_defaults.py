@@ -158,7 +158,7 @@ def with_sbd_command_line_options(
 
 
 def _parse_sbd_option(option: str, value: str, origin: str) -> dict[str, Any]:
-    """Return the `SbdSettings` fields that one `sbd` command-line option sets, by field name.
+    """Return the settings that one `sbd` command-line option changes, keyed by their field names in `SbdSettings`.
 
     The result is empty for logging options, and for the options that `with_sbd_command_line_options` handles itself.
     """

@@ -12,8 +12,8 @@ from standfast.scheduler.plan_result import Action, ActionKind
 OUTSTANDING_ACTIONS_PER_SLOT_MAX = 4
 """How many actions a node may have outstanding, as a multiple of the number that it can run in parallel.
 
-The extra actions wait in the node's queue, so that the node never idles. A full queue is refilled in one batch once it is half
-empty.
+The extra actions wait in the node's queue, so that the node never idles. A full queue is refilled in one batch once
+it is half empty.
 """
 
 DEFAULT_NODE_ACTION_LIMIT = 4
@@ -24,8 +24,9 @@ MIGRATION_OPERATIONS = ("migrate_to", "migrate_from")
 
 @dataclass(slots=True)
 class TransitionLimits:
-    """Limits how many actions of a transition are in progress. A `batch_limit` of 0 or a `migration_limit` below 1 is
-    unlimited.
+    """Limits how many actions of a transition are in progress.
+
+    A `batch_limit` of 0 or a `migration_limit` below 1 means no limit.
 
     `at_a_time` says how many operations each node runs in parallel (executor/load_throttling.py). The coordinator (DC) sends a
     node OUTSTANDING_ACTIONS_PER_SLOT_MAX times that many, so that the node never idles. The rest are held back, and can

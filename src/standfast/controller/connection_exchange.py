@@ -39,9 +39,9 @@ LIST_UPDATE_BYTES_MAX = 16_000
 The limit keeps an update to about a dozen packets, so that sending it cannot delay a heartbeat.
 """
 LIST_UPDATE_INTERVAL_US_MIN = 50 * US_PER_MS
-"""The minimum time between two updates of this node's list of TCP connections. With LIST_UPDATE_BYTES_MAX, it limits the
-traffic to
-320 kB a second.
+"""The minimum time between two updates of this node's list of TCP connections.
+
+Together with LIST_UPDATE_BYTES_MAX, this interval limits the traffic to 320 kB a second.
 """
 LIST_UPDATE_DELIVERY_TIMEOUT_US = 15 * US_PER_S
 """How long a node waits to receive its own broadcast of a list update. After that, it assumes a loss and resends its lists."""

@@ -79,8 +79,8 @@ class KeeperRequestTracker:
             case AddressMoved(_, node):
                 if node != self._controller.identity.name:
                     return
-                # OpenStack has just allowed the address on this node, and dropped earlier gratuitous ARPs. So
-                # send them again.
+                # OpenStack has only just allowed the address on this node. It dropped the earlier gratuitous ARPs,
+                # so send them again.
                 request = RestartAddressAnnouncements()
         yield ToKeeper(request)
 

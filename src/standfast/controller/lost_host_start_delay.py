@@ -96,9 +96,9 @@ class StartDelayAfterHostLoss:
         After a link comes back up, the switch port may block traffic for up to SWITCH_PORT_SETTLING_US. The cluster layer
         therefore keeps reporting isolation for that long.
 
-        An answer from any host on the link shows that the port has opened early. WAIT_FOR_PEERS_AFTER_RECONNECT_US after the
-        answer, this host stops believing the report. A report that persists SWITCH_PORT_SETTLING_US after the answer has
-        another cause, and is believed again.
+        An answer from any host on the link shows that the port has opened early. This host then waits for
+        WAIT_FOR_PEERS_AFTER_RECONNECT_US, and ignores the reported isolation afterwards. If isolation is still reported
+        SWITCH_PORT_SETTLING_US after the answer, it has another cause, and counts again.
         """
         if not self._is_cut_off or self._forwarding_since_us is None:
             return self._is_cut_off

@@ -88,8 +88,8 @@ class WatchdogStatus(Struct, frozen=True):
 class FailureProofUpdated(Struct, frozen=True):
     """Event: there is a new prediction of what each single failure would do to the cluster.
 
-    `proof` holds the prediction, in the format of the `status` reply. `is_news` is True if the set of harmful failures has
-    changed.
+    `proof` holds the prediction, in the format of the `status` reply. `is_news` is True if the set of harmful
+    failures has changed.
     """
 
     proof: Json

@@ -146,8 +146,7 @@ class CloudStartGate:
         if wanted:
             self._record_waiting_address(root, action, waits_for)
         else:
-            # OpenStack cannot confirm an invalid address. The start still waits, because an agent might accept
-            # the value.
+            # OpenStack cannot confirm an invalid address. The start still waits, because an agent might accept the value.
             what = f"{action.resource} is not started: its parameter ip is not an IP address"
             remedy = f"crm resource param {quoted(action.resource)} set ip ADDRESS"
             self._out.log(error("openstack.not-started", what, "OpenStack must confirm the address first", remedy))
@@ -310,11 +309,10 @@ class DesiredCloudStateTracker:
     def refresh(
         self, now_us: int, cib: Cib, propose: Callable[[tuple[Operation, ...]], None], starting: WaitingAddressStarts = ()
     ) -> tuple[CloudConfigChanged, ...]:
-        """Return a `CloudConfigChanged` event if what the cluster needs from OpenStack has changed since the last call.
+        """Return an event if what the cluster needs from OpenStack has changed since the last call.
 
-        If the CIB has no id for this cluster in OpenStack yet, the callback `propose` is used to write one.
-        `starting` lists
-        (failover IP, node) for each start that waits for OpenStack.
+        `starting` lists (failover IP, node) for each start that waits for OpenStack. If the CIB has no id for this cluster in
+        OpenStack yet, the callback `propose` is used to write one.
         """
         if (
             self._config_without_cloud is not None

@@ -36,7 +36,7 @@ from standfast.openstack.openstack_node import CloudInput
 from standfast.remote.remote_effects import RemoteInput
 
 CIB_MESSAGE_PREFIX = b"C"
-"""The first byte of a broadcast that replicates the CIB. Every other broadcast starts with the byte MANAGER_MESSAGE_PREFIX."""
+"""The first byte of a broadcast that replicates the CIB. All other broadcasts start with MANAGER_MESSAGE_PREFIX."""
 
 BROADCAST_TIMER_NAME = "send"
 """The name of the timer that broadcasts the queued CIB changes, commands and events."""
@@ -182,8 +182,7 @@ class OutgoingMessages:
     def skip_used_message_numbers(self) -> None:
         """After a CIB sync, make this node's message numbers continue above the last one that the cluster has seen.
 
-        A host that was restored from a snapshot would otherwise reuse numbers, and its messages would be dropped as
-        duplicates.
+        A host that was restored from a snapshot would otherwise reuse numbers, and its messages would be dropped as duplicates.
         """
         self._number = max(self._number, self._replica.last_processed_own_change_number)
 

@@ -22,8 +22,8 @@ A primary whose server has died is restarted and promoted on the same node, even
 This avoids a deadlock that Pacemaker has. Some agents (Redis) finish starting a replica only when it has the primary's data,
 while a promotion waits for all starts. Both would wait until the start timed out.
 
-Only the former primary is promoted early. After all hosts were powered off, the instance that is still starting may have the
-newest data.
+Only the former primary is promoted early. After all hosts were powered off, the instance that is still starting may
+have the newest data.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ def independent_actions_graph(
 
     An action can run if it neither depends on those operations nor conflicts with them.
 
-    `primaries` are failed promoted clone instances. They may be restarted and promoted on the same node while a replica is
-    still starting.
+    `primaries` are failed promoted clone instances. They may be restarted and promoted on the same node while a
+    replica is still starting.
 
     `unordered` are the resources that need not wait for a promotion or notification in progress, because no order constraint
     links them to it.
@@ -82,9 +82,9 @@ def _without_actions(graph: Graph, action_ids: Collection[int]) -> Graph:
 def _ids_of_actions_that_must_wait(graph: Graph, waiting_action_ids: set[int]) -> set[int]:
     """Return the ids of all actions that must wait if the actions `waiting_action_ids` must wait.
 
-    The result includes those actions and every action that depends on them. If one operation of a resource must wait, all its
-    operations wait. Otherwise a resource could be stopped for a move, while its start waits for a host that never becomes
-    reachable.
+    The result includes those actions and every action that depends on them. If one operation of a resource must
+    wait, all its operations wait. Otherwise a resource could be stopped for a move, while its start waits for a host
+    that never becomes reachable.
     """
     operations = [action for action in graph.actions if _is_resource_operation(action)]
     waits = _with_dependent_action_ids(graph, waiting_action_ids)
@@ -97,11 +97,10 @@ def _ids_of_actions_that_must_wait(graph: Graph, waiting_action_ids: set[int]) -
 
 
 def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
-    """Return True if the new transition `graph` contains the operation `in_progress` again, or stops its resource on that
-    node.
+    """Return True if the new transition `graph` repeats the operation `in_progress`, or stops its resource on that node.
 
-    The graph's ordering then shows which actions must wait for that operation. A recurring monitor always gives True, because
-    no action ever waits for one.
+    The graph's ordering then shows which actions must wait for that operation. A recurring monitor always counts as repeated,
+    because no action ever waits for one.
     """
     wanted = (in_progress.operation, "stop")
     return in_progress.interval_ms > 0 or any(

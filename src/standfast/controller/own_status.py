@@ -27,8 +27,8 @@ PROMOTION_SCORE_PREFIX = "master-"
 class LocalOperationHistory:
     """This node's own record of its resource operations, from which it writes its part of the CIB's status section.
 
-    The record is kept in memory only, so resources are probed after a manager restart. executor/lrm_rsc_op.py defines the
-    entries.
+    The record is kept in memory only, so resources are probed after a manager restart. executor/lrm_rsc_op.py
+    defines the entries.
 
     An entry is created as soon as an operation is ordered, and is marked as pending until the result arrives. Otherwise a new
     coordinator would consider the resource stopped here, and start it elsewhere. The entry stays until the resource's history
@@ -235,8 +235,7 @@ class OwnAttributeBackup:
         self._reported = cib_queries.transient_attributes(root, self._node)
 
     def on_join_announcement_applied(self, root: Element, *, is_late: bool) -> tuple[Operation, ...]:
-        """Record that this node's join message is now in the CIB. Return the operations that restore lost
-        attributes.
+        """Record that this node's join message is now in the CIB. Return the operations that restore lost attributes.
 
         Attributes are lost only if `is_late` is True. In that case the coordinator marked this node as absent before the
         message arrived, and deleted its transient attributes.
@@ -376,8 +375,8 @@ class RemoteAttributeBackup:
     def on_cib_synced(self, *, has_met: bool) -> None:
         """Record that a CIB synchronization has finished.
 
-        `has_met` is True if it merged partitions. The next `save` then drops the backup from before their split, which is no
-        longer needed.
+        `has_met` is True if it merged partitions. The next `save` then drops the backup from before their split, which
+        is no longer needed.
         """
         self._has_merged |= has_met
 

@@ -243,8 +243,9 @@ class PendingAnswers:
 
     @property
     def idle_waiter_request_ids(self) -> tuple[int, ...]:
-        """Return the request ids of the clients that wait for an idle cluster, so that the requests can be resent to a new
-        coordinator.
+        """Return the request ids of the clients that wait for an idle cluster.
+
+        These requests must be resent when the coordinator changes.
         """
         return tuple(self._settled)
 
@@ -399,9 +400,9 @@ class JournalConfirmations:
     message, one at a time.
 
     A change is safe once more than half of the cluster, or all current members, have saved it. Every later quorum then
-    includes one of them (docs/adr/0022). A record counts only if it was written since the last time that a quorate partition
-    agreed on a CIB. An older record could lose against a CIB that other nodes agreed on in between, so it is rewritten on
-    request (`ManagerMessage.asks`).
+    includes one of them (docs/adr/0022). A record counts only if it was written since the last time that a quorate
+    partition agreed on a CIB. An older record could lose against a CIB that other nodes agreed on in between, so it is
+    rewritten on request (`ManagerMessage.asks`).
 
     A node whose disk fails keeps running and reports UNWRITABLE_JOURNAL_VERSION. A change that no node has saved is never
     reported as successful.
@@ -431,8 +432,9 @@ class JournalConfirmations:
 
     @property
     def is_saved_version_report_due(self) -> bool:
-        """Return True if this node has saved a CIB version that it has not yet reported to the other members, and no report is
-        in transit.
+        """Return True if this node must tell the other members that it has saved a newer CIB version.
+
+        No report is due while an earlier one is still in transit.
         """
         if (
             self._reported_record == self._replica.newest_journal_record_version

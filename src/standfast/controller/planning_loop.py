@@ -128,8 +128,9 @@ class DelayedStartCancelled:
 
 
 CoordinatorFeedback = PlanAgain | FencingFailed | DelayedStartReleased | DelayedStartCancelled
-"""Messages to the coordinator about fencing (fencing_actions.py) and about delayed starts (lost_host_start_delay.py,
-openstack_start_gate.py).
+"""Messages to the coordinator about fencing and about delayed starts.
+
+They come from fencing_actions.py, lost_host_start_delay.py and openstack_start_gate.py.
 """
 
 Effect = RequestPlan | ExecuteAction | LogReport | TransitionProgress | SetTimer
@@ -141,9 +142,9 @@ class Coordinator:
     It also limits the rate of plans, and fails actions that time out. Each method that handles an input returns the resulting
     effects in order.
 
-    Invariants (`check`): at most one plan request is open. A transition exists exactly in the state RUNNING. Only the
-    coordinator node starts actions, and never for a resource instance that has an operation in progress from an earlier
-    transition.
+    Invariants (`check`): at most one plan request is open. A transition exists exactly in the state RUNNING.
+    Only the coordinator node starts actions, and never for a resource instance that has an operation in progress
+    from an earlier transition.
     """
 
     def __init__(self, uuid: str) -> None:
@@ -465,9 +466,9 @@ class Coordinator:
     def _pause_and_replan(self, reason: str) -> tuple[Effect, ...]:
         """Pause the running transition, and request a new plan to see whether the transition is still valid.
 
-        Some agents write a new promotion score on every notification and monitor. Pacemaker aborts the transition on each such
-        write. No transition then ever completes, and two instances can stay promoted forever. Pausing instead of aborting
-        avoids that.
+        Some agents write a new promotion score on every notification and monitor. Pacemaker aborts the transition on
+        each such write. No transition then ever completes, and two instances can stay promoted forever. Pausing instead
+        of aborting avoids that.
         """
         assert self._run is not None
         if self._run.is_paused:

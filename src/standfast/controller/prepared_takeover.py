@@ -7,8 +7,7 @@
 After a membership change, the manager needs about 10 ms to start a failover IP. The address keeper, the process that adds
 failover IPs, saves that time by adding the address at once. The ordinary start operation then finds the address up.
 
-The keeper asks again each time the peer falls silent. So a manager that hangs, or that lags behind the cluster, prepares
-nothing.
+The keeper asks again each time the peer falls silent. So a manager that hangs, or that lags behind the cluster, prepares nothing.
 """
 
 from __future__ import annotations

@@ -57,8 +57,8 @@ class RunningTransition:
     can follow a failure.
 
     Invariants (`check`):
-    - An action starts at most once, and only after all its inputs have succeeded. For a post notification, they need only have
-      ended.
+    - An action starts at most once, and only after all its inputs have succeeded. For a post notification, they
+      need only have ended.
     - An action that an abort has cancelled is never ready.
     - The transition is over exactly when no action is in progress and none can start.
     - An action that waits only for capacity is in `_ready` or `_throttled`.
@@ -282,9 +282,9 @@ does not depend on those operations is started.
 REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US = 100 * US_PER_MS
 """How long the next plan waits for an aborted transition in which only fence device operations are still running.
 
-This shorter wait replaces REPLAN_DELAY_AFTER_ABORT_US if the transition has stopped or demoted a resource, so that a service
-may be down. That happens when a node shuts down, because its fence devices move along with its services. A device's start and
-first monitor each contact its hardware or cloud, which often takes seconds.
+This wait is shorter than REPLAN_DELAY_AFTER_ABORT_US. It applies if the transition has stopped or demoted a resource, because
+a service may then be down. That happens when a node shuts down, because its fence devices move along with its services. A
+device's start and first monitor each contact its hardware or cloud, which often takes seconds.
 """
 
 _CIB_CHANGING_OPERATIONS = ("delete", "lrm_delete", "cancel", "clear_failcount")
@@ -442,8 +442,8 @@ def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, 
 def can_overlap_next_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
     """Return True if a new transition may begin while `actions` of the old one are still running.
 
-    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions and delayed starts have no
-    such entry.
+    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions and delayed starts
+    have no such entry.
     """
     return all(
         action.kind is ActionKind.RSC_OP and action.operation not in _CIB_CHANGING_OPERATIONS and action.id in deadline_us

@@ -1,7 +1,7 @@
 """Replicates resource secrets between members, including a node that joins or returns later (docs/adr/0033).
 
-This module decides which member sends which secret, and when. The caller stores and transports the values, so no value is kept
-here.
+This module decides which member sends which secret, and when. The caller stores and transports the values, so no
+value is kept here.
 """
 
 from __future__ import annotations
@@ -195,8 +195,7 @@ class SecretExchange:
     # ---- queries ----
 
     def has_newest_secrets(self, now_us: int) -> bool:
-        """Return True if this node has the newest version of every secret, and is not waiting for any member's list of
-        secrets.
+        """Return True if this node has the newest version of every secret, and awaits no member's list of secrets.
 
         Without encrypted links no secret can arrive, so the result is always True.
         """

@@ -171,8 +171,8 @@ def mark_manager_offline(node: NodeKey, node_name: str, *, member: bool, expecte
 def mark_fenced(node: str, node_name: str, *, member: bool) -> tuple[Operation, ...]:
     """Return the operations that mark a fenced node as down, and delete its history and transient attributes.
 
-    If the node still counts as a cluster `member`, its membership fields stay until the cluster layer reports the loss (as in
-    Pacemaker's update_node_state_after_fencing).
+    If the node still counts as a cluster `member`, its membership fields stay until the cluster layer reports the loss
+    (as in Pacemaker's update_node_state_after_fencing).
     """
     if member:
         values = {"join": "down", "expected": "down"}
@@ -349,9 +349,9 @@ def correct_future_timestamps(root: Element, now_s: int) -> tuple[Operation, ...
 def _reset_future_failure_time(state: Element, resource: str, now_s: int) -> list[Operation]:
     """Return the operations that set the time of a resource's last failure to `now_s`, if that time lies in the future.
 
-    The results of one recurring operation are ordered only by their times. If only the failure moved back, it would look older
-    than the success before it, and the resource would never be recovered. So all results of that operation move back by the
-    same amount.
+    The results of one recurring operation are ordered only by their times. If only the failure moved back, it would look
+    older than the success before it, and the resource would never be recovered. So all results of that operation move back
+    by the same amount.
     """
     histories = children_with_id([state], "lrm/lrm_resources/lrm_resource", resource)
     failure = next(iter(children_with_id(histories, "lrm_rsc_op", f"{resource}_last_failure_0")), None)
@@ -511,8 +511,8 @@ def _update_out_of_cluster_attribute(root: Element, managers: PresentManagers) -
 def repair_node_list(root: Element, managers: PresentManagers) -> tuple[Operation, ...]:
     """Return the operations that add missing members and lost nodes to `<nodes>`, and correct members' names.
 
-    An entry that has a member's name but another id is left over from an older cluster. It is deleted, as in Pacemaker
-    (search_conflicting_node_callback, controld_membership.c).
+    An entry that has a member's name but another id is left over from an older cluster. It is deleted, as in
+    Pacemaker (search_conflicting_node_callback, controld_membership.c).
     """
     known = dict(cib_queries.configured_nodes(root))
     out: list[Operation] = []

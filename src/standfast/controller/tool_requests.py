@@ -131,9 +131,8 @@ class ApiRequest:
             self._caller = Caller(self.text_argument("user"))  # Root may act as another user, to test that user's ACLs.
         self.is_restricted = is_restricted_by_acls(tools.replica.cib.root, self._caller)
         if self.is_restricted and self.fields.get("verb") == "cib.apply":
-            # Reading the CIB would be refused for a user without any read permission, who may still be allowed to create
-            # objects.
-            # The verb cib.apply only writes, so give its handler an empty CIB.
+            # The verb cib.apply only writes, so give its handler an empty CIB. Reading the real CIB would be refused for a
+            # user who has no read permission, although that user may be allowed to create objects.
             self.cib = Cib.empty()
         else:
             self.cib = cib_visible_to_caller(tools.replica.cib, self._caller)

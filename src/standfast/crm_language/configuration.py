@@ -1,8 +1,8 @@
 """Presents a CIB as `crm configure` objects, provides a working copy for edits, and generates element ids.
 
-An element without an explicit id inherits the id of the element that it replaces. Otherwise its id is derived from its
-parent's, as in crmsh: `vip-instance_attributes-ip`, `vip-monitor-10s`, `l1-rule-expression`. An id already in use gets `-0`,
-`-1`, ...
+An element without an explicit id inherits the id of the element that it replaces. Otherwise its id is derived from
+its parent's, as in crmsh: `vip-instance_attributes-ip`, `vip-monitor-10s`, `l1-rule-expression`. An id already in use
+gets `-0`, `-1`, ...
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from standfast.crm_language import grammar_tables
 class ConfigObject:
     """A configuration object, such as a resource or a constraint, and its XML element.
 
-    For a node, `ident` is the id and not the name. An element that crm syntax cannot express has the keyword `xml` and is kept
-    verbatim.
+    For a node, `ident` is the id and not the name. An element that crm syntax cannot express has the keyword `xml`
+    and is kept verbatim.
     """
 
     keyword: str

@@ -85,9 +85,8 @@ def cib_operations_between(before: Configuration, after: Configuration) -> list[
     """Return the CIB operations (for the API call `cib.apply`) that turn `before` into `after`.
 
     Each operation has to search its whole CIB section, so many operations on one section would be slow. A section with many
-    changes is therefore replaced as a whole.
-    That cannot overwrite another user's change, because the CIB accepts the operations only while the configuration is still
-    `before`.
+    changes is therefore replaced as a whole. That cannot overwrite another user's change, because the CIB accepts the
+    operations only while the configuration is still `before`.
     """
     changes = differences(before, after)
     renamed = _sections_with_only_renames(before, after) if changes and before.version else set()

@@ -185,8 +185,8 @@ def check_new_definition(
 ) -> tuple[Report, ...]:
     """Return the errors and warnings that concern only the newly defined object `ident`.
 
-    Problems that the user's next statements may solve, such as a missing fencing device, are not reported. `check` finds those
-    later.
+    Problems that the user's next statements may solve, such as a missing fencing device, are not reported.
+    `check` finds those later.
     """
     facts = CheckContext(configuration, host_addresses, is_watched=lambda: True)
     chosen = [item for item in facts.objects if item.ident == ident]

@@ -233,8 +233,8 @@ def format_statement(keyword: str, element: etree._Element, context: FormatConte
 def format_xml_statement(element: etree._Element, keyword: str = "") -> str:
     """Format an element as an `xml <...>` statement.
 
-    An attribute set from `rsc_defaults` or `op_defaults` is wrapped in that section's tag, so that the parser knows where the
-    set belongs.
+    An attribute set from `rsc_defaults` or `op_defaults` is wrapped in that section's tag, so that the parser knows
+    where the set belongs.
     """
     shown = etree.fromstring(etree.tostring(element, with_tail=False), etree.XMLParser(remove_blank_text=True))
     if keyword in ("rsc_defaults", "op_defaults"):

@@ -108,8 +108,7 @@ class VirtualAddress:
 class VrrpInstance:
     """A vrrp_instance block of keepalived.conf.
 
-    `tracked` holds its track_script entries, and `interfaces` its track_interface entries. `notify` holds (event, command)
-    pairs.
+    `tracked` holds its track_script entries, and `interfaces` its track_interface entries. `notify` holds (event, command) pairs.
     """
 
     name: str

@@ -150,8 +150,8 @@ def unquote_arguments(arguments: Sequence[str]) -> list[str]:
     Programs that run crm without a shell pass `ip="192.0.2.10"` with its quotes, or `fake='one two'` as two arguments. That
     works in crmsh, which joins its arguments and parses them again, so it must work here too.
 
-    A quote is removed only if it opens a value, so `it's` stays unchanged. XML and arguments that contain a space also stay
-    unchanged.
+    A quote is removed only if it opens a value, so `it's` stays unchanged. XML and arguments that contain a
+    space also stay unchanged.
     """
     words: list[str] = []
     index = 0

@@ -1,8 +1,7 @@
 """Warns if a configuration lacks settings that protect against data loss. No I/O.
 
 The settings are those that the built-in recipes of `crm script run` would generate. Each warning includes the commands that
-add them.
-A setting that the user has given a different value causes no warning.
+add them. A setting that the user has given a different value causes no warning.
 """
 
 from __future__ import annotations
@@ -56,8 +55,7 @@ def missing_data_protection_warnings(configuration: Configuration) -> Iterator[R
 def _check_mariadb_start_timeout(configuration: Configuration, item: ConfigObject, element: etree._Element) -> Iterator[Report]:
     """Warn if a MariaDB resource's start timeout is too short for crash recovery (below MARIADB_START_TIMEOUT_MIN_S).
 
-    The warning is given even if the user set the timeout explicitly, because setup guides copy the 120 s that the agent
-    advises.
+    The warning is given even if the user set the timeout explicitly, because setup guides copy the 120 s that the agent advises.
     """
     starts = element.findall("operations/op[@name='start']")
     timeout_ms = (parse_duration_ms(starts[-1].get("timeout")) if starts else None) or default_timeout_ms(configuration.objects())

@@ -340,8 +340,8 @@ OBSOLETE_PROPERTIES = {
 def modernise_properties(definition: Definition, *, drops: bool) -> tuple[tuple[Definition, ...], tuple[Report, ...]]:
     """Replace the outdated cluster property names in `definition`. Return the resulting definitions, and notices for the user.
 
-    Raise Refused for an outdated property that has no direct successor. If `drops` is set, omit such a property with a warning
-    instead.
+    Raise Refused for an outdated property that has no direct successor. If `drops` is set, omit such a property
+    with a warning instead.
     """
     if definition.keyword != "property":
         return (definition,), ()

@@ -340,8 +340,8 @@ def _read_constraint_resources(
 ) -> None:
     """Parse the resources that a constraint refers to, and store them in the constraint's XML `element`.
 
-    `attribute_names` are the attributes of the constraint's simple form, such as `first` and `then`. It is used if there is
-    exactly one resource per attribute, and no bracket. Otherwise the resources become resource sets.
+    `attribute_names` are the attributes of the constraint's simple form, such as `first` and `then`. That form is used if the
+    statement has exactly one resource per attribute, and no bracket. Otherwise the resources become resource sets.
     """
     if cursor.remaining_word_count == 0:
         cursor.refuse("resources expected")

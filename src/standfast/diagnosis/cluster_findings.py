@@ -206,8 +206,9 @@ def _service_names_with_is_or_are(names: Sequence[str]) -> str:
 
 
 def resources_with_restricting_target_role(situation: ObservedClusterState) -> list[ResourceStatus]:
-    """Return the resources that are stopped or unpromoted because of their target-role. A stopped group is listed instead of
-    its members.
+    """Return the resources that are stopped or unpromoted because of their target-role.
+
+    A stopped group is listed instead of its members.
     """
     tops = situation.resources
     found = (each for top in tops for each in (top.children if top.kind == "group" and not is_disabled(top) else (top,)))

@@ -314,8 +314,7 @@ def simulate_single_faults(
     - `partitions_by_fault`: the partitions after each fault. If they are outdated, quorum is computed with one vote per node.
     - `fencings`: the fencing history, which shows how long fencing takes.
     - `only`: the faults to simulate, or None for all.
-    - `uses_evidence`: if False, every operation is assumed to succeed. The result then shows what the configuration alone
-      causes.
+    - `uses_evidence`: if False, every operation is assumed to succeed. The result then shows what the configuration alone causes.
     """
     evidence = TakeoverEvidence(scheduler_input) if uses_evidence else None
     start = _FaultSimulator(scheduler_input, fencings, evidence)
@@ -416,9 +415,7 @@ class _FaultSimulator:
             rsc.xml_id: rsc
             for rsc in sorted(_running_service_primitives(self.cluster), key=lambda rsc: rsc.role == Role.PROMOTED)
         }
-        """Maps the id of each running primitive to one of its instances. For a promotable clone, the promoted instance is
-        chosen.
-        """
+        """Maps the id of each running primitive to one of its instances, which is the promoted one in a promotable clone."""
         clones = {name for name, places in self.services.items() if len(places) > 1}
         self._timer = OutageEstimator(operation_durations(scheduler_input.root, fencings), self._parallel_action_limits(), clones)
         self._recovering: set[str] | None = None
@@ -562,8 +559,7 @@ class _FaultSimulator:
         return "", self._evidence.missing_evidence_message(device, node)
 
     def _apply_readiness_evidence(self, prediction: FaultPrediction, outcome: _PartitionOutcome) -> FaultPrediction:
-        """Check whether the starts and promotions that follow a host's loss would succeed, and return the updated
-        `prediction`.
+        """Return `prediction`, updated by whether the starts and promotions after a host's loss would succeed.
 
         The evidence comes from the nodes that would run these operations. A known obstacle marks the fault as harmful. Missing
         evidence marks the recovery as unproven.
@@ -602,8 +598,7 @@ class _FaultSimulator:
     def _clone_instances_needed_for_takeover(
         self, evidence: TakeoverEvidence, takeovers: Sequence[tuple[str, str]]
     ) -> list[tuple[str, str]]:
-        """Return (primitive id, node) for each running clone instance that a resource needs on the node to which it fails
-        over.
+        """Return (primitive id, node) for each running clone instance that a resource needs on its new node after a failover.
 
         A failover IP often leads clients to a cloned service without any constraint between the two. So a failover IP without
         a colocation constraint is assumed to need every clone without a colocation constraint.

@@ -167,10 +167,7 @@ def no_quorum_policy_from_status(status: Mapping[str, Any]) -> str:
 def network_fault_reports(
     engine: EngineStatusJson, node_names_by_id: Mapping[str, str], no_quorum_policy: str = ""
 ) -> tuple[Report, ...]:
-    """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX.
-
-    `node_names_by_id` maps node ids to names, and `no_quorum_policy` is the value of no-quorum-policy.
-    """
+    """Return a report for each network fault that the cluster engine has found, up to NETWORK_FAULTS_SHOWN_MAX."""
     faults = engine_network_faults(engine)
     names = {
         _peer_name_in_engine_messages(peer): node_names_by_id.get(str(peer["node"]), "")

@@ -17,8 +17,8 @@ _RETURN_VERDICT = "return"
 _IPTABLES_MODULES_NOT_MATCHING_NEW_TCP = ("conntrack", "state", "addrtype", "icmp", "icmp6", "udp", "rt")
 """The iptables match extensions (`-m NAME`) that are assumed never to match a new TCP connection.
 
-nft does not show their arguments, so they cannot be evaluated. Rules normally use them for established connections or for
-other protocols.
+nft does not show their arguments, so they cannot be evaluated. Rules normally use them for established connections
+or for other protocols.
 """
 
 Json = Mapping[str, Any]

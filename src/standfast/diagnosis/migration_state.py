@@ -2,13 +2,13 @@
 
 The nodes coordinate only through the CIB, because Pacemaker could not carry other messages between them:
 
-1. The cluster enters maintenance mode. Before that, MIGRATION_MARKER_OPTION records whether to leave that mode at the end.
-   no-quorum-policy becomes freeze, so that the nodes that migrate last keep their addresses without quorum.
+1. The cluster enters maintenance mode. Before that, a marker (MIGRATION_MARKER_OPTION) records whether to leave that mode at
+   the end. no-quorum-policy becomes freeze, so that the nodes that migrate last keep their addresses without quorum.
 2. Each node saves the CIB, stops the old software, and starts the new software with an empty CIB.
 3. Each node restores its transient attributes, and then publishes the version of its saved CIB in SAVED_CIB_VERSION_ATTRIBUTE.
 4. When all nodes have done so, the node with the newest CIB loads it. Each node that sees that CIB deletes its attribute.
-5. When these attributes are gone and the probes have found everything in place, any node ends maintenance mode.
-   That node also deletes MIGRATION_MARKER_OPTION.
+5. When these attributes are gone and the probes have found everything in place, any node ends maintenance mode. That node
+   also deletes the marker.
 
 Every step follows from what the CIB shows, so a node can repeat its command at any point.
 """
@@ -118,8 +118,8 @@ def online_members(cib: Element, now_s: int) -> list[str]:
 def transient_attributes_to_migrate(cib: Element, node: str) -> dict[str, str]:
     """Return the node's transient attributes that must be copied to the new cluster software, such as promotion scores.
 
-    Resource placement depends on them. Many agents would set them again only in a recurring monitor, which does not run in
-    maintenance mode.
+    Resource placement depends on them. Many agents would set them again only in a recurring monitor, which does not
+    run in maintenance mode.
     """
     return {name: value for name, value in _transient_attributes(cib, node).items() if name not in _NODE_ATTRIBUTES_NOT_MIGRATED}
 

@@ -24,8 +24,8 @@ RecoveryStep = tuple[str, str]
 class FailoverDelays(NamedTuple):
     """How long each part of the recovery is delayed, in milliseconds from the loss of a host.
 
-    After `address_ms` a failover IP is up again. After `service_ms` other services may start. After `fencing_ms` the host may
-    be fenced.
+    After `address_ms` a failover IP is up again. After `service_ms` other services may start. After `fencing_ms` the
+    host may be fenced.
     """
 
     address_ms: int
@@ -36,8 +36,7 @@ class FailoverDelays(NamedTuple):
 class PredictedOutage(NamedTuple):
     """The predicted downtime of the service that is down longest.
 
-    `unmeasured` names the operations whose duration has never been measured. If there are any, the real downtime may be
-    longer.
+    `unmeasured` names the operations whose duration has never been measured. If there are any, the real downtime may be longer.
     """
 
     cost_ms: int
@@ -61,8 +60,8 @@ class OutageEstimator:
     def outage(self, plans: Sequence[Plan], delays: FailoverDelays) -> PredictedOutage:
         """Return the longest time for which any service is down while `plans` are carried out after the loss of a host.
 
-        A service on the lost host is down from the start. A service on a surviving node is down only from the moment it is
-        stopped.
+        A service on the lost host is down from the start. A service on a surviving node is down only from the
+        moment it is stopped.
         """
         cost_ms = 0
         begin_ms = 0

@@ -60,8 +60,8 @@ def faults_needing_no_comparison(
 ) -> Iterator[ReadinessFault]:
     """Yield the faults in one node's readiness test `result` that need no second node, such as an expired certificate.
 
-    `active_result` is the result from the node that runs the resource, if that is another node. It serves only to filter out
-    false alarms.
+    `active_result` is the result from the node that runs the resource, if that is another node. It serves only to
+    filter out false alarms.
     """
     for problem in result.problems:
         if problem.code in _CODES_IGNORED_IF_ALSO_ON_ACTIVE_NODE and (
@@ -225,8 +225,7 @@ def user_account_faults(
 ) -> Iterator[ReadinessFault]:
     """Yield a fault for each user account that the resource needs and the standby `node` lacks.
 
-    A user whose id differs between the nodes is a fault too, if the resource keeps files on shared storage
-    (`has_shared_files`).
+    A user whose id differs between the nodes is a fault too, if the resource keeps files on shared storage (`has_shared_files`).
     """
     for name, own in result.user_ids.items():
         theirs = active_result.user_ids.get(name, NO_SUCH_USER)

@@ -54,8 +54,8 @@ def redis_problems(output: str, node: str) -> Iterator[Problem]:
 def galera_problems(output: str, node: str, *, has_two_node_mode: bool = False) -> Iterator[Problem]:
     """Yield the replication problems that one Galera server's answer to GALERA_QUERY shows.
 
-    `has_two_node_mode` is the galera agent's parameter `two_node_mode`. With that parameter, the agent restores a lost Galera
-    quorum itself.
+    `has_two_node_mode` is the galera agent's parameter `two_node_mode`. With that parameter, the agent restores a
+    lost Galera quorum itself.
     """
     values = dict(line.partition("\t")[::2] for line in output.splitlines())
     command = "mysql -e \"show status like 'wsrep_%'\""

@@ -22,9 +22,9 @@ RawParameters = tuple[tuple[str, str], ...]
 class AddressStepContext:
     """The node-wide facts that each failover IP's state machine needs while it handles one event.
 
-    `grace_s` is added to the lifetime that each address gets in the kernel (see MayHoldAddressesUntil). `is_group_cut_off`
-    says whether another address in the given resource's group has lost its network on this node. `is_split_recent` is True
-    while the cluster may be split, and for DUPLICATE_SEARCH_AFTER_SPLIT_US afterwards.
+    - `grace_s` is added to the lifetime that each address gets in the kernel (see MayHoldAddressesUntil).
+    - `is_group_cut_off` says whether another address in the given resource's group has lost its network on this node.
+    - `is_split_recent` is True while the cluster may be split, and for DUPLICATE_SEARCH_AFTER_SPLIT_US afterwards.
     """
 
     now_us: int

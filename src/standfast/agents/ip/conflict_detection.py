@@ -42,7 +42,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S
 REPLY, ECHO, PROXY = "reply", "echo", "proxy"
 
 ADDRESS_CLAIM_FRAME_KINDS = (REPLY, "request", "announcement", "advertisement")
-"""The kinds of ARP or neighbour discovery frame (see ArpOrNdpFrameReceived) which show that their sender has the address."""
+"""The kinds of ARP or neighbour discovery frame which show that their sender has the address."""
 
 ANNOUNCEMENT_FRAME_KINDS = ("announcement", "advertisement")
 """The kinds of ARP or neighbour discovery frame that announce an address, such as a gratuitous ARP.
@@ -56,8 +56,8 @@ PROBE_FRAME_KINDS = ("probe", "solicitation")
 UNICAST_CHECK_REPLY_KINDS = (ECHO, PROXY)
 """The kinds of reply that a host sends when it is tested by unicast for really having the failover IP.
 
-ECHO is the reply to a ping. PROXY is an ARP reply for an address that belongs to this node, which shows that the host is an
-ARP proxy.
+ECHO is the reply to a ping. PROXY is an ARP reply for an address that belongs to this node, which shows that the host
+is an ARP proxy.
 """
 
 PROBES_PER_ROUND = 8
@@ -113,8 +113,8 @@ class ProbeVerdict(Enum):
 class ProbeRound:
     """The state of one series of ARP or neighbour discovery probes, which finds out whether another host has an address.
 
-    Invariant: the address counts as FREE only after PROBES_PER_ROUND broadcast probes in a row were sent on time and got no
-    valid reply.
+    Invariant: the address counts as FREE only after PROBES_PER_ROUND broadcast probes in a row were sent on time and
+    got no valid reply.
     """
 
     due_us: int
@@ -141,9 +141,9 @@ class ProbeRound:
     def timeout_us(self) -> int:
         """Return how long another host may keep answering the ARP probes before the address counts as in use.
 
-        Replies alone do not prove that the other host's daemon is alive. If the daemon has died, the kernel keeps replying
-        until the address's lifetime ends. The timeout covers two lifetimes, in case the daemon died while it was renewing the
-        address.
+        Replies alone do not prove that the other host's daemon is alive. If the daemon has died, the kernel keeps
+        replying until the address's lifetime ends. The timeout covers two lifetimes, in case the daemon died while it
+        was renewing the address.
         """
         return 2 * self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
 
@@ -151,8 +151,8 @@ class ProbeRound:
     def is_claim_confirmed(self) -> bool:
         """Return True if the host that is tested by unicast has shown that it really has the address.
 
-        That takes two replies. After its first reply a host is tested for being an ARP proxy, so a proxy never gets to a
-        second one.
+        That takes two replies. After its first reply a host is tested for being an ARP proxy, so a proxy never gets
+        to a second one.
         """
         return self.unicast_replies > 1
 
@@ -285,8 +285,7 @@ class AddressConflictHistory:
 
     The first claim is answered with a gratuitous ARP. If the claims continue, an error is logged (RFC 5227 2.4 (c)).
 
-    A host outside the cluster can never make this node release the address. If it could, one forged frame would cause an
-    outage.
+    A host outside the cluster can never make this node release the address. If it could, one forged frame would cause an outage.
     """
 
     defended_us: int | None = None

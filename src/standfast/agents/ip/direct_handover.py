@@ -6,9 +6,9 @@ The address keepers (the processes that hold failover IPs) of the two nodes sign
     delays the stop              <--- READY ---      repeats this signal
     removes the address          --- RELEASED -->    adds and announces the address
 
-The signals are frames on the address's own network. If one is lost, the stop and the start run as usual. Each signal is a hash
-of the stop's transition key. Only the cluster's nodes know that key, so no other host can forge a signal or use it in another
-move.
+The signals are frames on the address's own network. If one is lost, the stop and the start run as usual. Each signal is
+a hash of the stop's transition key. Only the cluster's nodes know that key, so no other host can forge a signal or use
+it in another move.
 
 The holder answers only a fresh READY, and a successor that has stalled ignores RELEASED. The address is therefore added well
 before another node could finish probing for it.
@@ -84,8 +84,8 @@ class DirectHandovers:
 
     Call `drop_expired_incoming_handovers` before handling any event, so that a handover that has timed out is not completed.
 
-    Invariant (`check`): there are at most CONCURRENT_HANDOVERS_MAX moves in each direction, and none lasts longer than
-    HANDOVER_SIGNAL_TIMEOUT_US.
+    Invariant (`check`): there are at most CONCURRENT_HANDOVERS_MAX moves in each direction. No move lasts
+    longer than HANDOVER_SIGNAL_TIMEOUT_US.
     """
 
     def __init__(self) -> None:

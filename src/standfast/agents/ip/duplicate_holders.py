@@ -101,10 +101,10 @@ class PeerArpProbeSeries:
         return PeerArpProbeSeries(now_us, now_us)
 
     def is_peer_probing_persistently(self, now_us: int) -> bool:
-        """Return True if a peer is still sending ARP probes for this node's failover IP after PERSISTENT_PEER_PROBING_US_MIN.
+        """Return True if a peer has been sending ARP probes for this node's failover IP for a long time, and still is.
 
-        A peer probes that long only if this node answers ARP but not pings. The peer then concludes that this node cannot
-        serve clients.
+        A peer probes for PERSISTENT_PEER_PROBING_US_MIN or longer only if this node answers ARP but not pings. The peer then
+        concludes that this node cannot serve clients.
         """
         return (
             self.last_us - self.since_us >= PERSISTENT_PEER_PROBING_US_MIN

@@ -30,8 +30,8 @@ down. The other addresses are probed when they start.
 PROBING_DURATION_US_MAX = 2 * US_PER_S
 """How long to keep sending ARP probes for the failover IPs of a peer that is silent but not yet declared down.
 
-These early probes shorten a takeover by only 80 ms. That gain is negligible if the failure timeout (`token`) is longer than
-this limit.
+These early probes shorten a takeover by only 80 ms. That gain is negligible if the failure timeout (`token`) is
+longer than this limit.
 """
 
 PROBE_INTERVALS_BEFORE_PEER_DOWN_MIN = 2 * PROBES_PER_ROUND

@@ -188,8 +188,9 @@ PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
 
 
 class FailoverIp:
-    """One IPaddr2 resource. Only `handle_event` and `transfer_to_renamed_resource` change its state, and both return their
-    effects.
+    """The state machine of one failover IP (an IPaddr2 resource).
+
+    Only `handle_event` and `transfer_to_renamed_resource` change the state. Both return the resulting effects.
 
     Invariants (`check`):
 
@@ -906,8 +907,8 @@ class FailoverIp:
     def _on_reachability_while_held(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         """Handle the result of a network reachability check while this node holds the failover IP.
 
-        Probe for a duplicate of the address if the network answers again after a silence, or if a cluster node from another
-        partition answers.
+        Probe for a duplicate of the address if the network answers again after a silence, or if a cluster node
+        from another partition answers.
         """
         self._on_reachability_result(context, survey)
         if self._phase is HELD:

@@ -130,8 +130,8 @@ class FailoverIps:
         if isinstance(event, MayHoldAddressesUntil):
             self._member_until_us = max(self._member_until_us, event.until_us)
             self._grace_s = math.ceil(event.grace_us / US_PER_S)
-        # A node in the majority never suspects a split. It learns of one from RestartAddressAnnouncements, when the other
-        # nodes rejoin.
+        # A node in the majority never suspects a split. It learns of the split only when the other nodes rejoin, because it is
+        # then asked to announce its addresses again.
         if isinstance(event, RestartAddressAnnouncements | MajorityChanged):
             self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
         self._deliver_to_matching_state_machines(CheckLeaseExpiry())

@@ -139,9 +139,9 @@ class RunIpOperation:
 class NetworkChanged:
     """Event: this host's interfaces, addresses or routes have changed, or were read again (ReadNetworkState).
 
-    `state` already reflects every earlier PutAddress and DropAddress. So if an added address is missing, it has been deleted
-    since. `lost_routes` lists the routes that the kernel has deleted since the previous event, because their source address
-    was removed.
+    `state` already reflects every earlier PutAddress and DropAddress. So if an added address is missing, it has been
+    deleted since. `lost_routes` lists the routes that the kernel has deleted since the previous event, because their
+    source address was removed.
     """
 
     state: NetworkState
@@ -217,8 +217,8 @@ class PeerDeclaredDown:
 class MajorityChanged:
     """This node's partition has lost the majority of the votes (`is_alone` is True), or has regained it.
 
-    Without a majority, another partition may be starting addresses too. This node then checks whether it is cut off from the
-    network (isolation_check.py).
+    Without a majority, another partition may be starting addresses too. This node then checks whether it is cut off
+    from the network (isolation_check.py).
     """
 
     is_alone: bool
@@ -270,7 +270,7 @@ class ColocatedAddressGroupsChanged:
 
 @dataclass(frozen=True, slots=True)
 class NeighbourTableReceived:
-    """The kernel's neighbour table for one interface, as requested by the ReadNeighbourTable effect."""
+    """Event: the kernel's neighbour table for one interface has been read. This answers ReadNeighbourTable."""
 
     interface: str
     known: tuple[Neighbour, ...]
@@ -309,7 +309,7 @@ class ManagerConnected:
 
     The other fields say which messages the manager understands, because earlier releases lack them:
 
-    - `wants_reports`: LateLeaseRenewalCount and Reported.
+    - `wants_reports`: LateLeaseRenewalCount and EngineReportLogged.
     - `prepares_takeovers`: TakeoverExpected.
     - `wants_link_state`: ClusterLinkState.
     """
@@ -555,7 +555,7 @@ KernelEffect = (
     | SendHandoverSignal
     | SetAddressLabel
 )
-"""The effects that `Network` in runtime/keeper/netlink.py performs."""
+"""The effects that `KernelNetworkIo` in runtime/keeper/netlink.py performs."""
 
 IpEffect = KernelEffect | PersistHeldAddress | NativeOperationDone | NativeResourceStateChanged | SetTimer | LogReport
 

@@ -75,8 +75,9 @@ The tests continue after a success, because this node can lose its network later
 """
 
 RECENT_ISOLATION_WINDOW_US = 3 * US_PER_S
-"""How long a node still counts as isolated after neighbouring hosts begin to answer again. That leaves time for one more
-reachability check.
+"""How long a node still counts as isolated after neighbouring hosts begin to answer again.
+
+That leaves time for one more reachability check.
 """
 
 EARLY_SURVEY_ANSWER_VALIDITY_US = 300 * US_PER_MS
@@ -142,8 +143,9 @@ _SURVEY_TIMEOUT_MS_BY_RESULT = {
 
 @dataclass(slots=True)
 class _ReachabilitySurveyState:
-    """The state of the reachability surveys (ARP requests to neighbouring hosts) on one interface. The next survey is due at
-    `due_us`.
+    """The state of the reachability surveys (ARP requests to neighbouring hosts) on one interface.
+
+    The next survey is due at `due_us`.
     """
 
     due_us: int
@@ -287,8 +289,7 @@ class IsolationCheck:
         return silent_us is not None and now_us - silent_us < RECENT_ISOLATION_WINDOW_US
 
     def is_link_settling(self, interface: str) -> bool:
-        """Return True if the interface's link has just come back during a possible network split, and no host has answered on
-        it yet.
+        """Return True if the link has just come back during a possible network split, and no host has answered on it yet.
 
         The switch port may still be blocking traffic, so the silence does not show that this node is cut off.
         """
@@ -302,9 +303,7 @@ class IsolationCheck:
         return any(self._peer_ips_on_interface(name, network) for name in self._settled_by_answer)
 
     def is_behind_virtual_switch(self, interface: str) -> bool:
-        """Return True if ARP requests on `interface` are answered by the hypervisor's virtual switch instead of the hosts
-        themselves.
-        """
+        """Return True if the hypervisor's virtual switch answers ARP requests on `interface` in place of the hosts."""
         return interface in self._censuses and self._censuses[interface].is_virtual
 
     def is_peer_mac(self, mac: bytes) -> bool:
@@ -319,8 +318,9 @@ class IsolationCheck:
     # ---- Changes of the cluster and the network ----
 
     def on_split_possibility_changed(self, now_us: int, *, is_alone: bool) -> None:
-        """Record whether the cluster may be split (`is_alone`). If that has changed, forget on which interfaces hosts
-        answered.
+        """Record whether the cluster may be split (`is_alone`).
+
+        If that has changed, forget on which interfaces other hosts have answered.
         """
         if is_alone == self.is_split_possible:
             return
@@ -419,8 +419,9 @@ class IsolationCheck:
         )
 
     def _request_survey_if_neighbours_idle(self, event: NeighbourTableReceived) -> tuple[SurveyReachability, ...]:
-        """Return a request to probe the neighbouring hosts by ARP, if all of them have been silent for
-        WITNESS_SILENCE_BEFORE_ARP_PROBE_S.
+        """Return a request to probe the neighbouring hosts by ARP, if none of them has been heard for a while.
+
+        The limit is WITNESS_SILENCE_BEFORE_ARP_PROBE_S.
 
         Only recently heard hosts are used to test a node's network. A reply makes an idle host count as recently heard again.
         """
@@ -578,8 +579,8 @@ class IsolationCheck:
     ) -> ReachabilitySurveyDone:
         """Record which neighbouring hosts answered a test of this node's network, and decide whether the interface is cut off.
 
-        Return `event` with the hosts that count as having answered. ARP replies forged by a hypervisor's virtual switch do not
-        count.
+        Return `event` with the hosts that count as having answered. ARP replies forged by a hypervisor's virtual
+        switch do not count.
         """
         name = event.interface
         self._record_peer_macs(event.known)
@@ -635,8 +636,8 @@ class IsolationCheck:
     ) -> _PeriodicPingCheck | None:
         """Update and return the list of hosts that answer pings, if the tested interface is behind a virtual switch.
 
-        A hypervisor's virtual switch answers ARP itself, so only pings can test the network there. Return None for any other
-        interface.
+        A hypervisor's virtual switch answers ARP itself, so only pings can test the network there. Return None
+        for any other interface.
         """
         census = self._censuses.get(event.interface)
         if census is None or not (census.is_virtual or self.is_any_peer_ip_among(event.mirrored)):

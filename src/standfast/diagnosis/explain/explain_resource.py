@@ -301,8 +301,8 @@ class SchedulerInput:
 def explain(scheduler_input: SchedulerInput, resource_id: str) -> tuple[Explanation, ...]:
     """Explain the placement of a resource. Raise Refused (exit code 105) if it does not exist.
 
-    There is one Explanation for a primitive, for each group member and for each running clone instance. Stopped instances
-    share one.
+    There is one Explanation for a primitive, for each group member and for each running clone instance.
+    Stopped instances share one.
     """
     return explain_from_scheduler_run(scheduler_input, run_scheduler(scheduler_input), resource_id)
 
@@ -394,8 +394,8 @@ def _is_active_and_blocked(nodes: tuple[str, ...], causes: Iterable[Cause]) -> b
 def _omit_irrelevant_node_text(evaluation: NodeEvaluation, *, is_placed: bool, is_decided: bool) -> NodeEvaluation:
     """Return `evaluation`, but omit its text if the node could run the resource and something else keeps the resource stopped.
 
-    `is_placed` is True if the resource runs or is about to start. `is_decided` is True if a cluster-wide cause explains the
-    resource's state.
+    `is_placed` is True if the resource runs or is about to start. `is_decided` is True if a cluster-wide cause
+    explains the resource's state.
     """
     return replace(evaluation, clause="") if is_decided and not is_placed and evaluation.usable else evaluation
 

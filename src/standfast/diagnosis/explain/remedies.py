@@ -1,8 +1,8 @@
 """Recommends the least invasive remedy that works, and predicts which services it interrupts.
 
-Each cause of an explanation suggests a step. The step is applied to a copy of the CIB, and a forecast (what_if.py) shows
-whether the service would run and what else would move. The recommended commands therefore work verbatim, provided that the
-agents succeed.
+Each cause of an explanation suggests a step. The step is applied to a copy of the CIB, and a forecast (what_if.py)
+shows whether the service would run and what else would move. The recommended commands therefore work verbatim, provided
+that the agents succeed.
 """
 
 from __future__ import annotations
@@ -85,9 +85,8 @@ class _RemedyStep(NamedTuple):
 class Advisor:
     """Finds causes and remedies for the problems in one CIB.
 
-    The result of a remedy is predicted by simulating it with the scheduler. At most REMEDY_SIMULATIONS_PER_STATUS_MAX
-    remedies are simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no
-    `outcome`.
+    The result of a remedy is predicted by simulating it with the scheduler. At most REMEDY_SIMULATIONS_PER_STATUS_MAX remedies
+    are simulated, fewer in a large cluster, and none in a very large one. Advice that was not simulated has no `outcome`.
     """
 
     def __init__(self, scheduler_input: SchedulerInput) -> None:
@@ -179,8 +178,8 @@ class Advisor:
     def _root_cause(self, explanation: Explanation, visited: set[str]) -> OutageHeadline:
         """Return the root cause of a resource's outage.
 
-        If the resource waits for another resource, look for the cause there. `visited` holds the ids of the resources already
-        examined.
+        If the resource waits for another resource, look for the cause there. `visited` holds the ids of the
+        resources already examined.
         """
         causes = [cause for cause in explanation.causes if cause.code == UNPROMOTED_CAUSE_CODE or not explanation.target]
         if not causes:
@@ -319,9 +318,9 @@ class Advisor:
     def _least_invasive_remedy(self, steps: Sequence[_RemedyStep], resource_id: str, *, is_unled: bool) -> Advice:
         """Choose the least invasive remedy that gets the resource running, and return its advice.
 
-        If `is_unled` is True, the resource has no promoted instance, and the goal is to promote one. Among equally invasive
-        remedies, the one that interrupts the fewest services wins. If no single remedy is enough, return a minimal
-        combination.
+        If `is_unled` is True, the resource has no promoted instance, and the goal is to promote one. Among
+        equally invasive remedies, the one that interrupts the fewest services wins. If no single remedy is
+        enough, return a minimal combination.
         """
         parts = [
             leaf
@@ -348,8 +347,9 @@ class Advisor:
         return self._simulate_remedy_steps(foreseeable)[0]
 
     def _simulate_remedy_steps(self, steps: Sequence[_RemedyStep]) -> tuple[Advice, Sequence[ResourceForecast]]:
-        """Simulate applying all the remedies in `steps`. Return their combined advice and the forecast for each affected
-        resource.
+        """Simulate applying all the remedies in `steps`.
+
+        Return their combined advice, and the forecast for each affected resource.
         """
         key = tuple(step.advice for step in steps)
         if key in self._tried:
