@@ -181,8 +181,10 @@ class CongestionChanged(Struct, frozen=True):
 
 
 class EngineReportLogged(Struct, frozen=True):
-    """Event: a line of the engine's log, for the cluster history. It is sent only if the manager set
-    `AttachManager.wants_reports`."""
+    """Event: a line of the engine's log, for the cluster history.
+
+    The event is sent only if the manager set `AttachManager.wants_reports`.
+    """
 
     report: Report
 
@@ -218,9 +220,9 @@ ClientEvent = (
 class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
-    In that reply, all members count as having just joined. `wants_reports` and `wants_lost` subscribe to the events Reported
-    and NodesDeclaredLost. They are optional because a manager of an earlier release, which may run briefly during an
-    upgrade, does not know these events.
+    In that reply, all members count as having just joined. `wants_reports` and `wants_lost` subscribe to the events
+    EngineReportLogged and NodesDeclaredLost. They are optional because a manager of an earlier release, which may run briefly
+    during an upgrade, does not know these events.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.
     Only a client that does not act on `until_us` may set it.
@@ -380,8 +382,8 @@ class EngineGuarantees:
 
     - `transitional` is True if each view lists the members that come from the same previous view.
     - `one_view` is True if only one view is ever in force, so that no other partition can act whatever its votes.
-    - `tells_absence` is True if a manager that exits on a running host is announced as ClientAbsent. Otherwise its host leaves
-      the view.
+    - `tells_absence` is True if a manager that exits on a running host is announced as ClientAbsent. Otherwise its
+      host leaves the view.
     """
 
     engine: str

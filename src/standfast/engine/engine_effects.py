@@ -1,8 +1,8 @@
 """The input events and output effects of the embedded membership engine, and the buffer that collects one event's effects.
 
 The order of effects is guaranteed: first the effects in the order in which they were requested, then all datagrams. The engine
-requests a disk write (Persist) before the messages that depend on it (SendDatagram, ToClient). State is therefore on disk
-before another process learns of it. The runtime performs the effects in order, and the simulator checks this.
+requests a disk write (PersistStateFile) before the messages that depend on it (SendDatagram, ToClient). State is therefore on
+disk before another process learns of it. The runtime performs the effects in order, and the simulator checks this.
 """
 
 from __future__ import annotations
@@ -112,8 +112,8 @@ class ClientGone(Struct, frozen=True):
 class OperatorCommand(Struct, frozen=True):
     """A command from an operator to the engine, such as a change of the expected votes.
 
-    The same type is used when a tool submits the command and when it is delivered to all members. `verb` is one of
-    operator_requests.OPERATOR_COMMAND_NAMES.
+    The same type is used when a tool submits the command and when it is delivered to all members. `verb` is
+    one of operator_requests.OPERATOR_COMMAND_NAMES.
     """
 
     verb: str
@@ -164,8 +164,10 @@ class ReloadRequested(Struct, frozen=True):
 
 
 class ConfFileValidated(Struct, frozen=True):
-    """Reply to ReadAndValidateConfFile: either the settings from corosync.conf, or a one-sentence `refusal` that
-    describes the error."""
+    """Reply to ReadAndValidateConfFile, with the settings from corosync.conf.
+
+    If the file is invalid, `refusal` describes the error in one sentence instead.
+    """
 
     number: int
     draft: ReloadedSettings | None
@@ -199,9 +201,7 @@ class NodeNamesResolved(Struct, frozen=True):
 OperatorInput = (
     OperatorCommand | ReloadRequested | ConfFileValidated | PeerConfFilesRequested | ConfFileReadForPeer | NodeNamesResolved
 )
-"""The engine's input events that concern administration: an operator's requests, and the runtime's replies about
-corosync.conf.
-"""
+"""The engine's administrative input events: an operator's requests, and the runtime's replies about corosync.conf."""
 
 
 class LinkCheckResult(Struct, frozen=True):
@@ -247,8 +247,8 @@ class PersistStateFile(Struct, frozen=True):
 class SendDatagram(Struct, frozen=True):
     """Effect: send an encrypted datagram. It may be lost, and a send error produces no event.
 
-    `is_probe` marks a path MTU probe or its reply. The kernel must not fragment such a datagram, and may reject it immediately
-    (DatagramTooLarge).
+    `is_probe` marks a path MTU probe or its reply. The kernel must not fragment such a datagram, and may
+    reject it immediately (DatagramTooLarge).
     """
 
     link: int
@@ -471,9 +471,7 @@ class StepOutput:
         self.level = LOWEST_PROTOCOL_LEVEL
 
     def send(self, node: NodeId, record: Record) -> None:
-        """Queue the protocol message `record` for `node` on its best link. Drop it if the cluster's protocol version is too
-        old.
-        """
+        """Queue `record` for `node` on its best link. Drop the record if the cluster's protocol version is too old for it."""
         if SINCE_LEVEL.get(type(record), LOWEST_PROTOCOL_LEVEL) <= self.level:
             self._records.setdefault(node, []).append(write_record(record))
 
@@ -482,9 +480,7 @@ class StepOutput:
         self._records.setdefault(node, []).append(record)
 
     def send_on_all_links(self, node: NodeId, record: Record) -> None:
-        """Queue the protocol message `record` for `node` on all its links. Drop it if the cluster's protocol version is too
-        old.
-        """
+        """Queue `record` for `node` on all its links. Drop the record if the cluster's protocol version is too old for it."""
         if SINCE_LEVEL.get(type(record), LOWEST_PROTOCOL_LEVEL) <= self.level:
             self._all_links_records.setdefault(node, []).append(write_record(record))
 
@@ -598,7 +594,7 @@ class StepOutput:
         return not (self._effects or self._records or self._all_links_records or self._halt)
 
     def drain(self) -> tuple[list[EngineEffect], dict[NodeId, list[bytes]], dict[NodeId, list[bytes]], HaltEngine | None]:
-        """Empty the buffer and return (effects, records for the best link, records for all links, Halt or None)."""
+        """Empty the buffer and return (effects, records for the best link, records for all links, halt request or None)."""
         taken = self._effects, self._records, self._all_links_records, self._halt
         self._effects = []
         self._records = {}

@@ -1,8 +1,8 @@
 """The protocols of the engine's two local sockets. base/message_frames.py defines the framing.
 
-One socket serves the address keeper, the process that holds the failover IPs. It receives the whole membership state in one
-record. Only the latest record matters, so losing one is harmless. The other socket carries the manager's requests and events
-(engine_contract.py).
+One socket serves the address keeper, the process that holds the failover IPs. It receives the whole membership state
+in one record. Only the latest record matters, so losing one is harmless. The other socket carries the manager's
+requests and events (engine_contract.py).
 """
 
 from __future__ import annotations

@@ -116,8 +116,8 @@ class ClusterLayerOutageHandler:
 
     During a long outage, the manager gets a single-node view without quorum, so that it stops its resources.
 
-    Invariants: events for the manager are held back only in the phase WAITING. The single-node view exists exactly in the
-    phase ALONE.
+    Invariants: events for the manager are held back only in the phase WAITING. The single-node view exists exactly
+    in the phase ALONE.
     """
 
     def __init__(self, name: str, partition: Callable[[], SingleNodeView]) -> None:
@@ -350,7 +350,7 @@ SharedEffect = ToClient | LogReport | SetTimer | PersistStateFile
 class ExternalEngine(ABC, Generic[Input, Effect]):
     """Base class of the Corosync and etcd engines. It handles manager requests, the timer, flow control and view numbers.
 
-    These engines run inside the manager's process and exit with it, so they ignore its Attach and Alive requests.
+    These engines run inside the manager's process and exit with it, so they ignore its AttachManager and Alive requests.
     """
 
     view: View | None

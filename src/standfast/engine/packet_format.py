@@ -137,7 +137,7 @@ class RecoveryCompleted(Struct, frozen=True):
 
 
 class MemberPreviousView(Struct, frozen=True):
-    """One member's entry in an Install record, which begins a new view (list of members).
+    """One member's entry in an InstallView record, which begins a new view (list of members).
 
     `old` is the view that the member was in before, and `cut` is the sequence number of the last message in that view.
     """

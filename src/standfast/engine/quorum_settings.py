@@ -28,8 +28,8 @@ VOTES_MAX = 0xFFFF
 class QuorumSettings:
     """The `quorum { }` section of corosync.conf, with the same field names.
 
-    An `expected_votes` of 0 means the sum of the nodes' votes. `wait_for_all` is None if the file does not set it, and then
-    follows `two_node`.
+    An `expected_votes` of 0 means the sum of the nodes' votes. `wait_for_all` is None if the file does not set it,
+    and then follows `two_node`.
     """
 
     expected_votes: int = 0
@@ -161,8 +161,8 @@ class ViewAndLostNodeHistory:
     - `objection_seq` is the number of an earlier view that may still have quorum elsewhere, or 0 (quorum/quorum_history.py).
     - `stopping_us` is how much longer a lost node may still be running its services (embedded/lost_nodes.py).
 
-    `stopping_us` is based on when the member last heard the lost node. The record is sent only if all members support protocol
-    level 4.
+    `stopping_us` is based on when the member last heard the lost node. The record is sent only if all members
+    support protocol level 4.
     """
 
     quorate_seq: int = 0
@@ -189,8 +189,7 @@ class AnnouncedQuorumState:
 def write_peer_votes(announcement: AnnouncedQuorumState) -> bytes:
     """Encode a node's votes and quorum flags in nine bytes.
 
-    If the announcement has a `ViewAndLostNodeHistory` record (what the node knows about earlier views and lost nodes),
-    append that record.
+    If the announcement includes what the node knows about earlier views and lost nodes, append that record.
     """
     flags = (
         announcement.is_quorate * _FLAG_QUORATE

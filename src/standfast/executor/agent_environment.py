@@ -193,8 +193,8 @@ def base_environment(settings: Settings) -> tuple[tuple[str, str], ...]:
 def ocf_environment(request: OperationRequest, settings: Settings) -> tuple[tuple[str, str], ...]:
     """Return the complete environment of an OCF agent (resource-agent-api 1.1 plus Pacemaker's additions), sorted by name.
 
-    As in Pacemaker, the parameter OCF_CHECK_LEVEL gets no OCF_RESKEY_ prefix. Raise Refused if a name or value is invalid or
-    too long.
+    As in Pacemaker, the parameter OCF_CHECK_LEVEL gets no OCF_RESKEY_ prefix. Raise Refused if a name or value is
+    invalid or too long.
     """
     values = dict(base_environment(settings))
     values |= {

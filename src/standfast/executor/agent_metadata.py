@@ -254,8 +254,9 @@ EXIT_REASON_CHARS_MAX = 1024
 
 
 def printable_line(text: str, limit: int = EXIT_REASON_CHARS_MAX) -> str:
-    r"""Return `text` as one line of at most `limit` characters, safe for terminals and XML. Unprintable characters become \xNN
-    or \uNNNN.
+    r"""Return `text` as one line of at most `limit` characters that is safe for terminals and XML.
+
+    Unprintable characters become \xNN or \uNNNN.
     """
     shown = "".join(c if c.isprintable() else _escape_character(c) for c in text[: limit + 1].strip())
     if len(shown) <= limit:

@@ -1,8 +1,9 @@
 """Decides what happens when an agent exceeds its timeout.
 
-An agent that exceeds its operation's `timeout` has failed. Its process group gets SIGTERM, then SIGKILL after
-SIGTERM_GRACE_MS, and SIGKILL again every SIGKILL_REPEAT_INTERVAL_MS. The resource's next operation waits until the group is
-gone, because a running agent could undo that operation's work. The scheduler decides how to recover from a failure.
+An agent that exceeds its operation's `timeout` has failed. Its process group gets SIGTERM first. After a grace period
+(SIGTERM_GRACE_MS) it gets SIGKILL, which is repeated at intervals (SIGKILL_REPEAT_INTERVAL_MS). The resource's next
+operation waits until the group is gone, because a running agent could undo that operation's work. The scheduler decides how
+to recover from a failure.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@
 * On a cluster node, a start that had to wait in the queue is not run, because the host may have been frozen meanwhile without
   its clock showing it. The start is returned (DelayedStartsDropped) and resubmitted once the cluster has confirmed it
   (controller/node_commands.py).
-* Every one-shot Request is answered exactly once, and every recurring one at least once.
+* Every one-shot request is answered exactly once, and every recurring one at least once.
 """
 
 from __future__ import annotations

@@ -67,9 +67,9 @@ class CancelRecurring:
     transition_key: str
 
     def as_request(self) -> OperationRequest:
-        """Return a placeholder Request that names the operation to cancel.
+        """Return a placeholder request that names the operation to cancel.
 
-        Every Result must contain a Request, even if the operation to cancel does not exist.
+        Every result must contain a request, even if the operation to cancel does not exist.
         """
         nobody = Agent(AgentClass.OCF, "", "")
         return OperationRequest(self.resource, nobody, self.action, self.interval_ms, 0, (), (), self.transition_key)

@@ -15,8 +15,7 @@ LOAD_SAMPLE_AGE_US_MAX = 2 * LOAD_EVALUATION_INTERVAL_US
 ACTION_LIMIT_DIVISORS_BY_LOAD = ((2.0, 0), (1.6, 4), (1.2, 2))
 """How the limit on concurrent operations shrinks as the load rises, as pairs of (load factor, divisor).
 
-For example, (1.6, 4) divides the limit by 4 while the load exceeds 1.6 times the threshold. Divisor 0 allows only one
-operation.
+For example, (1.6, 4) divides the limit by 4 while the load exceeds 1.6 times the threshold. Divisor 0 allows only one operation.
 """
 
 SINGLE_CPU_LOAD_THRESHOLD_FACTOR = 0.6

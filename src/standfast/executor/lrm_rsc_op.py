@@ -13,8 +13,7 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 | migrate_to, migrate_from | RSC_migrate_to_0, RSC_migrate_from_0, failed or not |
 | notify, meta-data, ... (UNRECORDED_OPERATIONS) | none |
 | cancelled | none, and the cancelled RSC_ACTION_INTERVAL is deleted (`cancelled_entry_id`) |
-| cancelled by the coordinator | none, and its RSC_last_failure_0 is deleted too if it is only degraded
-(`entry_records_degraded_result`) |
+| cancelled by the coordinator | none, and its RSC_last_failure_0 is deleted too if it records only a degraded result |
 """
 
 from __future__ import annotations

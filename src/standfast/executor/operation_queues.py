@@ -57,9 +57,7 @@ class QueuedOperation:
     last_reported_reason: str = ""
     changed_s: int | None = None
     unanswered_us: int | None = None
-    """The time since which this monitor has been retried because it gave no conclusive result. None if it is not being
-    retried.
-    """
+    """Since when this monitor has been retried for lack of a conclusive result, or None if it is not being retried."""
     is_to_be_demoted: bool = False
     """True if the agent got a pre-demote notification, so that the next monitor may already find the resource demoted."""
 

@@ -20,8 +20,8 @@ class StartParameterCache:
     point, and a deleted resource would have no parameters at all. Pacemaker keeps the same cache (construct_op and
     update_history_cache in controld_execd.c).
 
-    A restarted manager learns the parameters from monitors. Invariant: at most `limit` resources are stored, and none of them
-    is stopped.
+    A restarted manager learns the parameters from monitors. Invariant: at most `limit` resources are stored, and none
+    of them is stopped.
     """
 
     def __init__(self, limit: int) -> None:

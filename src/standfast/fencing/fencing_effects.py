@@ -249,8 +249,10 @@ FENCING_RECORDS_MAX = 500
 
 
 class FencingHistory:
-    """The history of fencing operations. Invariant (`check`): ids are unique, and there are at most
-    FENCING_RECORDS_MAX records."""
+    """The history of fencing operations.
+
+    Invariant (`check`): ids are unique, and there are at most FENCING_RECORDS_MAX records.
+    """
 
     def __init__(self) -> None:
         self._records: dict[str, FencingRecord] = {}

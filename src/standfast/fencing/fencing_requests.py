@@ -83,8 +83,8 @@ class _FencingRequestState:
 class Requests:
     """The state machine with which the coordinator (DC) carries out fencing requests.
 
-    For each device action of a request, the coordinator assigns a job to a node. The jobs of earlier coordinators are tracked
-    too.
+    For each device action of a request, the coordinator assigns a job to a node. The jobs of earlier
+    coordinators are tracked too.
 
     Invariants (`check`):
     - There is at most one request per target.
@@ -449,9 +449,9 @@ def operation_id_of_job(job_id: str) -> str:
 class AssignedJobs:
     """The fencing jobs that coordinators (DCs) have assigned to nodes.
 
-    Every node keeps this list, because the coordinator can be lost while a job runs. Often the coordinator is itself the
-    target. The next coordinator then waits for the existing job, because a second job would take down a node that has just
-    rebooted.
+    Every node keeps this list, because the coordinator can be lost while a job runs. Often the coordinator is itself
+    the target. The next coordinator then waits for the existing job, because a second job would take down a node
+    that has just rebooted.
 
     A job counts only for the manager process that ran on the target when the job was assigned. A target that has restarted
     since then is fenced again.

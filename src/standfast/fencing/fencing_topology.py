@@ -53,8 +53,8 @@ def fencing_alternatives(
 def fencing_levels_for_target(configuration: FencingConfiguration, target: str) -> tuple[FenceLevel, ...]:
     """Return the fencing levels that apply to the node `target`, sorted by index.
 
-    Use the levels that name the node. If there are none, use those that match it by pattern, or else those that match by node
-    attribute.
+    Use the levels that name the node. If there are none, use those that match it by pattern, or else those that
+    match by node attribute.
     """
     attributes = dict(dict(configuration.attributes).get(target, ()))
     for kind in ("target", "target-pattern", "target-attribute"):

@@ -68,11 +68,11 @@ class HistoryReplicator:
     entries, the one with the lowest id sends the missing entries in batches (`EntryBatch`). Messages are totally ordered, so
     no two members send the same entries.
 
-    A power cut can lose this node's own last entries. Its new entries have higher numbers, so the other members would not
-    notice the gap. The node therefore announces the last number before the gap, until the others have sent the lost entries
-    back.
+    A power cut can lose this node's own last entries. Its new entries have higher numbers, so the other members
+    would not notice the gap. The node therefore announces the last number before the gap, until the others have sent
+    the lost entries back.
 
-    Invariants: this node has at most one batch in flight, and `HighestEntryNumbers` are kept only for members of the view.
+    Invariants: this node has at most one batch in flight, and keeps the highest entry numbers only of members of the view.
     """
 
     def __init__(self, local: NodeId, highest: Mapping[str, int]) -> None:

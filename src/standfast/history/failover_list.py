@@ -217,9 +217,9 @@ class ReplayedResourceState:
 
 
 def replay_placements(entries: Iterable[Entry] | PlacementReconstructor) -> PlacementReconstructor:
-    """Return a PlacementReconstructor of the history entries, which must be oldest first.
+    """Replay the history `entries`, oldest first, to reconstruct where each resource ran.
 
-    If `entries` is already a PlacementReconstructor, return it unchanged.
+    If `entries` is already the result of such a replay, return it unchanged.
     """
     return entries if isinstance(entries, PlacementReconstructor) else PlacementReconstructor(tuple(entries))
 

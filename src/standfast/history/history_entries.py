@@ -3,9 +3,9 @@
 An entry records one event. Its kind says what happened, and its facts are named values with the details. The table lists the
 facts of each kind, with a question mark after those that only some entries have.
 
-Each node numbers its own entries, so `(node, number)` identifies an entry on every member. Numbering starts from the clock, so
-numbers keep growing even if the store is lost. Readers must treat every fact as optional and tolerate kinds from later
-releases.
+Each node numbers its own entries, so `(node, number)` identifies an entry on every member. Numbering starts from the
+clock, so numbers keep growing even if the store is lost. Readers must treat every fact as optional and tolerate
+kinds from later releases.
 
 | kind | facts |
 |---|---|

@@ -324,8 +324,9 @@ def failover_table_text(all_failovers: Sequence[Failover], clock: TimeFormatter)
 
 
 def failover_details_text(failover: Failover, nearby_entries: Sequence[Entry], clock: TimeFormatter) -> str:
-    """Format one failover in detail: the duration of each phase, how it was measured, and the surrounding entries of all
-    members.
+    """Format one failover in detail.
+
+    The text shows the duration of each phase, how it was measured, and the surrounding history entries of all members.
     """
     lines = [describe_entry(failover.entry), ""]
     phases = [(str(name), float(ms)) for name, ms in failover.entry.facts.get("phases", ())]

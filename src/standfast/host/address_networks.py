@@ -31,8 +31,8 @@ from standfast.host.host_interfaces import COMMAND_TIMEOUT_S, nft_output
 InterfaceJson = Mapping[str, Any]
 """An interface as `ip -details -json address` prints it, with two extra keys.
 
-`settings` holds the sysctl values in _SYSCTL_NAMES. `is_off_default` is True if the host has default routes but none uses this
-interface.
+`settings` holds the sysctl values in _SYSCTL_NAMES. `is_off_default` is True if the host has default routes but
+none uses this interface.
 """
 
 _SYSCTL_NAMES = ("ipv4/arp_ignore", "ipv4/forwarding", "ipv4/proxy_arp_pvlan", "ipv4/rp_filter", "ipv6/disable_ipv6")
@@ -40,8 +40,8 @@ _SYSCTL_NAMES = ("ipv4/arp_ignore", "ipv4/forwarding", "ipv4/proxy_arp_pvlan", "
 ARP_ANNOUNCE_FEATURE_LEVEL = 3
 """The first feature level (version) of the cluster protocol in which nodes answer ARP probes with a gratuitous ARP.
 
-Only such nodes help to detect a switch that answers ARP in their place. runtime/engine/own_address_conflicts.py sends the
-gratuitous ARPs.
+Only such nodes help to detect a switch that answers ARP in their place. runtime/engine/own_address_conflicts.py
+sends the gratuitous ARPs.
 """
 PROBES, PROBE_S = 3, 0.05
 _ETH_ARP, _ARP_REQUEST, _ARP_REPLY = 0x0806, 1, 2

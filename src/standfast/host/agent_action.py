@@ -30,8 +30,8 @@ class ActionResult(NamedTuple):
 def run_action(resource: str, agent: str, action: str, parameters: Mapping[str, str], timeout_s: float) -> int:
     """Run the action and return its exit code. The agent prints to this process's stdout and stderr.
 
-    `agent` is `class:provider:type`. Raise Refused if the agent is not installed, exists only as a native agent, or exceeds
-    `timeout_s`.
+    `agent` is `class:provider:type`. Raise Refused if the agent is not installed, exists only as a native
+    agent, or exceeds `timeout_s`.
     """
     return _run_agent_process(resource, agent, action, parameters, timeout_s, stream=None).code
 

@@ -99,7 +99,7 @@ def local_source_address(node_name: str, all_node_names: Collection[str], peer_i
 
     The result is the local address from which this host reaches `peer_ip`. Return None if `node_name` is another host.
 
-    `all_node_names` holds the names of all nodes. If `uname -n` matches none of them, `node_name` is assumed to be this host.
+    If `uname -n` matches none of `all_node_names`, `node_name` is assumed to be this host.
     """
     short = os.uname().nodename.partition(".")[0]
     if node_name.partition(".")[0] != short and short in {each.partition(".")[0] for each in all_node_names}:

@@ -1,7 +1,7 @@
 """Reads the state of SBD on this host: its settings file, whether its daemon runs, and which disks the daemon can read.
 
-This module calls the SBD daemon the watcher. It does not access the disks itself, and config/service_defaults.py interprets
-the settings.
+This module calls the SBD daemon the watcher. It does not access the disks itself, and
+config/service_defaults.py interprets the settings.
 """
 
 from __future__ import annotations
@@ -45,9 +45,9 @@ def read_settings() -> SbdSettings:
 class WatcherState(NamedTuple):
     """Whether an SBD daemon (the watcher) runs on this host, and how soon it resets the host after losing the cluster.
 
-    `resets_in_s` is the longest time from the last confirmation of this host's cluster membership to the reset. It is 0 if no
-    reset is guaranteed. That is the case if a shared disk can keep the host alive, or if the daemon does not monitor the
-    membership.
+    `resets_in_s` is the longest time from the last confirmation of this host's cluster membership to the reset. It
+    is 0 if no reset is guaranteed. That is the case if a shared disk can keep the host alive, or if the daemon does
+    not monitor the membership.
     """
 
     is_there: bool = False

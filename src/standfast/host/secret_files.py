@@ -56,8 +56,9 @@ def _secret_path(folder: Path, owner: str, name: str) -> Path:
 
 
 def read_secret(folder: Path, owner: str, name: str) -> str:
-    """Return the value of the secret `name` of the resource `owner`. Raise SecretMissing if it is missing or fails its
-    checksum.
+    """Return the value of the secret `name` of the resource `owner`.
+
+    Raise SecretMissing if the secret is missing or fails its checksum.
     """
     path = _secret_path(folder, owner, name)
     try:

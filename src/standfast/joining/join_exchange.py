@@ -59,8 +59,8 @@ class JoinClient:
     def __init__(self, now_us: int, token: JoinToken, request: JoinRequest, entropy: Entropy) -> None:
         """Prepare the handshake with a cluster member.
 
-        `request` is the template for all requests. The client fills in `request.part`, the number of the reply chunk that it
-        needs next.
+        `request` is the template for all requests. The client fills in `request.part`, the number of the reply chunk
+        that it needs next.
         """
         self._token = token
         self._request = request
@@ -178,7 +178,7 @@ class JoinDatagramReceived(Struct, frozen=True):
 
 
 class AdmissionFinished(Struct, frozen=True):
-    """Event: the caller has finished adding a host to the cluster, as the Admit effect with this `number` requested.
+    """Event: the caller has finished adding a host to the cluster, as the AdmitHost effect with this `number` requested.
 
     On success, `package` holds the configuration and key for the host. On failure, `reports` says why.
     """
@@ -196,7 +196,7 @@ class SendJoinDatagram(Struct, frozen=True):
 
 
 class AdmitHost(Struct, frozen=True):
-    """Effect: add this host to the cluster. The caller must answer with an Admitted event.
+    """Effect: add this host to the cluster. The caller must answer with an AdmissionFinished event.
 
     `node` is the host's name in the nodelist if it has already joined and is retrying, and otherwise empty.
     """
@@ -221,9 +221,9 @@ JoinEffect = SendJoinDatagram | AdmitHost | SaveJoinTokens | LogReport
 class _JoinConversation:
     """The server's state for one joining host.
 
-    The server caches its replies here, so that a retransmitted message gets the same reply. `first` is the host's handshake
-    message, and `answer` is the reply to it. `number` is the number of the host's latest request, and `last` is the reply to
-    that.
+    The server caches its replies here, so that a retransmitted message gets the same reply. `first` is the host's
+    handshake message, and `answer` is the reply to it. `number` is the number of the host's latest request, and `last` is
+    the reply to that.
     """
 
     begun_us: int

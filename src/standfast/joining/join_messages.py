@@ -61,9 +61,7 @@ class JoinDatagramHeader(Struct, frozen=True):
     number: int
 
     def packed(self) -> bytes:
-        """Serialize the header. The bytes are also used as AES-GCM associated data, so that the header cannot be tampered
-        with.
-        """
+        """Serialize the header. The bytes also serve as AES-GCM associated data, which protects them against tampering."""
         return (
             Writer()
             .raw(JOIN_DATAGRAM_MAGIC)

@@ -2,8 +2,8 @@
 
     u8 format | secret 16 | u8 count | count x (u8 4 or 6, address, u16 port) | first 4 bytes of SHA-256 of the above
 
-The text form is "sf" followed by base 32 (RFC 4648), which avoids digits that look like letters. Case, whitespace and "-" are
-ignored.
+The text form is "sf" followed by base 32 (RFC 4648), which avoids digits that look like letters. Case, whitespace
+and "-" are ignored.
 
 The member stores only a key derived from the token, so the token cannot be recovered from its disk. Used and expired tokens
 are kept for a while, only to explain why they are rejected.

@@ -1,7 +1,7 @@
 """Drives Standfast, Corosync with Pacemaker, and keepalived through one interface, each serving a failover IP in the lab.
 
-A stack's commands are found through the host's PATH. Standfast's are next to this Python interpreter, and Debian's are in
-/usr/sbin.
+A stack's commands are found through the host's PATH. Standfast's are next to this Python interpreter, and
+Debian's are in /usr/sbin.
 """
 
 from __future__ import annotations
@@ -270,8 +270,9 @@ class Keepalived(Stack):
     settle_s = 4.0
     heartbeat_s = 1.0
     priority = 100
-    """The VRRP priority of both hosts, except during a move. It affects how long the backup waits for advertisements before it
-    takes over.
+    """The VRRP priority of both hosts, except during a move.
+
+    The priority affects how long the backup waits for advertisements before it takes over.
     """
     is_real_time = False
     """True to run keepalived with the same real-time priority as Standfast's engine."""
@@ -288,8 +289,8 @@ class Keepalived(Stack):
     def boot_host(self, host: Host) -> None:
         """Start `keepalived` in the foreground, with real-time priority if `is_real_time` is set.
 
-        The priority is set with chrt(1). keepalived's own vrrp_rt_priority comes with a CPU time limit that can kill it during
-        a reload.
+        The priority is set with chrt(1). keepalived's own vrrp_rt_priority comes with a CPU time limit that can kill
+        it during a reload.
         """
         has_real_time = self.is_real_time and host.run([*REAL_TIME_LAUNCHER, "true"], check=False).returncode == 0
         host.start([*(REAL_TIME_LAUNCHER if has_real_time else ()), "keepalived", "-n", "-l", "-D"], self.log(host))

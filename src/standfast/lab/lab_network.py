@@ -544,8 +544,8 @@ class Probe:
     def unanswered_s(self, since_s: float) -> float | None:
         """Return the longest outage since `since_s` in seconds, calculated from the number of consecutive unanswered requests.
 
-        `outage_s` measures the time between replies instead, so it also counts delays of the lab's own processes on a busy
-        machine.
+        `outage_s` measures the time between replies instead, so it also counts delays of the lab's own processes
+        on a busy machine.
         """
         numbers = sorted(a.number for a in self.answers(since_s - 0.2) if a.asked_s >= since_s - 0.2)
         return max(((b - a) * self.interval_s for a, b in itertools.pairwise(numbers)), default=None)

@@ -1,8 +1,8 @@
 """Disconnects a lab host at a chosen moment between two of its heartbeats, so that outage measurements are repeatable.
 
-A peer's failure timeout runs from the last heartbeat that it received. A cut just before a heartbeat therefore gives an outage
-one interval shorter than a cut just after it. With cuts at random moments, that chance would dominate the median of five
-outages.
+A peer's failure timeout runs from the last heartbeat that it received. A cut just before a heartbeat therefore gives
+an outage one interval shorter than a cut just after it. With cuts at random moments, that chance would dominate the
+median of five outages.
 """
 
 from __future__ import annotations

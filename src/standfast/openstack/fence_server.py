@@ -1,12 +1,11 @@
-"""Fences a server through OpenStack. Each step has a deadline and must be verified, because "accepted" does not
-mean "done".
+"""Fences a server through OpenStack. Each step has a deadline and is verified, because "accepted" does not mean "done".
 
     network  disable and mark the server's ports, then read them again: this cuts the guest off within a moment
     reboot   HARD, verified by Nova's record of the action; if that is unreadable, by the end of a task that Nova accepted
     stop     verified by the status SHUTOFF with no task running
     lift     enable the marked ports again once the guest has been stopped
 
-`fence` is a generator that yields SendRequests and Pause, and receives (now_ms, replies). The network step comes
+`fence` is a generator that yields SendRequests and WaitBeforeNextPoll, and receives (now_ms, replies). The network step comes
 first. It suffices only with `network=enough`, because a guest without a network may still write to a shared disk.
 
 The ports stay disabled if a power action was accepted but never verified, as on a dead hypervisor, or if an earlier attempt
@@ -528,8 +527,8 @@ FENCE_AGENT_PARAMETERS = (
 class FenceSettings:
     """The parsed parameters of the fence agent: the action to perform, and the OpenStack credentials.
 
-    The credentials come from the clouds.yaml entry `cloud`, from the file `openrc`, or from the keystoneauth parameters in
-    `auth`.
+    The credentials come from the clouds.yaml entry `cloud`, from the file `openrc`, or from the keystoneauth
+    parameters in `auth`.
     """
 
     order: ServerFenceRequest

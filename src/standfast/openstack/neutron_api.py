@@ -73,8 +73,8 @@ def list_servers_request(names: Iterable[str]) -> HttpRequest:
 def create_vip_port_request(network: str, ip: str, cluster: str, name: str, description: str) -> HttpRequest:
     """Build a request that creates the Neutron port which reserves a failover IP (the VIP port).
 
-    A floating IP is attached to this port. The port also makes OVN treat the address as a virtual IP, which may move between
-    hosts.
+    A floating IP is attached to this port. The port also makes OVN treat the address as a virtual IP, which
+    may move between hosts.
 
     Pass an empty `ip` if the subnet does not allow choosing an address. The failover IP is then only noted in `description`.
     """

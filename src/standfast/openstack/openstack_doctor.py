@@ -1,5 +1,4 @@
-"""Diagnoses OpenStack problems from a snapshot of the cloud's state. Each finding has a cause and a command that
-fixes it.
+"""Diagnoses OpenStack problems from a snapshot of the cloud's state. Each finding has a cause and a command that fixes it.
 
 A finding's `mend` field names the fix that `crm openstack doctor --fix` applies: "allow" (run the reconciler), "rule" (add a
 security group rule) or "dvr" (set the property). Fixes that could cut off traffic, such as moving a floating IP or deleting a
@@ -50,8 +49,7 @@ REQUIRED_EXTENSIONS = {
 class Finding:
     """A problem that `crm openstack doctor` has found in the cloud's setup.
 
-    `mend` names the fix that `--fix` applies, or is "" if there is none. `request` is the API call for that fix, if it needs
-    one.
+    `mend` names the fix that `--fix` applies, or is "" if there is none. `request` is the API call for that fix, if it needs one.
     """
 
     report: Report
@@ -244,8 +242,8 @@ def _allow_address_command(desired_address: DesiredAddress) -> str:
 def _check_floating_ip_target(desired: DesiredState, snapshot: CloudSnapshot) -> Iterator[Finding]:
     """Yield a notice if a floating IP points to a single node, and none points to a failover IP.
 
-    Such a floating IP stays with that node after a failover. IPv6 addresses are skipped, because floating IPs exist only for
-    IPv4.
+    Such a floating IP stays with that node after a failover. IPv6 addresses are skipped, because floating IPs
+    exist only for IPv4.
     """
     seen = snapshot.outcome.seen
     items = [item for item in desired.addresses if item.resource and ":" not in item.address]
@@ -420,8 +418,8 @@ Nova is used because Neutron reports no release. The source is Nova's "REST API 
 def describe_cloud(desired: DesiredState, snapshot: CloudSnapshot, *, has_third_vote: bool) -> Json:
     """Return the cloud's Neutron driver (OVN or OVS), release and network settings, and what they mean for this cluster.
 
-    Only administrators can query the driver, so it is inferred from the ports that Neutron's services have in the nodes'
-    networks.
+    Only administrators can query the driver, so it is inferred from the ports that Neutron's services have in
+    the nodes' networks.
     """
     seen = snapshot.outcome.seen
     has_agents = snapshot.has_dhcp_agent or snapshot.is_dvr or "dvr" in snapshot.extensions

@@ -31,9 +31,9 @@ class Service(StrEnum):
 class HttpRequest:
     """One OpenStack API request.
 
-    `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match: revision_number=N`.
-    Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node name, or "" for the local
-    node.
+    `revision` makes a Neutron update fail if the object has changed meanwhile. It is sent as `If-Match:
+    revision_number=N`. Requests with the same `lane` share a rate limit of one call per second. A lane is usually a node
+    name, or "" for the local node.
     """
 
     service: Service

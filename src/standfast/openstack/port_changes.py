@@ -11,10 +11,10 @@ Pairs that someone else added are never removed. A pair is removed only if a VIP
 `standfast:vip`, device_id this cluster) shows that the address was the cluster's. Pairs that existed before that VIP port are
 listed in its description (`kept ...`) and stay.
 
-The mode `exclusive` makes a failover IP a fixed IP of its holder's port, except in a subnet with DHCP. DHCP serves one address
-per port and subnet (dnsmasq the last in text order, OVN the first). The holder could therefore lose its own address at the
-next renewal. In such a subnet the failover IP keeps its VIP port, and only the holder gets a pair, after all other nodes have
-lost theirs.
+The mode `exclusive` makes a failover IP a fixed IP of its holder's port, except in a subnet with DHCP. DHCP serves one
+address per port and subnet (dnsmasq the last in text order, OVN the first). The holder could therefore lose its own address
+at the next renewal. In such a subnet the failover IP keeps its VIP port, and only the holder gets a pair, after all other
+nodes have lost theirs.
 """
 
 from __future__ import annotations
@@ -597,8 +597,8 @@ def _plan_exclusive_mode_changes(
 ) -> None:
     """Plan the changes to one node's port for openstack-mode=exclusive.
 
-    The node that runs a failover IP gets the address on its port only after it has been removed from the ports of all other
-    nodes.
+    The node that runs a failover IP gets the address on its port only after it has been removed from the ports
+    of all other nodes.
     """
     singles = [item for item in desired_addresses if needs_fixed_ip_on_node_port(item, desired, observed)]
     paired = [item for item in desired_addresses if is_single_address(item.address) and item not in singles]

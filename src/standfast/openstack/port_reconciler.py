@@ -423,8 +423,7 @@ class Reconciler:
         self._outage = (since_us, told_us)
 
     def _report_addresses_used_elsewhere(self, outcome: ReconcileRoundOutcome) -> None:
-        """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has
-        changed.
+        """Tell the cluster which failover IPs are already used by something else in OpenStack, if that list has changed.
 
         An IP is not listed if a cluster node's Neutron port already has it as an allowed address pair.
         """
@@ -497,7 +496,10 @@ class BackOff:
         self.failures = 0
 
     def next_delay_after_failure(self, retry_after_s: int | None = None) -> int:
-        """Record a failure and return the next delay in microseconds. Retry-After is honoured up to RETRY_AFTER_HEADER_US_MAX."""
+        """Record a failure, and return the next delay in microseconds.
+
+        The delay that the cloud asks for (`retry_after_s`) is honoured up to RETRY_AFTER_HEADER_US_MAX.
+        """
         pause_us = min(BACKOFF_INITIAL_US << min(self.failures, 16), BACKOFF_US_MAX)
         self.failures += 1
         if retry_after_s is not None:

@@ -94,10 +94,9 @@ class ReconcileRound:
         self._local = local
 
     def run_as_request_batches(self, *, may_write: bool = True) -> RequestBatchGenerator[ReconcileRoundOutcome]:
-        """Run one pass of reading and correcting the Neutron ports. Yield each batch of HTTP requests to send, and return the
-        outcome.
+        """Run one pass of reading and correcting the Neutron ports. If `may_write` is False, only read.
 
-        If `may_write` is False, only read.
+        Yield each batch of HTTP requests to send, and return the outcome.
         """
         try:
             yield from self._read_cloud_state(may_write=may_write)

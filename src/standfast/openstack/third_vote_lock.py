@@ -118,8 +118,9 @@ class NeutronLockArbiter:
     """
 
     def __init__(self, lock: LockSettings, node: str, life: str) -> None:
-        """Create the lock's state machine for `node`. `life` is a random string that tells this run of the process from
-        earlier ones.
+        """Create the lock's state machine for `node`.
+
+        `life` is a random string that distinguishes this run of the process from earlier ones.
         """
         self._lock = lock
         self._hold_us = lock.hold_ms * US_PER_MS
@@ -296,9 +297,7 @@ class NeutronLockArbiter:
     # ---- what was found ----------------------------------------------------------------------------------------------
 
     def _on_lock_confirmed(self, sent_us: int, port: str) -> None:
-        """Extend the time for which this node holds the lock, because Neutron has confirmed the create or renew call sent at
-        `sent_us`.
-        """
+        """Extend this node's hold on the lock, because Neutron has confirmed the create or renew call sent at `sent_us`."""
         if self.state is LockState.TOGETHER:
             self._send_call_or_back_off(_LockCall.DROP, port)
             return

@@ -10,12 +10,11 @@ manager never delays the renewal of an address. An address is renewed only while
 
 * The cluster layer keeps confirming this node's membership (ConfirmedMembership.until_us).
 * The membership has quorum, or no-quorum-policy lets resources run without quorum.
-* The other nodes, if any, have not been notified that this node's manager is gone. After that notice they take over its
-  resources. The engine alone decides how long a manager may be unresponsive (manager_silence_ms and manager_restart_ms in
-  engine/embedded/engine_settings.py).
+* The other nodes, if any, have not been notified that this node's manager is gone. After that notice they
+  take over its resources. The engine alone decides how long a manager may be unresponsive (manager_silence_ms
+  and manager_restart_ms in engine/embedded/engine_settings.py).
 
-In a pair, the manager may name the addresses to add as soon as a suspect peer is declared down
-(controller/prepared_takeover.py).
+In a pair, the manager may name the addresses to add as soon as a suspect peer is declared down (controller/prepared_takeover.py).
 
 An unmanaged address has no lease, and stays up whatever happens to these conditions.
 """
@@ -47,8 +46,8 @@ class AddressKeeper:
 
     `peers` are the other cluster nodes' addresses.
 
-    Invariants (`check`): no operation is pending while the manager is disconnected, and no notification is queued while it is
-    connected.
+    Invariants (`check`): no operation is pending while the manager is disconnected, and no notification is queued
+    while it is connected.
     """
 
     def __init__(self, peers: tuple[str, ...], held: HeldAddresses) -> None:

@@ -267,7 +267,7 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
 def _build_engine_host(
     startup: StartupConfig, source: CorosyncConfFile, keys: AuthkeyFiles | None, folder: Path, log: SubsystemLogger
 ) -> EngineProcessRunner:
-    """Build the cluster engine, and return the EngineProcessRunner that performs the engine's network and file I/O.
+    """Build the cluster engine, and return the runner that performs its network and file I/O.
 
     `keys` is None if the authentication key is written in corosync.conf instead of a key file.
     """

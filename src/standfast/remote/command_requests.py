@@ -64,7 +64,7 @@ DaemonExchange = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, J
 """Serves one API request: yields messages for the cluster's daemons, is sent their replies, and returns the answer."""
 
 DaemonExchangePart = Generator[CallClusterDaemon | WaitBeforeNextMessage, Element, None]
-"""A part of a `DaemonExchange`, which returns no answer."""
+"""A helper generator within a `DaemonExchange`. It exchanges messages with the daemons, but returns no reply for the command."""
 
 
 def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> DaemonExchange:
@@ -91,8 +91,8 @@ def serve_api_request(request: Json, status_of: Callable[[Element], Json]) -> Da
 def _apply_cib_change(request: Json) -> DaemonExchangePart:
     """Send a CIB change from this remote host to the cluster.
 
-    Raise Refused if it has several parts that must be applied atomically, because Pacemaker's daemons would apply them
-    separately.
+    Raise Refused if it has several parts that must be applied atomically, because Pacemaker's daemons would
+    apply them separately.
     """
     operations = request.get("operations", ())
     if request.get("base_version"):

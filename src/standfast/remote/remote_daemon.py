@@ -4,9 +4,9 @@ Several clients may be connected: a cluster node, the node that takes over from 
 receives all results except those requested for one client only. Local commands reach the cluster through the client that last
 registered as an IPC provider. The cluster makes all decisions.
 
-Registered resources outlive their clients. Services keep running when a connection is lost, and the next client finds the
-resources and their recurring monitors. As in Pacemaker, a registration option cancels those monitors when the last client
-leaves.
+Registered resources outlive their clients. Services keep running when a connection is lost, and the next client
+finds the resources and their recurring monitors. As in Pacemaker, a registration option cancels those monitors when
+the last client leaves.
 """
 
 from __future__ import annotations

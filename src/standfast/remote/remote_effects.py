@@ -94,7 +94,7 @@ class RemoteShutdownDecided:
 
 @dataclass(frozen=True, slots=True)
 class ManagerRepliedToTool:
-    """Event: the manager has answered a request (`ForwardToolRequestToManager`) from a command-line tool on a remote host."""
+    """Event: the manager has answered a request from a command-line tool on a remote host."""
 
     number: int
     reply: Json

@@ -42,8 +42,7 @@ CONNECT_RETRY_INTERVAL_US = US_PER_S
 FENCED_HOST_CONNECT_TIMEOUT_US = 2 * US_PER_S
 """The timeout for connecting to a remote host that was just fenced.
 
-It is short because that host is probably rebooting or off, and its services can start elsewhere only once the attempt has
-failed.
+It is short because that host is probably rebooting or off, and its services can start elsewhere only once the attempt has failed.
 """
 GIVE_UP_BEFORE_START_TIMEOUT_US = 3 * US_PER_S
 """The start of a remote connection gives up this long before its timeout, so that it can still report why it failed."""
@@ -55,8 +54,8 @@ The delay keeps two clusters from fighting over the host.
 FREEZE_DETECTION_TIMER_LATENESS_US = US_PER_S
 """A timer that fires more than this late means that this node was frozen.
 
-During the freeze, the cluster may have moved a remote connection to another node. This node therefore waits for
-RECONNECT_AFTER_OTHER_CLIENT_DELAY_US before it tries to connect again. That gives the cluster time to cancel the outdated start.
+During the freeze, the cluster may have moved a remote connection to another node. This node therefore waits before it connects
+again (RECONNECT_AFTER_OTHER_CLIENT_DELAY_US). That gives the cluster time to cancel the outdated start.
 """
 UNREACHABLE_HOST_POLL_INTERVAL_US = 5 * US_PER_S
 CONNECT_TIMEOUT_US = 10 * US_PER_S

@@ -1,8 +1,8 @@
 """The client side of one connection to pacemaker-remoted: its messages, states and wire format. No I/O.
 
-The messages are the calls of Pacemaker's executor (include/crm/lrmd.h). Every run of an operation is requested separately,
-even for a recurring monitor. Our executor does the queueing and repeating, so nothing is left on the host if the connection is
-lost.
+The messages are the calls of Pacemaker's executor (include/crm/lrmd.h). Every run of an operation is requested
+separately, even for a recurring monitor. Our executor does the queueing and repeating, so nothing is left on the host if
+the connection is lost.
 
 On the wire a message is a 40-byte header, then XML with a closing zero byte (lib/common/remote.c, struct remote_header_v0).
 Numbers are in the sender's byte order, which the first word reveals.
@@ -268,7 +268,7 @@ class RemoteSession:
     def prepare_disconnect(self) -> None:
         """Prepare a clean disconnect, after which the next connection must probe the remote host's resources again.
 
-        To signal that, unregister the dummy resource RESTART_DETECTION_RESOURCE_ID from the remote daemon.
+        To signal that, unregister the dummy resource that is used to detect restarts of the remote daemon.
         """
         if self.is_ready:
             self._send_unregister_request(RESTART_DETECTION_RESOURCE_ID)

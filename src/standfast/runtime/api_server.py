@@ -57,8 +57,7 @@ class Caller:
     """The identity of a connected client, as the kernel reports it.
 
     - `connection` is the connection's number in this server.
-    - `gid` is the server's group if the client belongs to it (SO_PEERGROUPS), or else the client's primary group
-      (SO_PEERCRED).
+    - `gid` is the server's group if the client belongs to it (SO_PEERGROUPS), or else the client's primary group (SO_PEERCRED).
     - `user` and `groups` are names on this host. `user` is the numeric uid if the name is unknown or the lookup times out.
 
     A client of the read-only socket is treated as root, so that the CIB's ACLs (enable-acl) do not apply to it. That is safe,
@@ -76,9 +75,9 @@ class Caller:
 class JsonLineServer:
     """A Unix socket server that calls `handle(caller, request)` for each JSON line and `on_closed(caller)` on disconnect.
 
-    If `may_watch` is given, members of MONITORING_UNIX_GROUP can connect to a second, read-only socket, `NAME-watch.sock`.
-    That socket accepts only the requests for which `may_watch` returns True, and its replies are filtered
-    (api/monitoring_view.py).
+    If `may_watch` is given, members of MONITORING_UNIX_GROUP can connect to a second, read-only socket,
+    `NAME-watch.sock`. That socket accepts only the requests for which `may_watch` returns True, and its
+    replies are filtered (api/monitoring_view.py).
 
     Replies are sent with `send`. A client is disconnected if it leaves more than UNSENT_BYTES_MAX of replies unread. It is
     also disconnected if it sends a line that exceeds REQUEST_BYTES_MAX or is not a JSON object.

@@ -342,10 +342,10 @@ def explain_settings_error(cloud: str, fault: Exception) -> _SettingsError:
 
 
 def _unusable_settings_message(settings_source: str, fault: Exception) -> str:
-    """Return the message for unusable OpenStack settings. `settings_source` says where they are, such as an entry
-    of clouds.yaml.
+    """Return the message for unusable OpenStack settings.
 
-    The text of `fault` is quoted only if it comes from the OpenStack libraries, whose messages are meant for users.
+    `settings_source` says where the settings are, such as an entry of clouds.yaml. The text of `fault` is quoted only if it
+    comes from the OpenStack libraries, whose messages are meant for users.
     """
     if type(fault).__module__.partition(".")[0] in ("openstack", "keystoneauth1"):
         return f"{settings_source} cannot be used: {' '.join(str(fault).split())}"

@@ -1,7 +1,6 @@
 """Non-blocking connections to the cloud worker, the process that calls OpenStack's APIs.
 
-The manager has one connection. The engine has another, to use OpenStack as the tie-breaking vote of a two-node
-cluster.
+The manager has one connection. The engine has another, to use OpenStack as the tie-breaking vote of a two-node cluster.
 """
 
 from __future__ import annotations

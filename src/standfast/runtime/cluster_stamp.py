@@ -42,8 +42,9 @@ class ClusterIdentityFile:
         return stored is not None and present is not None and stored != present and not os.path.lexists(self.cib_file)
 
     def update(self) -> None:
-        """Store the digest of the cluster's current name and key if it differs from the stored one. Raise OSError if it cannot
-        be written.
+        """Store the digest of the cluster's current name and key, if it differs from the stored digest.
+
+        Raise OSError if the digest cannot be written.
         """
         present = self._current_digest()
         if present is not None and present != self._stored_digest():

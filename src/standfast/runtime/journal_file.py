@@ -1,10 +1,10 @@
 """Durable file writes (write a temporary file, fsync, rename, fsync the folder), and an append-only journal file.
 
-Full, failed and read-only disks are all handled alike. After a failed write, the journal's contents are not trusted, because a
-failed fsync can mark pages as clean that never reached the disk ("Can Applications Recover from fsync Failures?", USENIX ATC
-2020). All later writes fail until `reopen` can create a file again. The journal is then rewritten, starting with the whole
-CIB. Meanwhile the node keeps running without its journal, because all nodes may share the failed storage (see
-controller/pending_answers.py).
+Full, failed and read-only disks are all handled alike. After a failed write, the journal's contents are not trusted,
+because a failed fsync can mark pages as clean that never reached the disk ("Can Applications Recover from fsync
+Failures?", USENIX ATC 2020). All later writes fail until `reopen` can create a file again. The journal is then
+rewritten, starting with the whole CIB. Meanwhile the node keeps running without its journal, because all nodes may share
+the failed storage (see controller/pending_answers.py).
 
 Logs can fill a disk. The journal therefore reserves space in advance, and a small file is overwritten in place if there is no
 space for a temporary copy.
@@ -162,8 +162,8 @@ class JournalFile:
     def rewrite(self, data: bytes) -> None:
         """Replace the whole journal durably with `data`.
 
-        If the disk has no room for a new file, append `data` instead. The result is the same, because recovery uses the last
-        record.
+        If the disk has no room for a new file, append `data` instead. The result is the same, because recovery
+        uses the last record.
         """
         self._raise_if_failed()
         try:

@@ -121,8 +121,8 @@ def _is_real_time_allowed() -> bool:
 def inherit_main_thread_priority() -> None:
     """Give the calling thread the priority of the main thread.
 
-    A new thread starts at normal priority. On a busy host it could wait for the CPU while it holds the GIL, and block the
-    whole process.
+    A new thread starts at normal priority. On a busy host it could wait for the CPU while it holds the GIL, and
+    block the whole process.
     """
     with contextlib.suppress(OSError):
         first = os.getpid()

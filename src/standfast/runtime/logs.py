@@ -72,7 +72,7 @@ class _Line:
 
 
 class LogOutput:
-    """A process's log targets and the thread that writes to them. The Log objects of all subsystems share one LogOutput."""
+    """A process's log targets and the thread that writes to them. The loggers of all subsystems share one LogOutput."""
 
     def __init__(
         self,
@@ -346,8 +346,7 @@ class _Syslog:
 def _max_levels_per_destination(target: LogTarget) -> tuple[int, int, int]:
     """Return the most verbose log level that each destination accepts, as (log file, syslog, stderr).
 
-    As in Corosync's logsys.c, the `debug` setting overrides the configured priorities, and stderr uses the log file's
-    priority.
+    As in Corosync's logsys.c, the `debug` setting overrides the configured priorities, and stderr uses the log file's priority.
     """
     if target.debug != "off":
         level = _TRACE_LEVEL if target.debug == "trace" else _DEBUG_LEVEL

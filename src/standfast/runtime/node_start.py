@@ -143,9 +143,10 @@ def _has_usable_address(node: NodeConfig) -> bool:
 
 
 def _require_cluster_address(config: ClusterConfig, node: NodeConfig) -> None:
-    """Raise Refused (HOST_LACKS_ADDRESS_REPORT_CODE) if this host has none of its cluster addresses.
+    """Raise Refused if this host has none of its cluster addresses.
 
-    Without an address, the node could not see the other nodes, and would start every service by itself.
+    Without an address, the node could not see the other nodes, and would start every service by itself. The error
+    has the code HOST_LACKS_ADDRESS_REPORT_CODE.
     """
     faults = () if _has_usable_address(node) else local_link_problems(config)
     if any(report.code == HOST_LACKS_ADDRESS_REPORT_CODE for report in faults):
@@ -153,9 +154,9 @@ def _require_cluster_address(config: ClusterConfig, node: NodeConfig) -> None:
 
 
 def _require_no_address_conflict(node: NodeConfig) -> None:
-    """Raise Refused (HOST_LACKS_ADDRESS_REPORT_CODE) if a cluster engine on another host uses this node's address.
+    """Raise Refused if a cluster engine on another host uses this node's address.
 
-    Both hosts would otherwise act as the same node.
+    Both hosts would otherwise act as the same node. The error has the code HOST_LACKS_ADDRESS_REPORT_CODE.
     """
     for _, own in node.addresses:
         if mac := find_conflicting_engine(own):

@@ -1,8 +1,8 @@
 """Non-blocking TLS for both ends of Pacemaker Remote, with a pre-shared key or with certificates (Pacemaker 3.0.1 and later).
 
-It calls GnuTLS through cffi in ABI mode, with the prototypes of gnutls.h 3.7. Python's OpenSSL cannot be used, because it
-accepts keys of at most 512 bytes and Pacemaker's documentation creates one of 4,096 (docs/adr/0002). The protocol logic is in
-remote/.
+It calls GnuTLS through cffi in ABI mode, with the prototypes of gnutls.h 3.7. Python's OpenSSL cannot be used, because
+it accepts keys of at most 512 bytes and Pacemaker's documentation creates one of 4,096 (docs/adr/0002). The protocol
+logic is in remote/.
 """
 
 from __future__ import annotations
@@ -144,8 +144,9 @@ _GNUTLS_SEC_PARAM_MEDIUM = (
 
 @dataclass(frozen=True, slots=True)
 class CertificatePaths:
-    """The paths of the PEM files: the CA that both sides trust, this host's certificate and key, and an optional revocation
-    list.
+    """The paths of the PEM files for TLS.
+
+    They hold the CA that both sides trust, this host's certificate and key, and an optional revocation list.
     """
 
     authority: str
@@ -301,8 +302,10 @@ class TlsSession:
         return self._socket_wait_for_code(sent) or sent
 
     def receive(self) -> bytes | AwaitedSocketCondition:
-        """Return the next TLS record, b"" at the end of the stream, or an AwaitedSocketCondition if no record is
-        ready. Raises TlsFailed."""
+        """Return the next TLS record, or b"" at the end of the stream. Raise TlsFailed on a fatal error.
+
+        If no record is ready, return the condition to wait for.
+        """
         count: int = self._lib.gnutls_record_recv(self._session, self._receive_buffer, RECORD_BYTES_MAX)
         return self._socket_wait_for_code(count) or bytes(self._ffi.buffer(self._receive_buffer, max(count, 0)))
 

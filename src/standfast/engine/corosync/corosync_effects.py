@@ -161,7 +161,7 @@ class CorosyncEngineTimeouts:
     - `lease_ms`: how long a node may act as a member after the other members last confirmed it.
     - `grace_ms`: how long a manager process may be gone from a running host before it is announced as absent.
     - `silence_ms`: how long a manager process may be silent before it is announced as absent.
-    - `state_ms`: how long to wait for each process's State message after a membership change.
+    - `state_ms`: how long to wait for each process's state message (ViewAgreementState) after a membership change.
     - `gather_ms`: the longest time that Corosync needs to form a ring without a dead host.
     - `address_grace_ms`: the time that is added to the kernel's lifetime of failover IPs.
     """
@@ -281,8 +281,8 @@ class ManagerMissing(msgspec.Struct, frozen=True, array_like=True, tag=4):
 class ExcludeProcesses(msgspec.Struct, frozen=True, array_like=True, tag=5):
     """A message that drops unresponsive processes from the group.
 
-    After a membership change, every process must send a State message. This message lets the others continue without the
-    processes that did not do so in time.
+    After a membership change, every process must send its state (ViewAgreementState). This message lets the others continue
+    without the processes that did not do so in time.
     """
 
     group: bytes

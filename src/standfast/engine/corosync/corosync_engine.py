@@ -1,17 +1,17 @@
 """The cluster engine on a real Corosync: one manager's side of a CPG group. It implements engine_contract.py and does no I/O.
 
-Corosync provides node membership, message order and quorum. This engine adds views of managers, message positions within a
-view, stability, membership confirmations and absence announcements. runtime/other_engines/corosync_connection.py calls the
-libraries.
+Corosync provides node membership, message order and quorum. This engine adds views of managers, message positions
+within a view, stability, membership confirmations and absence announcements.
+runtime/other_engines/corosync_connection.py calls the libraries.
 
 *Views.* CPG reports processes that join and leave, but provides no view number that survives a restart. So after each change
-every process multicasts its State. When all States are delivered, all members reach the same result at the same message
-(corosync_members.py). Nothing is delivered during this round. Each message carries the view in which it was sent. If that is
-not the current view, all members drop the message and its sender resends it.
+every process multicasts its state (ViewAgreementState). When all states are delivered, all members reach the same result at
+the same message (corosync_members.py). Nothing is delivered during this round. Each message carries the view in which it was
+sent. If that is not the current view, all members drop the message and its sender resends it.
 
 A manager that exits while its host stays in the ring is *away*. The view continues, and the manager is announced absent, in
 total order, unless it returns within the grace period. A silent manager is announced absent too. A manager that does not send
-its State in time is excluded, and rejoins when it runs again.
+its state in time is excluded, and rejoins when it runs again.
 
 *Confirmations.* Each member multicasts a Heartbeat every `heartbeat_interval_us`, which echoes the latest Heartbeat received
 from each other member in this view. Let s be the latest send time that enough members have echoed. Membership is confirmed
@@ -23,8 +23,8 @@ confirmed by its own Heartbeat. That Heartbeat returns only with the token, so C
 node before then, or within its consensus timeout afterwards. A lease no longer than that timeout therefore expires before any
 view without this node.
 
-Interruption: the process may exit after any method. View numbers must not be reused, so they are persisted before they are
-published.
+Interruption: the process may exit after any method. View numbers must not be reused, so they are persisted
+before they are published.
 """
 
 from __future__ import annotations
@@ -298,7 +298,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
         self._multicast_state_when_ready(now_us)
 
     def _multicast_state_when_ready(self, now_us: int) -> None:
-        """Multicast the State message with which this manager takes part in agreeing on the next membership view.
+        """Multicast the state message with which this manager takes part in agreeing on the next membership view.
 
         Nothing is sent until votequorum has reported on the current Totem ring. Every member of the next view therefore knows
         whether it has quorum.
@@ -309,7 +309,7 @@ class CorosyncEngine(ExternalEngine[CorosyncInput, CorosyncEffect]):
             return
         self._state_sent_for = self._round.group
         # A view number must never be reused, not even after a crash.
-        # The next view's number may be derived from the State message below, so reserve that number on disk first.
+        # The next view's number may be derived from the state message below, so reserve that number on disk first.
         self._reserved.reserve_ahead()
         excluded = tuple((int(node), pid) for node, pid in self._members.excluded if (node, pid) in self._processes)
         self._multicast(

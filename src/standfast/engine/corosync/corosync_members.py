@@ -59,7 +59,7 @@ class MembershipRoundResult:
 
 
 class MembershipRound:
-    """One round in which the managers agree on a view: each sends a State message, and all compute the same result from them.
+    """One round in which the managers agree on a view: each sends a state message, and all compute the same result from them.
 
     Corosync's CPG service delivers membership changes and messages in the same order to all members. The round therefore ends
     at the same message everywhere.
@@ -70,13 +70,13 @@ class MembershipRound:
     - Every new process belongs to a member whose manager had exited while its host stayed up.
     - All other processes have the same `history_digest`, so by virtual synchrony they have delivered the same messages.
 
-    Otherwise all nodes that sent a State form a new view.
+    Otherwise all nodes that sent a state message form a new view.
 
-    Invariant: only the latest State of each process in the group is stored.
+    Invariant: only the latest state message of each process in the group is stored.
     """
 
     def __init__(self, group: bytes, processes: tuple[CpgMember, ...]) -> None:
-        """Start a round that waits for one State message from each of the manager `processes`, which must be sorted.
+        """Start a round that waits for one state message from each of the manager `processes`, which must be sorted.
 
         `group` is a hash that identifies this set of processes.
         """
@@ -91,7 +91,7 @@ class MembershipRound:
             self.exclude_processes((NodeId(node), pid) for node, pid in state.excluded)
 
     def exclude_processes(self, processes: Iterable[CpgMember]) -> None:
-        """Stop waiting for a State message from these manager processes, and agree on the next view without them."""
+        """Stop waiting for a state message from these manager processes, and agree on the next view without them."""
         for process in processes:
             if process in self._processes:
                 self._excluded[process] = None
@@ -103,16 +103,16 @@ class MembershipRound:
 
     @property
     def awaited_processes(self) -> tuple[CpgMember, ...]:
-        """Return the sorted processes that have not yet sent their State message in this round and are not excluded."""
+        """Return the sorted processes that have not yet sent their state message in this round and are not excluded."""
         return tuple(p for p in self._processes if p not in self._excluded and p not in self._states)
 
     @property
     def has_all_state_messages(self) -> bool:
-        """Return True if the round has a State message from every manager process that it still waits for."""
+        """Return True if the round has a state message from every manager process that it still waits for."""
         return not self.awaited_processes and any(p not in self._excluded for p in self._processes)
 
     def result(self, ring: Iterable[NodeId]) -> MembershipRoundResult:
-        """Compute the next view from the collected State messages. `ring` lists the nodes of the Totem ring."""
+        """Compute the next view from the collected state messages. `ring` lists the nodes of the Totem ring."""
         states = {process: state for process, state in sorted(self._states.items()) if process not in self._excluded}
         nodes = {process[0]: state for process, state in states.items()}
         common = self._member_state_if_view_can_be_kept(nodes, dict.fromkeys(ring))
@@ -130,9 +130,9 @@ class MembershipRound:
     def _member_state_if_view_can_be_kept(
         state_by_node: dict[NodeId, ViewAgreementState], ring: dict[NodeId, None]
     ) -> ViewAgreementState | None:
-        """Return a current member's State message if the existing view can be kept, or None if a new view is needed.
+        """Return a current member's state message if the existing view can be kept, or None if a new view is needed.
 
-        This is decided whenever a process joins or leaves the CPG group. `state_by_node` holds each node's State message.
+        This is decided whenever a process joins or leaves the CPG group.
         """
         inside = [state for state in state_by_node.values() if state.view != NO_VIEW]
         if not inside or any(
@@ -193,8 +193,9 @@ class ViewMembers:
     def mark_manager_exited(self, node: NodeId, until_us: int, process_count: int) -> None:
         """Record that the manager process of `node` has exited while its host stayed up.
 
-        If that manager is not back by `until_us`, the other members announce it as absent and stop waiting for it. The members
-        take turns to announce that, so this node waits up to `process_count` times MANAGER_ABSENT_NOTICE_STAGGER_US longer.
+        If that manager is not back by `until_us`, the other members announce it as absent and stop waiting for it.
+        The members take turns to announce that, MANAGER_ABSENT_NOTICE_STAGGER_US apart, so this node may wait up
+        to `process_count` turns longer.
 
         Do nothing if the host has left the ring since this view began, because its next manager will not belong to this view.
         """

@@ -50,9 +50,9 @@ class ClusterProtocolLevel:
     def level_for_view(self, used_levels: Iterable[int], peers: Collection[NodeId], *, is_complete: bool) -> int:
         """Return the version of the cluster protocol (the level) that a new view will use.
 
-        `used_levels` holds the levels that the view's members have used so far. `peers` are the members other than this node.
-        The level is raised only if the view has every configured node (`is_complete`), because an absent node may run an older
-        release.
+        `used_levels` holds the levels that the view's members have used so far. `peers` are the members other than this
+        node. The level is raised only if the view has every configured node (`is_complete`), because an absent node may
+        run an older release.
         """
         before = min(max(used_levels), self.newest)
         if not is_complete:

@@ -110,7 +110,8 @@ class ConfigReloadProtocol:
     def __init__(self, local: NodeId, boot: int, names: dict[NodeId, str], broadcast: Callable[[int, bytes], None]) -> None:
         """Create the reload protocol for the node `local`.
 
-        `names` holds the nodes' display names. The callback `broadcast` broadcasts a message in total order, and may raise Full.
+        `names` holds the nodes' display names. The callback `broadcast` broadcasts a message in total order,
+        and may raise QueueFull.
         """
         self._local = local
         self._boot = boot
@@ -470,7 +471,10 @@ class CorosyncConfSynchronizer:
     """
 
     def __init__(self, config: EngineConfig, quorum: VoteQuorum, output: StepOutput, stored_file: bytes | None) -> None:
-        """Restore the version of the local corosync.conf from `stored_file`, the content of COROSYNC_CONF_VERSION_FILE."""
+        """Restore the version of the local corosync.conf.
+
+        `stored_file` is the content of the version file (COROSYNC_CONF_VERSION_FILE).
+        """
         self.config = config
         self.local_version = _parse_conf_version_file(stored_file)
         self._committed_text = config.text
@@ -630,16 +634,17 @@ class CorosyncConfSynchronizer:
 
 
 def encode_conf_version_file(version: FileVersion, text: str) -> bytes:
-    """Return the content of COROSYNC_CONF_VERSION_FILE: a line with `version`, and a line with the SHA-256 of
-    `text`, the corosync.conf."""
+    """Return the content of the file that records which version of corosync.conf this node has.
+
+    The first line holds `version`. The second holds the SHA-256 of `text`, which is the content of corosync.conf.
+    """
     changes = (version.agreed, version.apart)
     numbers = " ".join(f"{each.view.seq} {each.view.coordinator} {each.number}" for each in changes)
     return f"{numbers}\n{sha256(text.encode()).hexdigest()}\n".encode()
 
 
 def is_version_file_for_conf(stored_file: bytes, content: bytes) -> bool:
-    """Return True if `content` is the corosync.conf that `stored_file`, the content of COROSYNC_CONF_VERSION_FILE, was
-    written for.
+    """Return True if the version file `stored_file` was written for the corosync.conf whose text is `content`.
 
     The check compares digests. Earlier releases stored no digest, and the result is then False.
     """
@@ -647,7 +652,7 @@ def is_version_file_for_conf(stored_file: bytes, content: bytes) -> bool:
 
 
 def _parse_conf_version_file(stored_file: bytes | None) -> FileVersion:
-    """Return the version of corosync.conf that is recorded in `stored_file`, the content of COROSYNC_CONF_VERSION_FILE.
+    """Return the version of corosync.conf that the version file `stored_file` records.
 
     If that file is missing or damaged, return the lowest version, so that corosync.conf is fetched from a peer again.
     """

@@ -248,9 +248,9 @@ class Engine:
     def _report_silent_peers_to_keeper(self) -> None:
         """Tell the address keeper (the process that holds the failover IPs) whether a peer has fallen silent.
 
-        The keeper then sends ARP probes for that peer's failover IPs before the peer is declared down. This happens only if
-        corosync.conf sets `early_takeover`. It is not the default, because probing later gives a paused peer 80 ms more to
-        answer.
+        The keeper then sends ARP probes for that peer's failover IPs before the peer is declared down. This happens
+        only if corosync.conf sets `early_takeover`. It is not the default, because probing later gives a paused peer 80
+        ms more to answer.
 
         It also requires two_node or no-quorum-policy=ignore. In other clusters, the peer needs those 80 ms to release its
         addresses after losing quorum.
@@ -284,8 +284,8 @@ class Engine:
     def _detect_stall(self, now_us: int) -> None:
         """Detect that this process was stalled (did not run for a while), and extend the running timeouts by that time.
 
-        The sign of a stall is an overdue timer. The lateness of other events is not used, because they can be late without a
-        stall.
+        The sign of a stall is an overdue timer. The lateness of other events is not used, because they can be
+        late without a stall.
         """
         late_us = 0
         if self._timer_us is not None:
@@ -708,8 +708,8 @@ class Engine:
     def _advance_graceful_leave(self, now_us: int) -> None:
         """Take the next step in leaving the cluster gracefully.
 
-        The steps are: wait until this node's queued messages are delivered, announce the leave until all peers acknowledge it,
-        and exit.
+        The steps are: wait until this node's queued messages are delivered, announce the leave until all peers
+        acknowledge it, and exit.
         """
         if not self._graceful_leave.has_begun:
             return

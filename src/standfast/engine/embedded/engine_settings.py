@@ -1,7 +1,7 @@
 """The embedded engine's immutable, validated settings: nodes, addresses, keys, votes and timeouts.
 
-The config package builds them from corosync.conf. `EngineTimeouts` is the one place where the waits of docs/protocol.md are
-derived.
+The config package builds them from corosync.conf. `EngineTimeouts` is the one place where the waits of
+docs/protocol.md are derived.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ CONFIGURED_TIMEOUT_MS_MAX = 3_600_000
 FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL = 4
 """The first version of the cluster protocol in which a silent peer is tolerated for at least the configured `token` timeout.
 
-From this version on, members also tell each other in each view change how long to wait for lost nodes (the Handover record).
+From this version on, members also tell each other in each view change how long to wait for lost nodes (see
+ViewAndLostNodeHistory).
 """
 
 SERVICE_STOP_ALLOWANCE_US = 500 * US_PER_MS
@@ -108,8 +109,9 @@ class EngineTimeouts:
     keeper holds the failover IPs. The last limit is generous, because a manager on a busy host may need many seconds for a
     large change. A hung manager is rare, and its services keep running.
 
-    `has_old_peers` is True during a rolling upgrade from a release before FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL. Such a peer treats
-    `token` as an upper limit only and fences after SILENCE_BEFORE_FENCING_US_MIN, so this node must not count on more patience.
+    `has_old_peers` is True during a rolling upgrade from a release whose protocol level is below
+    FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL. Such a peer treats `token` only as an upper limit, and fences after
+    SILENCE_BEFORE_FENCING_US_MIN. This node must not expect it to wait longer.
 
     Invariants (`check`): a node that loses contact has stopped its services before any other node starts them. A node keeps
     its lease for as long as it tolerates a silent peer. A watchdog is not fed on credit after fencing may have begun.

@@ -281,8 +281,7 @@ class FailureDetector:
     def compensate_for_local_stall(self, now_us: int, stall_us: int) -> None:
         """Adjust the timeouts after this process was not running for `stall_us`.
 
-        That time does not count as silence of the peers. Their timeouts are also raised, because they may stall in the same
-        way.
+        That time does not count as silence of the peers. Their timeouts are also raised, because they may stall in the same way.
         """
         self._raise_timeouts_after_stall(now_us, stall_us)
         for p in self.peers.values():

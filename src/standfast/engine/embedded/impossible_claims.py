@@ -45,8 +45,8 @@ VIEW_NUMBER_JUMP_MAX = 1 << 16
 
 Without a limit, a faulty peer could use up all view numbers in one step.
 
-A new node knows no view number yet, but must be able to join any real cluster. The limit therefore counts from
-ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX at least. To reach that number, a cluster would need one view per second for 35,000 years.
+A new node knows no view number yet, but must be able to join any real cluster. A lower known number is therefore treated as if
+it were ALWAYS_PLAUSIBLE_VIEW_NUMBER_MAX. To reach that number, a cluster would need one view per second for 35,000 years.
 """
 
 INVALID_PACKET_LOG_INTERVAL_US = 60 * US_PER_S
@@ -57,9 +57,7 @@ class InvalidPacketFilter:
     """Counts impossible and malformed packets, and logs them with a rate limit for each peer and kind of error."""
 
     def __init__(self, log: Callable[[Report], None], names: Mapping[NodeId, str] | None = None) -> None:
-        """Create the filter. The callback `log` writes a report to the log, and `names` maps node ids to names for the
-        reports.
-        """
+        """Create the filter. The callback `log` logs a report, and `names` supplies the node names for the reports."""
         self._log = log
         self.names = names or {}
         self.impossible = 0
@@ -79,8 +77,8 @@ class InvalidPacketFilter:
     ) -> bool:
         """Return True, and log the sender, if a packet's `records` contain one that no correct member could have sent.
 
-        `membership` is this node's membership state. `last_seq` is the last sequence number that this node has delivered in
-        its view.
+        `membership` is this node's membership state. `last_seq` is the last sequence number that this node has
+        delivered in its view.
         """
         why = _describe_impossible_record(sender, records, membership, last_seq)
         if not why:

@@ -1,9 +1,9 @@
 """Decides which missing nodes may be fenced, and whether this host is itself isolated.
 
-By default, a node is dropped from the membership after about a third of a second of silence. That suits failover IPs, which
-expire by themselves on the lost node. It is far too soon for fencing, so a missing node may be silent for
-`EngineTimeouts.fencing_us` before it is fenced. A node that is heard again but has not rejoined yet gets
-`EngineTimeouts.fencing_us_max`.
+By default, a node is dropped from the membership after about a third of a second of silence. That suits
+failover IPs, which expire by themselves on the lost node. It is far too soon for fencing, so a missing node
+may be silent for `EngineTimeouts.fencing_us` before it is fenced. A node that is heard again but has not
+rejoined yet gets `EngineTimeouts.fencing_us_max`.
 
 A host without a carrier on any link hears no peers, whatever their state. It cannot serve clients, so it neither fences nor
 takes over services. The same applies just after the carrier returns, while the switch port may not be forwarding yet. A host
@@ -56,8 +56,8 @@ class LostNodeTracker:
     def on_manager_attached(self, output: StepOutput, *, is_wanted: bool) -> None:
         """Tell a manager that has just connected which nodes may be fenced.
 
-        `is_wanted` is False for a manager of an earlier release that does not know the NodesDeclaredLost event. Nothing is
-        sent to it.
+        `is_wanted` is False for a manager of an earlier release that does not know this event (NodesDeclaredLost). Nothing is
+        sent to such a manager.
         """
         self._is_wanted = is_wanted
         self._last_reported = None

@@ -1,8 +1,8 @@
 """Lets the engine (the membership daemon) detect that the resource manager process on its host has crashed or hangs.
 
-A crashed manager must reconnect quickly, or other nodes take over its resources. A manager that is connected but busy gets a
-longer timeout. So does a manager that restarts on purpose (an upgrade or `systemctl restart`), because that can take long on a
-slow host.
+A crashed manager must reconnect quickly, or other nodes take over its resources. A manager that is connected but busy gets
+a longer timeout. So does a manager that restarts on purpose (an upgrade or `systemctl restart`), because that can take long
+on a slow host.
 """
 
 from __future__ import annotations
@@ -137,12 +137,12 @@ class ManagerLiveness:
 class IdleManagerConfirmationThrottle:
     """Skips most MembershipConfirmed events for an idle manager, to save CPU time.
 
-    The engine sends these confirmations periodically, to say that this node is still a member. The process that holds the
-    failover IPs and the SBD watcher get all of them. The manager only replies to show that it is alive, and each reply wakes
-    two processes.
+    The engine sends these confirmations periodically, to say that this node is still a member. The process that holds
+    the failover IPs and the SBD watcher get all of them. The manager only replies to show that it is alive, and each
+    reply wakes two processes.
 
-    Invariant: skipping does not delay the detection of a hung manager. The timeout for its reply counts from the first skipped
-    confirmation.
+    Invariant: skipping does not delay the detection of a hung manager. The timeout for its reply counts from
+    the first skipped confirmation.
     """
 
     def __init__(self, *, is_enabled: bool) -> None:

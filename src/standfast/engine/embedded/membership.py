@@ -1,10 +1,11 @@
 """The membership protocol, by which nodes agree on a sequence of views.
 
-    coordinator (lowest wanted id)         every member
-      Propose(id, members)  ------------>  stops delivering, if it has promised no higher id and hears all members
-             <-------------------------    Accept(old view, last entry)
-      [Recover(cut, holder)  ----------->  fetches missing entries;  Ready]      only if a member lacks entries
-      Install(id, origins)  ------------>  installs the view
+    coordinator (lowest wanted id)             every member
+    ViewProposal(id, members)            --->  stops delivering, if it has promised no higher id and hears all members
+                                         <---  AcceptView(old view, last entry)
+    RecoverMissedMessages(cut, holder)   --->  fetches the missing entries   (only if a member lacks entries)
+                                         <---  RecoveryCompleted             (only if a member lacks entries)
+    InstallView(id, origins)             --->  installs the view
 
 A view id is promised like a Paxos ballot: a member that has promised a higher id refuses. Two views therefore never share an
 id, and the higher of two competing proposals wins wherever both arrive. A lone node installs its view immediately.
@@ -60,9 +61,9 @@ outlasts the usual hold-down period, but not the longer ones that follow repeate
 TWO_NODE_READMISSION_WAIT_US = 10_500 * US_PER_MS
 """In a two-node cluster, how long a returning node waits for its peer to readmit it before it continues alone.
 
-A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore outlasts the
-longest time for which a peer keeps a flapping node out. Larger clusters can wait less, because a lone node has no quorum
-there.
+A node that continues alone may have quorum in a two-node cluster, and would start resources. The wait therefore
+outlasts the longest time for which a peer keeps a flapping node out. Larger clusters can wait less, because a lone node
+has no quorum there.
 """
 
 HEARTBEAT_ECHO_AGE_US_MAX = 250 * US_PER_MS
@@ -74,8 +75,9 @@ The peer reports the age of the last heartbeat that it received in each of its o
 RETRANSMIT_INTERVAL_US = 40 * US_PER_MS
 VIEW_PROPOSAL_TIMEOUT_US = 1_000 * US_PER_MS
 PROPOSAL_BACKOFF_US = 60 * US_PER_MS
-"""The delay before retrying a view proposal that a member refused in favour of a higher view id. It lets the competing
-proposal succeed.
+"""The delay before retrying a view proposal that a member refused in favour of a higher view id.
+
+The delay lets the competing proposal succeed.
 """
 
 GOSSIP_INTERVAL_US_MIN = 20 * US_PER_MS
@@ -143,8 +145,8 @@ class Membership:
     Invariants:
 
     - `promised` is the highest view id that this node has agreed to join. It is at least `view`, and no lower id is accepted.
-    - Proposed and installed ids never exceed the highest view number that is reserved on disk. A restarted node begins above
-      that number.
+    - Proposed and installed ids never exceed the highest view number that is reserved on disk. A restarted node
+      begins above that number.
     - A pending proposal is this node's own, and this node has the lowest node id among the proposed members.
     """
 
@@ -206,7 +208,7 @@ class Membership:
         self._reserve_view_number(output, self.seq + 1)
 
     def handlers_by_record_type(self, output: StepOutput) -> dict[type, Callable[[int, Incarnation, Any], None]]:
-        """Return the function that handles each type of view change message: Accept, Refuse, Recover, Ready and Install."""
+        """Return the handler for each type of message that a view change uses after the initial proposal."""
         return {
             AcceptView: lambda now_us, life, record: self.on_accept(now_us, output, life, record),
             RefuseView: lambda now_us, _, record: self.on_refuse(now_us, record),
@@ -350,8 +352,8 @@ class Membership:
     def step_down(self, now_us: int, output: StepOutput) -> None:
         """Leave the other members by forming a view that contains only this node.
 
-        This node then stops its services, and a view change would delay that. It therefore proposes no other view for
-        SERVICE_STOP_ALLOWANCE_US.
+        This node then stops its services, and a view change would delay that. It therefore proposes no other
+        view for SERVICE_STOP_ALLOWANCE_US.
         """
         self._rival_us = now_us + SERVICE_STOP_ALLOWANCE_US
         self._propose_view(now_us, output, (self.me,))
@@ -444,7 +446,7 @@ class Membership:
                     output.send(node, RecoverMissedMessages(proposal.id, old, cut, holder))
 
     def on_accept(self, now_us: int, output: StepOutput, sender: Incarnation, accept: AcceptView) -> None:
-        """Handle a member's Accept, if it refers to this node's pending proposal."""
+        """Handle a member's acceptance of a proposed view, if it refers to this node's pending proposal."""
         proposal = self._proposal
         if proposal is not None and accept.id == proposal.id and sender in proposal.members:
             self._record_accept(now_us, output, sender.node, accept)
@@ -600,7 +602,7 @@ class Membership:
             self.propose_view_if_needed(now_us, output)
 
     def record_peer_installed_view(self, node: NodeId) -> None:
-        """Record that `node` is known to be in the current view, so that the view's Install record is not resent to it."""
+        """Record that `node` is known to be in the current view, so that the view's InstallView record is not resent to it."""
         self._unconfirmed.pop(node, None)
 
     def on_peers_lost(self, nodes: Sequence[NodeId]) -> None:

@@ -62,9 +62,9 @@ class HeartbeatAckTracker:
     def is_lease_extension_worth_sending(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
         """Return True if extending the membership lease to `until_us` gains enough time to be worth telling the manager.
 
-        The gain must be at least a fifth of the lease duration `lease_us`. One second is always enough, because the process
-        that feeds the SBD watchdog needs frequent renewals. Any gain is enough if `is_last` says that no further renewal may
-        follow.
+        The gain must be at least a fifth of the lease duration `lease_us`. One second is always enough, because the
+        process that feeds the SBD watchdog needs frequent renewals. Any gain is enough if `is_last` says that no
+        further renewal may follow.
         """
         more_us = until_us - self.confirmed_until_us
         return until_us > now_us and more_us > 0 and (is_last or more_us >= min(lease_us // RENEWALS_PER_LEASE, US_PER_S))
@@ -84,7 +84,7 @@ class HeartbeatAckTracker:
 def latest_time_acked_by_quorum(
     local: NodeId, acked_us: Mapping[NodeId, int], votes: Mapping[NodeId, int], votes_needed: int
 ) -> int | None:
-    """Return the send time of the latest heartbeat of the node `local` that a quorum of members has acknowledged.
+    """Return when the node `local` sent the latest heartbeat that a quorum of members has acknowledged.
 
     `acked_us` maps each other member to the latest time that it has acknowledged. The votes of `local` always count towards
     the quorum. Return None if those votes are enough by themselves.

@@ -82,8 +82,8 @@ class _AbsentPeerIcmpResults:
 class NetworkFaultMonitor:
     """Checks all peers and links for network faults once a second, and logs those that persist.
 
-    Invariant: every fault in `current` has lasted for at least FAULT_REPORT_DELAY_US, and was logged unless the
-    same fault was logged recently.
+    Invariant: every fault in `current` has lasted for at least FAULT_REPORT_DELAY_US, and was logged unless the same
+    fault was logged recently.
     """
 
     def __init__(self, output: StepOutput, links: Links) -> None:

@@ -119,8 +119,7 @@ class OperatorRequestHandler:
         self.run_delivered_commands(now_us)
 
     def before_view_install(self, now_us: int, members: Sequence[NodeId]) -> None:
-        """Finish the work of the old membership view: execute its remaining operator commands, and abort any unfinished
-        reload.
+        """Finish the old membership view's work: execute its remaining operator commands, and abort any unfinished reload.
 
         `members` are the members of the new view.
         """

@@ -41,9 +41,7 @@ class ReachabilityTable:
         self._table: dict[Incarnation, ReachabilityRow] = {me: ReachabilityRow(me, 0, ())}
         self._first_hand: dict[Incarnation, None] = {}
         self.changes = 0
-        """Counts the changes of connectivity between the nodes. Unlike `revision`, it ignores changes of their membership
-        views.
-        """
+        """Counts the changes of connectivity between the nodes. Unlike `revision`, it ignores changes of their views."""
         self.revision = 0
         """The number of changes so far to any part of the table, including the nodes' views."""
         self.lost_elsewhere: tuple[NodeId, ...] = ()
@@ -139,9 +137,7 @@ class ReachabilityTable:
         return Gossip(tuple(self._table[life] for life in sorted(self._table)))
 
     def desired_view_members(self) -> tuple[Incarnation, ...]:
-        """Compute from the table which nodes should form the next membership with this node. Return them sorted, this node
-        included.
-        """
+        """Return the nodes that should form the next membership according to the table, sorted and including this node."""
         hears = {life: frozenset(row.hears) for life, row in self._table.items()}
         # A restarting node may briefly have two rows in the table, one for its old and one for its new engine process.
         # Choose one process per node, preferring the one from which this node receives packets.

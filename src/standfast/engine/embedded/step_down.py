@@ -20,9 +20,9 @@ from standfast.engine.embedded.membership_lease import latest_time_acked_by_quor
 class StepDownTimer:
     """Decides when this node must leave the membership because too few peers acknowledge its heartbeats.
 
-    A peer's acknowledgement counts unless that peer has agreed to a view without this node. Acknowledgements also count during
-    a view change, so that a slow view change stops no service. The membership lease, which lets the node hold failover IPs, is
-    stricter.
+    A peer's acknowledgement counts unless that peer has agreed to a view without this node. Acknowledgements also count
+    during a view change, so that a slow view change stops no service. The membership lease, which lets the node hold
+    failover IPs, is stricter.
 
     Invariants: the recorded times never decrease, and `next_us` is never later than the true deadline. To keep heartbeats
     cheap, `next_us` is recomputed only when that time is reached.
@@ -46,8 +46,7 @@ class StepDownTimer:
     def on_agreed_to_join_view(self, now_us: int) -> None:
         """Record the time at which this node agreed to join a proposed view.
 
-        If that view is installed later, this node's reply must have arrived. The reply then counts as an acknowledged
-        heartbeat.
+        If that view is installed later, this node's reply must have arrived. The reply then counts as an acknowledged heartbeat.
         """
         self._promised_us = now_us
 

@@ -1,10 +1,10 @@
-"""Totally ordered broadcast within a view, from the client's Broadcast to Delivered and Stable on every member.
+"""Totally ordered broadcast within a view, from the client's request until the message is delivered and stable everywhere.
 
-    member                    coordinator                  member
-      Submit  ------------------>  assigns a number
-      Entry  <-------------------  delivers, sends  -------->  Entry: delivers
-      Ack  --------------------->                  <---------  Ack
-              <----- Progress ---  all have it     -------->  Progress     (more than two members only)
+    sending member               coordinator              other member
+    SubmitSegment          --->  assigns a number
+    OrderedSegment         <---  delivers, sends    --->  OrderedSegment: delivers
+    Ack                    --->                     <---  Ack
+    StableSequenceNotice   <---  all have it        --->  StableSequenceNotice   (only with more than two members)
 
 With two members, receiving an entry already proves that both have it. A message takes one round trip and never waits for a
 timer. Timers run only while something is in flight, to retransmit lost packets.
@@ -171,7 +171,7 @@ class TotalOrderBroadcast:
     # ---- sending --------------------------------------------------------------------------------------------------
 
     def broadcast(self, now_us: int, output: StepOutput, kind: EntryKind, payload: bytes) -> None:
-        """Queue a message and send as much as the window allows. Raise Full if the outbox is full."""
+        """Queue a message and send as much as the window allows. Raise QueueFull if the outbox is full."""
         self.outbox.add(kind, payload)
         self.send_queued_segments(now_us, output)
 
@@ -344,7 +344,7 @@ class TotalOrderBroadcast:
         self._base_us = min(max(4 * rtt_us, RETRANSMIT_TIMEOUT_US_MIN), RETRANSMIT_TIMEOUT_US_MAX)
 
     def progress_record_for_heartbeat(self, now_us: int) -> StableSequenceNotice | None:
-        """Return the Progress record that the coordinator attaches to a heartbeat, or None if none is needed.
+        """Return the progress record that the coordinator attaches to a heartbeat, or None if none is needed.
 
         The record says up to which sequence number all members have received the message segments. Members do not acknowledge
         it, so the coordinator repeats it for PROGRESS_RECORD_RESEND_WINDOW_US in case it is lost.
@@ -354,7 +354,7 @@ class TotalOrderBroadcast:
         return StableSequenceNotice(self._log.view, self._log.stable)
 
     def run_timers(self, now_us: int, output: StepOutput) -> None:
-        """Retransmit unacknowledged entries, segments or Fetch requests if the retransmission timer has expired."""
+        """Retransmit unacknowledged entries, segments or fetch requests if the retransmission timer has expired."""
         if self.next_us is None or now_us < self.next_us:
             return
         self.next_us = None

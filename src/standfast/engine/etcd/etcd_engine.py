@@ -7,9 +7,9 @@ by compare-and-swap. The writer lists the members that it sees, and the write fa
 changed. So all nodes read the same numbered views in the same order, and only one view is current. A member is dropped from a
 view only after its key has been deleted.
 
-*Order.* A message is a write that fails unless its view is still current. Revisions order all writes. etcd stores a write on a
-majority of its disks before anyone reads it or any later write. So a message is stable when it is delivered (LOGGED, not
-held).
+*Order.* A message is a write that fails unless its view is still current. Revisions order all writes. etcd stores
+a write on a majority of its disks before anyone reads it or any later write. So a message is stable as soon as it
+is delivered (see `StableMessageGuarantee.LOGGED`).
 
 *Confirmations.* etcd counts a lease from the arrival of a renewal, which is later than its sending. So until `sent + ttl` the
 key exists and no view without this node can be written. Membership is confirmed until then, less 10 % for clock drift, if a
@@ -17,11 +17,11 @@ read after the renewal shows that the view is unchanged. (A deposed leader may a
 successor extends every lease by that much: etcd, lease/lessor.go, Promote.) After a whole ttl without a renewal, this node
 ends the session, possibly before etcd does.
 
-*Leases that end early.* In old etcd versions a deposed leader revokes leases that its successor has renewed, usually those of
-all nodes at once (etcd issue 15247). A confirmed node whose key is deleted rewrites the key, unless the view has changed. For
-one ttl it drops no member from the view, so that the others can do the same or their confirmations expire. A node that kept
-its key cannot distinguish an early revocation from an expiry. If etcd may have such a leader, that node waits for
-NODE_KEY_REWRITE_GRACE_US.
+*Leases that end early.* In old etcd versions a deposed leader revokes leases that its successor has renewed, usually
+those of all nodes at once (etcd issue 15247). A confirmed node whose key is deleted rewrites the key, unless the view
+has changed. For one ttl it drops no member from the view, so that the others can do the same or their confirmations
+expire. A node that kept its key cannot distinguish an early revocation from an expiry. If etcd may have such a leader,
+that node waits for NODE_KEY_REWRITE_GRACE_US.
 
 `engine_contract.ETCD_GUARANTEES` lists the limits: there are no transitional views, and a manager that exits takes its node
 out of the view.
@@ -139,8 +139,8 @@ class _BatchOutbox(MessageQueue):
     def on_batch_write_answered(self, *, taken: bool) -> None:
         """Record etcd's answer to the write of a message batch.
 
-        `taken` is False if etcd rejected the batch because the view had changed. Nothing more is then sent until the new view
-        is installed.
+        `taken` is False if etcd rejected the batch because the view had changed. Nothing more is then sent until the
+        new view is installed.
         """
         self._is_undecided = False
         self._is_refused = not taken and self._in_flight > 0

@@ -7,9 +7,9 @@ A full etcd rejects writes, which blocks all changes and failover. The action of
     it has foreign keys     from NEARLY_FULL_FRACTION on, warn the operator and name the commands
     it has only our keys    compact its history; from NEARLY_FULL_FRACTION on, defragment it; if it was full, disarm the alarm
 
-etcd keeps every change until it is compacted. Compaction affects all of etcd's users, so it is done only if there are no
-others. The quota applies to the file size, which only defragmentation reduces (etcd's documentation, "Maintenance"; tested
-with 3.4).
+etcd keeps every change until it is compacted. Compaction affects all of etcd's users, so it is done only if there are
+no others. The quota applies to the file size, which only defragmentation reduces (etcd's documentation,
+"Maintenance"; tested with 3.4).
 """
 
 from __future__ import annotations
@@ -121,8 +121,9 @@ class EtcdDiskUsage:
 
 @dataclass(frozen=True, slots=True)
 class EtcdCompactionPlan:
-    """The steps that free space in etcd: compact its history up to revision `compact_at` (0 to skip), then defragment if
-    asked.
+    """The steps that free space in etcd.
+
+    First its history is compacted up to the revision `compact_at`, unless that is 0. Then etcd is defragmented if requested.
     """
 
     compact_at: int = 0

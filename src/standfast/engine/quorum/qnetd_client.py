@@ -22,8 +22,8 @@ the server's vote for the whole wait. Its vote counts only once the server has a
 was sent after the wait. If the connection is lost before that, the wait starts again.
 
 Until the server decides, an `is_first` node keeps its resources for UNDECIDED_VOTE_GRACE_US after each answered request. So
-the winner starts no earlier than UNDECIDED_VOTE_GRACE_US after it is informed. (The server needs at least 1.5 s to notice a
-dead node, and the shared view's lease has expired by then.)
+the winner waits at least that long after it is informed. (The server needs at least 1.5 s to notice a dead node, and the
+shared view's lease has expired by then.)
 
 Not covered: two servers that do not know of each other, and clock rates that differ by more than 1 %.
 """

@@ -237,7 +237,7 @@ def encode_init(
 
 
 def encode_keep_active_partition(sequence_number: int, *, is_on: bool) -> bytes:
-    """Encode the request to prefer the partition that already has the vote. The server must support Option.KEEP_ACTIVE."""
+    """Encode the request to prefer the partition that already has the vote. The server must support OptionType.KEEP_ACTIVE."""
     return encode_message(MessageKind.SET_OPTION, sequence_number, (OptionType.KEEP_ACTIVE, bytes([is_on])))
 
 
@@ -273,8 +273,7 @@ def encode_echo_request(sequence_number: int) -> bytes:
 def encode_vote_info_reply(sequence_number: int) -> bytes:
     """Encode the acknowledgement of VOTE_INFO, the message in which the server grants or withdraws its vote.
 
-    The server grants its vote to one partition only after the nodes of the other partitions have acknowledged that they lose
-    it.
+    The server grants its vote to one partition only after the nodes of the other partitions have acknowledged that they lose it.
     """
     return encode_message(MessageKind.VOTE_INFO_REPLY, sequence_number)
 
@@ -333,7 +332,7 @@ def decode_server_message(kind: int, body: bytes) -> ServerMessage:
 
 
 def decode_ring_id(value: bytes) -> QnetdRingId:
-    """Decode the value of Option.RING. Raise Malformed if it is invalid."""
+    """Decode the value of OptionType.RING. Raise Malformed if it is invalid."""
     reader = Reader(value)
     ring = QnetdRingId(reader.u32("ring's node"), reader.u64("ring's sequence"))
     reader.end()

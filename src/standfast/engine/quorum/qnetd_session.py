@@ -244,8 +244,8 @@ class Session:
     def on_timer(self, now_us: int, *, is_urgent: bool) -> None:
         """Send an echo request to qnetd if one is due, and raise `SessionFailed` if the server has not answered in time.
 
-        `is_urgent` is True while this node waits for the server to decide who gets the vote. Echo requests are then more
-        frequent.
+        `is_urgent` is True while this node waits for the server to decide who gets the vote. Echo requests
+        are then more frequent.
         """
         if is_urgent:
             self._echo_us = min(self._echo_us, now_us + ECHO_INTERVAL_WHILE_AWAITING_VOTE_US)

@@ -129,7 +129,7 @@ def is_quorum_vetoed_by_history(handovers: Collection[ViewAndLostNodeHistory]) -
 def has_member_without_history(handovers: Iterable[ViewAndLostNodeHistory]) -> bool:
     """Return True if some member of the new view has had no quorum since it started.
 
-    Such a member may have forgotten which node is the current tie-breaker. `handovers` holds what each member remembers of
-    earlier views.
+    Such a member may have forgotten which node is the current tie-breaker. `handovers` holds what each member
+    remembers of earlier views.
     """
     return any(handover.quorate_seq == 0 for handover in handovers)

@@ -105,8 +105,8 @@ class QuorumDeviceVoteRequester:
     def resolve_quorum_of_new_view(self, now_us: int) -> Quorum:
         """Return the quorum state of the membership view that was just installed.
 
-        If this node has lost its peer, also request the quorum device's vote. The manager is not told of the view until the
-        device decides.
+        If this node has lost its peer, also request the quorum device's vote. The manager is not told of the view
+        until the device decides.
         """
         self.on_timer(now_us)
         return self._quorum.current_quorum

@@ -301,9 +301,9 @@ class VoteQuorum:
     ) -> Quorum:
         """Count the votes of a newly installed membership view, and return the quorum.
 
-        `seq` is the view's number. `peer_states` holds the votes that each node has announced for this view. A member that has
-        announced nothing counts with its configured votes. A node that announced `is_leaving` and is not in `members` has left
-        cleanly.
+        `seq` is the view's number. `peer_states` holds the votes that each node has announced for this view. A member
+        that has announced nothing counts with its configured votes. A node that announced `is_leaving` and is not in
+        `members` has left cleanly.
         """
         assert self.local in members
         told = {self.local: self.votes_to_announce(), **peer_states}

@@ -4,10 +4,10 @@ Starting an agent costs the manager only one message, however much memory the ma
 manager's event loop starts, while the manager is still small. It receives RunAgent and KillAgent over a socket pair (see
 agent_processes.py) and replies with AgentExited.
 
-If the manager dies, the helper keeps the agents running, because an agent whose output has no reader would die halfway through
-starting a service. The helper records each orphaned operation in a file under /run, and exits after the last one. The next
-manager waits for these operations before it probes their resources. The files are in /run because no operation survives a
-reboot.
+If the manager dies, the helper keeps the agents running, because an agent whose output has no reader would die halfway
+through starting a service. The helper records each orphaned operation in a file under /run, and exits after the last
+one. The next manager waits for these operations before it probes their resources. The files are in /run because no
+operation survives a reboot.
 """
 
 from __future__ import annotations

@@ -1,3 +1,4 @@
-"""I/O for the embedded engine: UDP sockets, reloading corosync.conf, joins and the quorum device. Decisions are made in
-engine/.
+"""I/O for the embedded engine: UDP sockets, reloading corosync.conf, joins and the quorum device.
+
+The decisions are made in engine/.
 """

@@ -111,8 +111,9 @@ class CorosyncConfFile(NamedTuple):
 
     @property
     def mode(self) -> int:
-        """Return the permissions of corosync.conf. A replacement gets the same, because the file may hold a secret
-        (totem.key).
+        """Return the permissions of corosync.conf.
+
+        A replacement gets the same permissions, because the file may hold a secret (totem.key).
         """
         try:
             return self.path.stat().st_mode & 0o777
@@ -125,8 +126,7 @@ class CorosyncConfFile(NamedTuple):
 
 
 def recover_interrupted_change(source: CorosyncConfFile, state_dir: Path) -> Report | None:
-    """Complete or undo a change of corosync.conf that a crash interrupted. Return a report, or None if there was no such
-    change.
+    """Complete or undo a change of corosync.conf that a crash interrupted. Return a report, or None if there was none.
 
     This runs when the engine starts. A change is committed by storing its version number in `state_dir`. A committed change is
     completed, and any other change is undone. The stored number then describes the file, so nodes can compare their numbers to
@@ -196,8 +196,7 @@ def store_newer_config(source: CorosyncConfFile, newer_file: FileTransfer, state
 class ConfigReloader:
     """Performs this node's part in a cluster-wide reload of corosync.conf.
 
-    Invariant: `config` is the configuration in effect: the one read at start, plus the changes that all members have agreed
-    to.
+    Invariant: `config` is the configuration in effect: the one read at start, plus the changes that all members have agreed to.
     """
 
     def __init__(

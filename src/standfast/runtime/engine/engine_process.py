@@ -239,7 +239,7 @@ class EngineProcessRunner:
     def _move_links_to_addresses(self, addresses: tuple[Address, ...]) -> None:
         """Move each link to its new local address in `addresses`, after corosync.conf has changed.
 
-        The old sockets are read for RETIRED_SOCKET_CLOSE_DELAY_S more, because peers may still send to the old addresses.
+        Peers may still send to the old addresses, so keep reading the old sockets for RETIRED_SOCKET_CLOSE_DELAY_S.
         """
         self._bind_new_addresses(addresses)
         for link, (old, new) in enumerate(zip(self._binds, addresses, strict=False)):

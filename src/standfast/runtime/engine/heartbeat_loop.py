@@ -93,8 +93,8 @@ class DirectCallbackSelector(selectors.EpollSelector):
     def _wait_and_run_readers(self, end_s: float | None) -> bool:
         """Wait for readable sockets, and run the callbacks that were registered with `add_reader`.
 
-        The wait ends at `end_s` or when the timer is due, at the latest. Return True if a descriptor that asyncio watches is
-        ready.
+        The wait ends at `end_s` or when the timer is due, at the latest. Return True if a descriptor that
+        asyncio watches is ready.
         """
         if self._timer is not None and (end_s is None or self._timer[0] < end_s):
             end_s = self._timer[0]

@@ -85,8 +85,8 @@ def _probe_ip_and_collect_announcer_macs(sock: socket.socket, mac: bytes, ip: st
 class HostAddressesAndMacs(NamedTuple):
     """This host's IP addresses with their interfaces, and the MACs of all its interfaces.
 
-    All MACs are needed, because Linux answers ARP from every interface on a network, even one without an address (arp_ignore
-    in ip-sysctl).
+    All MACs are needed, because Linux answers ARP from every interface on a network, even one without an
+    address (arp_ignore in ip-sysctl).
     """
 
     places: dict[str, Interface]

@@ -133,9 +133,9 @@ HELD_ADDRESSES_BYTES_MAX = 1 << 20
 class HeldAddressesFile:
     """The file `holdings.json`, which lists the failover IPs that this node holds.
 
-    The kernel removes a failover IP unless the address keeper process renews it in time. After a restart, the keeper reads
-    this file to learn which IPs to renew. The file is in /run because a reboot removes the IPs too. An unreadable file counts
-    as empty.
+    The kernel removes a failover IP unless the address keeper process renews it in time. After a restart, the keeper
+    reads this file to learn which IPs to renew. The file is in /run because a reboot removes the IPs too. An unreadable
+    file counts as empty.
     """
 
     def __init__(self, run_dir: Path) -> None:

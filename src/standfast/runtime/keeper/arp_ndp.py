@@ -62,7 +62,7 @@ def arp_probe(mac: bytes, ip: str) -> bytes:
 def arp_request(mac: bytes, own_ip: str | None, ip: str) -> bytes:
     """Build an ARP request for `ip` from `own_ip`, or an ARP probe if `own_ip` is None.
 
-    The frame is padded with a fixed text, by which `is_arp_reply_made_by_switch` recognizes it.
+    The frame is padded with a fixed text, so that it can be recognized if a switch reflects it (`is_arp_reply_made_by_switch`).
     """
     sender = bytes(4) if own_ip is None else IPv4Address(own_ip).packed
     return _build_arp_frame(mac, _ARP_REQUEST, sender, _ZERO_MAC, IPv4Address(ip).packed)[:42] + _ARP_REQUEST_PADDING
@@ -274,8 +274,8 @@ def echo_reply_filter() -> tuple[BpfInstruction, ...]:
 def failover_ip_traffic_filter(ips: tuple[str, ...], version: int) -> tuple[BpfInstruction, ...]:
     """Return a BPF program that accepts packets sent to one of `ips`, truncated to their headers.
 
-    `version` is 4 or 6. For IPv4, the program also accepts ICMP echo replies. For IPv6, it compares only the last 32 bits of
-    each address.
+    `version` is 4 or 6. For IPv4, the program also accepts ICMP echo replies. For IPv6, it compares only the last 32
+    bits of each address.
     """
     words = [int(ip) & 0xFFFF_FFFF for ip in map(ip_address, ips) if ip.version == version][:BPF_FILTER_IPS_MAX]
     program: list[BpfInstruction] = [(_LD_W, 0, 0, 30 if version == 4 else 50)]

@@ -15,8 +15,8 @@ from standfast.agents.ip.ip_effects import HANDOVER_SIGNAL_BYTES, HandoverSignal
 ETHER_TYPE = 0x88B6
 """The EtherType of the frames that nodes exchange while they move a failover IP.
 
-IEEE 802 reserves this value for local experiments, so other software may use it too. A marker in the payload identifies
-Standfast's frames.
+IEEE 802 reserves this value for local experiments, so other software may use it too. A marker in the payload
+identifies Standfast's frames.
 """
 
 _PROTOCOL_MARKER = b"standfast handover 1"

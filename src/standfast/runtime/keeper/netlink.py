@@ -677,8 +677,7 @@ TCP_RESETS_PER_BATCH = 128
 TCP_RESETS_PER_RELEASED_IP_MAX = 10_000
 """The most TCP connections to reset when a failover IP leaves this host. Any further clients must time out.
 
-This many resets take 0.07 s of CPU time. The limit keeps the resets from delaying the renewal of other failover IPs for too
-long.
+This many resets take 0.07 s of CPU time. The limit keeps the resets from delaying the renewal of other failover IPs for too long.
 """
 
 

@@ -1,7 +1,7 @@
 """Runs a command at idle priority without blocking the cluster manager's event loop.
 
-It is used to analyse what any single failure would do (proof_process.py), and to test whether a standby could take over
-(readiness_process.py).
+It is used to analyse what any single failure would do (proof_process.py), and to test whether a standby could
+take over (readiness_process.py).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The interface through which the manager uses a cluster layer: the embedded engine, Corosync or etcd.
 
-engine/engine_contract.py defines the events. For Corosync and etcd, this module also builds the status that tools such as
-corosync-quorumtool show.
+engine/engine_contract.py defines the events. For Corosync and etcd, this module also builds the status that tools
+such as corosync-quorumtool show.
 """
 
 from __future__ import annotations

@@ -163,7 +163,7 @@ class ManagerProcessRunner:
         self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file)
 
     async def run(self) -> fx.ExitManager:
-        """Run until the node stops, and return its final Stop effect."""
+        """Run until the node stops, and return its final ExitManager effect."""
         self._loop = asyncio.get_running_loop()
         self._stopped: asyncio.Future[fx.ExitManager] = self._loop.create_future()
         for signal_number in (signal.SIGTERM, signal.SIGINT):

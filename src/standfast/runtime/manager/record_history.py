@@ -115,8 +115,9 @@ class HistoryRecorder:
     # ---- events of the manager -----------------------------------------------------------------------------------
 
     def start(self) -> ClientRequested:
-        """Open the history database in the background. Return the API request that subscribes this recorder to the manager's
-        events.
+        """Open the history database in the background.
+
+        Return the API request that subscribes this recorder to the manager's events.
         """
         self._write("begun", {"release": __version__, "id": str(self._controller.identity.id)})
         self._run_in_store_thread(self._open_store).add_done_callback(self._on_store_opened)
@@ -267,9 +268,7 @@ class HistoryRecorder:
         return False
 
     def _reopen_if_corrupt(self, fault: BaseException) -> bool:
-        """Return True if `fault` shows that the history database is corrupt, and in that case replace the database with an
-        empty one.
-        """
+        """If `fault` shows that the history database is corrupt, replace the database with an empty one and return True."""
         from standfast.runtime.manager.history_store import is_corruption_error
 
         if is_corruption_error(fault) and self._store is not None and not self._is_stopping:

@@ -56,8 +56,8 @@ class PlanPrecomputer:
     - One child runs at a time, for at most PRECOMPUTE_TIMEOUT_S. Children run at most half of the time.
     - A plan that depends on the time expires and is computed again, for example when a failback delay ends.
 
-    Invariants: every child has an open pipe until it is killed. A plan is cached only under the key of the CIB that it was
-    computed for.
+    Invariants: every child has an open pipe until it is killed. A plan is cached only under the key of the CIB that
+    it was computed for.
     """
 
     def __init__(self, planner: IncrementalPlanner, utc_offset_s: Callable[[int], int]) -> None:
@@ -207,8 +207,9 @@ class PlanPrecomputer:
         return self._killed_pid is None
 
     def _kill_child(self) -> bytes | None:
-        """Kill the child process that is precomputing a plan. Return the CIB change that the plan was for, or None if no child
-        runs.
+        """Kill the child process that is precomputing a plan.
+
+        Return the CIB change that the plan was for, or None if no child is running.
         """
         if self._child is None:
             return None
@@ -241,8 +242,9 @@ _PLAN_REPLY_DECODER = msgspec.msgpack.Decoder(PlanMade)
 
 
 class SchedulerConnection:
-    """The manager's connection to the scheduler process. Sending never blocks, and answers arrive in the order of the
-    requests.
+    """The manager's connection to the scheduler process.
+
+    Sending never blocks, and answers arrive in the order of the requests.
     """
 
     def __init__(self, line: socket.socket, pid: int) -> None:

@@ -168,12 +168,12 @@ class Connection:
     # ---- may block: to be called in a thread -----------------------------------------------------------------------
 
     def open(self, until_s: float) -> None:
-        """Connect to all of Corosync's services and join the process group. Raise Unreachable if that fails.
+        """Connect to all of Corosync's services and join the process group. Raise DaemonCallFailed if that fails.
 
         If Corosync is still starting, wait until the monotonic time `until_s`.
 
-        This method may return after its caller has timed out. Such a caller sets `is_late`, and the unused connection is then
-        closed.
+        This method may return after its caller has timed out. Such a caller sets `is_late`, and the unused
+        connection is then closed.
         """
         try:
             self._open(until_s)
@@ -243,7 +243,7 @@ class Connection:
     def ring_and_token_counts(self) -> tuple[int, int]:
         """Return how many memberships (rings) Corosync has formed, and how many Totem tokens it has received.
 
-        Raise Unreachable if Corosync does not provide these statistics.
+        Raise DaemonCallFailed if Corosync does not provide these statistics.
         """
         rings, tokens = (self.read_cmap_value(f"stats.srp.{name}", "stats") for name in ("operational_entered", "orf_token_rx"))
         if rings is None or tokens is None:
@@ -281,7 +281,10 @@ class Connection:
         return sorted(found)
 
     def run_operator_command(self, verb: str, node: NodeId, value: int) -> None:
-        """Execute an operator's command, which is one of provider_connection.OPERATOR_COMMANDS. Raises Unreachable."""
+        """Execute an operator's command, which is one of provider_connection.OPERATOR_COMMANDS.
+
+        Raise DaemonCallFailed if that fails.
+        """
         lib, handles = self._lib, self._handles
         if verb in ("expected_votes", "votes") and not self.has_provider:
             raise DaemonCallFailed(f"{verb}: no quorum provider is configured")
@@ -322,13 +325,13 @@ class Connection:
         return self._service_fd("cpg", cpg), self._service_fd("quorum", quorum), self._service_fd("cfg", cfg)
 
     def dispatch_cpg_events(self) -> list[CorosyncInput]:
-        """Return the pending group events in order. Raise Unreachable if the daemon has gone."""
+        """Return the pending group events in order. Raise DaemonCallFailed if the daemon has gone."""
         _raise_on_corosync_error("cpg_dispatch", self._lib.cpg.cpg_dispatch(self._handles["cpg"], DISPATCH_ALL), TRY_AGAIN)
         taken, self._events = self._events, []
         return taken
 
     def quorum_dispatch(self) -> list[tuple[tuple[int, int], bool]]:
-        """Return the pending quorum changes as (ring, quorate). Raise Unreachable if the daemon has gone."""
+        """Return the pending quorum changes as (ring, quorate). Raise DaemonCallFailed if the daemon has gone."""
         _raise_on_corosync_error(
             "quorum_dispatch", self._lib.quorum.quorum_dispatch(self._handles["quorum"], DISPATCH_ALL), TRY_AGAIN
         )
@@ -336,7 +339,7 @@ class Connection:
         return taken
 
     def dispatch_shutdown_request(self) -> bool:
-        """Return True if Corosync has asked for permission to shut down. Raise Unreachable if the daemon has gone."""
+        """Return True if Corosync has asked for permission to shut down. Raise DaemonCallFailed if the daemon has gone."""
         _raise_on_corosync_error(
             "cfg_dispatch", self._lib.cfg.corosync_cfg_dispatch(self._handles["cfg"], DISPATCH_ALL), TRY_AGAIN
         )
@@ -344,7 +347,9 @@ class Connection:
         return asked
 
     def multicast(self, data: bytes) -> bool:
-        """Multicast to the group. Return False if flow control requires a retry. Raise Unreachable if the daemon has gone."""
+        """Multicast to the group. Return False if flow control requires a retry. Raise DaemonCallFailed if
+        the daemon has gone.
+        """
         ffi = self._ffi
         buffer = ffi.from_buffer(data)
         vector = ffi.new("struct iovec *", {"iov_base": ffi.cast("void *", buffer), "iov_len": len(data)})
@@ -456,7 +461,7 @@ def _raise_on_corosync_error(call: str, code: int, *tolerated_codes: int) -> Non
 
 
 def _retry_while_corosync_is_busy(until_s: float, name: str, call: Callable[[], int]) -> None:
-    """Repeat `call` while it returns "try again", up to the monotonic time `until_s`. Raise Unreachable if it fails.
+    """Repeat `call` while it returns "try again", up to the monotonic time `until_s`. Raise DaemonCallFailed if it fails.
 
     Corosync returns "try again" until it has formed its first membership.
     """

@@ -112,7 +112,7 @@ class EtcdClient:
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
         """Send one request and return the reply.
 
-        Raise CallTimedOut after the deadline, and Unreachable or EtcdError on failure.
+        Raise CallTimedOut after the deadline, and DaemonCallFailed or EtcdError on failure.
         """
         try:
             async with asyncio.timeout(deadline_s), self._locks.setdefault(channel, asyncio.Lock()):
@@ -135,7 +135,10 @@ class EtcdClient:
             raise
 
     async def stream(self, path: str, body: Json) -> AsyncIterator[Json]:
-        """Send a streaming request, and yield its replies until the connection ends. Raises Unreachable or EtcdError."""
+        """Send a streaming request, and yield its replies until the connection ends.
+
+        Raise DaemonCallFailed or EtcdError on failure.
+        """
         channel = None
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -353,14 +356,17 @@ class EtcdClientInterface(Protocol):
     async def call(self, path: str, body: Json, deadline_s: float, channel: str = "") -> Json:
         """Send one request and return the reply.
 
-        Raise CallTimedOut after the deadline, and Unreachable or EtcdError on failure.
+        Raise CallTimedOut after the deadline, and DaemonCallFailed or EtcdError on failure.
         """
 
     async def quota_bytes(self, deadline_s: float) -> int:
         """Return the server's database quota, or 0 if it is unknown. Raises the same errors as `call`."""
 
     def stream(self, path: str, body: Json) -> AsyncIterator[Json]:
-        """Send a streaming request, and yield its replies until the connection ends. Raises Unreachable or EtcdError."""
+        """Send a streaming request, and yield its replies until the connection ends.
+
+        Raise DaemonCallFailed or EtcdError on failure.
+        """
 
     def close(self) -> None:
         """Close all connections."""

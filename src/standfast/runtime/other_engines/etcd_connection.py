@@ -263,7 +263,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
 
         Return the reason to switch to another etcd endpoint, or "" to watch again on the same endpoint.
 
-        Raise Unreachable or CallTimedOut if etcd does not answer, and KeyError or ValueError if a reply is malformed.
+        Raise DaemonCallFailed or CallTimedOut if etcd does not answer, and KeyError or ValueError if a reply is malformed.
         """
         request = {"create_request": {**self._cluster_key_range(), "start_revision": str(self._reading.revision + 1)}}
         async for answer in self._current_endpoint.stream("/v3/watch", request):
@@ -298,8 +298,9 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return int(found["header"]["revision"]), keys
 
     def _switch_endpoint_and_log_reason(self, reason: str) -> None:
-        """Switch to the next endpoint, and log why. The session continues, because leases and revisions belong to the whole
-        etcd cluster.
+        """Switch to the next endpoint, and log why.
+
+        The session continues, because leases and revisions belong to the whole etcd cluster.
         """
         left = self._current_endpoint.url
         self._switch_to_next_endpoint()
@@ -310,8 +311,8 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
     async def _renew_lease(self) -> None:
         """Renew this node's etcd lease, and report the renewal to EtcdEngine.
 
-        Also list the cluster's keys. The list shows whether the membership has changed, and whether the etcd watch has missed
-        changes.
+        Also list the cluster's keys. The list shows whether the membership has changed, and whether the etcd
+        watch has missed changes.
         """
         sent_us = now_us()
         try:
@@ -494,7 +495,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         return self._nodes.status(view, quorum, reachable, sorted(cmap), {}, signs, faults)
 
     async def apply_operator_command(self, verb: str, _node: NodeId, _value: int) -> None:
-        """Refuse a request to change votes or to kill a node, by raising Unreachable. A cluster on etcd supports neither."""
+        """Raise DaemonCallFailed, because a cluster on etcd can neither change votes nor kill a node."""
         raise DaemonCallFailed(
             f"{verb}: with engine: etcd there are no votes to adjust; stop a node with: systemctl stop standfast"
         )

@@ -84,11 +84,10 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
         self._ended: asyncio.Future[str] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self.keeps_place_until_s = (0.0, 0.0)
-        """Two deadlines, on the event loop's clock, until which the other nodes count this node as a member after a
-        disconnect.
+        """Two deadlines until which the other nodes count this node as a member after a disconnect.
 
-        The first applies if Corosync or etcd stays down. The second replaces the first if that service restarts before the
-        first has passed.
+        Both are on the event loop's clock. The first applies if Corosync or etcd stays down. The second replaces the first if
+        that service restarts before the first has passed.
         """
         self.was_stopped = False
         """True if Corosync or etcd is known to have been stopped on purpose, as opposed to having crashed."""
@@ -102,7 +101,7 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 
     @abstractmethod
     async def status(self) -> EngineStatus:
-        """Return the status for the corosync-* tools. Like the other requests, this raises Unreachable or CallTimedOut."""
+        """Return the status for the corosync-* tools. Like the other requests, this raises DaemonCallFailed or CallTimedOut."""
 
     @abstractmethod
     async def apply_operator_command(self, verb: str, node: NodeId, value: int, /) -> None:
@@ -165,7 +164,7 @@ class ExternalEngineConnection(ABC, Generic[Input, Effect]):
 class OutageTolerantConnection:
     """Wraps a Corosync or etcd connection so that the manager survives a short outage of that service.
 
-    A `ClusterLayerOutageHandler` makes the decisions, and this class performs its effects.
+    This class only performs the I/O. The decisions are made by `ClusterLayerOutageHandler`.
     """
 
     def __init__(

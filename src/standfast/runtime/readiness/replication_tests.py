@@ -82,8 +82,8 @@ def _read_setting_from_file(path: str, name_pattern: str) -> str:
 def _patroni_problems(check_url: str, node: str) -> Iterable[Problem]:
     """Return the replication problems of a Patroni cluster, if this node is its leader.
 
-    `check_url` is the URL of a health-check resource. Nothing is checked unless it is one of Patroni's leader endpoints, such
-    as `/primary`.
+    `check_url` is the URL of a health-check resource. Nothing is checked unless it is one of Patroni's leader
+    endpoints, such as `/primary`.
     """
     api = _http_target(check_url)
     if api is None or api.path.partition("?")[0] not in _PATRONI_LEADER_PATHS:

@@ -74,8 +74,7 @@ These parts are removed, so that the same failure always yields the same report.
 
 
 class SavedResourceState(Struct, omit_defaults=True):
-    """What this node stores about a resource between readiness tests, because the CIB loses these facts when the node
-    restarts.
+    """What this node stores about a resource between readiness tests. The CIB loses these facts when the node restarts.
 
     - `ran` is the digest of the agent and parameters with which the resource last ran on this node.
     - `started_s` is when the resource started.
@@ -359,8 +358,8 @@ def _parameters_with_secrets(resource: ResourceUnderTest) -> dict[str, str]:
 def _validation_failure_reason(output: _CommandResult, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> str:
     """Return one line that says why the test of a resource's configuration failed.
 
-    For a server's own test, such as `nginx -t`, only the exit code is given. Its output could disclose lines of the server's
-    configuration file.
+    For a server's own test, such as `nginx -t`, only the exit code is given. Its output could disclose lines of
+    the server's configuration file.
     """
     is_stated = any(line.strip().startswith(EXIT_REASON_PREFIX) for line in output.text.splitlines())
     if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT and not is_stated:

@@ -86,8 +86,7 @@ class ClientTickler:
         self._last_scan: tuple[object, dict[str, set[bytes]]] = (None, {})
         """The cached result of the last scan for open TCP connections, as (cache key, connections by failover IP).
 
-        The key consists of the failover IPs and the kernel's connection counters. The result is reused while they are
-        unchanged.
+        The key consists of the failover IPs and the kernel's connection counters. The result is reused while they are unchanged.
         """
         self._reported_codes: set[str] = set()
 
@@ -171,7 +170,7 @@ class ClientTickler:
                 self._tickling[address.ip] = asyncio.create_task(self._send_tickle_acks(address, dead), name="tickle")
 
     async def _send_tickle_acks(self, address: ServedAddress, connections: Set[bytes]) -> None:
-        """Send tickle ACKs to the clients of `connections`, once after each pause in PAUSES_BEFORE_TICKLE_ROUNDS_S.
+        """Send several rounds of tickle ACKs to the clients of `connections` (see PAUSES_BEFORE_TICKLE_ROUNDS_S).
 
         The task is cancelled if this node gives up the failover IP `address`.
         """

@@ -1,8 +1,8 @@
 """Splits messages that exceed one datagram into fragments, and reassembles them.
 
-At 1 % packet loss, a message of 800 fragments would almost never arrive complete in one attempt. A message is therefore
-identified by a hash of its bytes. When total_order.py retransmits the message, the new fragments fill the gaps left by the
-first attempt.
+At 1 % packet loss, a message of 800 fragments would almost never arrive complete in one attempt. A message is
+therefore identified by a hash of its bytes. When total_order.py retransmits the message, the new fragments fill the
+gaps left by the first attempt.
 
 A fragment is sent encrypted, after the field that marks the content as a fragment. Its layout is: message hash u64, fragment
 count u16, fragment index u16, message length u32, data.

@@ -453,8 +453,8 @@ class Links:
     def _reject_stale_session_datagram(self, now_us: int, peer_links: PeerLinks, source: Address) -> ReceiveOutcome:
         """Reject a datagram that belongs to an outdated or unknown session.
 
-        Such datagrams are normal shortly after a change of the session or the keys, so they are logged only after
-        STALE_SESSION_GRACE_US.
+        Such datagrams are normal shortly after a change of the session or the keys, so they are logged only
+        after STALE_SESSION_GRACE_US.
         """
         if peer_links.settled_us is None:
             peer_links.settled_us = now_us

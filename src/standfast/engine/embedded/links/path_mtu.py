@@ -104,8 +104,8 @@ class PathMtuDiscovery:
     def on_datagram_sent(self, now_us: int, size: int) -> int:
         """Record that a datagram of `size` bytes is being sent. Return the size of an MTU probe to send along, or 0 for none.
 
-        The probe checks that the path MTU has not shrunk. If that was checked very recently, the probe is left to a later
-        heartbeat.
+        The probe checks that the path MTU has not shrunk. If that was checked very recently, the probe is left
+        to a later heartbeat.
         """
         self._was_used |= size > self.smallest
         if self.probed_size or size <= self.smallest or now_us - self._answered_us < MTU_REVERIFY_AFTER_US:
