@@ -455,8 +455,7 @@ class ThisHostFencingDetector:
     def is_this_host_being_fenced(self, records: Iterable[Mapping[str, Any]]) -> bool:
         """Return True if the fencing history `records` shows that the cluster is fencing this host, or has just done so.
 
-        A successful fencing counts only if an earlier call saw it pending. Any other success is from before this watcher
-        started.
+        A successful fencing counts only if an earlier call saw it pending. Any other success is from before this watcher started.
         """
         against = [record for record in records if record["action"] != "on"]
         self._seen |= {record["id"] for record in against if record["phase"] == "pending"}

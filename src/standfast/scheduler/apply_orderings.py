@@ -2,9 +2,9 @@
 
 A required action can make other actions required, and an unrunnable action can block others.
 
-Orderings are applied in the order of their creation. A comment in Pacemaker warns that any other order breaks results. Probe
-orderings are derived from the other orderings: an action that waits for a stop also waits for the probe that could cause that
-stop.
+Orderings are applied in the order of their creation. A comment in Pacemaker warns that any other order breaks results.
+Probe orderings are derived from the other orderings: an action that waits for a stop also waits for the probe that
+could cause that stop.
 
 Pacemaker: lib/pacemaker/pcmk_sched_actions.c, pcmk__update_ordered_actions and its callers.
 """
@@ -383,8 +383,8 @@ def apply_ordering_to_group_action(
 ) -> int:
     """Update the flags of the actions `first` and `then` of an ordering, where `then` belongs to a group.
 
-    The ordering is also applied to the matching action of each group member. Return a bit mask that says which of the two
-    actions changed.
+    The ordering is also applied to the matching action of each group member. Return a bit mask that says which of
+    the two actions changed.
     """
     changed = update_ordered_actions(cluster, first, then, node, flags, flag_mask, kind)
     assert then.rsc is not None
@@ -551,8 +551,8 @@ def _order_bundle_connection_probe(
 def _apply_ordering_to_non_resource_action(first: Op, then: Op, first_flags: int, kind: int) -> int:
     """Apply one ordering to an action that has no resource, such as fencing, a shutdown or a pseudo-action.
 
-    This updates the flags of the earlier action `first` or the later action `then`. Return a bit mask that says which of the
-    two changed.
+    This updates the flags of the earlier action `first` or the later action `then`. Return a bit mask that says which
+    of the two changed.
     """
     if kind == Order.FIRST_IMPLIES_THEN and not first_flags & OPTIONAL and then.flags & OPTIONAL:
         then.flags &= ~OPTIONAL

@@ -1,7 +1,7 @@
 """Schedules fencing and node shutdowns, and orders other actions around them.
 
-A guest node is fenced by recovering its VM or container. A pseudo-action represents this, so that other actions can be ordered
-after it.
+A guest node is fenced by recovering its VM or container. A pseudo-action represents this, so that other actions can
+be ordered after it.
 """
 
 from __future__ import annotations

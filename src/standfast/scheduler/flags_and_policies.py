@@ -169,8 +169,7 @@ class MultipleActivePolicy(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class SkippedResourceEffects:
-    """The side effects of planning one resource, cached so that later scheduler runs can skip the resource while it is
-    unchanged.
+    """The side effects of planning one resource, cached so that later runs can skip the resource while it is unchanged.
 
     - `placed`: pairs of (node index, number of the resource's members assigned to that node).
     - `counts`: the number of resources on each node before the assignment, if those numbers decided a tie between nodes.

@@ -1,8 +1,8 @@
 """Writes the transition graph as XML (`crm_simulate -G`, with Pacemaker's numbering) or for Graphviz (`crm_simulate -D`).
 
-In a dot file, scheduled actions are bold green, unrunnable actions are dashed red, and optional actions are blue.
-Pseudo-actions have orange text, and actions of unmanaged resources have purple text (Pacemaker: lib/pacemaker/pcmk_simulate.c,
-write_sim_dotfile).
+In a dot file, scheduled actions are bold green, unrunnable actions are dashed red, and optional actions are
+blue. Pseudo-actions have orange text, and actions of unmanaged resources have purple text (Pacemaker:
+lib/pacemaker/pcmk_simulate.c, write_sim_dotfile).
 """
 
 from __future__ import annotations

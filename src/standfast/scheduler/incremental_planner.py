@@ -55,9 +55,9 @@ _IGNORED_ROOT_ATTRIBUTES = frozenset((*VERSION_COUNTERS, *LAST_CHANGE_ATTRIBUTES
 class CachedPlan:
     """A scheduler plan, and the times at which it may be reused.
 
-    The plan is valid from `since_s` up to but excluding `until_s` (None means no end), in the time zone `utc_offset_s`.
-    `tells` is True if the plan includes its explanations: scores, reasons and cluster status.
-    `has_hold_down` is true if the failback to a rejoined node was delayed in this plan.
+    - The plan is valid from `since_s` up to but excluding `until_s` (None means no end), in the time zone `utc_offset_s`.
+    - `tells` is True if the plan includes its explanations: scores, reasons and cluster status.
+    - `has_hold_down` is True if the plan delays the failback to a node that has rejoined.
     """
 
     plan: Plan
@@ -110,8 +110,7 @@ class IncrementalPlanner:
     - `ready` counts the requests that were answered with a plan computed in advance.
     - `skipped_count` is the number of resources that the latest scheduler run did not plan again, because they were unchanged.
 
-    Invariants (`check`): the CIB has the version of the last applied change. No previous plan is cached unless a CIB is
-    loaded.
+    Invariants (`check`): the CIB has the version of the last applied change. No previous plan is cached unless a CIB is loaded.
     """
 
     def __init__(self) -> None:

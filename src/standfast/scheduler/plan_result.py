@@ -93,8 +93,8 @@ class Plan:
     The scores, reasons, utilization (`loads`) and cluster status (`situation`) are not needed to execute the plan. They
     explain it to users, and are by far its largest part.
 
-    If `is_first_part` is true, the plan only stops resources that run twice after a split brain. Another plan must follow
-    immediately.
+    If `is_first_part` is true, the plan only stops resources that run twice after a split brain. Another plan
+    must follow immediately.
     """
 
     graph: Graph

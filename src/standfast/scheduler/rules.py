@@ -300,8 +300,7 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
 def _is_in_date_range(cluster: Cluster, operation: str, start: int | None, end: int | None) -> bool:
     """Return True if the current time satisfies a date_expression's `operation` (in_range, gt or lt).
 
-    Also request a scheduler run for the time when the result changes. For start 9:00 and end 17:00, the result and that time
-    are:
+    Also request a scheduler run for the time when the result changes. For start 9:00 and end 17:00, the result and that time are:
 
         current time               8:00        12:00       18:00
         in_range                   no, 9:00    yes, 17:00  no

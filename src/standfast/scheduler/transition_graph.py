@@ -377,8 +377,8 @@ def _break_unfencing_cycles(actions: list[Action]) -> list[Action]:
     Resources stop before their node is unfenced, and probes that need unfencing run after it. A group member's stop also waits
     for the probe of another member, which closes a cycle. Pacemaker's transition stalls at this point (docs/adr/0012).
 
-    The stop does not depend on the probe's result. The cycle is therefore broken by letting the stop run without waiting for
-    the probe.
+    The stop does not depend on the probe's result. The cycle is therefore broken by letting the stop run without
+    waiting for the probe.
     """
     inputs, followers = {action.id: action.inputs for action in actions}, dependent_action_ids(actions)
     probes = {action.id for action in actions if action.operation == "monitor" and action.interval_ms == 0}

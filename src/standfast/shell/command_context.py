@@ -82,9 +82,8 @@ class CommandContext:
     def change(self, alter: Callable[[Configuration], object], *, shows_progress: bool = False) -> bool:
         """Change the live configuration by applying `alter` to a copy. Retry if another client changed the CIB first.
 
-        Afterwards, wait until the cluster is idle if the user gave `-w`.
-        Commands such as `move` set `shows_progress`, which makes an interactive shell wait and show the progress even
-        without `-w`.
+        Afterwards, wait until the cluster is idle if the user gave `-w`. Commands such as `move` set `shows_progress`, which
+        makes an interactive shell wait and show the progress even without `-w`.
         """
         from standfast.crm_language.configuration_changes import cib_operations_between
 
@@ -124,8 +123,8 @@ class CommandContext:
     def should_wait(self, *, shows_progress: bool) -> bool:
         """Return True if the shell should wait for a change to take effect.
 
-        The shell always waits if the user gave `-w`.
-        Commands such as `move` set `shows_progress`, which makes an interactive shell wait even without `-w`.
+        The shell always waits if the user gave `-w`. Commands such as `move` set `shows_progress`, which makes an interactive
+        shell wait even without `-w`.
         """
         return self.options.waits or (shows_progress and self.output.is_interactive)
 

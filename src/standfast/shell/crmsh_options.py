@@ -197,8 +197,8 @@ class JoinArguments(NamedTuple):
 def parse_join_arguments(words: Sequence[str], usage: str) -> JoinArguments:
     """Parse the arguments of `cluster join`. Raise Refused if they are invalid.
 
-    crmsh's option `-i` (interface) is accepted but ignored. For each link, the joining host picks its address in the other
-    nodes' network.
+    crmsh's option `-i` (interface) is accepted but ignored. For each link, the joining host picks its address in
+    the other nodes' network.
     """
     given = parse_options(words, _JOIN_OPTIONS)
     if given.rest and given.rest[0] in CRMSH_JOIN_STAGES and "member" in given:

@@ -153,8 +153,8 @@ def _test_readiness_and_plan_drill(
 ) -> tuple[ClusterSnapshot, list[str], list[ServiceRoundTrip], dict[str, str]]:
     """Test whether each node could take over the services, then plan the failover drill.
 
-    Return four values: the cluster's state, the reasons not to start, the planned moves away and back, and the reason for each
-    skipped service.
+    Return four values: the cluster's state, the reasons not to start, the planned moves away and back, and the reason
+    for each skipped service.
     """
     seen, status = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)
     silent = request_readiness_tests(session, online_members(status)) if seen.is_at_rest else []

@@ -82,8 +82,8 @@ def _encoded_readiness_reports(root: etree._Element) -> dict[str, str]:
 def current_readiness_findings(session: CommandContext, status: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
     """Return the problems that the nodes found when they tested whether they could take over the resources.
 
-    The problems are read directly from the CIB, because they appear in the cluster manager's status reply only a few seconds
-    later.
+    The problems are read directly from the CIB, because they appear in the cluster manager's status reply only
+    a few seconds later.
     """
     from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to_json
 

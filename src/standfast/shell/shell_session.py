@@ -58,8 +58,8 @@ The alternatives follow the order of LEVELS, which lists the most used levels fi
 PARENT_LEVELS = {"template": "configure", "assist": "configure"}
 """Maps each shell level (submenu) that only works inside another level to that other level.
 
-For example, the commands of `assist` add to the uncommitted changes of `configure`. Those changes are committed when the user
-leaves `configure`.
+For example, the commands of `assist` add to the uncommitted changes of `configure`. Those changes are committed when
+the user leaves `configure`.
 """
 
 

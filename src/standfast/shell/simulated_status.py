@@ -1,7 +1,7 @@
 """The simulated cluster status that `crm cibstatus` edits and `configure simulate` plans from. The cluster is never changed.
 
-Owns: the copy of the status, and the names of operation results. Does not own: how an event changes the status
-(compat/simulation_text.py).
+Owns: the copy of the status, and the names of operation results. Does not own: how an event changes the
+status (compat/simulation_text.py).
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ def save_simulated_status(status: SimulatedStatus, target: str, configuration: e
 def inject_events(session: CommandContext, change: str, **events: Any) -> SimulatedStatus:
     """Apply simulated events, such as a node failure, to the session's simulated status.
 
-    The keyword arguments `events` are fields of the class EventsToInject. `change` describes the events for the user.
+    The keyword arguments `events` name the events (see EventsToInject). `change` describes them for the user.
     """
     from standfast.compat.simulation_text import EventsToInject, SimulateOptions, run
 

@@ -150,8 +150,8 @@ def _renderer_with_engine_status(
 
     Only `crm status` shows this information, because `crm_mon` must match Pacemaker's output.
 
-    With `has_headline`, the status begins with a summary line. Set it only for a terminal, because scripts expect the usual
-    first lines.
+    With `has_headline`, the status begins with a summary line. Set it only for a terminal, because scripts expect
+    the usual first lines.
     """
 
     def summary(reply: Json) -> tuple[str, bool]:

@@ -62,8 +62,8 @@ CLOCK_OFFSET_US_MAX = 100_000 * US_PER_S
 class EngineWorld:
     """A simulated cluster of engines on a virtual network.
 
-    Invariants: time never goes backwards, each engine sees only its host's clock, and a crashed engine's remaining effects are
-    never performed.
+    Invariants: time never goes backwards, each engine sees only its host's clock, and a crashed engine's remaining
+    effects are never performed.
     """
 
     def __init__(

@@ -62,8 +62,8 @@ def rehearse(
 ) -> RehearsalReport:
     """Simulate each single fault on a copy of the cluster, then up to `doubles_max` pairs of faults, and return the report.
 
-    If `kinds` is given, only faults of those kinds are simulated. Raise Refused if the simulated cluster rejects the
-    configuration.
+    If `kinds` is given, only faults of those kinds are simulated. Raise Refused if the simulated cluster
+    rejects the configuration.
     """
     found = RehearsalReport(cluster, FaultSimulation(cluster, agent_ms).before)
     faults = tuple(fault for fault in applicable_single_faults(cluster) if not kinds or fault.kind in kinds)
@@ -426,8 +426,8 @@ def reconstruct_failover(entries: Sequence[Entry], failover: Failover) -> Record
 def _infer_failover_fault(entries: Sequence[Entry], failover: Failover) -> tuple[Fault | None, str]:
     """Infer from the event history which fault caused a failover. Return the fault, or None, and an explanation.
 
-    The surviving nodes cannot know why a node went silent. So the clue is the first entry that the silent node itself wrote
-    afterwards.
+    The surviving nodes cannot know why a node went silent. So the clue is the first entry that the silent
+    node itself wrote afterwards.
     """
     source, target, name = failover.source, failover.target, failover.resource
     addresses = [

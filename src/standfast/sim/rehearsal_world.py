@@ -51,8 +51,9 @@ class RehearsalWorld(ClusterWorld[SimulatedHost]):
         self.records = {service.id: ServiceRecord(service) for service in cluster.services}
         self.changed_us = 0
         self.stalled: set[str] = set()
-        """The names of the nodes whose processes are all paused. Their kernels still answer on a failover IP; their services
-        do not.
+        """The names of the nodes whose processes are all paused.
+
+        Their kernels still answer on a failover IP, but their services do not.
         """
         self.segment.changed = self.update_service_records
         networks = dict.fromkeys(service.network for service in cluster.services if service.address)
@@ -181,7 +182,7 @@ class ServiceRecord:
     def update(self, now_us: int, active_nodes: tuple[str, ...], promoted: tuple[str, ...], unreachable_nodes: Set[str]) -> bool:
         """Record where the service is active and promoted now. Return True if its state has changed.
 
-        `unreachable_nodes` names the nodes that clients cannot reach.
+        `unreachable_nodes` are the nodes that are cut off from the clients.
         """
         is_away = unreachable_nodes >= set(promoted if self.was_promoted else active_nodes)
         if (active_nodes, promoted, is_away) == (self.places, self.promoted, self.away_since_us is not None):

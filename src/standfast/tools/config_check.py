@@ -83,8 +83,9 @@ def authkey_faults(config: ClusterConfig) -> tuple[Report, ...]:
 
 
 def _local_host_faults(config: ClusterConfig) -> tuple[Report, ...]:
-    """Return the problems of this host that a valid corosync.conf does not reveal: a bad authkey, or programs that need
-    Corosync.
+    """Return the problems of this host that a valid corosync.conf does not reveal.
+
+    Such a problem is a bad authkey, or a program that needs Corosync.
     """
     if config.own.engine != "embedded":
         return ()

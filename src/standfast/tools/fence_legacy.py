@@ -23,8 +23,8 @@ The action `status` is missing because it asks for a node's power state, which a
 STONITH_REQUEST_BY_ACTION = {"on": "on", "off": "off", "reboot": "reset", "reset": "reset", "poweron": "on", "poweroff": "off"}
 """Maps each fencing action to the request that is passed to cluster-glue's `stonith` command.
 
-As in Pacemaker's agent, the actions `reset`, `poweron` and `poweroff` are aliases. A user may set one in `pcmk_reboot_action`,
-for example.
+As in Pacemaker's agent, the actions `reset`, `poweron` and `poweroff` are aliases. A user may set one in
+`pcmk_reboot_action`, for example.
 """
 ACTIONS = ("on", "off", "reboot", *STONITH_OPTION_BY_QUERY_ACTION, "metadata")
 USAGE = f"""\

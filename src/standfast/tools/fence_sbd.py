@@ -114,8 +114,7 @@ def _pending_fencing_by_node(disks: list[str], *, needs_all: bool) -> dict[str, 
     """Read the SBD `disks`, and map each node that has a slot there to whether a fencing message is waiting for it.
 
     Return as soon as a majority of the disks has been read, so that a hung disk causes no delay. With `needs_all`, read every
-    disk.
-    Raise Refused if too few disks are readable.
+    disk. Raise Refused if too few disks are readable.
     """
     nodes: dict[str, bool] = {}
     failed: list[DiskTaskResult] = []

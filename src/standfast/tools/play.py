@@ -179,8 +179,8 @@ def _run_practice_cluster(node_count: int) -> int:
 def _send_client_traffic(lab: Lab) -> None:
     """Send each practice host one datagram from the client machine, so that it has seen a machine outside the cluster.
 
-    Without that, a host that served the failover IP alone during a network split would give the IP up again when the split
-    heals (docs/failover-ip.md).
+    Without that, a host that served the failover IP alone during a network split would give the IP up again when
+    the split heals (docs/failover-ip.md).
     """
     for host in lab.hosts.values():
         lab.client.run(["bash", "-c", f"echo >/dev/udp/{host.address}/9"])

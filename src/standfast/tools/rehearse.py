@@ -162,10 +162,9 @@ def _analyse_single_failures(corosync_conf_path: str) -> dict[str, Any]:
 def _simulate_network_splits(corosync_conf_path: str, state: MembershipSimulationInput) -> tuple[PartitionsAfterFault, ...]:
     """Return how the cluster would split after each host or link failure, and which side would keep quorum.
 
-    The result comes from simulating Standfast's own membership engine.
-    Corosync counts votes in the same way but has different timeouts, so for a cluster on Corosync the result includes no
-    times.
-    A cluster on etcd is not simulated, because every node that reaches etcd keeps quorum.
+    The result comes from simulating Standfast's own membership engine. Corosync counts votes in the same way but has different
+    timeouts, so for a cluster on Corosync the result includes no times. A cluster on etcd is not simulated, because every node
+    that reaches etcd keeps quorum.
     """
     if len(state.members) < 2:
         return ()

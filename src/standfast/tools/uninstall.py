@@ -1,7 +1,7 @@
 """`standfast uninstall [--purge]` removes the files that `./run install` put on this host.
 
-packaging/install writes the list of those files. A distribution package has no such list, and must be removed with its package
-manager.
+packaging/install writes the list of those files. A distribution package has no such list, and must be removed
+with its package manager.
 """
 
 from __future__ import annotations

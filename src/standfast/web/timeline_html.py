@@ -45,8 +45,8 @@ TIMELINE_RANGES = {
 AUTOMATIC_RANGE_NAMES = ("10m", "2h", "24h")
 """The time ranges that the timeline chooses from if the user has selected none.
 
-The first one that covers the whole history is used. Short ranges come first, so that the failover markers of a new cluster do
-not overlap.
+The first one that covers the whole history is used. Short ranges come first, so that the failover markers of a new
+cluster do not overlap.
 """
 
 

@@ -86,8 +86,9 @@ class LoggedInUser:
 
     @classmethod
     async def from_sockets(cls, user: str, sockets: Mapping[str, socket.socket]) -> LoggedInUser:
-        """Create a user's session state from the daemon sockets that the user handed over. Raise Refused if the manager does
-        not answer.
+        """Create a user's session state from the daemon sockets that the user handed over.
+
+        Raise Refused if the manager does not answer.
         """
         connections = {name: await UserConnection.from_socket(opened) for name, opened in sockets.items()}
         access = cls(user, connections["manager"], connections.get("engine"))
@@ -100,8 +101,9 @@ class LoggedInUser:
 
     @property
     def is_disconnected(self) -> bool:
-        """Return True if this user's connection to the manager is closed. The web server cannot reopen it with the user's
-        permissions.
+        """Return True if this user's connection to the manager is closed.
+
+        The web server cannot reopen that connection with the user's permissions.
         """
         return self.reader.manager.ended.is_set()
 
@@ -140,9 +142,9 @@ class LoginSession(Generic[Access]):
 class LoginStore(Generic[Access]):
     """Stores the web interface's log-in tickets and sessions, keyed by the digests of their secrets.
 
-    A ticket is a one-time code that stands for a user's daemon connections (`Access`). It can be redeemed within TICKET_S. It
-    then becomes a session, with one secret for the cookie and another for the forms. The caller supplies the time and the
-    random bytes.
+    A ticket is a one-time code that stands for a user's daemon connections (`Access`). It can be redeemed within
+    TICKET_S. It then becomes a session, with one secret for the cookie and another for the forms. The caller supplies the
+    time and the random bytes.
 
     Invariant: each `Access` belongs to exactly one ticket or session, and is dropped with it.
     """

@@ -192,8 +192,8 @@ def get_or_create_action(
 ) -> Op:
     """Return the resource's action with this task, interval and node, creating it if necessary.
 
-    `key_task` is the task to name in the operation key, if it differs: a cancel action has the key of the monitor that it
-    cancels.
+    `key_task` is the task to name in the operation key, if it differs: a cancel action has the key of the
+    monitor that it cancels.
 
     With optional=False the action becomes required. The exception is a non-recurring action of an unmanaged resource.
     """

@@ -72,9 +72,11 @@ def restart_digest(cluster: Cluster, entry: HistoryEntry) -> str | None:
 class DigestInputs(NamedTuple):
     """The three sets of an operation's parameters that are hashed to detect configuration changes.
 
-    `all` gives op-digest, and `nonprivate` gives op-secure-digest. `nonreloadable` gives op-restart-digest, and is None if the
-    operation history has no such digest. `result` is the initial value of `DigestComparison.result`, which the comparison
-    with the history then updates.
+    - `all` is hashed into op-digest.
+    - `nonprivate` is hashed into op-secure-digest.
+    - `nonreloadable` is hashed into op-restart-digest. It is None if the operation history has no such digest.
+
+    `result` is the provisional outcome, which the comparison with the history then updates.
     """
 
     result: str

@@ -105,8 +105,8 @@ def _schedule_role_change(cluster: Cluster, rsc: Resource, role: Role, wanted: R
 def _schedule_restart(cluster: Cluster, rsc: Resource, current: Node | None, need_stop: bool, need_promote: bool) -> None:
     """Create the actions that restart a resource: down to Stopped, and back up to its current role.
 
-    The actions are optional unless `need_stop` is set, or `need_promote` for the promotion. Ordering constraints may make them
-    required later.
+    The actions are optional unless `need_stop` is set, or `need_promote` for the promotion. Ordering constraints may
+    make them required later.
     """
     rsc.restarting = True
     role = rsc.role

@@ -51,9 +51,9 @@ def _sort_allowed_nodes(cluster: Cluster, table: dict[str, AllowedNode], active:
 def sort_nodes_best_first(cluster: Cluster, entries: list[AllowedNode], active: Node | None) -> list[AllowedNode]:
     """Return a resource's allowed nodes sorted from best to worst (Pacemaker: compare_nodes).
 
-    With placement-strategy=balanced the comparison is not transitive: one node may have more free CPU, and another more free
-    memory. The result then depends on the input order and the sort algorithm, so GLib's sort is imitated, which Pacemaker
-    uses.
+    With placement-strategy=balanced the comparison is not transitive: one node may have more free CPU, and another more
+    free memory. The result then depends on the input order and the sort algorithm, so this function imitates GLib's
+    sort, which Pacemaker uses.
     """
     strategy = cluster.option("placement-strategy")
 

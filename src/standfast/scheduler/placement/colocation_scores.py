@@ -1,13 +1,13 @@
 """Applies colocations to node scores: their order of precedence, the resources they affect and the scores they add.
 
-A dependent prefers or avoids its primary's node. Before the primary is assigned, it inherits the node preferences of its
-dependents, scaled by the colocation's score (Pacemaker: lib/pacemaker/pcmk_sched_colocation.c,
-pcmk__add_colocated_node_scores).
+A dependent prefers or avoids its primary's node. Before the primary is assigned, it inherits the node
+preferences of its dependents, scaled by the colocation's score. Pacemaker does this in
+pcmk__add_colocated_node_scores (lib/pacemaker/pcmk_sched_colocation.c).
 
 Pacemaker traverses the whole chain of dependents for every primary, which is quadratic in the length of a chain or group. This
 module traverses each chain once and caches its total (`ColocationDeltas`) until the scores of a resource in it change. The
-result must be identical. If a partial sum saturates, or Pacemaker would undo a step because no node is left,
-`scores_plus_cached_colocation_scores` returns None and the traversal proceeds step by step.
+result must be identical. So the cached total is not used if a partial sum saturates, or if Pacemaker would undo a step because
+no node is left. The chain is then traversed step by step.
 
 Three cases are never cached. The scores of clone instances change while other resources are being assigned. In a cyclic chain,
 the result depends on the starting point. Guest nodes use the attributes of a host that is not chosen yet.
@@ -576,8 +576,8 @@ def colocate_with_primitive(cluster: Cluster, dependent: Resource, primary: Reso
 def colocate_with_each_member(cluster: Cluster, dependent: Resource, parts: list[Resource], colocation: Colocation) -> int:
     """Apply an advisory colocation to `dependent` repeatedly, with each resource in `parts` as the primary.
 
-    `parts` are the members of a group, the instances of a clone or the containers of a bundle. Return the total change in the
-    dependent's priority.
+    `parts` are the members of a group, the instances of a clone or the containers of a bundle. Return the total change
+    in the dependent's priority.
     """
     change = 0
     for part in parts:

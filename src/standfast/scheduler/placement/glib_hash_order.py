@@ -61,8 +61,7 @@ def _find_free_slot(slots: list[_Slot | None], new: _Slot, occupied: Container[i
 def _grow_hash_table(slots: list[_Slot | None], count: int) -> set[int]:
     """Grow the simulated hash table in place as GLib does, and return the occupied slots.
 
-    The new size is 4/3 of `count`, rounded up to a power of two. Each entry moves to its new slot and displaces the entry
-    there.
+    The new size is 4/3 of `count`, rounded up to a power of two. Each entry moves to its new slot and displaces the entry there.
     """
     size = len(slots)
     slots += [None] * ((1 << int(count * 1.333).bit_length()) - size)

@@ -259,8 +259,7 @@ def instances_of(rsc: Resource) -> list[Resource]:
 def instance_node(instance: Resource, role: Role, current: bool) -> Node | None:
     """Return the node on which a clone instance runs (with `current`) or to which it is assigned.
 
-    Return None unless there is exactly one such node, and the instance has `role` and is not blocked. UNKNOWN matches any
-    role.
+    Return None unless there is exactly one such node, and the instance has `role` and is not blocked. UNKNOWN matches any role.
     """
     if role not in (Role.UNKNOWN, highest_role(instance, current)) or has_flag_recursive(instance, "blocked"):
         return None
@@ -358,8 +357,8 @@ def _host_if_bundle_node(node: Node | None) -> Node | None:
 def _container_to_colocate_with(cluster: Cluster, dependent: Resource, bundle: Resource) -> Resource | None:
     """Return the container of `bundle` with which the resource `dependent` should be colocated, or None.
 
-    That is the container on the node to which `dependent` is assigned. If it is not assigned yet, its allowed nodes are tried,
-    best first.
+    That is the container on the node to which `dependent` is assigned. If it is not assigned yet, its allowed nodes
+    are tried, best first.
     """
     chosen = _host_if_bundle_node(assigned_node(dependent))
     nodes = (
@@ -373,8 +372,8 @@ def _container_to_colocate_with(cluster: Cluster, dependent: Resource, bundle: R
 def colocate_with_bundle(cluster: Cluster, dependent: Resource, bundle: Resource, colocation: Colocation) -> int:
     """Apply a colocation that places the resource `dependent` with `bundle`.
 
-    The nodes of the bundle's containers decide the placement. A role in the colocation refers to the resource inside each
-    container.
+    The nodes of the bundle's containers decide the placement. A role in the colocation refers to the resource
+    inside each container.
     """
     if bundle.unassigned:
         return 0

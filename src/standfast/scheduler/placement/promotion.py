@@ -1,7 +1,7 @@
 """Chooses which instances of a promotable clone to promote, and applies the colocation constraints that name a role.
 
-Promotion is decided by the agents' promotion scores and by the location and colocation constraints for the Promoted role
-(Pacemaker: pcmk_sched_promotable.c).
+Promotion is decided by the agents' promotion scores and by the location and colocation constraints for the
+Promoted role (Pacemaker: pcmk_sched_promotable.c).
 """
 
 from __future__ import annotations

@@ -163,8 +163,7 @@ def is_history_entry_expired(cluster: Cluster, rsc: Resource, node: Node, entry:
 def _must_keep_failure_until_fenced(cluster: Cluster, rsc: Resource, entry: HistoryEntry) -> bool:
     """Return True if a remote connection's monitor failure must be kept until the remote node has been fenced.
 
-    The executor reports only changed results. If the failure expired while the problem persists, it would not be reported
-    again.
+    The executor reports only changed results. If the failure expired while the problem persists, it would not be reported again.
     """
     if not rsc.reconnect_ms or not cluster.fencing_enabled or entry.task != "monitor" or entry.interval_ms == 0:
         return False

@@ -266,9 +266,9 @@ def _last_start_and_stop_indexes(entries: Sequence[HistoryEntry]) -> tuple[int, 
 class ParseCache:
     """Caches parsed operation histories and digests of CIB elements, so that a scheduler run parses only what has changed.
 
-    The code that edits the CIB owns the cache. That code must call `on_element_changed` for each write, and passes the cache
-    to `plan.unpack`. Elements can serve as keys because lxml returns the same Python object for an element as long as it is
-    referenced.
+    The code that edits the CIB owns the cache. That code must call `on_element_changed` for each write, and passes the
+    cache to `plan.unpack`. Elements can serve as keys because lxml returns the same Python object for an element as long
+    as it is referenced.
 
     Invariant: a cached value equals the result of parsing its element again. The cache cannot outgrow the CIB: it keeps only
     existing histories and node states, and only the most recently requested digests.

@@ -1,7 +1,7 @@
 """Interprets operation results: how each history entry affects a resource's role, failures and allowed nodes.
 
-A live migration is evaluated from the entries on both nodes. It is complete, partial, failed, or dangling (not yet stopped on
-the source).
+A live migration is evaluated from the entries on both nodes. It is complete, partial, failed, or dangling (not yet
+stopped on the source).
 """
 
 from __future__ import annotations

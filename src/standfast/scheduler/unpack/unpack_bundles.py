@@ -1,8 +1,8 @@
 """Unpacks bundles into their replicas and the implicit resources of each replica (Pacemaker: lib/pengine/bundle.c).
 
-A replica is a container with an optional IP address and an optional inner primitive. With an inner primitive, the replica also
-has a remote connection and becomes a guest node that only this primitive may use. The inner primitives are the instances of an
-implicit clone.
+A replica is a container with an optional IP address and an optional inner primitive. With an inner primitive, the replica
+also has a remote connection and becomes a guest node that only this primitive may use. The inner primitives are the instances
+of an implicit clone.
 """
 
 from __future__ import annotations

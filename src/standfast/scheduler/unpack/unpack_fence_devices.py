@@ -1,8 +1,8 @@
 """Extracts the fencing devices and levels from the configuration, for the fencing package.
 
-A device can be used from every node that its constraints allow, whether or not it is started. target-role=Stopped disables the
-device, and a negative score disables it on that node (Pacemaker: daemons/fenced/fenced_scheduler.c,
-register_if_fencing_device).
+A device can be used from every node that its constraints allow, whether or not it is started.
+target-role=Stopped disables the device, and a negative score disables it on that node (Pacemaker:
+daemons/fenced/fenced_scheduler.c, register_if_fencing_device).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Unpacks the nodes with their attributes, and the tags, from the configuration.
 
-Pacemaker Remote nodes are hosts, guests and bundle replicas that are reached through a connection resource. Their state
-follows from the state of that connection, which must therefore be unpacked first (Pacemaker: lib/pengine/remote.c and
-unpack.c).
+Pacemaker Remote nodes are hosts, guests and bundle replicas that are reached through a connection resource.
+Their state follows from the state of that connection, which must therefore be unpacked first (Pacemaker:
+lib/pengine/remote.c and unpack.c).
 """
 
 from __future__ import annotations

@@ -217,8 +217,7 @@ def _unpack_clone(cluster: Cluster, clone: Resource) -> bool:
 def create_clone_instance(cluster: Cluster, clone: Resource) -> Resource | None:
     """Add an instance to a clone and return it, or return None if its configuration is invalid.
 
-    An instance beyond clone-max is marked as removed (orphaned). It exists only so that operation history can be attached to
-    it.
+    An instance beyond clone-max is marked as removed (orphaned). It exists only so that operation history can be attached to it.
     """
     data = clone.clone_data()
     removed = data.total >= data.max
@@ -311,8 +310,8 @@ def _op_name_and_role(op: etree._Element) -> tuple[str, str]:
 def _read_meta_attributes(cluster: Cluster, rsc: Resource) -> None:
     """Collect a resource's meta-attributes into `rsc.meta`.
 
-    The sources, highest precedence first, are the resource's XML attributes, its own meta_attributes, those of its ancestors,
-    and rsc_defaults.
+    The sources, highest precedence first, are the resource's XML attributes, its own meta_attributes, those of
+    its ancestors, and rsc_defaults.
     """
     get = rsc.xml.get
     meta = rsc.meta

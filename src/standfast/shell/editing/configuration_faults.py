@@ -61,8 +61,7 @@ def problems_after_change(before: Configuration, after: Configuration, only_ids:
 
 
 def refuse_new_configuration_errors(session: CommandContext, before: Configuration, after: Configuration, ident: str) -> None:
-    """Report the problems that a change to one object introduces. Raise Refused for new errors, unless the user forces the
-    change.
+    """Report the problems that a change to one object introduces. Raise Refused for new errors, unless the change is forced.
 
     A parameter that the agent does not know is harmless, so it only causes a warning.
     """

@@ -1,8 +1,7 @@
 """Holds the uncommitted edits of `crm configure`, recovers them after a crash, and implements `set` and `modgroup`.
 
 A commit applies only the user's changes to the cluster's current configuration. It is refused if another user changed the same
-objects.
-Each shell saves its uncommitted edits in its own file, so that they can be restored after a crash or a lost terminal.
+objects. Each shell saves its uncommitted edits in its own file, so that they can be restored after a crash or a lost terminal.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from standfast.shell.running_cluster import RunningCluster
 
 
 class _BatchingManagerAdapter(ManagerClient):
-    """A `ManagerClient` client that collects CIB changes and sends them together, instead of sending each at once.
+    """A client of the manager that collects CIB changes and sends them together, instead of sending each at once.
 
     The shell passes this client to the node attribute code that it shares with `crm_attribute`. Batching matters for standby:
     if nodes entered standby one by one, resources could move to a node that is about to follow.
@@ -99,8 +99,9 @@ class FailCounts(NodeAttributes):
         )
 
     def change(self, node: str, resource: str, value: int) -> None:
-        """Set the resource's fail count on the node. Raise Refused unless the node has exactly one fail-count attribute for
-        the resource.
+        """Set the resource's fail count on the node.
+
+        Raise Refused unless the node has exactly one fail-count attribute for the resource.
         """
         found = self._fail_count_attributes(node, resource)
         if len(found) != 1:

@@ -48,8 +48,8 @@ class ResourceSecrets:
     def __init__(self, session: CommandContext, folder: Path = FOLDER, *, uses_cib: bool = True) -> None:
         """Manage the secret files in `folder`.
 
-        If `uses_cib` is False (`cibsecret -C`), the CIB is neither read nor changed. That suits resources that are not
-        configured yet.
+        If `uses_cib` is False (`cibsecret -C`), the CIB is neither read nor changed. That suits resources that
+        are not configured yet.
         """
         self._session = session
         self._folder = folder

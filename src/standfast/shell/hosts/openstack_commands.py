@@ -1,9 +1,7 @@
-"""Implements `crm openstack`: works out what the cluster needs in the cloud, queries and changes the cloud, and formats the
-results.
+"""Implements `crm openstack`: works out what the cluster needs, queries and changes the cloud, and formats the results.
 
 Owns: where nodes and addresses come from (the CIB, or the command line if no cluster is running), and the text of `crm
-openstack status`.
-Does not own: deciding what must change (openstack/).
+openstack status`. Does not own: deciding what must change (openstack/).
 """
 
 from __future__ import annotations
@@ -58,8 +56,8 @@ class CloudRequestSender(Protocol):
 def read_desired_state(cluster: RunningCluster, cloud: str, nodes: Sequence[str]) -> tuple[DesiredState, _Element | None]:
     """Return what the running cluster needs to be set up in the OpenStack cloud, and the cluster's CIB.
 
-    If no cluster is running, return what the named `nodes` need, and None as the CIB. Raise Refused if no nodes or no cloud
-    are named.
+    If no cluster is running, return what the named `nodes` need, and None as the CIB. Raise Refused if no nodes or
+    no cloud are named.
     """
     try:
         root = cluster.cib()

@@ -1,7 +1,7 @@
 """Runs commands and copies files on other nodes over ssh, and replaces corosync.conf on all members atomically.
 
-ssh uses the keys and host names of the user who runs `crm`. It never asks for a password, and a slow node does not delay the
-others.
+ssh uses the keys and host names of the user who runs `crm`. It never asks for a password, and a slow node does
+not delay the others.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """`crm configure` edits a copy of the configuration. Nothing changes in the cluster until the user commits.
 
-Owns: the commands. Does not own: the grammar, edits and diffs (crm_language/), or the uncommitted state
-(configure_session.py).
+Owns: the commands. Does not own: the grammar, edits and diffs (crm_language/), or the uncommitted state (configure_session.py).
 """
 
 from __future__ import annotations
@@ -206,8 +205,9 @@ class ConfigureLevel(Level):
 
     @command("delete [-f|--force] ID...", "delete objects", "rm", completes=("object",), destructive=True)
     def do_delete(self, call: CommandCall) -> bool:
-        """Delete objects from the configuration. Running resources are refused, or stopped first if the user forces the
-        deletion.
+        """Delete objects from the configuration.
+
+        Refuse to delete a running resource. If the user forces the deletion, stop the resource first.
         """
         names = [word for word in call.words if word not in ("-f", "--force")]
         is_forced = self.is_forced or len(names) < len(call.words)
@@ -360,8 +360,9 @@ class ConfigureLevel(Level):
 
     @command("edit [xml] [ID|changed|...]...", "edit the configuration with $EDITOR", completes=("object",))
     def do_edit(self, call: CommandCall) -> bool:
-        """Edit objects in the user's editor, reopening it until the text is valid or discarded. Running resources cannot be
-        deleted.
+        """Edit objects in the user's editor, and reopen it until the text is valid or discarded.
+
+        Running resources cannot be deleted in this way.
         """
         objects, before, is_xml = self._selected_objects(call.words)
         with tempfile.NamedTemporaryFile("w+", suffix=".xml" if is_xml else ".crm", prefix="crm-", encoding="utf-8") as file:

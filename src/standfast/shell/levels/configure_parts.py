@@ -152,8 +152,8 @@ def _attach_template(element: etree._Element, template: str, shared: dict[str, d
 class OverruledChangesLevel(Level):
     """The commands of `crm configure conflicts`, which take effect immediately, without a commit.
 
-    If both sides of a network split changed the same setting, one change is overruled when they merge. These commands handle
-    such changes.
+    If both sides of a network split changed the same setting, one change is overruled when they merge. These
+    commands handle such changes.
     """
 
     name = "conflicts"

@@ -139,8 +139,8 @@ def has_tie_breaking_quorum_device() -> bool:
 class CorosyncLevel(Level):
     """The commands of `crm corosync`, which show and change corosync.conf.
 
-    If Standfast's built-in membership engine is running, a change reaches all cluster members. If not, only this host's file
-    changes.
+    If Standfast's built-in membership engine is running, a change reaches all cluster members. If not, only
+    this host's file changes.
     """
 
     name = "corosync"
@@ -283,8 +283,9 @@ class CorosyncLevel(Level):
 
     @command("diff [--checksum] [NODE...]", "show how corosync.conf differs between the nodes", completes=("node",))
     def do_diff(self, call: CommandCall) -> bool:
-        """Compare each node's corosync.conf with this host's. The files come through the embedded engine, or otherwise over
-        ssh.
+        """Compare each node's corosync.conf with this host's.
+
+        The files are fetched through the embedded engine if possible, and otherwise over ssh.
         """
         if read_cluster_config().own.engine == "embedded" and other_nodes.is_engine_running():
             return other_nodes.diff_corosync_conf_on_members(self.session, CONFIG_FILE, read_corosync_conf(), call.words)

@@ -69,8 +69,9 @@ class HistoryLevel(Level):
 
     @command("events [--since TIME] [-o json]", "the last events in plain sentences (all since TIME)", "latest", "info")
     def do_events(self, call: CommandCall) -> bool:
-        """Print the latest events, or all since TIME. Examples of TIME: yesterday, monday, 3 days, 20m, 03:12,
-        2026-11-22T03:12.
+        """Print the latest events, or all events since TIME.
+
+        Examples of TIME: yesterday, monday, 3 days, 20m, 03:12, 2026-11-22T03:12.
         """
         since_us, is_json = self._parse_options_and_reject_arguments(call, "events")
         self._print_events(
@@ -148,8 +149,9 @@ class HistoryLevel(Level):
         completes=("replay",),
     )
     def do_replay(self, call: CommandCall) -> bool:
-        """Replay a failover in the simulator, using the current corosync.conf and, if this node saved it, the CIB of that
-        time.
+        """Replay a failover in the simulator.
+
+        The replay uses the current corosync.conf, and the CIB from the time of the failover if this node saved it.
         """
         from standfast.failover_replay import replay_failover
         from standfast.shell.levels.corosync import read_corosync_conf

@@ -51,8 +51,9 @@ class NodeLevel(Level):
         destructive=True,
     )
     def do_standby(self, call: CommandCall) -> bool:
-        """Put nodes in standby, so that their resources move away. With `reboot`, standby ends when the node leaves the
-        cluster.
+        """Put nodes in standby, so that their resources move away.
+
+        With `reboot`, standby ends when the node leaves the cluster.
         """
         words, _ = split_flags(call.words, "--all")
         lifetime = words.pop() if words and words[-1] in STANDBY_LIFETIMES else "forever"

@@ -93,8 +93,8 @@ class OpenStackLevel(Level):
     def do_revoke(self, call: CommandCall) -> bool:
         """Remove addresses from the allowed address pairs of the nodes' OpenStack ports.
 
-        Refuse if a resource uses the address and the property `openstack-cloud` is set, because the cluster would add the
-        address again.
+        Refuse if a resource uses the address and the property `openstack-cloud` is set, because the cluster would
+        add the address again.
         """
         words, form = split_output_option(call.words)
         left, found, root = self._read_desired_state(words, call.name)

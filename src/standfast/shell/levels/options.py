@@ -14,8 +14,9 @@ class OptionsLevel(Level):
 
     @command("show [all|NAME|SECTION]", "show the preferences, or one of them", "list", completes=("preference",))
     def do_show(self, call: CommandCall) -> bool:
-        """Print the preferences as `NAME "VALUE"` lines, optionally for one SECTION. For a named preference, print only its
-        value.
+        """Print the preferences as `NAME "VALUE"` lines, optionally for one SECTION.
+
+        If the user names a single preference, print only its value.
         """
         preferences = Preferences()
         sections = {place.section for place in PREFERENCES.values()}

@@ -77,8 +77,9 @@ class ResourceLevel(Level):
 
     @command("constraints RSC", "show the constraints that name a resource", completes=("resource",), takes=exactly_one())
     def do_constraints(self, call: CommandCall) -> bool:
-        """Print a resource's location and colocation constraints like `crm_resource -a`, and its other constraints as crm
-        text.
+        """Print a resource's constraints.
+
+        Location and colocation constraints are shown as by `crm_resource -a`, and all others in crm syntax.
         """
         from standfast.shell.editing.resource_inspection import constraint_lines
 
@@ -316,8 +317,9 @@ class ResourceLevel(Level):
         completes=("resource", "agent_action"),
     )
     def do_trace(self, call: CommandCall) -> bool:
-        """Enable tracing of an agent's operations to files in DIR or the default directory. `probe` means a monitor with
-        interval 0.
+        """Enable tracing of an agent's operations to files in DIR or the default directory.
+
+        The operation `probe` means a monitor with interval 0.
         """
         from standfast.shell.editing.resource_inspection import TRACE_FOLDER, enable_tracing, parse_trace_arguments
 
@@ -460,8 +462,9 @@ class MaintenanceLevel(Level):
         takes=Arity(2, 2),
     )
     def do_action(self, call: CommandCall) -> bool:
-        """Run an agent action directly. This requires maintenance mode or --force, because the cluster would see a failure
-        otherwise.
+        """Run an agent action directly.
+
+        This requires maintenance mode or --force, because the cluster would otherwise see a failure.
         """
         from standfast.shell.manual_agent_actions import run_configured_action
 

@@ -77,8 +77,8 @@ class RootLevel(Level):
     def do_doctor(self, call: CommandCall) -> bool:
         """Diagnose the cluster without changing it.
 
-        The exit code is that of a monitoring plugin: 0 healthy, 1 needs attention, 2 a service is down, 3 the cluster cannot
-        be queried.
+        The exit code is that of a monitoring plugin: 0 healthy, 1 needs attention, 2 a service is down, 3 the
+        cluster cannot be queried.
         """
         from standfast.shell.doctor import OK, run_doctor_command
 

@@ -118,8 +118,8 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
     def on_manager_exit(self, node: NodeId, exit_code: int) -> None:
         """Handle the exit of a node's manager process as the real supervisor process would.
 
-        The manager is restarted, unless it exited normally or with a configuration error. In those cases the node leaves the
-        cluster.
+        The manager is restarted, unless it exited normally or with a configuration error. In those cases the
+        node leaves the cluster.
         """
         machine = self.machines[node]
         if exit_code in NO_RESTART_EXIT_CODES:

@@ -321,9 +321,7 @@ class NetworkSegment:
             self._at(self._chance.below(CLIENT_PING_INTERVAL_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
     def _refresh_client_arp_entry(self, node: NodeId, client_ip: str) -> None:
-        """Refresh the client's entry in the node's ARP table. If the entry is new, send the table to the node's address
-        keeper.
-        """
+        """Refresh the client's entry in the node's ARP table. If the entry is new, send the table to the address keeper."""
         contacts = self._kernels[node].contacts
         if client_ip not in contacts:
             self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighbourTableReceived(NIC, self.neighbours_of(node))))

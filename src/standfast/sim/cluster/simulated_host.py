@@ -198,8 +198,8 @@ class NetworkChange:
 class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect]):
     """Simulates the keeper, which is the process that adds and removes a host's failover IPs.
 
-    The attribute `held` replaces the real process's state files in /run. Invariant: `keeper` is not None exactly while the
-    process runs.
+    The attribute `held` replaces the real process's state files in /run. Invariant: `keeper` is not None exactly
+    while the process runs.
     """
 
     def __init__(self, manager: SimulatedProcess[fx.NodeInput, fx.NodeEffect]) -> None:

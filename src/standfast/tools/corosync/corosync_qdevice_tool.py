@@ -1,7 +1,7 @@
 """`corosync-qdevice-tool` shows the state of the connection to the quorum server, corosync-qnetd, and its vote.
 
-There is no qdevice daemon, because Standfast's engine talks to qnetd itself. Options, output and exit codes match
-corosync-qdevice 3.0.3.
+There is no qdevice daemon, because Standfast's engine talks to qnetd itself. Options, output and exit codes
+match corosync-qdevice 3.0.3.
 """
 
 from __future__ import annotations

@@ -195,11 +195,12 @@ class NodeMigration:
         return ""
 
     def _would_interrupt_resources(self, changes: list[Change]) -> bool:
-        """Return True if ending maintenance mode now would interrupt a resource. `changes` is what the scheduler would then
-        do.
+        """Return True if ending maintenance mode now would interrupt a resource.
 
-        The caller should wait and ask again, because the plan may improve once the agents have published their node
-        attributes. Raise Refused if the plan has not improved in time, after NON_DISRUPTIVE_PLAN_TIMEOUT_S at the latest.
+        `changes` is what the scheduler would then do. If the result is True, the caller should wait and ask again, because the
+        plan may improve once the agents have published their node attributes.
+
+        Raise Refused if the plan has not improved in time, after NON_DISRUPTIVE_PLAN_TIMEOUT_S at the latest.
         """
         disruptive = [state.format_planned_change(change) for change in changes if state.is_disruptive(change)]
         if not disruptive:

@@ -1,7 +1,6 @@
 """`crm_shadow` manages shadow CIBs: drafts of the configuration that can be changed and tried out before they are committed.
 
-The drafts are stored by client/shadow_cibs.py. This module parses options, prints results, and starts a shell that uses a
-draft.
+The drafts are stored by client/shadow_cibs.py. This module parses options, prints results, and starts a shell that uses a draft.
 """
 
 from __future__ import annotations
