@@ -35,9 +35,7 @@ class History:
     """The events that all clients have seen so far, with one `Life` for each attachment."""
 
     def __init__(self, promises: EngineGuarantees, lease_us: int, *, client_holds: bool = True) -> None:
-        """`client_holds` is False if a separate engine process receives the messages, and the client reads them a moment
-        later.
-        """
+        """`client_holds` is False if a separate engine process receives the messages before the client reads them."""
         self.promises = promises
         self._client_holds = client_holds
         self.lease_us = lease_us
@@ -115,10 +113,10 @@ class History:
 
         If the confirmation is a lease from a store, no overlap is allowed.
 
-        A client that was stalled may read of views that have already ended, and be told that they have quorum. It cannot act
-        in such a view. To confirm its membership or issue a command, it must receive its own message back in that view.
-        Anything that it sends now is ordered after the view's end. So only views in which the client received something back
-        are counted.
+        A client that was stalled may read of views that have already ended, and be told that they have quorum. It cannot
+        act in such a view. To confirm its membership or issue a command, it must receive its own message back in that
+        view. Anything that it sends now is ordered after the view's end. So only views in which the client received
+        something back are counted.
         """
         beyond_us = 0 if self.promises.confirmed_by == "leased" else self.lease_us
         reigns = [reign for life in self.lives for reign in _reigns(life) if reign.is_live]

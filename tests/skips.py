@@ -1,7 +1,7 @@
 """Every reason for which a test may be skipped, with the command that makes those tests run.
 
-A skipped test has not passed. So a run ends with one line for each reason, and `.ci/run` fails on a reason that is not
-listed here.
+A skipped test has not passed. So a run ends with one line for each reason, and `.ci/run` fails on a reason that
+is not listed here.
 """
 
 from __future__ import annotations

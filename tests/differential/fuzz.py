@@ -1,8 +1,8 @@
-"""`./run test --fuzz-cib N [--seed S] [-j J] [--tally FILE]`: N broken CIBs: no traceback, and a graph that holds together.
+"""`./run test --fuzz-cib N [--seed S] [-j J] [--tally FILE]` checks that N broken CIBs cause no traceback and no invalid graph.
 
-Each is a small random cluster with a few elements and attributes dropped, doubled, exchanged or set to absurd values; one in
-eight is broken in its bytes instead and goes in through the tools' own door. With `--tally` the count goes on where the last run
-ended.
+Each CIB is a small random cluster in which a few elements and attributes are dropped, duplicated, swapped or set to absurd
+values. One in eight has corrupted bytes instead, and is loaded as the command-line tools load a file. With `--tally`, the
+count continues where the last run ended.
 """
 
 from __future__ import annotations

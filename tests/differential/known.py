@@ -59,9 +59,9 @@ AFTER_STATUS = ("scores", "transition", "execution", "revised", "graph")
 class Wording:
     """A change of output format.
 
-    `rewrite` normalises each line of both answers before they are compared. A line that becomes empty is dropped. Adjacent
-    lines that start with `unordered` may be in any order. `is_ours` is False if we keep the wording of 2.1.5, because scripts
-    parse it.
+    `rewrite` normalises each line of both answers before they are compared. A line that becomes empty is dropped.
+    Adjacent lines that start with `unordered` may be in any order. `is_ours` is False if we keep the wording of 2.1.5,
+    because scripts parse it.
     """
 
     name: str

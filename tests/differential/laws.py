@@ -63,8 +63,7 @@ def _no_start_where_banned(graph: Graph, scores: list[str]) -> None:
 
 
 def settles(root: etree._Element, rounds: int = 3) -> list[str]:
-    """Plan and execute up to `rounds` times, and return the actions that are still planned afterwards. Normally there are
-    none.
+    """Plan and execute up to `rounds` times, and return the actions that are still planned afterwards (normally none).
 
     Like crm_simulate, `simulate_graph_execution` only records results. So this function also does the controller's part. It
     takes nodes offline after their shutdown, and removes the entries that were deleted, cancelled or cleared.

@@ -2,8 +2,8 @@
 
     .venv/bin/python -m tests.live.compare_databases [redis|postgresql|mariadb...] [--runs N]
 
-This is not a test: it produces the figures in docs/databases.md. It needs root, and Debian's pacemaker, corosync, crmsh and
-database servers.
+This is not a test: it produces the figures in docs/databases.md. It needs root, and Debian's pacemaker, corosync,
+crmsh and database servers.
 """
 
 from __future__ import annotations

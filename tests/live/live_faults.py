@@ -320,8 +320,8 @@ def _kill_all(_: Storm, host: Host, __: Fault) -> None:
 def _boot(storm: Storm, host: Host, _: Fault) -> None:
     """Restart the node if it has exited, as systemd would.
 
-    First resume its wrapper, nsenter. The wrapper stops when its child is stopped, and signals sent inside the host do not
-    reach it.
+    First resume its wrapper, nsenter. The wrapper stops when its child is stopped, and signals sent inside the host
+    do not reach it.
     """
     daemon = host.daemons[-1]
     daemon.send_signal(signal.SIGCONT)

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.live
 
 
 class Heard(EngineProcessRunner):
-    """An EngineProcessRunner that records its input events instead of passing them to an engine."""
+    """Records the input events of the engine's process instead of passing them to an engine."""
 
     def __init__(self) -> None:
         self.told: list[EngineInput] = []

@@ -1,5 +1,6 @@
-"""Flood a node over a real network: with a peer's replayed datagrams from the peer's address, and with noise from a third
-host.
+"""Flood a node over a real network.
+
+The flood consists of a peer's datagrams, replayed from the peer's address, and of noise from a third host.
 """
 
 from __future__ import annotations

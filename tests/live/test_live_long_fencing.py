@@ -1,7 +1,6 @@
 """Inject faults into hosts that share a disk. There must never be two writers, a lost write, or a healthy host that is fenced.
 
-The faults include a fence device that is down or slow. Real Pacemaker with the same agents is the baseline for the recovery
-time.
+The faults include a fence device that is down or slow. Real Pacemaker with the same agents is the baseline for the recovery time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Check the diagnoses and remedies of `crm doctor` for incidents that need real hosts.
 
-They involve a disk, a key, a port, a firewall or a hung process. tests/unit/controller/test_incidents.py has the other
-incidents.
+They involve a disk, a key, a port, a firewall or a hung process. tests/unit/controller/test_incidents.py has the other incidents.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Run Standfast and real keepalived on real-world network setups, most of them taken from public bug reports.
 
-A scenario (a "play") builds the network, triggers the reported event, and then powers off the holder. After each step a client
-must be served, and exactly one host must have the address. The table of networks in docs/failover-ip.md comes from these
-results.
+A scenario (a "play") builds the network, triggers the reported event, and then powers off the holder. After each step
+a client must be served, and exactly one host must have the address. The table of networks in docs/failover-ip.md
+comes from these results.
 
-Scenarios with a bond, a VLAN or a VRF are skipped if the kernel lacks that feature. test_live_long_networks_uml.py runs them
-instead.
+Scenarios with a bond, a VLAN or a VRF are skipped if the kernel lacks that feature.
+test_live_long_networks_uml.py runs them instead.
 """
 
 from __future__ import annotations
@@ -132,8 +132,8 @@ class Play:
     def power_off(self, host: Host) -> None:
         """Simulate a power loss on `host`.
 
-        The links go down before the processes are killed. Otherwise one process could see another exit and announce a clean
-        shutdown.
+        The links go down before the processes are killed. Otherwise one process could see another exit and
+        announce a clean shutdown.
         """
         host.signal_all(signal.SIGSTOP)
         host.type("for card in $(ls /proc/sys/net/ipv4/conf); do ip link set $card down; ip addr flush dev $card; done; true")
@@ -148,8 +148,8 @@ class Network:
     `named` is the text that `crm cluster health` must print about the network. `remedy` is the command that it must advise,
     and the test runs it on each host that does so.
 
-    `keepalived` is the outcome with keepalived, when no remedy is applied. `within_s` is the recovery time allowed after the
-    event.
+    `keepalived` is the outcome with keepalived, when no remedy is applied. `within_s` is the recovery time
+    allowed after the event.
 
     `needs` is a required link type that some kernels lack. `client` is the client's source address.
     """

@@ -1,7 +1,7 @@
 """The `token` timeout in corosync.conf works as in Corosync: a shorter silence is tolerated, and a longer one is a failure.
 
-Every cluster has a failover IP and a service that writes to a shared disk. The disk's contents reveal restarts and concurrent
-writers.
+Every cluster has a failover IP and a service that writes to a shared disk. The disk's contents reveal
+restarts and concurrent writers.
 """
 
 from __future__ import annotations

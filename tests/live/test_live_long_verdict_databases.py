@@ -1,7 +1,6 @@
 """Read the failure prediction for real databases with broken replication, then cut a host's power and compare the result.
 
-Every cluster starts healthy, and must raise no alarm at that point. A URL in a test's docstring is a public report of the
-fault.
+Every cluster starts healthy, and must raise no alarm at that point. A URL in a test's docstring is a public report of the fault.
 """
 
 from __future__ import annotations

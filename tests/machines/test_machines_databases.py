@@ -62,8 +62,8 @@ def add_mariadb(hosts: Machines) -> None:
 class Server:
     """A database server under test.
 
-    `client` is a command that reads statements from stdin and exits at the first error. The query `is_primary` returns 1 on a
-    primary.
+    `client` is a command that reads statements from stdin and exits at the first error. The query `is_primary` returns
+    1 on a primary.
     """
 
     add: Callable[[Machines], None]

@@ -1,5 +1,4 @@
-"""Run a command with a small real OpenStack: `python -m tests.openstack_lab COMMAND...`, from the root of the
-checkout.
+"""Run a command with a small real OpenStack: `python -m tests.openstack_lab COMMAND...`, from the checkout's root.
 
 Keystone, Neutron, Nova and Placement 2026.2 run on 127.0.0.1, without root, a message broker or agents. Nova uses its fake
 hypervisor, and the image service is a stub, so there are APIs but no data plane. Two servers exist, `node-a` and `node-b`. The
@@ -78,8 +77,7 @@ def main(command: Sequence[str]) -> int:
 
 
 def install(venv: Path) -> str:
-    """Install OpenStack into `venv` if necessary. Return "" on success, otherwise the last line of pip's
-    error output."""
+    """Install OpenStack into `venv` if necessary. Return "" on success, otherwise the last line of pip's error output."""
     stamp = venv / "installed"
     if stamp.exists() and (venv / "bin" / "python").exists():  # the venv's base Python may have been removed
         os.utime(venv)

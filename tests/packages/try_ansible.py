@@ -1,7 +1,7 @@
 """Tests the Ansible role and the apt repository on freshly installed hosts with a real systemd and sshd.
 
-The lab's client serves the repository and runs ansible-playbook with the example inventory. The test needs ansible-core, ssh
-and gpg.
+The lab's client serves the repository and runs ansible-playbook with the example inventory. The test needs
+ansible-core, ssh and gpg.
 """
 
 from __future__ import annotations

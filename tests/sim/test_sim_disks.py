@@ -22,8 +22,7 @@ FAULTS = {
 SEEDS = (3, *[seed for seed in range(4, 120) if (s := choose_plan(seed).settings).fencing and s.nodes > 2 and not s.cloud][:6])
 """Seed 3 found a bug: a node stayed expected-down forever, because its fencing finished after it had restarted.
 
-Two-node clusters are left out. Their nodes can fence each other from the disk, and then need a manual reboot
-(docs/fencing.md).
+Two-node clusters are left out. Their nodes can fence each other from the disk, and then need a manual reboot (docs/fencing.md).
 """
 
 

@@ -5,8 +5,8 @@ With the argument `crm`, it records crmsh's answers to crm_calls.txt. With `--ne
 An answer consists of the exit status, the first line of each output stream, and the changes to the CIB. Each line of calls.txt
 runs on fresh files. `;;` separates commands that run one after another on the same files.
 
-This script needs only the standard library and no network. Run it where Pacemaker is installed, for example in an unpacked
-Debian.
+This script needs only the standard library and no network. Run it where Pacemaker is installed, for example
+in an unpacked Debian.
 """
 
 from __future__ import annotations

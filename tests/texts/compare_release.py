@@ -1,5 +1,6 @@
-"""`python -m tests.texts.compare_release [PATTERN]`: lists commands whose result matches neither the last release nor
-Pacemaker.
+"""Lists the commands whose result matches neither the last release nor Pacemaker.
+
+    python -m tests.texts.compare_release [PATTERN]
 
 Each line of calls.txt, crm_calls.txt and release_calls.txt is run on fresh files, with the last release and with this
 checkout. If the exit status, the CIB or the standard output differs, the line is also run with the installed Pacemaker or

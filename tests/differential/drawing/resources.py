@@ -44,8 +44,9 @@ class Drawn:
     tags: list[str] = field(default_factory=list)
 
     def names(self, chance: Chance) -> list[str]:
-        """Return the ids that a constraint may refer to: mostly top-level resources, sometimes group members, templates or
-        tags.
+        """Return the ids that a constraint may refer to.
+
+        Most are top-level resources. Some are group members, templates or tags.
         """
         members = [leaf.id for leaf in self.leaves if leaf.group is not None and leaf.clone is None]
         extra = members if chance.happens(0.25) else []

@@ -17,8 +17,8 @@ EMPTY = b"""<cib validate-with="pacemaker-3.9"><configuration><crm_config/>
 CPU_MS = 1500
 """The limit is high because each text is read and compared six times, and 64 KiB can hold 16,000 pairs.
 
-The text is loaded, then printed with every object read back, and both steps are repeated. The time must stay linear, at 90 us
-per pair.
+The text is loaded, then printed with every object read back, and both steps are repeated. The time must stay linear, at
+90 us per pair.
 """
 DICTIONARY = tuple(sorted(keyword.encode() for keyword in KEYWORDS))
 

@@ -402,8 +402,7 @@ class _PlanChoice:
     def _power_loss_after_change(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
         """Return, for some seeds, a configuration change followed by a power failure of all nodes.
 
-        Meanwhile some disks are slow or some managers are down. If the change was acknowledged, the first node back must have
-        it.
+        Meanwhile some disks are slow or some managers are down. If the change was acknowledged, the first node back must have it.
         """
         chance = SeededRandom(self._seed, "oblivion")
         if settings.nodes < MANY or not chance.happens(POWER_LOST_SEEDS):
@@ -425,9 +424,7 @@ class _PlanChoice:
         return out
 
     def _changes_apart(self, settings: ClusterSettings, safety_ms: int) -> list[Fault]:
-        """Return, for some seeds, faults that repeatedly freeze or isolate a host while administrators change the
-        configuration.
-        """
+        """Return, for some seeds, faults that repeatedly freeze or isolate a host during configuration changes."""
         chance = SeededRandom(self._seed, "apart")
         if not chance.happens(APART_SEEDS):
             return []

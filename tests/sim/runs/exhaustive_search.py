@@ -186,8 +186,7 @@ class Search:
     def _judge(self, schedule: Schedule) -> tuple[Findings, list[int]]:
         """Play `schedule`, and return its findings and the times for a further move.
 
-        A schedule that can be extended is played in a fork, so that this process keeps the world as it was before the last
-        move.
+        A schedule that can be extended is played in a fork, so that this process keeps the world as it was before the last move.
         """
         is_longest = len(schedule) == self._scope.faults
         failure, times_ms = self._play(schedule) if is_longest else _in_fork(partial(self._play, schedule))

@@ -281,8 +281,8 @@ class ClusterRun:
     def _not_present(self) -> str:
         """L1: return a message that names the core's managers that have not reported as present, or "" if all have.
 
-        This may lag behind the view. A manager writes its attributes when it reports, and a slow disk must first store the
-        earlier changes.
+        This may lag behind the view. A manager writes its attributes when it reports, and a slow disk must first
+        store the earlier changes.
         """
         first = self.world.machines[self.plan.core[0]].node
         missing = set(self.plan.core) - set(first.controller.managers.present_node_ids if first is not None else ())

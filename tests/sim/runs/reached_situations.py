@@ -2,8 +2,8 @@
 
 Owns: the list of situations, and how each is recognised. Does not own: the invariants (cluster_invariants.py).
 
-Every situation must occur within 1,000 seeds (`./run sim --situations`). If the fault generator stops reaching one, that check
-fails.
+Every situation must occur within 1,000 seeds (`./run sim --situations`). If the fault generator stops reaching
+one, that check fails.
 """
 
 from __future__ import annotations

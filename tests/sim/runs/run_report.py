@@ -1,7 +1,7 @@
 """Formats the one-line summary of a simulated run.
 
-Owns: the summaries. Does not own: the command line (__main__.py), the runs (engine_run.py for engines, play_run.py for whole
-nodes).
+Owns: the summaries. Does not own: the command line (__main__.py), the runs (engine_run.py for engines,
+play_run.py for whole nodes).
 """
 
 from __future__ import annotations

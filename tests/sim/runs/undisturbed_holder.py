@@ -123,9 +123,9 @@ class UndisturbedHolder:
     def holder_returns(self, away: tuple[str, str], away_ms: int) -> None:
         """Check L11: the holder is paused and resumes, and the resources stay on the host that took them over.
 
-        A host without quorum takes over only under the policy `ignore`. The policy `freeze` keeps running resources but starts
-        nothing. The check is skipped if the holder may be reset, or if an operator's command may have made one of two nodes
-        quorate.
+        A host without quorum takes over only under the policy `ignore`. The policy `freeze` keeps running resources but
+        starts nothing. The check is skipped if the holder may be reset, or if an operator's command may have made one
+        of two nodes quorate.
         """
         world = self._world
         counts, settings = world.invariants.counts, world.settings

@@ -137,9 +137,7 @@ class ManagedEngineInvariants(EngineInvariants):
         return any(2 * len(view.members) <= len(world.hosts) for view in views)
 
     def _once(self, host: EngineHost, life: EngineLife, sender: NodeId, payload: bytes) -> None:
-        """Skip the check for duplicates. Managers number their own messages, and a message applied twice would show in the
-        CIB.
-        """
+        """Skip the check for duplicates. Managers number their messages, and one that is applied twice would show in the CIB."""
 
 
 class ClusterInvariants:
@@ -308,8 +306,8 @@ class ClusterInvariants:
     def let_go(self, machine: CheckedHost, address: str, why: str) -> None:
         """Check S13 when an address is removed because a confirmation or renewal came too late.
 
-        This must not happen on a node that was continuously confirmed as a member of a quorate view and whose processes run,
-        however slowly.
+        This must not happen on a node that was continuously confirmed as a member of a quorate view and whose
+        processes run, however slowly.
         """
         life, host, now_us = self._world.checks.lives.get(machine.id), machine.host, self._world.now_us
         if address != ADDRESS or life is None or life.quorum is None or not life.quorum.quorate:
@@ -465,9 +463,9 @@ class ClusterInvariants:
     def can_be_read(self, machine: CheckedHost, cib: Cib) -> None:
         """Check S5: on one host, an epoch always means the same configuration, whatever happens to the host's processes.
 
-        Users' drafts are compared by epoch. Hosts that were partitioned may each have their own epoch with the same number
-        (docs/adr/0007). Any two majorities share a host, so the rule holds for the whole cluster once enough journals have the
-        epoch.
+        Users' drafts are compared by epoch. Hosts that were partitioned may each have their own epoch with the same
+        number (docs/adr/0007). Any two majorities share a host, so the rule holds for the whole cluster once enough
+        journals have the epoch.
 
         There is one exception: an epoch that was first read while the disk had failed. It is forgotten if the manager ends
         before its journal has caught up. The next manager finds no trace of that epoch on disk, so it cannot avoid reusing the
@@ -553,8 +551,7 @@ class ClusterInvariants:
             raise InvariantViolated(f"S16: n{node} has its disk back and still writes it, as does {others}")
 
     def stopped(self, machine: CheckedHost, exit_code: int) -> None:
-        """Check S19: a node that shuts down cleanly waits until its services have stopped, however often it is told to shut
-        down.
+        """Check S19: a clean shutdown waits until the node's services have stopped, however often it is requested.
 
         The other nodes assume that those services are stopped.
         """

@@ -5,7 +5,7 @@ Owns: a record of the events that each manager received, and the checks. Does no
 - S2: the messages of a view have one order and no gaps.
 - S3: a view has the same members everywhere, view ids grow, and virtual synchrony holds.
 - S4: no two quorate views exist side by side.
-- The guarantees of the membership confirmation (engine/embedded/membership_lease.py) and of Stable hold.
+- The guarantees of the membership confirmation (engine/embedded/membership_lease.py) and of MessagesBecameStable hold.
 - A broadcast is delivered once to each node that stays in a view with its sender, and exactly once to the sender.
 """
 

@@ -299,8 +299,9 @@ class FaultyNeutron:
     # ---- queries -----------------------------------------------------------------------------------------------------
 
     def owns(self, node: NodeId, ip: str) -> bool:
-        """Return True if `ip` is a fixed IP of the node's port. With DHCP in mode exclusive: if only this port has it as a
-        pair.
+        """Return True if `ip` is a fixed IP of the node's port.
+
+        With DHCP in the mode exclusive, return True if only this port has `ip` as an allowed address pair.
         """
         if self.cloud.subnets[0]["enable_dhcp"] and self._world.settings.cloud == "exclusive":
             return [other for other in self.ports if self.allows(other, ip)] == [node]

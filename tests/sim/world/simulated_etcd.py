@@ -41,8 +41,9 @@ class Written:
 
 @dataclass(slots=True)
 class Watch:
-    """A watch on a key range, with its undelivered events. `is_silent` means that a firewall has dropped the connection's
-    state.
+    """A watch on a key range, with its undelivered events.
+
+    `is_silent` means that a firewall has dropped the connection's state.
     """
 
     begin: str
@@ -82,8 +83,7 @@ class SimulatedEtcd:
     def __init__(self, news: Callable[[], None] = lambda: None) -> None:
         """Create an empty etcd. `news` is called when a watch has an event or has ended.
 
-        `history_bytes` is the obsolete part of `file_bytes`. A compaction frees it, but only a defragmentation shrinks the
-        file.
+        `history_bytes` is the obsolete part of `file_bytes`. A compaction frees it, but only a defragmentation shrinks the file.
         """
         self._news = news
         self.store = Store()

@@ -4,8 +4,8 @@ Owns: the state of a small cloud and the replies to requests (openstack/openstac
 faults occur (`inject` adds one). The rules were measured on a real Neutron 29: writes replace whole lists, If-Match is
 supported, a duplicate address in a subnet returns 409, and a port has at most 10 pairs.
 
-WatchedCloud also checks each write by Standfast. The write must preserve what others wrote, and running resources must stay
-reachable.
+WatchedCloud also checks each write by Standfast. The write must preserve what others wrote, and running
+resources must stay reachable.
 """
 
 from __future__ import annotations
@@ -123,8 +123,9 @@ class FakeCloud:
         return ""
 
     def offered(self, port: str) -> list[str]:
-        """Return the address that DHCP offers the guest in each subnet. In text order, OVN picks the first and dnsmasq the
-        last.
+        """Return the address that DHCP offers the guest in each subnet.
+
+        OVN picks the first address in text order, and dnsmasq picks the last.
         """
         fixed = sorted(self.ports[port]["fixed_ips"], key=lambda one: str(one["ip_address"]), reverse=self.driver == "ovn")
         served = {subnet["id"] for subnet in self.subnets if subnet["enable_dhcp"]}
@@ -195,8 +196,9 @@ class FakeCloud:
         return None
 
     def _page(self, kind: str, query: Iterable[tuple[str, str]]) -> Json:
-        """Return one page, as neutron/api/api_common.py does. It starts after the item `marker`, and links to the next if
-        full.
+        """Return one page of a list, as neutron/api/api_common.py does.
+
+        The page starts after the item `marker`. A full page links to the next one.
         """
         reply = self._list(kind, tuple(pair for pair in query if pair[0] not in ("marker", "limit")))
         body, name, marker = reply.body or {}, kind.replace("-", "_"), dict(query).get("marker")

@@ -279,8 +279,7 @@ class World:
     def note_applied(self, node: int, applied: CibChangeProcessed) -> None:
         """Record that the node has applied a change.
 
-        A change counts as acknowledged once every member has applied it, in a quorate view in which all members have a
-        manager.
+        A change counts as acknowledged once every member has applied it, in a quorate view in which all members have a manager.
         """
         host = self.hosts[node]
         assert host.view is not None

@@ -267,8 +267,8 @@ def test_epoch_rises_on_merge_if_a_host_has_an_older_configuration_with_the_same
 ) -> None:
     """Nodes 1 and 2 raise the epoch without a change, because they had used one version for two different status sections.
 
-    Node 3 reaches the same epoch by a real change. Release 0.3.0 keeps that epoch on merge, and all members must compute the
-    same one.
+    Node 3 reaches the same epoch by a real change. Release 0.3.0 keeps that epoch on merge, and all members must
+    compute the same one.
     """
     world = started(7)
     world.merge_rules, world.is_of_one_release = announced, not announced

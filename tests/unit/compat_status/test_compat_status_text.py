@@ -1,8 +1,8 @@
 """Tests that the status output matches that of Pacemaker 2.1.5 for the same cluster.
 
-goldens/NAME.cib.xml is a CIB. NAME.xml and NAME.txt are the output of crm_mon 2.1.5 for it, and `%% VARIANT` starts each text.
-Each text is rendered twice. Rendering from Pacemaker's XML tests only the wording. Rendering from the CIB also tests the
-scheduler.
+goldens/NAME.cib.xml is a CIB. NAME.xml and NAME.txt are the output of crm_mon 2.1.5 for it, and `%% VARIANT` starts
+each text. Each text is rendered twice. Rendering from Pacemaker's XML tests only the wording. Rendering from the CIB
+also tests the scheduler.
 """
 
 from __future__ import annotations
@@ -106,8 +106,7 @@ def test_status_text_computed_from_a_cib_matches_pacemaker(name: str, variant: s
     assert render_status_text(status, VIEWS[variant]) == texts(name)[variant]
 
 
-# ---- extra output of a live cluster, and edge cases
-# --------------------------------------------------------------------------
+# ---- extra output of a live cluster, and edge cases ------------------------------------------------------------------------
 
 
 def small(**changes: Any) -> dict[str, Any]:

@@ -26,8 +26,7 @@ def device(name: str = "fence", **parameters: str) -> str:
 class FencedRig(Rig):
     """A rig whose fence agents answer from `replies`.
 
-    `replies` maps an action to (rc, stdout), or to None for an agent that hangs. A key "AGENT ACTION" applies to one agent
-    only.
+    `replies` maps an action to (rc, stdout), or to None for an agent that hangs. A key "AGENT ACTION" applies to one agent only.
     """
 
     def __init__(self, count: int = 2, metadata: bytes = METADATA) -> None:

@@ -1,4 +1,4 @@
-"""DesiredCloudStateTracker caches the absence of a cloud, and the cache must not change the updates that it sends."""
+"""Tests that caching the absence of a cloud does not change the updates that DesiredCloudStateTracker sends."""
 
 from __future__ import annotations
 

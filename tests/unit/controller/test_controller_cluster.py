@@ -599,8 +599,7 @@ def test_second_change_based_on_the_same_configuration_version_is_refused() -> N
 
 
 def test_node_that_joins_after_the_coordinator_election_is_not_recorded_as_offline(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The CIB agreement outlasts the grace period, so the first present manager claims the role while others are still
-    joining.
+    """Agreeing on the CIB outlasts the grace period, so the first manager becomes coordinator while others are still joining.
 
     Simulation seed 168 found that a healthy node was then recorded as offline, and stayed offline.
     """

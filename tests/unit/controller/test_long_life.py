@@ -39,8 +39,9 @@ class LivingCluster(Rig):
         self.configure("n1", "resources", DUMMY.replace('interval="10s"', 'interval="50s"'), "create")
 
     def confirm(self) -> None:
-        """Confirm only every 30 seconds. No address needs the confirmations here, and two a second would dominate the run
-        time.
+        """Confirm only every 30 seconds.
+
+        No address needs the confirmations here, and two a second would dominate the run time.
         """
         super().confirm()
         self.confirmed_us += 30 * SECOND

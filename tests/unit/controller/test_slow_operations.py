@@ -49,8 +49,9 @@ def test_failed_service_is_recovered_without_waiting_for_a_reconnect_to_a_dead_r
 
 @pytest.fixture
 def with_slow() -> Rig:
-    """Return a cluster in which the start of `slow` hangs until its timeout, `after` is ordered after `slow`, and `dummy`
-    runs.
+    """Return a cluster in which the start of `slow` hangs until its timeout.
+
+    The resource `after` is ordered after `slow`, and `dummy` is running.
     """
     rig = Rig()
     rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))

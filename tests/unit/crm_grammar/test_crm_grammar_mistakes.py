@@ -97,8 +97,9 @@ def test_random_text_never_crashes_the_parser(text: str) -> None:
 
 
 def only_refusals(text: str) -> None:
-    """Assert that loading the text either succeeds or raises Refused with a position, and that `show` of the result loads
-    again.
+    """Assert that loading the text either succeeds or raises Refused with a position.
+
+    If it succeeds, the output of `show` must load again.
     """
     before = configuration()
     reports: tuple[Report, ...] = ()

@@ -79,8 +79,9 @@ def test_replication_state_is_unknown_if_the_server_does_not_answer(output: str)
 
 
 def patroni_texts(monkeypatch: pytest.MonkeyPatch, leader: str, replica: str = "null", path: str = "/primary") -> list[str]:
-    """Return the problems that the readiness test finds for a Patroni health check. `leader` holds the local Patroni's
-    replies.
+    """Return the problems that the readiness test finds for a Patroni health check.
+
+    `leader` holds the local Patroni's replies.
     """
 
     def get_json(api, asked: str, kind: type):

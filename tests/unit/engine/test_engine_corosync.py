@@ -182,8 +182,7 @@ class World:
     def part(self, *rings: tuple[NodeId, ...]) -> None:
         """Split or merge the nodes into these rings.
 
-        Messages that are already ordered reach the whole old ring first. Messages that are not ordered yet wait for the new
-        ring.
+        Messages that are already ordered reach the whole old ring first. Messages that are not ordered yet wait for the new ring.
         """
         for ring in rings:
             self.ring_seq += 4
@@ -449,8 +448,9 @@ def test_manager_that_stays_down_is_announced_absent_and_rejoins_the_same_view()
 
 
 def test_restarted_manager_does_not_join_an_outdated_membership() -> None:
-    """A's manager is frozen while the ring splits and merges. Then B's manager exits, on a host that has changed rings
-    meanwhile.
+    """A's manager is frozen while the ring splits and merges.
+
+    Then B's manager exits, on a host that has changed rings meanwhile.
     """
     world = cluster()
     world.hosts[A].is_frozen = True
@@ -543,9 +543,7 @@ def test_view_change_after_quorum_loss_waits_until_votequorum_reports_the_vote_c
 
 
 def test_quorum_report_for_a_later_ring_does_not_make_an_earlier_view_quorate() -> None:
-    """A was isolated and stalled. It reads the quorum of the healed ring before it has installed the view in which it was
-    alone.
-    """
+    """A was isolated and stalled. It reads the healed ring's quorum before it installs the view in which it was alone."""
     world = cluster()
     host = world.hosts[A]
     world.part((A,), (B, C))

@@ -171,8 +171,9 @@ class World:
         return self.keys.get(key, (b"", 0))[1]
 
     def serve(self, host: Host) -> None:
-        """Process the host's next request and queue the reply. Sometimes lose the reply to a write, so that the client
-        retries.
+        """Process the host's next request and queue the reply.
+
+        Sometimes lose the reply to a write, so that the client retries.
         """
         ask, sent_us = host.asks.popleft()
         view_key = etcd_effects.view_key(PREFIX)

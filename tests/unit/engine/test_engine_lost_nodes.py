@@ -43,7 +43,7 @@ class Rig:
         self.watch.update_missing_nodes(now_us, (P, Q), [node for node in (P, Q) if node not in nodes])
 
     def told(self, now_us: int) -> list[NodesDeclaredLost]:
-        """Run the timers at `now_us`, and return the NodesDeclaredLost events that are sent to the manager."""
+        """Run the timers at `now_us`, and return the events that tell the manager which nodes are lost."""
         self.watch.run_timers(now_us, self.peers, self.output)
         out: list[NodesDeclaredLost] = []
         effects: list[EngineEffect] = self.output.drain()[0]

@@ -73,8 +73,9 @@ def test_flapping_link_is_logged_at_most_once_a_minute() -> None:
 
 
 def test_firewall_on_one_node_is_reported_on_both_sides() -> None:
-    """B drops incoming cluster traffic. The simulator drops pings along with datagrams, so B knows less than a real host
-    would.
+    """B drops incoming cluster traffic.
+
+    The simulator drops pings along with datagrams, so B knows less than a real host would.
     """
     world = World(3)
     world.network.cut(A, B, 0)

@@ -13,7 +13,7 @@ VIEW = ViewId(5, A)
 
 
 def test_messages_received_after_a_sequence_gap_do_not_trigger_another_retransmit_request() -> None:
-    """Each Fetch returns many entries. Fetching again for every one of them would flood the sender."""
+    """Each fetch request returns many entries. Fetching again for every one of them would flood the sender."""
     ordering, output = TotalOrderBroadcast(B, 1000), StepOutput()
     ordering.install(0, output, VIEW, (A, B))
     ordering.freeze_delivery()

@@ -1,5 +1,4 @@
-"""Tests of replay attacks: recorded datagrams are resent at any age, after restarts and key rotations, and from other
-addresses.
+"""Tests of replay attacks: datagrams are resent at any age, after restarts and key rotations, and from other addresses.
 
 Two simulated engines talk, and every datagram that arrives is recorded. The attacker then sends each one to its receiver
 again. This must not change the receiver's view, quorum or sessions.

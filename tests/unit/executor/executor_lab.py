@@ -66,8 +66,9 @@ class Lab:
         return effects
 
     def talk(self, script: str) -> str:
-        """Run the lines that begin with `>`, and return them with their effects below each. The result should equal the
-        script.
+        """Run the lines that begin with `>`, and return each line followed by its effects.
+
+        The result should equal the script.
         """
         written = []
         for line in script.strip().splitlines():

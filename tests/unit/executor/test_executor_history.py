@@ -1,6 +1,4 @@
-"""Tests that compare the operation history with that of Pacemaker 2.1.5, using recorded values and, if installed,
-crm_simulate.
-"""
+"""Compares the operation history with that of Pacemaker 2.1.5, using recorded values and, if installed, crm_simulate."""
 
 from __future__ import annotations
 

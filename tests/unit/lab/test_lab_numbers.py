@@ -67,8 +67,9 @@ def test_client_probe_lists_the_answering_hosts_in_order_without_consecutive_rep
 
 @pytest.mark.usefixtures("without_processes")
 def test_client_probe_does_not_count_a_delayed_reply_from_the_old_host_as_a_switch_back() -> None:
-    """The request reached host a before the fault at 1.0. The reply came after the link was restored, between two replies of
-    b.
+    """The request reached host a before the fault at 1.0.
+
+    The reply came after the link was restored, between two replies of host b.
     """
     probe = probe_of((0.9, "a"), (1.5, "b"))
     probe._answers += [Answered(2.0, 0.95, "a"), Answered(2.1, 2.1, "b")]

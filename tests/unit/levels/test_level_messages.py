@@ -1,6 +1,4 @@
-"""Tests that messages recorded from an earlier release can be decoded, and are encoded again in a form which that release
-reads.
-"""
+"""Tests that messages recorded from an earlier release can be decoded, and encoded again in a form which it can read."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Tests that files stored by earlier releases are still read completely. Each folder is named after the release that wrote its
-files.
+"""Tests that files stored by earlier releases are still read completely.
+
+Each folder is named after the release that wrote its files.
 """
 
 from __future__ import annotations

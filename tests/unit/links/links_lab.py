@@ -123,8 +123,8 @@ BOOKKEEPING = frozenset({"_rejections", "handshake_rate", "hello_us", "settled_u
 def snapshot(value: object, skip: frozenset[str] = BOOKKEEPING) -> object:
     """Return the state of a Links object as plain, comparable values.
 
-    Fields in `skip`, which only serve error reports and flood protection, are left out. Opaque objects are represented by
-    their id.
+    Fields in `skip`, which only serve error reports and flood protection, are left out. Opaque objects are
+    represented by their id.
     """
     if isinstance(value, dict):
         return tuple((snapshot(k), snapshot(v)) for k, v in value.items())

@@ -328,9 +328,7 @@ class Side:
 
 
 class Model:
-    """Two nodes and a simulated Neutron. Requests may be delayed or lost, but never duplicated. Replies may be delayed or lost
-    too.
-    """
+    """Two nodes and a simulated Neutron. Requests and replies may be delayed or lost. Requests are never duplicated."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -350,8 +348,9 @@ class Model:
         self.wire.append((self.now_us + delay_us, self.serial, kind, what))
 
     def delay_us(self, method: str = "") -> int:
-        """Return a random network delay. Most are short, but half of the DELETE requests and a tenth of the other messages are
-        very late.
+        """Return a random network delay.
+
+        Most delays are short, but half of the DELETE requests and a tenth of the other messages are very late.
         """
         if self.chance.random() < (0.5 if method == "DELETE" else 0.1):
             return int(self.chance.uniform(0.5, 12) * US_PER_S)
@@ -365,8 +364,9 @@ class Model:
     # ---- membership, with the guarantees of engine/embedded/membership_lease.py --------------------------------------
 
     def join(self) -> None:
-        """Reunite the nodes. Both agree to the common view and stop renewing their leases alone, then each installs it after a
-        delay.
+        """Reunite the nodes.
+
+        Both agree to the common view and stop renewing their leases alone. Each then installs the view after a delay.
         """
         if not self.is_cut or any(side.is_dead or not self.runs(side) for side in self.sides):
             return

@@ -1,6 +1,4 @@
-"""Tests on random event sequences that the addresses of running resources stay allowed, and that foreign settings are
-preserved.
-"""
+"""Tests on random event sequences that running resources keep their allowed addresses, and foreign settings are kept."""
 
 from __future__ import annotations
 

@@ -26,8 +26,9 @@ NODE = "5e5c0f3a-1111-4222-8333-944444444444"
 
 
 class Nova:
-    """A fake Nova with one server and one port. The actions in `obeys` complete after two polls. Others are accepted but never
-    finish.
+    """A fake Nova with one server and one port.
+
+    The actions in `obeys` complete after two polls. Other actions are accepted but never finish.
     """
 
     def __init__(self, *obeys: str) -> None:
@@ -151,8 +152,9 @@ def test_fencing_failure_names_a_dead_hypervisor_as_the_cause() -> None:
 
 
 def test_second_fencing_attempt_waits_for_the_stop_that_the_first_one_requested() -> None:
-    """Nova answers 409 while it gives the guest 60 s to shut down. The guest is still running, so its ports must stay
-    disabled.
+    """Nova answers 409 while it gives the guest 60 s to shut down.
+
+    The guest is still running, so its ports must stay disabled.
     """
     nova = Nova("os-stop")
     assert run(nova, ServerFenceRequest("off", NODE, stop_ms=0)).rc == 1, "killed by stonith-timeout, say"

@@ -1,5 +1,6 @@
-"""Tests the reconciler against other users of the cloud, who reserve or use addresses, toggle port security, or exhaust
-quotas.
+"""Tests the reconciler against other users of the cloud.
+
+Those users reserve or use addresses, toggle port security, or exhaust quotas.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
 
 def test_address_pair_is_added_once_port_security_is_switched_back_on() -> None:
-    """Port security is switched off between the read and the write. The write is refused, and not retried until the port
-    changes.
+    """Port security is switched off between the read and the write.
+
+    The write is refused, and is not retried until the port changes.
     """
     rig = Rig()
     port = rig.cloud.ports[rig.nodes["a"]]

@@ -103,8 +103,9 @@ class Neutron:
         self.cloud.set_pairs(own, *ips)
 
     def command_line(self, name: str, ip: str) -> None:
-        """Act like `openstack port set --allowed-address`: read the list now, and write it back later with `ip` added and no
-        If-Match.
+        """Act like `openstack port set --allowed-address`.
+
+        Read the list now, and write it back later with `ip` added and without If-Match.
         """
         own = self.ports[name]
         read = self.cloud.pairs(own)
@@ -213,8 +214,9 @@ def test_allowed_address_pairs_converge_even_if_neutron_ignores_if_match(seed: i
 
 
 def races(seed: int, *, has_gap: bool) -> Neutron:
-    """Return a model after about forty seconds of writes by both clusters, Terraform and the CLI, at times that `seed`
-    determines.
+    """Return a model after about forty seconds of writes by both clusters, Terraform and the CLI.
+
+    `seed` determines the times of the writes.
     """
     model = begun(seed, has_gap=has_gap)
     for number in range(20):

@@ -80,8 +80,7 @@ def test_all_nodes_of_a_partition_become_quorate_if_one_of_them_is(
 ) -> None:
     """The nodes agree after the next view with the same members.
 
-    This does not hold with last_man_standing. As in Corosync, a node that changes partition keeps its lowered quorum
-    threshold.
+    This does not hold with last_man_standing. As in Corosync, a node that changes partition keeps its lowered quorum threshold.
     """
     rules = QuorumSettings(wait_for_all=wait_for_all, expected_votes_tracking=tracking)
     cluster = Cluster(dict(enumerate(votes, 1)), rules)

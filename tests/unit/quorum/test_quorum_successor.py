@@ -1,6 +1,4 @@
-"""Tests that an engine restarted after a crash skips wait_for_all while the crashed engine's quorate membership is still
-valid.
-"""
+"""Tests that an engine skips wait_for_all after a crash, as long as its earlier quorate membership is still valid."""
 
 from __future__ import annotations
 

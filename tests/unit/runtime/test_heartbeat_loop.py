@@ -1,6 +1,4 @@
-"""Tests that the direct readers and the direct timer of the engine's event loop behave like ordinary asyncio readers and
-timers.
-"""
+"""Tests that the direct readers and the direct timer of the engine's event loop behave like those of asyncio."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Tests alert agents as real processes: their environment, their exit status, and mail and webhook delivery to loopback
-servers.
+"""Tests alert agents as real processes: their environment, their exit status, and mail and webhook delivery.
+
+Mail and webhooks go to servers on the loopback interface.
 """
 
 from __future__ import annotations

@@ -80,9 +80,7 @@ def test_log_line_is_written_later_if_the_writer_thread_cannot_be_started(
 
 
 def test_log_line_is_not_duplicated_in_the_systemd_journal(tmp_path: Path) -> None:
-    """Under systemd, both stderr and syslog go to the journal. So a line is written to stderr only if syslog does not accept
-    it.
-    """
+    """Under systemd, both stderr and syslog go to the journal. So stderr gets a line only if syslog does not accept it."""
     rig = Rig(tmp_path, "timestamp: off")
     status = os.fstat(rig.err_fd)
     output = LogOutput(

@@ -17,7 +17,7 @@ PROBE = RunAgent(1, ("/agent", "monitor"), (("OCF_RESKEY_password", "lrm://"),),
 
 
 def pair(top, log):
-    """Return the SecretSynchronizer of two nodes that have just met."""
+    """Return the secret synchronizers of two nodes that have just met."""
 
     def member(node):
         def broadcast(request):

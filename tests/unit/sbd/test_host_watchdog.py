@@ -77,8 +77,9 @@ def test_vanished_watchdog_is_rearmed_when_it_reappears(tmp_path: Path) -> None:
 def test_watchdog_is_fed_through_the_old_descriptor_if_reopening_it_fails_with_ebusy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One write fails with EIO, as on a management board. Reopening fails because the watcher itself still has the device
-    open.
+    """One write fails with EIO, as on a management board.
+
+    Reopening fails because the watcher itself still has the device open.
     """
     driver = Driver(tmp_path)
     device = driver.device()

@@ -149,8 +149,9 @@ def test_invalid_sbd_command_exits_with_an_error_message(line: str, code: int, s
 def test_booting_host_waits_for_an_sbd_disk_that_appears_late(
     disk: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """After a power failure, storage takes minutes to start and hosts only seconds. A watcher started long after boot gives up
-    instead.
+    """After a power failure, storage takes minutes to start and hosts only seconds.
+
+    A watcher that is started long after boot gives up instead of waiting.
     """
     late = disk.with_name("late")
     settings = SbdSettings(devices=(str(late),), disk_wait_s=0)

@@ -17,8 +17,9 @@ STATEFUL = '<primitive id="{0}" class="ocf" provider="pacemaker" type="Stateful"
 
 
 def cib(resources: str, constraints: str = "", *, running: dict[str, str], value: str = f"{CALM_S}/7", gone: str = "") -> str:
-    """Return a CIB in which node1 has just rejoined. `running` maps resources to their nodes, and `gone` names an offline
-    node.
+    """Return a CIB in which node1 has just rejoined.
+
+    `running` maps resources to their nodes, and `gone` names an offline node.
     """
 
     def state(number: int) -> str:

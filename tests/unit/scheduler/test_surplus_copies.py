@@ -199,8 +199,7 @@ def test_dependents_of_a_duplicate_primary_stop_before_it_is_demoted() -> None:
 def test_demoted_duplicate_primary_is_still_stopped_after_replanning() -> None:
     """The scheduler plans again because the demotion changed the promotion score.
 
-    An instance that was demoted before the other instance was promoted has been notified of the promotion, so it need not
-    stop.
+    An instance that was demoted before the other instance was promoted has been notified of the promotion, so it need not stop.
     """
     assert stops(both_promoted({}, demoted_on="n1", demoted_s=6)) == ["db_stop_0 n1"]
     assert both_promoted({}, demoted_on="n1", demoted_s=4) is None

@@ -17,8 +17,9 @@ SERVICE = (
 
 
 def manager() -> FakeManager:
-    """Return a fake manager whose CIB was merged after a partition. The two sides set the parameter `fake` of `web` to
-    different values.
+    """Return a fake manager whose CIB was merged after a partition.
+
+    The two sides set the parameter `fake` of `web` to different values.
     """
     empty = FakeManager().cib.xml().decode()
     before, here, there = (

@@ -19,8 +19,9 @@ CIB = (Path(__file__).parents[1] / "tools" / "three_nodes.xml").read_text()
 
 @pytest.fixture(autouse=True)
 def kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Save three scheduler inputs, and return their directory. In the second, the cluster is renamed. In the third, db1 is
-    also offline.
+    """Save three scheduler inputs, and return their directory.
+
+    In the second input, the cluster is renamed. In the third, db1 is also offline.
     """
     folder = tmp_path / "pengine"
     folder.mkdir()

@@ -306,8 +306,9 @@ EVENTS = [
 
 
 def both(words: list[str]) -> tuple[str, str]:
-    """Return the output of Pacemaker's and of Standfast's crm_simulate, with the known differences between Pacemaker 2.1.5 and
-    3.x masked.
+    """Return the output of Pacemaker's and of Standfast's crm_simulate.
+
+    The known differences between Pacemaker 2.1.5 and 3.x are masked.
     """
     if not ORIGINAL:
         pytest.skip("no crm_simulate is installed to compare with")
