@@ -8,7 +8,9 @@ SERVICE = b"""#!/bin/sh
 pid=/run/counted.pid
 runs() { [ -s $pid ] && kill -0 "$(cat $pid)" 2>/dev/null; }
 case $1 in
-start) runs || sh -c 'echo $$ >> /run/counted.starts; echo $$ > /run/counted.pid; exec sleep 3600' >/dev/null 2>&1 & sleep 0.1 ;;
+start)
+  runs || sh -c 'echo $$ >> /run/counted.starts; echo $$ > /run/counted.pid; exec sleep 3600' >/dev/null 2>&1 &
+  until runs; do sleep 0.02; done ;; # The first monitor follows at once, and must find the pid file.
 stop) runs && kill "$(cat $pid)"; rm -f $pid ;;
 status) runs || exit 3 ;;
 esac

@@ -43,9 +43,20 @@ def links_of(cluster: RecordedCluster, name: str) -> dict[int, dict[str, bool]]:
     return shown
 
 
-def dead(cluster: RecordedCluster, name: str) -> list[int]:
-    """Return the links on which the host `name` is connected to no peer."""
-    return [link for link, peers in links_of(cluster, name).items() if peers and not any(peers.values())]
+def are_only_these_links_down(cluster: RecordedCluster, links: list[int]) -> bool:
+    """Return True if every host shows `links` as disconnected between n1 and its peers, and all else as connected.
+
+    Each host notices on its own that a link has failed or recovered, so all hosts are asked.
+    """
+    for name in cluster.names:
+        peers = [peer for peer in cluster.names if peer != name]
+        expected = {
+            link: {peer.removeprefix("n"): link not in links or HURT not in (name, peer) for peer in peers}
+            for link in range(LINKS)
+        }
+        if links_of(cluster, name) != expected:
+            return False
+    return True
 
 
 def turns(cluster: RecordedCluster) -> int:
@@ -58,10 +69,7 @@ def cut(cluster: RecordedCluster, links: list[int]) -> None:
     """Cut `links` on n1. Assert that both ends show them as disconnected, and that a message still reaches every node."""
     for link in links:
         cluster.lab.cut_link(HURT, link)
-    cluster.wait(f"links {links} are shown dead", lambda: dead(cluster, HURT) == links, 15)
-    others = links_of(cluster, "n2")
-    assert [link for link, peers in others.items() if not peers["1"]] == links, others
-    assert all(peers["3"] for peers in others.values()), others
+    cluster.wait(f"links {links} are shown dead", lambda: are_only_these_links_down(cluster, links), 15)
     text = f"without {links}"
     cluster.clients[HURT].say(text)
     cluster.wait(text, lambda: all(text.encode() in c.life.delivered() for c in cluster.clients.values()), 10)
@@ -70,12 +78,11 @@ def cut(cluster: RecordedCluster, links: list[int]) -> None:
 def heal(cluster: RecordedCluster, links: list[int]) -> None:
     for link in links:
         cluster.lab.cut_link(HURT, link, healed=True)
-    cluster.wait(f"links {links} are back", lambda: not dead(cluster, HURT) and not dead(cluster, "n2"), 20)
+    cluster.wait(f"links {links} are back", lambda: are_only_these_links_down(cluster, []), 20)
 
 
 def test_view_stays_the_same_while_redundant_links_fail_and_recover(opened: RecordedCluster) -> None:
-    opened.wait("all links are up", lambda: [len(links_of(opened, n)) for n in opened.names] == [LINKS] * 3, 20)
-    opened.wait("nobody is deaf", lambda: not any(dead(opened, name) for name in opened.names), 20)
+    opened.wait("all links are up", lambda: are_only_these_links_down(opened, []), 20)
     before = turns(opened)
     for link in range(LINKS):
         cut(opened, [link])

@@ -39,8 +39,9 @@ def restart_networking(host: Host) -> None:
 def test_address_stays_served_when_networking_restarts_on_each_node(lab: Lab) -> None:
     hosts = list(lab.hosts.values())
     hosts[0].type(f"crm configure primitive web-ip IPaddr2 params ip={ADDRESS} op monitor interval=10s")
-    wait_until("one holds it", lambda: len(lab.holders(ADDRESS)) == 1, 20)
-    first = lab.hosts[lab.holders(ADDRESS)[0]]
+    hosts[0].type("crm_resource --wait --timeout 20")
+    (name,) = lab.holders(ADDRESS)
+    first = lab.hosts[name]
     (second,) = (host for host in hosts if host is not first)
     for holder, other in ((first, second), (second, first)):
         restart_networking(holder)

@@ -11,19 +11,18 @@ from standfast.lab import lab_network
 
 pytestmark = pytest.mark.live
 
-# Each step changes the answer, so `say` polls until the answer differs from the previous one.
-# The kernel queues carrier changes, so it may report a lost carrier a moment late.
+# The kernel queues carrier changes and reports them later, one interface at a time. `flagged` waits for such a report.
 SCRIPT = """
-ask() {{ {python} -c 'from standfast.runtime.engine.reachable_hosts import isolation_reason
+say() {{ {python} -c 'from standfast.runtime.engine.reachable_hosts import isolation_reason
 print(isolation_reason() or "reaches others")'; }}
-say() {{ for try in {{1..50}}; do now=$(ask); [ "$now" = "$before" ] || break; done; before=$now; echo "$now"; }}
+flagged() {{ for name in "${{@:2}}"; do until ip link show $name | grep -q "$1"; do sleep 0.02; done; done; }}
 say
 ip link add eth0 type veth peer name far; ip link add eth1 type veth peer name other; ip link add dummy0 type dummy
-ip addr add 192.0.2.7/24 dev dummy0; ip link set dummy0 up; ip link set eth0 up; say
-ip link set far up; say
+ip addr add 192.0.2.7/24 dev dummy0; ip link set dummy0 up; ip link set eth0 up; flagged NO-CARRIER eth0; say
+ip link set far up; flagged "state UP" eth0 far; say
 ip addr add 192.0.2.1/24 dev eth0; say
-ip link set far down; ip link set eth1 up; ip addr add 2001:db8::1/64 dev eth1 nodad; say
-ip link set other up; say
+ip link set far down; ip link set eth1 up; ip addr add 2001:db8::1/64 dev eth1 nodad; flagged NO-CARRIER eth0 eth1; say
+ip link set other up; flagged "state UP" eth1; say
 """
 
 
@@ -31,7 +30,7 @@ def test_host_counts_as_isolated_only_if_no_interface_can_reach_another_host() -
     if not lab_network.is_possible():
         pytest.skip("needs network namespaces")
     command = ["unshare", "-n", "bash", "-c", SCRIPT.format(python=sys.executable)]
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()
+    said = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout.splitlines()
     off = "eth1 is off, other is off"
     assert [set(line.split(", ")) for line in said] == [
         {"it has no network interface"},

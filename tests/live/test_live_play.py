@@ -51,16 +51,17 @@ def test_lab_precompiles_python_modules_so_that_its_hosts_need_not() -> None:
 
 @pytest.mark.thorough
 def test_practice_cluster_accepts_commands_and_faults_from_another_terminal(player: Player) -> None:
-    assert "Started test-node-1" in player.type("on", "1", "crm status")[1]
+    assert "Started test-node-1" in player.type("on", "1", "crm_resource --wait --timeout 30 && crm status")[1]
     assert player.type("on", "test-node-2", "hostname")[1] == "test-node-2\n"
     assert player.type("on", "1", "exit 7")[0] == 7
     assert player.type("cut", "1")[0] == 0
     player.wait("the other host serves", lambda: "Started test-node-2" in player.type("on", "2", "crm_mon -1")[1], BACK_S)
     player.type("heal")
     player.wait("both are back", lambda: "[ test-node-1 test-node-2 ]" in player.type("on", "1", "crm_mon -1")[1], BACK_S)
-    assert "Started test-node-2" in player.type("on", "1", "crm_mon -1")[1], "it stays where it served"
+    settled = player.type("on", "1", "crm_resource --wait --timeout 30 && crm_mon -1")[1]
+    assert "Started test-node-2" in settled, "it stays where it served"
     player.type("kill", "2")
-    assert "sf-manager" not in player.type("on", "2", "ps -eo comm")[1]
+    player.wait("the killed manager is gone", lambda: "sf-manager" not in player.type("on", "2", "ps -eo comm")[1], 10)
     player.type("heal")
     player.wait("both are back", lambda: "[ test-node-1 test-node-2 ]" in player.type("on", "1", "crm_mon -1")[1], BACK_S)
     assert player.type("on", "2", "crm cluster stop")[0] == 0
@@ -117,10 +118,11 @@ def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Pa
 @pytest.mark.slow
 def test_ending_the_practice_cluster_kills_commands_running_on_its_client_host(tmp_path: Path) -> None:
     player = Player(tmp_path / "play")
-    command = [sys.executable, "-m", "standfast.tools.play", "on", "client", "sleep 60; true"]
+    sleep = f"sleep 60.{os.getpid()}"  # The client sees all processes of this machine, including those of other tests.
+    command = [sys.executable, "-m", "standfast.tools.play", "on", "client", f"{sleep}; true"]
     with subprocess.Popen(command, env=player.environment) as typed:
         try:
-            player.wait("it runs", lambda: "sleep 60" in player.type("on", "client", "ps -eo args | grep '^sleep 60$'")[1], 10)
+            player.wait("it runs", lambda: sleep in player.type("on", "client", "ps -eo args")[1].splitlines(), 10)
             assert player.type("end")[0] == 0
             assert typed.wait(10) != 0, "it did not end by itself"
         finally:

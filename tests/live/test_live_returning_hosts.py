@@ -41,9 +41,11 @@ def serve(lab: Lab) -> tuple[Host, Host]:
     stack.boot()
     stack.configure()
     hosts = list(lab.hosts.values())
-    hosts[0].type("crm configure primitive db ocf:heartbeat:Dummy op monitor interval=10s")
-    hosts[0].type("crm configure group served ha-vip db")
-    wait_until("the group runs", lambda: any(map(started_at, hosts)) and lab.holders(), 30, 0.2)
+    # This is one change, because a service that is not yet in the group starts on the other host, and then has to move.
+    group = "primitive db ocf:heartbeat:Dummy op monitor interval=10s\ngroup served ha-vip db\n"
+    hosts[0].type("crm configure load update -", stdin=group)
+    wait_until("the group runs", lambda: any(started_at(host) and host.holds() for host in hosts), 30, 0.2)
+    hosts[0].type("crm_resource --wait --timeout 30")  # Both hosts must know the result of the start before they are parted.
     return (hosts[0], hosts[1]) if hosts[0].holds() else (hosts[1], hosts[0])
 
 
@@ -99,9 +101,10 @@ def test_cluster_starts_a_failover_ip_that_keepalived_holds_only_after_keepalive
         pytest.skip(missing)
     pair = Keepalived(lab)
     pair.prepare()
-    pair.boot()
-    wait_until("keepalived serves", lambda: len(lab.holders()) == 1, 20)
-    (backup,) = (host for host in lab.hosts.values() if host.name not in lab.holders())
+    master, backup = lab.hosts.values()
+    pair.boot_host(master)  # If both started at once, both could take the address for a moment.
+    wait_until("keepalived serves", master.holds, 20)
+    pair.boot_host(backup)
     backup.path = path_of_commands()
     said = backup.type(f"crm cluster init --vip {lab_network.VIP}/24 --yes 2>&1", check=False)
     assert "is configured, but not up" in said

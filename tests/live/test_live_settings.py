@@ -155,8 +155,8 @@ def test_health_check_sets_its_attribute_and_does_not_fail_on_the_http_status_li
     with new_lab("one") as lab:
         host = start_cluster(lab)
         serve_files(lab, host)
-        for name, more in (("plain", ""), ("replica", "elsewhere=404")):
-            parameters = f"check=http://127.0.0.1:8080/{name}-page name={name}-verdict {more}"
+        for name, more in (("plain", ""), ("replica", "elsewhere=404")):  # A check that times out is shown as failed.
+            parameters = f"check=http://127.0.0.1:8080/{name}-page name={name}-verdict timeout=15s {more}"
             host.type(f"crm configure primitive {name} ocf:standfast:check params {parameters} op monitor interval=1s")
 
         def verdicts() -> list[str]:

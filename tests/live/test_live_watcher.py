@@ -159,6 +159,7 @@ def test_missing_watchdog_device_is_armed_once_it_reappears(watched: Watched, di
 
 def test_frozen_watcher_stops_feeding_the_watchdog_and_leaves_it_armed(watched: Watched, disk: Path) -> None:
     watched.watch(disk, "-P -P")
+    wait_until("it is fed", lambda: watched.watchdog.fed_s, 10)
     watched.host.type("kill -STOP $(cat /run/n1.pid)")
     wait_until("the watchdog has not been fed for its timeout", lambda: watched.watchdog.longest_gap_s() > 3, 10, 0.1)
     assert not watched.watchdog.is_disarmed
@@ -167,8 +168,10 @@ def test_frozen_watcher_stops_feeding_the_watchdog_and_leaves_it_armed(watched: 
 def test_clean_watcher_exit_disarms_the_watchdog(watched: Watched, disk: Path) -> None:
     watched.watch(disk, "-P -P")
     watched.host.type(f"sbd -d {disk} message n1 exit")
-    wait_until("it has ended", lambda: not watched.is_up(), 5, 0.1)
-    assert watched.watchdog.is_disarmed
+    # A thread of this process reads the fake watchdog, and may do so only after the watcher has ended.
+    wait_until(
+        "it has ended, and has disarmed the watchdog", lambda: not watched.is_up() and watched.watchdog.is_disarmed, 5, 0.1
+    )
     assert watched.host.run(["test", "-e", "/run/n1.pid"], check=False).returncode == 1
 
 
