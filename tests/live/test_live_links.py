@@ -1,7 +1,7 @@
 """Three hosts share eight networks. Each network fails and recovers in turn, and then seven fail at once.
 
-The membership view must not change, `corosync-cfgtool` must show the dead links, and messages must arrive over the remaining
-links.
+The membership view must not change, `corosync-cfgtool` must show the dead links, and messages must arrive
+over the remaining links.
 """
 
 from __future__ import annotations

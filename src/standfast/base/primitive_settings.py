@@ -61,9 +61,10 @@ def fencing_devices(root: Element) -> list[Element]:
 
 
 def merge_attribute_sets(sets: Iterable[Element], first_id: str = "") -> dict[str, str]:
-    """Merge the name-value pairs of several attribute sets with the scheduler's precedence (`nvpairs` in scheduler/rules.py).
+    """Merge the name-value pairs of several attribute sets with the scheduler's precedence.
 
-    The set with the id `first_id` wins, then the set with the highest score. Among equal scores, the last set wins.
+    The set with the id `first_id` wins, then the set with the highest score. Among equal scores, the last set wins. The
+    scheduler's own implementation is `collect_nvpairs` in scheduler/rules.py.
     """
     ordered = list(sets)
     if len(ordered) > 1:

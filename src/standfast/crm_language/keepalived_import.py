@@ -546,8 +546,8 @@ def convert_to_crm(
 ) -> str:
     """Return the crm statements for the hosts' keepalived configurations, followed by remarks as comments.
 
-    `scripts` maps check commands to the contents of their local script files. `notify_agent` is the path of
-    standfast-alert-notify.
+    - `scripts` maps check commands to the contents of their local script files.
+    - `notify_agent` is the path of standfast-alert-notify.
     """
     return "\n".join([*_KeepalivedConverter(hosts, scripts, notify_agent).lines(), ""])
 

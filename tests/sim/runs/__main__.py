@@ -1,4 +1,4 @@
-"""`./run sim`: seeds in a row or side by side, one failure shrunk and drawn, a scenario run.
+"""`./run sim`: simulate clusters from random seeds, reduce a failing seed to its cause, or play a plan from a file.
 
 ./run sim --seeds 100                     whole nodes; --engine: engines alone, with a heavier load of messages
 ./run sim --seeds 300 --nodes 2           of these seeds only those with two hosts

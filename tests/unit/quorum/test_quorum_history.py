@@ -125,8 +125,9 @@ def quorate_views(cluster: Cluster, views: dict[NodeId, tuple[int, tuple[NodeId,
 def test_random_membership_changes_never_leave_two_quorate_partitions(
     nodes: int, settings: QuorumSettings, restarts: bool
 ) -> None:
-    """Random subsets of nodes form views. The other nodes stay in their old views, and some members
-    miss the InstallView message.
+    """Random subsets of nodes form views.
+
+    The other nodes stay in their old views, and some members miss the message that installs the new view.
     """
     for seed in range(150):
         chance = random.Random(seed)

@@ -29,8 +29,8 @@ CONFIGURED_TIMEOUT_MS_MAX = 3_600_000
 FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL = 4
 """The first version of the cluster protocol in which a silent peer is tolerated for at least the configured `token` timeout.
 
-From this version on, members also tell each other in each view change how long to wait for lost nodes (see
-ViewAndLostNodeHistory).
+From this version on, members also tell each other how long to wait for lost nodes. They do so in each view change,
+with a ViewAndLostNodeHistory record.
 """
 
 SERVICE_STOP_ALLOWANCE_US = 500 * US_PER_MS

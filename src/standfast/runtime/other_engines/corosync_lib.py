@@ -347,8 +347,9 @@ class Connection:
         return asked
 
     def multicast(self, data: bytes) -> bool:
-        """Multicast to the group. Return False if flow control requires a retry. Raise DaemonCallFailed if
-        the daemon has gone.
+        """Multicast to the group. Return False if flow control requires a retry.
+
+        Raise DaemonCallFailed if the daemon has gone.
         """
         ffi = self._ffi
         buffer = ffi.from_buffer(data)

@@ -1,8 +1,8 @@
 """Checks before a commit whether it would stop running resources, by deleting them or by banning them from every node.
 
-The cluster stops a running resource that was removed from the configuration. If the resource is in maintenance, it stops once
-it is managed again.
-Renaming a resource stops it too, because its old id disappears. Only a failover IP keeps running under its new name.
+The cluster stops a running resource that was removed from the configuration. If the resource is in maintenance, it stops
+once it is managed again. Renaming a resource stops it too, because its old id disappears. Only a failover IP keeps running
+under its new name.
 
 crm_language/configuration_edit.py decides which deletions are refused, and scheduler/rules.py evaluates rules.
 """
