@@ -431,30 +431,27 @@ class ClusterInvariants:
             self._one_coordinator(machine)
 
     def _agreed(self, machine: CheckedHost) -> None:
-        """Check S5 after the managers have agreed on the CIB again: it must contain every acknowledged change."""
+        """Check S5 after the managers have agreed on the CIB again: it must contain every change acknowledged before it.
+
+        A manager that was paused may finish an agreement long after its engine and the other nodes have left that view. The
+        agreement is therefore judged by the view and the quorum that the manager has read.
+        """
         assert machine.node is not None
         self.counts.agreements += 1
         controller = machine.node.controller
-        life = self._world.checks.lives.get(machine.id)
-        if life is None or life.view is None or life.quorum is None or not life.quorum.quorate or self._world.goes_on_alone:
+        quorum = controller.managers.quorum
+        if quorum is None or not quorum.quorate or self._world.goes_on_alone:
             return  # Both sides of a partition may continue, and give their changes the same version numbers.
         if not controller.has_enough_managers_for_cib_changes:
             return  # Too few managers to have every change. Their CIB is replaced when the others are back.
 
-        others = self._world.checks.lives.values()
-        quorate = [
-            other.view.id for other in others if other.view is not None and other.quorum is not None and other.quorum.quorate
-        ]
-        if max(quorate) > life.view.id:
-            return  # This node was paused and is reading old messages. It is about to learn of the others' newer view.
-
+        here = self._read_to[machine.id]
         version, digest = controller.cib.version, controller.cib.digest()
-        first = self._digests.setdefault((life.view.id, version), digest)
+        first = self._digests.setdefault((here[0], version), digest)
         self._must(first == digest or self.is_forgiving_disks, machine, f"S5: version {version} is another document here")
         if self._acknowledged and not self.is_forgiving_disks:
             there = _mark_names(controller.cib)
             self.counts.looked_for += 1
-            here = self._read_to[machine.id]
             lost = [name for name, place in self._acknowledged.items() if name not in there and not _is_yet_to_come(place, here)]
             managers = {node for node in controller.managers.members if self._world.machines[node].node is not None}
             lost = [name for name in lost if managers & self._remaining_copies.get(name, managers)]
@@ -652,9 +649,10 @@ def _mark_names_on_disk(machine: CheckedHost) -> set[str]:
 
 
 def _is_yet_to_come(acknowledged: Place, here: Place) -> bool:
-    """Return True if a change was acknowledged later in the same view than the position `here`.
+    """Return True if a change was acknowledged after the position `here`, in the same view or in a later one.
 
     A host that reads its messages late first agrees on the CIB with which the view began, and reads the changes afterwards.
-    The next agreement must contain the change.
+    A host that was paused may finish the agreement of a view that the others have left, and cannot know what they did next.
+    Every agreement after the change must contain it.
     """
-    return acknowledged[0] == here[0] and acknowledged[1] > here[1]
+    return acknowledged > here
