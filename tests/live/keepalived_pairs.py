@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import re
 import signal
 import subprocess
 import sys
@@ -102,17 +102,42 @@ class Pair:
     def other(self, host: Host) -> Host:
         return next(each for each in self.hosts if each is not host)
 
-    def holder(self, address: str = VIP) -> Host:
-        """Wait until exactly one host has the address, and return that host."""
-        wait_until(f"one host has {address}", lambda: len(self.lab.holders(address)) == 1, 60, 0.1)
-        return self.lab.hosts[self.lab.holders(address)[0]]
+    def keepalived_log(self, host: Host) -> Path:
+        """Return the file that receives the output of the host's latest keepalived."""
+        return self.lab.folder / f"{host.name}-keepalived.out"
 
     def run_keepalived(self, host: Host) -> None:
-        host.start(["keepalived", "-n", "-l", "-D", "-P"], self.lab.folder / f"{host.name}-keepalived.out")
+        self.keepalived_log(host).unlink(missing_ok=True)
+        host.start(["keepalived", "-n", "-l", "-D", "-P"], self.keepalived_log(host))
+
+    def run_master_then_backup(self) -> tuple[Host, Host]:
+        """Start keepalived on both hosts, wait until the pair is stable, and return the MASTER and the BACKUP.
+
+        The first host must have the higher priority, as in `usual_file`. Every keepalived starts as BACKUP, and a priority
+        that is higher by one shortens its wait by only 4 ms. If both started together, the second host could therefore hold
+        the address for a moment.
+        """
+        master, backup = self.hosts
+        self.run_keepalived(master)
+        self._wait_for_vrrp_state(master, "MASTER")
+        self.run_keepalived(backup)
+        self._wait_for_vrrp_state(backup, "BACKUP")
+        wait_until(f"only {master.name} has the address", lambda: self.lab.holders() == [master.name], 20, 0.1)
+        return master, backup
+
+    def _wait_for_vrrp_state(self, host: Host, state: str) -> None:
+        def is_in_state() -> bool:
+            return re.findall(r"Entering (\w+) STATE", self.keepalived_log(host).read_text())[-1:] == [state]
+
+        wait_until(f"keepalived on {host.name} is {state}", is_in_state, 20, 0.1)
+
+    def signal_keepalived(self, host: Host, sign: signal.Signals) -> None:
+        """Send a signal to keepalived's main process. Its child has the same name, and a lower pid if the pids wrap around."""
+        host.type(f"kill -{sign.value} $(cat /run/keepalived.pid)")
 
     def end_keepalived(self, host: Host) -> None:
         """Stop keepalived as systemd does, by sending SIGTERM to its main process."""
-        os.kill(host.named("keepalived")[0], signal.SIGTERM)
+        self.signal_keepalived(host, signal.SIGTERM)
         wait_until("keepalived has ended", lambda: not host.named("keepalived"), 10)
 
     def make_cluster(self, typed_on: Host) -> None:

@@ -5,7 +5,6 @@ test_live_long_keepalived.py covers other kinds of configuration files, and comp
 
 from __future__ import annotations
 
-import os
 import signal
 import time
 
@@ -29,9 +28,7 @@ def test_running_keepalived_pair_is_migrated_from_its_backup_host() -> None:
     with pairs.Pair() as pair:
         for host in pair.hosts:
             host.write(pairs.CONF, pairs.usual_file(host, pair.other(host)).encode())
-            pair.run_keepalived(host)
-        holder = pair.holder()
-        backup = pair.other(holder)
+        holder, backup = pair.run_master_then_backup()
         probe = pair.lab.probe()
         assert probe.wait_steady(20) == holder.name
         since_s = time.monotonic()
@@ -57,15 +54,13 @@ def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> 
         for host in pair.hosts:
             conf = pairs.usual_file(host, pair.other(host)).replace(pairs.TRACKS, pairs.TELLS)
             host.write(pairs.CONF, conf.encode())
-            pair.run_keepalived(host)
-        holder = pair.holder()
-        backup = pair.other(holder)
+        holder, backup = pair.run_master_then_backup()
         pair.make_cluster(backup)
         pair.load_imported(backup)
         for host in pair.hosts:
             host.type(f"sed -i 's/^ *notify/#&/' {pairs.CONF}")
-            os.kill(host.named("keepalived")[0], signal.SIGHUP)
-            log = pair.lab.folder / f"{host.name}-keepalived.out"
+            pair.signal_keepalived(host, signal.SIGHUP)
+            log = pair.keepalived_log(host)
             # The VRRP process logs this line, and handles no other signal until it has reloaded.
             wait_until("keepalived reloads", lambda log=log: "Reloading\n" in log.read_text(), 20, 0.1)
         for host in (backup, holder):
@@ -81,10 +76,7 @@ def test_migration_calls_no_notify_script_with_stop_and_can_be_rolled_back() -> 
             host.type("crm cluster stop")
         time.sleep(3)
         assert pair.lab.holders() == [holder.name], "the address outlives Standfast and its lease"
-        pair.run_keepalived(holder)
-        log = pair.lab.folder / f"{holder.name}-keepalived.out"
-        wait_until("keepalived is MASTER again", lambda: log.read_text().count("Entering MASTER STATE") >= 2, 20, 0.1)
-        pair.run_keepalived(backup)
+        pair.run_master_then_backup()
         time.sleep(2)
         print(f"longest gap of the rollback: {probe.outage_s(since_s)} s")
         assert pair.lab.holders() == [holder.name]
