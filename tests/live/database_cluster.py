@@ -57,8 +57,14 @@ class DatabaseCluster:
 
     def primary(self) -> str:
         """Wait until exactly one host has the address, and return its name."""
-        wait_until("one host has the address", lambda: len(self.lab.holders(ADDRESS)) == 1, BACK_S, 0.1)
-        return self.lab.holders(ADDRESS)[0]
+        holders: list[str] = []
+
+        def has_one_holder() -> bool:
+            holders[:] = self.lab.holders(ADDRESS)
+            return len(holders) == 1
+
+        wait_until("one host has the address", has_one_holder, BACK_S, 0.1)
+        return holders[0]
 
     def settle(self) -> None:
         """Wait until the client writes, the replica has caught up, and no action is running.

@@ -36,8 +36,10 @@ meta-data) cat <<X
 X
 ;;
 start) runs && exit 0
+  rm -f /run/disk.open
   setsid python3 -SE $OCF_RESKEY_folder/writer.py $OCF_RESKEY_folder $(hostname) </dev/null >/dev/null 2>&1 & echo $! > $writer
-  for _ in 1 2 3 4 5 6 7 8 9 10; do sleep 0.1; test -e /run/disk.open && break; runs || exit 1; done; runs;;
+  # The child's command line names writer.py only after its exec, so ask for the pid until the disk is open.
+  until test -e /run/disk.open; do kill -0 $! 2>/dev/null || exit 1; sleep 0.1; done; runs;;
 stop) test -e $OCF_RESKEY_folder/busy.$(hostname) && { echo "umount: target is busy" >&2; exit 1; }
   runs && kill -9 $(cat $writer); rm -f $writer /run/disk.open;;
 monitor) runs || exit 7;;
@@ -183,8 +185,15 @@ class SharedDisk:
 
     def wait_for_writer(self, within_s: float, *, not_on: str = "") -> str:
         """Wait until a host other than `not_on` writes to the disk, and return its name."""
-        wait_until(f"the disk is written by another than {not_on!r}", lambda: self.writer() not in ("", not_on), within_s, 0.1)
-        return self.writer()
+        name = ""
+
+        def is_written() -> bool:
+            nonlocal name
+            name = self.writer()
+            return name not in ("", not_on)
+
+        wait_until(f"the disk is written by another than {not_on!r}", is_written, within_s, 0.1)
+        return name
 
     def shot(self, since_s: float = 0.0) -> list[str]:
         """Return the hosts that were fenced since `since_s`."""

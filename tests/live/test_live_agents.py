@@ -246,7 +246,7 @@ async def test_child_that_ignores_sigterm_delays_the_agents_exit_report(tmp_path
     async with bench(tmp_path) as b:
         child = f"(trap '' TERM; touch {tmp_path}/ready; while :; do sleep 0.05; done) & echo $! > {tmp_path}/pid; wait"
         run = b.start(b.script(child))
-        await until((tmp_path / "ready").exists)
+        await until(lambda: (tmp_path / "ready").exists() and alive(tmp_path / "pid"))
         b.processes.perform(KillAgent(run, force=False))
         await asyncio.sleep(0.3)
         assert b.answers.empty()
@@ -369,7 +369,8 @@ async def test_running_agent_survives_a_manager_crash_and_the_next_operation_wai
     await until(lambda: alive(tmp_path / "pid"))
     os.kill(manager, signal.SIGKILL)
     await until(lambda: os.waitpid(manager, os.WNOHANG)[0] == manager)
-    await until(lambda: read_orphaned_operations(left) != ())
+    # Reading the operations deletes a file that is still empty, so wait until the file has been written.
+    await until(lambda: any(file.stat().st_size for file in left.glob("*")))
     (operation,) = read_orphaned_operations(left)
     assert (operation.resource, operation.deadline_us) == ("web", 10**15)
 
@@ -733,8 +734,8 @@ async def test_unit_stuck_in_activating_is_reported_as_timed_out(tmp_path: Path)
     async with Systemd(tmp_path / "bus") as systemd, bench(tmp_path) as b:
         systemd.states["nginx.service"] = ["activating"]
         run = unit(b, "status")
-        await until(lambda: systemd.calls.count("Get") > 1)
-        await asyncio.sleep(0.05)
+        # End the monitor between two polls. During a poll, the result would be that systemd does not answer.
+        await until(lambda: systemd.calls.count("Get") > 1 and run in b.processes._units._transitional_states)
         b.processes.perform(KillAgent(run, force=False))
         ended = await b.answer()
         assert (ended.fault, ended.failure) == (NoExitCodeReason.TIMED_OUT, "nginx.service is still activating")

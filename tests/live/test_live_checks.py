@@ -28,6 +28,7 @@ def test_failed_health_check_moves_the_ip_unless_the_check_fails_on_every_host(c
     text = FailoverIpHealthCheck((("check", "test -e /run/web-is-up"),), "1s").configuration("ha-vip", "web")
     hosts[0].type(f"crm configure load update - <<'X'\n{text}X")
     wait_until("each host has its verdict", lambda: hosts[0].type("crm_mon -1 -A").count(": 1") == 2, 20, 0.2)
+    hosts[0].type("crm_resource --wait --timeout 30")  # The address may be moving to the host whose check succeeded first.
     holder = next(host for host in hosts if host.holds(VIP))
     other = next(host for host in hosts if host is not holder)
 

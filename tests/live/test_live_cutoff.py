@@ -65,6 +65,7 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
     served(rig, not_from=holder.name)
     wait_until("the cut-off host lets go", lambda: holder.name not in rig.watch.holders(), 10)
     print(f"measured let_go_s: {(rig.watch.lost_s(holder.name, start_s) or 0) - start_s:.2f}")
+    wait_until("its manager knows of the release", lambda: "SUSPENDED" in holder.type("crm status"), 10, 0.2)
     status = holder.type("crm status")
     assert f"Started {holder.name} (SUSPENDED: not served there now)" in status
     assert "returned 'OCF_DEGRADED' (172.16.0.100 is suspended on this node: this node is cut off on eth0" in status
@@ -77,6 +78,7 @@ def test_isolated_holder_releases_the_address_and_does_not_take_it_back(
     time.sleep(2)
     assert rig.watch.two_holders_s(healed_s) == 0
     assert rig.probe.served_by(healed_s) == [other.name]
+    holder.type("crm_resource --wait --timeout 30")
     assert f"Started {other.name}" in holder.type("crm status")
 
 
@@ -112,6 +114,7 @@ def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> N
         wait_until("the address is back with the link", holder.holds, 10)
         print(f"measured back_s: {time.monotonic() - back_s:.2f}")
         time.sleep(1.5)
+    holder.type("crm_resource --wait --timeout 30")
     assert f"Started {holder.name}" in holder.type("crm status")
 
 

@@ -56,6 +56,7 @@ def test_file_system_that_refuses_writes_after_an_io_error_is_reported_and_remou
     hosts = list(cluster.lab.hosts.values())
     hosts[0].type(f"crm script run filesystem id=data device={disk} directory={DATA} fstype=ext4")
     wait_until("it is mounted", lambda: any(map(can_write, hosts)), 60, 0.3)
+    hosts[0].type("crm_resource --wait --timeout 30")  # Otherwise the first monitor could cause a remount at once.
     holder = next(filter(can_write, hosts))
     holder.type(f"mount -o remount,abort {disk} {DATA}")
     assert not can_write(holder)
@@ -73,6 +74,7 @@ def test_full_data_disk_does_not_restart_the_file_system_resource(cluster: Rig, 
     wait_until(
         "it is checked", lambda: any(h.type(f"ls {DATA}/.Filesystem_status/*", check=False).startswith("/") for h in hosts), 60
     )
+    hosts[0].type("crm_resource --wait --timeout 30")  # The first monitor creates its file before it writes to it.
     holder = next(filter(can_write, hosts))
     assert "No space left" in holder.type(f"dd if=/dev/zero of={DATA}/log bs=4k", check=False)
     checked = holder.type(f"stat -c %Y {DATA}/.Filesystem_status/*")

@@ -23,7 +23,7 @@ OF_THE_GUIDES = "primitive stonith-sbd stonith:external/sbd params pcmk_delay_ma
 @pytest.mark.skipif(bool(missing()), reason=missing() or "all is there")
 def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_elsewhere() -> None:
     with sbd_hosts(OF_THE_GUIDES) as disk:
-        lost = disk.writer()
+        lost = disk.wait_for_writer(10)
         other = next(name for name in disk.lab.hosts if name != lost)
         survivor = disk.lab.hosts[other]
         wait_until("the watchdog is known", lambda: "have-watchdog=true" in survivor.type("crm configure show"), 20, 0.3)
@@ -57,13 +57,13 @@ def test_frozen_host_is_fenced_through_the_sbd_disk_before_its_service_starts_el
             40,
             0.3,
         )
-        assert disk.writer() == other
+        assert disk.wait_for_writer(10) == other
         assert disk.mailbox(lost) == "clear"
 
 
 def test_without_a_disk_the_watchdog_takes_the_host_down_before_its_service_starts_elsewhere() -> None:
     with hosts_without_disk() as disk:
-        lost = disk.writer()
+        lost = disk.wait_for_writer(10)
         survivor = next(host for name, host in disk.lab.hosts.items() if name != lost)
         wait_until("the watchdogs are known", lambda: "watchdog" in survivor.type(f"stonith_admin -l {lost}"), 20, 0.3)
 

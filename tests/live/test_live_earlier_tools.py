@@ -39,6 +39,7 @@ WORK = (
     "crm node online {other}",
     "crm_attribute -t crm_config -n by-hand -v yes",
     "crm_standby -N {other} -v off",
+    "crm_resource --wait",  # A result that arrives after the query would make the queried document too old.
     "cibadmin --query > /tmp/cib-of-{name}.xml && cibadmin --replace --xml-file /tmp/cib-of-{name}.xml",
     "crm configure show > /run/all.crm && crm configure load update /run/all.crm",
     "crm -w resource stop extra && crm configure delete extra",
@@ -68,6 +69,7 @@ def earlier(cluster: Rig, tmp_path_factory: pytest.TempPathFactory) -> Host:
     release = earlier_release.install(earlier_release.FIRST, tmp_path_factory.mktemp("first-release"))
     wait_until("all nodes online", cluster.stack.is_settled, 60, 0.1)
     host = next(iter(cluster.lab.hosts.values()))
+    host.type("crm_resource --wait --timeout 30")  # The tests compare outputs, so the status must not change between them.
     host.path = release
     assert "(standfast 0.1.0)" in host.type("crm --version")
     return host

@@ -214,7 +214,9 @@ def test_etcd_admits_valid_credentials_and_a_wrong_password_is_reported(careful:
     )
 
 
+@pytest.mark.timed
 def test_etcd_leader_failure_changes_no_view_and_loses_no_message(careful: CarefulEtcd) -> None:
+    """The election and the nodes' logins at another server must together take less than TTL_S, so the test is timed."""
     for name in NODES:
         careful.attach(name)
     careful.agree(*NODES)
@@ -236,7 +238,9 @@ def test_etcd_leader_failure_changes_no_view_and_loses_no_message(careful: Caref
         )
 
 
+@pytest.mark.timed
 def test_paused_node_reconnects_after_etcd_compacts_unread_history(careful: CarefulEtcd) -> None:
+    """The test is timed, because it needs n2 to stay on the first server, and a node leaves a server that takes 1.5 s."""
     for name in NODES:
         careful.attach(name)
     careful.agree(*NODES)

@@ -116,9 +116,9 @@ def test_address_fails_over_in_a_partition_without_carrier_loss_and_ends_with_on
     healed_s = time.monotonic()
     wait_until("both nodes online", cluster.stack.is_settled, 20)
     wait_until("one holder", lambda: len(cluster.watch.holders()) == 1, 5)
-    cluster.probe.wait_steady(5)
+    serving = cluster.probe.wait_steady(5)
     assert cluster.watch.two_holders_s(healed_s) < 2.0
-    assert cluster.watch.holders() == [cluster.probe.holder()]
+    assert cluster.watch.holders() == [serving]
 
 
 @pytest.mark.thorough
@@ -247,7 +247,7 @@ def test_stopping_a_node_moves_its_address_before_it_leaves(cluster: Rig) -> Non
 
     leaving.start(["standfast", "node"], cluster.stack.log(leaving))
     wait_until("both nodes online", cluster.stack.is_settled, 20)
-    assert cluster.probe.holder() == other.name
+    assert cluster.probe.wait_steady(5) == other.name
 
 
 # ---- files -------------------------------------------------------------------------------------------------------------
@@ -315,6 +315,7 @@ def test_nodes_missing_from_the_nodelist_start_once_corosync_conf_or_their_ip_is
         host.write(CONF_PATH, COROSYNC_CONF.replace("ring0_addr: 172.16.0.", "ring0_addr: 172.16.9.").encode())
     rig.stack.boot()
     said(rig, hosts[0], "not in the nodelist", "172.16.9.10", "172.16.0.10 (eth0)", "ring0_addr")
+    said(rig, hosts[1], "not in the nodelist")  # Only a node that already waits tolerates a half-written corosync.conf.
     for command in ("crm status", "crm_mon -1", "standfast config check", "crm cluster start"):
         text = hosts[0].type(command, check=False)
         assert "not in the nodelist" in text, text

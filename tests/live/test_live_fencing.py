@@ -75,8 +75,10 @@ def test_isolated_ip_holder_is_fenced_and_its_address_is_taken_over(rig: Rig, sw
     assert 'status="success"' in other.type("crm_mon -1 --output-as=xml")
 
 
+@pytest.mark.timed
 @pytest.mark.thorough
 def test_host_that_recovers_from_two_short_freezes_is_not_fenced(rig: Rig, switch: Switch) -> None:
+    """The test must resume the host within 3.5 s of its last heartbeat, so it is timed."""
     holder, other = up(rig, switch)
     for _ in range(2):
         holder.signal_all(signal.SIGSTOP)

@@ -20,7 +20,7 @@ pytestmark = [
 def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
     """The node's cable is cut briefly. The node keeps running, and learns that it was fenced when it reconnects."""
     with shared_disk(3, "fence_fabric") as disk:
-        lost = disk.writer()
+        lost = disk.wait_for_writer(10)
         host = disk.lab.hosts[lost]
         disk.lab.cut(lost)
         holder = disk.wait_for_writer(20, not_on=lost)
@@ -41,9 +41,10 @@ def test_fabric_fenced_node_regains_disk_access_only_after_a_restart() -> None:
 def test_coordinator_node_whose_resource_fails_to_stop_is_fenced_exactly_once() -> None:
     with shared_disk(2, "fence_power") as disk:
         first = disk.lab.hosts["test-node-1"]
-        if disk.writer() != first.name:
+        if disk.wait_for_writer(10) != first.name:
             first.type(f"crm resource move service {first.name}")
             disk.wait_for_writer(30, not_on="test-node-2")
+            first.type("crm_resource --wait --timeout 30")  # The service writes before its start has ended.
             first.type("crm resource clear service")
         (disk.folder / f"busy.{first.name}").touch()
         first.type("crm resource move service test-node-2", check=False)

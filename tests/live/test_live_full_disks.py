@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import signal
 import subprocess
 from pathlib import Path
@@ -58,13 +57,15 @@ def test_node_with_a_read_only_disk_keeps_running_and_reports_it(rig: Rig) -> No
         Path("/sys/fs/ext4", Path(device).name, "trigger_fs_error").write_text("1")
         said = one.type("crm configure property batch-limit=7")
         assert "did not confirm saving it" in said, said
-        assert re.search(f"{one.name} cannot write the configuration to its disk", two.type("crm status"))
+        fault = f"{one.name} cannot write the configuration to its disk"
+        wait_until("the other node reports the disk", lambda: fault in two.type("crm status"), 10, 0.2)
         assert "Read-only file system" in one.type("crm cluster health", check=False)
         assert len(rig.lab.holders()) == 1
 
         for host in (two, one):  # A restarted manager also works with the read-only disk.
             host.type("pkill -KILL -x sf-manager")
-            wait_until("both are online", lambda: f"Online: [ {one.name} {two.name} ]" in one.type("crm_mon -1", check=False), 30)
+            # Ask both managers, because a node counts as online for its peer while its manager restarts.
+            wait_until("both are online", rig.stack.is_settled, 30)
             assert "batch-limit=7" in one.type("crm configure show")
 
         two.signal_all(signal.SIGKILL)
