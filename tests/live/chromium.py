@@ -24,7 +24,14 @@ OPTIONS = (
 ANSWER_S = 60.0
 KEYS = {"Tab": 9, "Enter": 13}
 
+NAVIGATION_ERRORS = ("Inspected target navigated", "Execution context was destroyed", "Cannot find default execution context")
+"""The errors with which Chromium refuses a script while the tab changes to another page."""
+
 Json = dict[str, Any]
+
+
+class PageReplaced(Exception):
+    """The tab changed to another page before a script could finish."""
 
 
 def is_there() -> bool:
@@ -70,6 +77,8 @@ class Chromium:
         while True:
             answer = self._read(until_s, method)
             if answer.get("id") == self._number:
+                if answer.get("error", {}).get("message", "").startswith(NAVIGATION_ERRORS):
+                    raise PageReplaced(f"{method}: {answer['error']}")
                 assert "error" not in answer, f"{method}: {answer['error']}"
                 result: Json = answer["result"]
                 return result
@@ -124,7 +133,11 @@ class Tab:
         return answer["result"].get("value")
 
     def text(self) -> str:
-        return str(self.run("document.body ? document.body.innerText : ''"))
+        """Return the visible text, or "" while a page is loading. A page has text before it has its style and its script."""
+        try:
+            return str(self.run("document.readyState === 'complete' ? document.body.innerText : ''"))
+        except PageReplaced:
+            return ""
 
     def wait(self, *words: str, within_s: float = 30.0) -> float:
         """Wait until the page shows all the words, and return how many seconds that took."""

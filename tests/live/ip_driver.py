@@ -37,6 +37,7 @@ from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
 from standfast.runtime.keeper.netlink import KernelNetworkIo
+from standfast.runtime.local_host import lock_memory_and_raise_priority
 
 KERNEL = (
     PutAddress,
@@ -116,6 +117,8 @@ class Driver:
 
 
 def main() -> None:
+    # Run at the keeper's priority. Otherwise other tests could keep the driver from renewing a lease in time.
+    lock_memory_and_raise_priority("driver", real_time=True, may_leave_cgroup=False)
     loop = asyncio.new_event_loop()
     driver = Driver(loop)
     driver.network.open()

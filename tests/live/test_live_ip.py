@@ -159,6 +159,9 @@ def lab() -> Iterator[dict[str, Node]]:
             nodes[name].ip("link", "set", "eth0", "up")
             nodes[name].ip("addr", "add", f"172.16.77.{host}/24", "brd", "+", "dev", "eth0")
             nodes[name].ip("addr", "add", f"fd77::{host}/64", "nodad", "dev", "eth0")
+        # The switch drops all packets, including address probes, until the kernel has reported the carrier of its ports.
+        until(lambda: sh("bridge", "-n", switch, "link").count("state forwarding") == len(nodes))
+        until(lambda: all(node.is_link_up() for node in nodes.values()))
         yield nodes
     finally:
         for node in nodes.values():
@@ -433,8 +436,9 @@ def test_restarted_manager_adopts_the_address_without_packet_loss(lab: dict[str,
     )
     predecessor = copy.copy(a)
     a.drive()  # The successor is loaded first, as the supervisor does. On a busy machine, loading can outlast the lease.
+    predecessor.signal(signal.SIGKILL)
+    a.tell(adopt=SEED)  # The lease is running out, so do not wait for the predecessor's exit first.
     predecessor.end()
-    a.tell(adopt=SEED)
     a.wait("Tell", code="ip.adopted")
     output, _ = probe.communicate(timeout=30)
     assert " 0% packet loss" in output
@@ -490,6 +494,8 @@ def test_stopping_the_address_keeps_the_other_addresses_of_its_subnet(lab: dict[
 def test_deleted_failover_ip_is_still_restored_after_a_flood_of_netlink_messages(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     assert a.start()["rc"] == 0
+    # At real-time priority the driver would handle each notification on its own, and take a processor from other tests for 30 s.
+    os.sched_setscheduler(a.process.pid, os.SCHED_OTHER, os.sched_param(0))
     storm = "".join(f"addr add 10.{n // 250}.{n % 250}.1/32 dev lo\n" for n in range(5000))
     subprocess.run(["ip", "-n", a.namespace, "-batch", "-"], input=storm, text=True, check=True)
 

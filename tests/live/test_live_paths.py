@@ -130,7 +130,8 @@ def test_cloned_vm_with_a_duplicate_address_is_reported_and_kept_out_of_the_clus
     if two.holds():
         one, two = two, one
     copy = lab.others["copy"]
-    two.type("tar -C / -cf /run/all.tar etc/corosync var/lib/standfast")
+    # The node keeps writing its journal and history, and tar exits with 1 if a file changes while it is read.
+    two.type("tar -C / -cf /run/all.tar etc/corosync var/lib/standfast || [ $? = 1 ]")
     copy.write("/run/all.tar", two.read_bytes("/run/all.tar"))
     copy.type(f"tar -C / -xf /run/all.tar; hostname {two.name}; ip addr flush dev eth0; ip addr add {two.address}/24 dev eth0")
     views = one.type("grep -c 'TOTEM.* view ' /var/log/corosync/corosync.log")

@@ -61,6 +61,6 @@ def test_service_on_a_remote_node_survives_migration_from_pacemaker_and_back(rem
     assert far.type("stat -c '%i %z' /run/Dummy-web.state") == began
 
     finish(lab, *(begin(lab, host, "--back") for host in lab.hosts.values()))
-    wait_until("Pacemaker has the node", lambda: "RemoteOnline: [ far ]" in first.type("crm_mon -1"), 60, 0.3)
+    wait_until("Pacemaker has the node", lambda: "RemoteOnline: [ far ]" in first.type("crm_mon -1", check=False), 60, 0.3)
     wait_until("and its service", lambda: "is running on: far" in first.type("crm_resource -W -r web"), 60, 0.3)
     assert far.type("stat -c '%i %z' /run/Dummy-web.state") == began

@@ -110,9 +110,15 @@ class Cluster:
         return "\n".join(lines)
 
     def _settled(self) -> list[str]:
+        if not self._sole_holder() or not all(are_online(self.hosts, host) for host in self.hosts.all()):
+            return []
+        # Look again, because a host that has just been reset answers only after its boot. The address has moved by then.
+        return self._sole_holder()
+
+    def _sole_holder(self) -> list[str]:
+        """Return a list of the one host that has both the address and the service, or [] if there is no such host."""
         holders, lives = self.view.holders.now(), self.view.lives.now()
-        is_steady = len(holders) == 1 and [life.split()[0] for life in lives] == holders
-        return holders if is_steady and all(are_online(self.hosts, host) for host in self.hosts.all()) else []
+        return holders if len(holders) == 1 and [life.split()[0] for life in lives] == holders else []
 
 
 @pytest.fixture(scope="module")
