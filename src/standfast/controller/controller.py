@@ -480,6 +480,8 @@ class Controller:
                     self._role.on_manager_present(sender, event)
             case manager_messages.NewCoordinator():
                 self._role.on_new_coordinator(sender)
+            case manager_messages.MergeFinished():
+                self._role.on_merge_finished(sender, event)
             case manager_messages.TransitionProgress(transition, state, count, reason):
                 self._out.publish_event("transition", number=transition, state=state, actions=count, reason=reason)
             case manager_messages.AwaitSettled(token):

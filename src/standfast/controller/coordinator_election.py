@@ -168,6 +168,15 @@ class CoordinatorRole:
             for token in self._out.answers.idle_waiter_request_ids:
                 self._out.propose(event=manager_messages.AwaitSettled(token))
 
+    def on_merge_finished(self, sender: NodeId, finished: manager_messages.MergeFinished) -> None:
+        """Record that the coordinator has stopped all duplicates, unless its notice is older than the latest merge."""
+        managers = self._managers
+        # After a membership change, an old notice arrives before its sender can claim the coordinator role again.
+        if sender != managers.coordinator or managers.is_coordinator:
+            return
+        if not managers.is_present_manager_missing_from(finished.present):
+            managers.is_merging = False
+
     def abandon_plan(self) -> None:
         """Abandon the current plan, because this node has lost its membership or the members are resynchronizing the CIB."""
         self._out.drop_queued_commands()
@@ -407,8 +416,17 @@ class CoordinatorRole:
                     self._out.add(SetTimer(at_us, "coordinator"))
 
         if self._coordinator.state is planning_loop.CoordinatorState.SETTLED and self._coordinator.is_cluster_idle:
-            self._managers.is_merging = False
+            self._finish_merge()
         self._notify_idle_waiters()
+
+    def _finish_merge(self) -> None:
+        """Stop searching for duplicates, and notify the other nodes, which would search again if they became the coordinator."""
+        managers = self._managers
+        if not managers.is_merging:
+            return
+        managers.is_merging = False
+        if len(managers.members) > 1 and managers.level >= manager_messages.MINIMUM_LEVEL[manager_messages.MergeFinished]:
+            self._out.propose(event=manager_messages.MergeFinished(managers.present_node_ids))
 
     def _execute_action(self, start: planning_loop.ExecuteAction) -> None:
         action = start.action

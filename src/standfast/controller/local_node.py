@@ -122,6 +122,7 @@ class LocalNode:
         self._was_stalled = False
         self._has_rejoined = False
         self._previous_partition_size = 1
+        self._was_cut_off_before_merge = False
         self._returned_us: int | None = None
         self._stale_keys: frozenset[str] = frozenset()
         """The ids of the operations (their transition keys) and fencing jobs that were pending when this node lost contact.
@@ -389,9 +390,13 @@ class LocalNode:
             self._has_rejoined |= is_minority and any(former != last.id for former in view.came_from)
 
         stood_still = self._was_stalled or (last is not None and _was_excluded_while_frozen(last, view))
+        # If a node leaves before the duplicates of a merge are stopped, the state before that merge still chooses among them.
+        continues_merge = self.managers.is_merging and not self.managers.has_view_merged_partitions
+        if not continues_merge:
+            self._was_cut_off_before_merge = False
         if stood_still or not self._has_announced:
             self._previous_partition_size = 0
-        else:
+        elif not continues_merge:
             self._previous_partition_size = len(view.transitional or view.members)
         # If this node was frozen and now finds itself alone, remember the freeze until other nodes join it.
         self._was_stalled = stood_still and len(view.members) == 1
@@ -441,7 +446,9 @@ class LocalNode:
             self._out.add(*self._operations.forget_failed_resources())
         elif self._was_out_of_contact:
             self._out.add(*self._operations.forget_suspended_addresses())
-        was_cut_off = is_back and self._cut_off_addresses.are_all_cut_off
+        if is_back:
+            self._was_cut_off_before_merge = self._cut_off_addresses.are_all_cut_off
+        was_cut_off = self._was_cut_off_before_merge and self.managers.is_merging
         if self._was_out_of_contact:
             self._cut_off_addresses.on_rejoined()
         is_first = not self._has_announced

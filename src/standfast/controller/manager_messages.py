@@ -151,6 +151,16 @@ class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):
     present: tuple[NodeId, ...] | None = None
 
 
+class MergeFinished(msgspec.Struct, frozen=True, tag="merge-finished"):
+    """The coordinator's notice that the cluster has become idle after a merge, so no duplicate resources are left to stop.
+
+    `present` lists the nodes whose managers had joined when the notice was sent. The notice is outdated if another manager has
+    joined since.
+    """
+
+    present: tuple[NodeId, ...]
+
+
 class TransitionProgress(msgspec.Struct, frozen=True, tag="step"):
     """A notice that a transition has started or ended. Each node forwards it to its event subscribers."""
 
@@ -221,13 +231,14 @@ ManagerEvent = (
     | RemoteOperationEnded
     | ManagerPresent
     | NewCoordinator
+    | MergeFinished
     | TransitionProgress
     | AwaitSettled
     | ClusterSettled
     | FencingEvent
 )
 
-MINIMUM_LEVEL: dict[type, int] = {}
+MINIMUM_LEVEL: dict[type, int] = {MergeFinished: 4}
 """Maps a message type to the protocol level that a manager must support to decode it (base/releases.py).
 
 Types that every release can decode are not listed.

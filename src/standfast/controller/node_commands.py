@@ -353,7 +353,7 @@ class RemoteNodeRelay:
         `replaced` is True if another node's CIB was chosen. The report also restarts the recurring monitors on the remote
         nodes. Without the monitors, a service that failed in the meantime would never be recovered.
         """
-        self._attributes.on_cib_synced(has_met=self._managers.is_merging)
+        self._attributes.on_cib_synced(has_met=self._managers.is_merging and self._managers.has_view_merged_partitions)
         if replaced or self.needs_resend:
             self._resend_remote_node_states()
 

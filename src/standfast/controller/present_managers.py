@@ -141,20 +141,28 @@ class PresentManagers:
     """The release that each node last announced. It is kept when the membership changes."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_merging: bool = False
-    """True while the cluster recovers after partitions have merged or a stalled manager has returned.
+    """True while the cluster recovers after partitions have merged, or after a stalled or late manager has announced itself.
 
-    It is reset when the cluster next becomes idle.
+    The value survives a membership change, because the duplicates may not have been stopped yet. The coordinator resets it
+    when the cluster becomes idle, and notifies the other nodes with MergeFinished. That message is not sent while an older
+    release takes part, so a new coordinator may then search for duplicates once without need.
     """
 
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """Record a new cluster membership. No manager counts as present until it announces itself again."""
         self.view = view
-        if view.transitional is None:
-            self.is_merging = bool(view.joined)
-        else:
-            self.is_merging = view.transitional != view.members
+        self.is_merging |= self.has_view_merged_partitions
         self.set_quorum(quorum)
         self.forget_present_managers(now_us)
+
+    @property
+    def has_view_merged_partitions(self) -> bool:
+        """Return True if the current membership has a member that was not in this node's previous membership."""
+        if self.view is None:
+            return False
+        if self.view.transitional is None:
+            return bool(self.view.joined)
+        return self.view.transitional != self.view.members
 
     def set_quorum(self, quorum: Quorum) -> None:
         self.quorum = replace(quorum, reason=self.put_node_names_in_text(quorum.reason))
@@ -190,7 +198,9 @@ class PresentManagers:
             self._present[node] = release
             self.names[node] = node_name
             self.partition_sizes[node_name] = partition_size
-            self.is_merging |= partition_size == 0
+            # A coordinator that is already chosen has planned without this manager, and so has not seen its duplicates.
+            is_late = self.coordinator is not None
+            self.is_merging |= partition_size == 0 or is_late
             if action_limit > 0:
                 self.action_limits[node_name] = action_limit
             self._last_releases[node] = release

@@ -136,6 +136,7 @@ def test_view_that_only_loses_a_node_is_not_treated_as_a_partition_merge() -> No
     for members, joined in (((other, here), (other, here)), ((here,), ()), ((other, here), (other,))):
         managers.install(0, View(ViewId(1, here), members, joined), quorum)
         met.append(managers.is_merging)
+        managers.is_merging = False  # The cluster has settled.
     assert met == [True, False, True]
 
 
