@@ -19,6 +19,7 @@ SAFETY_CORE = {
     "lease": (
         "engine/embedded/membership_lease.py",
         "engine/embedded/lost_nodes.py",
+        "controller/late_member_start_delay.py",
         "controller/lost_host_start_delay.py",
         "controller/openstack_start_gate.py",
     ),
