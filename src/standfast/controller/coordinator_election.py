@@ -43,6 +43,7 @@ from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMad
 from standfast.controller.openstack_start_gate import CloudStartGate
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.overlapping_transitions import CLONE_WIDE_OPERATIONS, FENCING_OPERATION
+from standfast.controller.pending_clone_starts import with_waits_for_starting_clones
 from standfast.controller.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.prepared_takeover import PreparedTakeover
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
@@ -267,9 +268,14 @@ class CoordinatorRole:
         ]
         unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
         recheck_us = cib_queries.recheck_interval_ms(self._replica.cib.root) * US_PER_MS
+        plan = made.plan
+        if plan is not None:
+            plan = with_waits_for_starting_clones(
+                plan, self._replica.cib.root, self._coordinator.operations_of_earlier_transitions
+            )
         self._perform_effects(
             self._coordinator.on_plan_made(
-                now.us, now.wall_s, made.number, made.plan, made.fault, at_a_time, unordered, recheck_us=recheck_us
+                now.us, now.wall_s, made.number, plan, made.fault, at_a_time, unordered, recheck_us=recheck_us
             )
         )
 

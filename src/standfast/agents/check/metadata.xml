@@ -9,8 +9,12 @@ where the check succeeds:
     clone web-ok-everywhere web-ok
     location vip-where-web-ok ha-vip rule 100000: web-ok eq 1
 
-So the address prefers such a host, and stays where it is when the check fails everywhere. With `rule -inf: web-ok eq 0` it rather goes
-down. The resource is run by the manager itself; a check that fails shows as degraded, and nothing is restarted for it.
+So the address prefers such a host, and stays where it is when the check fails everywhere. With `rule -inf: web-ok eq 0` it goes down
+instead. In that case, also make the address wait for the first result of the check:
+
+    order vip-after-web-ok Optional: web-ok-everywhere:start ha-vip:start symmetrical=false
+
+The resource is run by the manager itself; a check that fails shows as degraded, and nothing is restarted for it.
 </longdesc>
 <shortdesc lang="en">A check of the host by a command, a URL or a port, for addresses that follow it</shortdesc>
 <parameters>

@@ -83,6 +83,15 @@ clone {name}-everywhere {name}
 location {address}-where-{name} {address} rule {rule}
 """
 
+STRICT_CHECK_ORDER_CRM_TEMPLATE = """\
+order {address}-after-{name} Optional: {name}-everywhere:start {address}:start symmetrical=false
+"""
+"""Makes a failover IP wait for the first results of its strict health check. Until then, the location rule bans no host.
+
+The order is optional, so that a restart of the check does not restart the IP. A rule that also banned hosts without a result
+would stop the IP during such a restart.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class InitialFailoverIp:
@@ -242,9 +251,10 @@ class FailoverIpHealthCheck:
         """
         params = " ".join(format_name_value(key, value) for key, value in self.parameters)
         rule = f"-inf: {check_name} eq 0" if self.is_strict else f"{HEALTHY_HOST_SCORE}: {check_name} eq 1"
-        return HEALTH_CHECK_CRM_TEMPLATE.format(
-            address=ip_resource, name=check_name, params=params, interval=self.interval, rule=rule
-        )
+        template = HEALTH_CHECK_CRM_TEMPLATE
+        if self.is_strict:
+            template += STRICT_CHECK_ORDER_CRM_TEMPLATE
+        return template.format(address=ip_resource, name=check_name, params=params, interval=self.interval, rule=rule)
 
 
 def health_check_from_options(option_values: Mapping[str, str]) -> FailoverIpHealthCheck | None:

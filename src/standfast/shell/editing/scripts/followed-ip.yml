@@ -53,4 +53,5 @@ actions:
   - cib: |
       location {{id}}-where-{{id}}-check {{id}}
         rule -inf: {{id}}-check eq 0
+      order {{id}}-after-{{id}}-check Optional: {{id}}-check-everywhere:start {{id}}:start symmetrical=false
     when: strict == "true"
