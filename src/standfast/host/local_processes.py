@@ -10,6 +10,17 @@ from pathlib import Path
 _COROSYNC_LIBRARIES = (b"/libcpg.so", b"/libquorum.so", b"/libvotequorum.so", b"/libcmap.so", b"/libcfg.so", b"/libsam.so")
 _PACEMAKER_LIBRARY = b"/libcrmcommon.so"
 
+STOPPING_NODE_PROCESS_NAME = "node-stops"
+"""`standfast node` takes this name, with the usual prefix `sf-`, as soon as it begins to stop its daemons."""
+
+
+def is_node_process_stopping(pid: int) -> bool:
+    """Return True if the process `pid` is a `standfast node` that has begun to stop and has not exited yet."""
+    try:
+        return Path(f"/proc/{pid}/comm").read_text(errors="replace") == f"sf-{STOPPING_NODE_PROCESS_NAME}\n"
+    except OSError:
+        return False
+
 
 def pids_by_process_name(name: str) -> list[int]:
     return [pid for pid, command in _processes() if command == name]

@@ -29,6 +29,7 @@ from pathlib import Path
 
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, error, notice
+from standfast.host.local_processes import STOPPING_NODE_PROCESS_NAME
 
 EXIT_NO_RESTART = 78
 """The exit code with which a child asks not to be restarted, for example because its configuration is invalid.
@@ -252,6 +253,7 @@ class Supervisor:
     def _begin_shutdown(self) -> None:
         if not self._stopping_until_s:
             if len(self._children) > 1:
+                set_process_name(STOPPING_NODE_PROCESS_NAME)  # `crm cluster start` must not take this node for a running one.
                 what = "stopping: resources leave this node first, then the node leaves the cluster"
                 self._tell(notice("supervisor.stopping", what))
             has_manager = any(child.pid for child in self._children if child.name == "manager")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ipaddress
 import os
 import signal
+import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -20,6 +22,7 @@ from standfast.shell.hosts.other_nodes import NodeResult
 from standfast.shell.levels import corosync as level_corosync
 from standfast.shell.running_cluster import RunningCluster
 from standfast.shell.shell_output import Output
+from tests.unit.shell.shell_rig import Shell
 
 DEBIAN = """totem {
 \tversion: 2
@@ -297,6 +300,7 @@ def test_health_check_options_produce_the_matching_configuration() -> None:
         'primitive ok ocf:standfast:check params check="killall -0 haproxy" fall=2 op monitor interval=5s timeout=20s',
         "clone ok-everywhere ok",
         "location ha-vip-where-ok ha-vip rule -inf: ok eq 0",
+        "order ha-vip-after-ok Optional: ok-everywhere:start ha-vip:start symmetrical=false",
     ]
     patroni = health_check_from_options({"--follow": "patroni"})
     assert patroni is not None
@@ -318,3 +322,73 @@ def test_health_check_options_produce_the_matching_configuration() -> None:
 def test_invalid_health_check_options_are_refused(given: dict[str, str], said: str) -> None:
     with pytest.raises(Refused, match=said):
         health_check_from_options(given)
+
+
+SLOWLY_STOPPING_NODE = """\
+import os, pathlib, signal, sys, time
+from standfast.runtime.supervisor import Child, Supervisor
+
+folder = pathlib.Path(sys.argv[0]).parent
+
+def manager():
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    (folder / "running").touch()
+    signal.sigwait({signal.SIGTERM})
+    (folder / "running").rename(folder / "stopping")
+    while not (folder / "may-exit").exists():
+        time.sleep(0.01)
+    return 0
+
+Supervisor([Child("keeper", signal.pause), Child("manager", manager)], print).run()
+"""
+
+
+@pytest.mark.slow
+def test_background_start_waits_for_a_stopping_node_and_then_starts_a_new_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def wait_for_file(name: str) -> None:
+        deadline_s = time.monotonic() + 60
+        while not (tmp_path / name).exists():
+            assert time.monotonic() < deadline_s, name
+            time.sleep(0.01)
+
+    program, pid_file = tmp_path / "standfast", tmp_path / "node.pid"
+    program.write_text(f"#!{sys.executable}\n{SLOWLY_STOPPING_NODE}")
+    program.chmod(0o755)
+    monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path))
+    monkeypatch.setattr(node_services, "is_engine_running", lambda: True)
+    monkeypatch.setattr("sys.argv", [str(tmp_path / "crm")])
+    node_services.start_background_node()
+    old_pid = int(pid_file.read_text())
+    try:
+        wait_for_file("running")
+        os.kill(old_pid, signal.SIGTERM)
+        wait_for_file("stopping")
+        with monkeypatch.context() as patched:
+            patched.setattr(node_services, "NODE_STOP_TIMEOUT_S", 0.1)
+            with pytest.raises(Refused, match="the node is still stopping"):
+                node_services.start_background_node()
+            patched.setattr(node_services, "has_systemd", lambda: False)
+            is_good, _, err = Shell().run("cluster", "start")
+            assert not is_good
+            assert "the node is still stopping" in err
+
+        (tmp_path / "may-exit").touch()
+        node_services.start_background_node()
+        assert int(pid_file.read_text()) != old_pid
+        wait_for_file("running")
+    finally:
+        (tmp_path / "may-exit").touch()
+        for pid in {old_pid, int(pid_file.read_text())}:
+            os.kill(pid, signal.SIGTERM)
+            os.waitpid(pid, 0)
+
+
+def test_cluster_start_waits_for_a_stopping_manager_unit_before_it_starts_the_engine(systemctl: Path) -> None:
+    """The stopping manager is about to stop the engine, whose unit systemd would skip because it is still active."""
+    program = systemctl.with_name("systemctl")
+    program.write_text(program.read_text() + '[ "$*" != "is-active standfast.service" ] || { echo deactivating; exit 3; }\n')
+    Shell().run("cluster", "start")
+    jobs = [line for line in systemctl.read_text().splitlines() if not line.startswith("is-")]
+    assert jobs == ["stop standfast.service", "start standfast-engine.service", "start standfast.service"]

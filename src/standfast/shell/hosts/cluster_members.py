@@ -369,6 +369,8 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
     Each host gets its own join token. The token is sent on standard input, so that `ps` cannot show it.
     """
     require_host_in_a_cluster()
+    from standfast.shell.hosts.sbd_setup import contains_missing_sbd_warning
+
     local = host_name()
     are_in = True
     for host in dict.fromkeys(hosts):
@@ -384,7 +386,7 @@ def add_hosts(session: CommandContext, hosts: Sequence[str]) -> bool:
         else:
             session.output.write(f"{host} has joined.")
             _warn_of_split_brain(session)  # The joining host printed this warning too, but its output is not shown to the user.
-            if "crm cluster init sbd" in done.err:
+            if contains_missing_sbd_warning(done.err):
                 _warn_of_missing_sbd(session, host)
     return are_in
 

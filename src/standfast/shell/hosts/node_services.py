@@ -17,6 +17,7 @@ from standfast.base.report import Refused, error
 from standfast.client.daemon_connection import engine_status
 from standfast.client.local_files import RUN_DIR
 from standfast.compat.date_text import MONTHS
+from standfast.host.local_processes import is_node_process_stopping
 from standfast.shell.hosts.other_nodes import is_engine_running
 from standfast.shell.levels.corosync import read_cluster_config
 
@@ -96,12 +97,32 @@ def is_background_node_running() -> bool:
     return bool(_background_node_pid())
 
 
+def wait_if_node_is_stopping() -> None:
+    """Wait for the end of this node's shutdown, if one is in progress. Raise Refused if the shutdown fails or takes too long.
+
+    A stopping node still answers, and its engine's unit is still active. A start would therefore skip daemons that are about
+    to exit.
+    """
+    manager_unit = NODE_SYSTEMD_UNITS[-1]
+    if not has_systemd():
+        _wait_if_background_node_is_stopping()
+    elif run_systemctl("is-active", manager_unit, is_quiet=True)[1] == "deactivating":
+        control_systemd_unit("stop", manager_unit)  # This command returns when the running stop job has ended.
+
+
+def _wait_if_background_node_is_stopping() -> None:
+    pid = _background_node_pid()
+    if is_node_process_stopping(pid):
+        _wait_for_background_node_to_exit(pid)
+
+
 def start_background_node() -> None:
-    """Start `standfast node` in the background, unless it is already running.
+    """Start `standfast node` in the background, unless it is already running. If it is stopping, wait for its exit first.
 
     Return once the node's membership engine answers, or after a short wait if the host does not have its cluster IP address
     yet. Raise Refused if the node cannot be started or exits early.
     """
+    _wait_if_background_node_is_stopping()
     if _background_node_pid():
         return
     command = os.path.join(os.path.dirname(os.path.realpath(sys.argv[0])), "standfast")
@@ -145,8 +166,12 @@ def stop_background_node() -> None:
         raise Refused(
             error("shell.not-root", what, "", "sudo crm cluster stop"), exit_code=EXIT_INSUFFICIENT_PRIVILEGES
         ) from fault
+    _wait_for_background_node_to_exit(pid)
+
+
+def _wait_for_background_node_to_exit(pid: int) -> None:
     until_s = time.monotonic() + NODE_STOP_TIMEOUT_S
-    while _background_node_pid():
+    while _background_node_pid() == pid:
         if time.monotonic() > until_s:
             what = f"the node is still stopping after {NODE_STOP_TIMEOUT_S:g} s"
             remedy = "crm status shows what it is waiting for; run this again to keep waiting"

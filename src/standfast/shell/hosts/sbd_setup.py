@@ -229,6 +229,14 @@ def _report_unreachable_hosts(session: CommandContext, names: Sequence[str], dis
             session.output.warn(f"{name} cannot be reached by ssh, so sbd is not set up there yet", "run the same command there")
 
 
+_MISSING_SBD_TEXT = "cannot be fenced yet: the cluster uses SBD, and sbd does not run there"
+
+
+def contains_missing_sbd_warning(stderr: str) -> bool:
+    """Return True if a command on another host has printed `missing_sbd_warning`. Only its text arrives over ssh."""
+    return _MISSING_SBD_TEXT in stderr
+
+
 def missing_sbd_warning(root: etree._Element, name: str) -> Report | None:
     """Return a warning that a newly joined host has no SBD watcher, or None if the cluster does not use SBD."""
     if devices := sbd_fence_devices(root):
@@ -239,7 +247,7 @@ def missing_sbd_warning(root: etree._Element, name: str) -> Report | None:
         quoted_options = "-S"
     else:
         return None
-    what = f"{name} cannot be fenced yet: the cluster uses SBD, and sbd does not run there"
+    what = f"{name} {_MISSING_SBD_TEXT}"
     return warning("sbd.unguarded", what, "", f"type on {name}: crm cluster init sbd {quoted_options}")
 
 

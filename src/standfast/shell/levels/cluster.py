@@ -92,6 +92,8 @@ class ClusterLevel(Level):
         from standfast.shell.hosts.all_nodes import state_directory_disk_faults
 
         refuse_if_remote_daemon_runs(Path(RUN_DIR))
+        if not node_services.hung_manager_pid():  # A hung manager would never finish stopping.
+            node_services.wait_if_node_is_stopping()
         is_running = all(run_systemctl("is-active", unit, is_quiet=True)[0] == 0 for unit in _systemd_units())
         if node_services.hung_manager_pid():
             self._replace_hung_manager()
