@@ -43,7 +43,7 @@ from standfast.controller import node_commands
 from standfast.controller import node_effects as fx
 from standfast.controller.secret_exchange import SecretExchange
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
-from standfast.engine.engine_contract import ClientEvent, EngineReportLogged
+from standfast.engine.engine_contract import ClientEvent, EngineReportLogged, LeaveCluster
 from standfast.engine.engine_effects import MembershipSummaryTracker
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
@@ -94,6 +94,8 @@ DISK_SPACE_POLL_INTERVAL_S = 5.0
 PACKET_CAPTURE_CACHE_TTL_S = 15.0
 """How long the result of a packet capture is shown on the web page. A new capture starts after a third of this time."""
 JOURNAL_FILE_NAME = "journal"
+JOURNAL_WAIT_AT_EXIT_S_MAX = 5.0
+"""How long an exiting manager waits for the journal, so that its last messages are sent before the node leaves the cluster."""
 
 
 def read_journal(state_dir: Path, local_node: NodeId, session: int) -> ReplicatedCib:
@@ -158,6 +160,7 @@ class ManagerProcessRunner:
         readiness = readiness_settings(node.settings, run_dir, state_dir)
         self._readiness = ReadinessTestJob(readiness, self._cib_if_synced, self._handle_manager_event, on_report)
         self._late_renewals = 0
+        self._leaves_cluster_at_exit = False
         self._wire = PacketCaptureService()
         log_file = node.settings.agents.log_file if node.settings.agents else ""
         self._resource_logs = ResourceLogServer(node.controller, cluster_layer.say, log_file)
@@ -203,7 +206,9 @@ class ManagerProcessRunner:
         self._journal.start()
 
         try:
-            return await self._stopped
+            last_effect = await self._stopped
+            await self._send_last_engine_requests()
+            return last_effect
         finally:
             self._proof.stop()
             self._readiness.stop()
@@ -220,6 +225,16 @@ class ManagerProcessRunner:
             self._journal.close()
             if self._cib_copy is not None:
                 self._cib_copy.refresh()
+
+    async def _send_last_engine_requests(self) -> None:
+        """Let the messages that wait for the journal go out, and then ask the engine to leave if the manager has decided so.
+
+        The request to leave makes no change known, so it is sent even if the disk fails or hangs. Otherwise the engine would
+        stay a member without a manager.
+        """
+        await self._journal.wait_for_queued_writes(JOURNAL_WAIT_AT_EXIT_S_MAX)
+        if self._leaves_cluster_at_exit:
+            self._cluster_layer.say(LeaveCluster())
 
     def _handle_manager_event(self, event: fx.NodeInput) -> None:
         try:
@@ -240,8 +255,8 @@ class ManagerProcessRunner:
     def _perform_manager_effects(self, effects: tuple[fx.NodeEffect, ...]) -> None:
         for effect in effects:
             match effect:
-                case fx.ToEngine(request):
-                    self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, request))
+                case fx.ToEngine():
+                    self._send_engine_request(effect)
                 case fx.ReplyToClient():
                     self._send_api_reply(effect)
                 case fx.ToKeeper(request):
@@ -272,6 +287,12 @@ class ManagerProcessRunner:
                 case fx.ExitManager():
                     if not self._stopped.done():
                         self._stopped.set_result(effect)
+
+    def _send_engine_request(self, effect: fx.ToEngine) -> None:
+        if isinstance(effect.request, LeaveCluster):  # ExitManager always follows this request.
+            self._leaves_cluster_at_exit = True
+        else:
+            self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, effect.request))
 
     def _perform_agent_effect(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
         if isinstance(effect, RunAgent):
@@ -528,6 +549,7 @@ class JournalWriter:
         self._disk = ThreadPoolExecutor(1, "journal", initializer=inherit_main_thread_priority)
         self._waiting: deque[fx.WriteJournalData | tuple[OutgoingEffect, Callable[[], object]]] = deque()
         self._is_busy = False
+        self._write_ended = asyncio.Event()
         self.durations = DurationHistogram(WRITE_LATENCY_BUCKETS_S)
         """A histogram of the durations of journal writes, including fsync."""
 
@@ -551,8 +573,20 @@ class JournalWriter:
         else:
             send()
 
+    async def wait_for_queued_writes(self, timeout_s: float) -> None:
+        """Return when the queued writes are on disk and the messages behind them are sent, or when the disk has failed.
+
+        Return after `timeout_s` at the latest.
+        """
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self._is_busy:
+                    await self._write_ended.wait()
+                    self._write_ended.clear()
+
     def close(self) -> None:
-        """Wait for the running write, and close the journal file."""
+        """Wait for the running write, and close the journal file. Drop the writes and messages that are still queued."""
+        self._waiting.clear()
         if self._retry is not None:
             self._retry.cancel()
         self._disk.shutdown()
@@ -566,6 +600,7 @@ class JournalWriter:
         done.add_done_callback(lambda written: self._on_write_done(written, count))
 
     def _on_write_done(self, write_future: asyncio.Future[float], count: int) -> None:
+        self._write_ended.set()
         if write_future.cancelled():
             return
         if fault := write_future.exception():
