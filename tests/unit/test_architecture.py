@@ -6,6 +6,7 @@ import-linter checks the import directions (see pyproject.toml). These tests cov
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
@@ -159,6 +160,30 @@ def test_no_code_branches_on_the_wording_of_an_error_message() -> None:
     """Rewording a message must not change behaviour. Use a code with fields, such as `exit_reasons.ReasonCode`."""
     checked = [path for path in files() if name(path) not in REASON_PARSERS]
     assert [f"{name(path)}:{getattr(n, 'lineno', 0)}" for path in checked for n in nodes(path) if searches_a_reason(n)] == []
+
+
+READERS_OF_RELEASED_EXIT_REASONS = {
+    # These modules read `exit-reason` from the CIB.
+    "base/node_attributes.py",
+    "controller/own_status.py",
+    "scheduler/unpack/history_entries.py",
+    # These modules read the status or the events of the local API.
+    "api/monitoring_view.py",
+    "base/cluster_status.py",
+    "history/history_observer.py",
+    "tools/exporter.py",
+    # These modules read the stored event history.
+    "history/history_entries.py",
+    "history/history_text.py",
+    # This module reads the answers of an older address keeper.
+    "runtime/keeper/address_keeper_connection.py",
+}
+
+
+def test_exit_reasons_are_parsed_only_where_a_released_format_is_read() -> None:
+    """All other code gets the codes as a field."""
+    parsing = re.compile(r"exit_reasons\.parse\b|exit_reasons import [^\n]*\bparse\b")
+    assert {name(path) for path in files() if parsing.search(path.read_text())} == READERS_OF_RELEASED_EXIT_REASONS
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ JSON reply without importing the scheduler.
 
 from __future__ import annotations
 
+from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
 
 RESTARTED_MANAGER_ORIGIN = "restarted-manager"
@@ -68,6 +69,11 @@ class OperationStatus:
     queue_ms: int | None
     exit_reason: str | None = ""
     has_key: bool = True
+
+    @property
+    def parsed_exit_reason(self) -> exit_reasons.ExitReason:
+        """Return the codes and fields of `exit_reason`, which the CIB stores only as a sentence."""
+        return exit_reasons.parse(self.exit_reason)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,15 @@
-"""Builds and parses the exit reasons of Standfast's own agents that other components act on.
+"""Builds the exit reasons of Standfast's own agents that other components act on, and translates released ones.
 
-An exit reason travels only as a sentence: in messages, in the CIB (`exit-reason`) and in the event history. These formats
-cannot get extra fields, because released versions read and write them too. So agents build the sentence with the functions
-here, and readers turn it into codes and fields with `parse`.
+On a node, the codes of a failover IP's exit reason travel beside its sentence, from the address keeper through the executor to
+the controller. The released formats carry only the sentence: the CIB (`exit-reason`), the status, the event history, messages
+between managers, and the answers of an older address keeper. The modules that read those formats translate it with `parse`.
 
 No other module may search the sentence itself. Do not change the phrases below, because older releases search for them.
 """
 
 from __future__ import annotations
 
-from enum import Enum, auto
+from enum import StrEnum
 from typing import NamedTuple
 
 from standfast.base.quoting import quoted
@@ -17,13 +17,14 @@ from standfast.base.quoting import quoted
 CHECK_TEXT_CHARS_MAX = 120
 """A health check's command and its error are each cut to this length in an exit reason."""
 
-_ADDRESS_SUSPENDED_TEXT = "is suspended on this node"
+_ADDRESS_SUSPENDED_TEXT = " is suspended on this node"
 _IN_USE_INFIX = " is in use by "
 _ADDRESS_ALSO_CLAIMED_TEXT = "also claimed by "
 _STRAY_ADDRESS_TEXT = " is on this node, which does not run it"
 _NO_HOST_ANSWERS_TEXT = "this node is cut off on "
 _NO_CARRIER_TEXT = " has no carrier: its cable or switch port is down"
 _INTERFACE_DOWN_TEXT = " is down (ip link set "
+_INTERFACE_GONE_TEXT = " is gone"
 _NO_CONNECTION_PREFIX = "no connection to "
 _NO_ANSWER_PREFIX = "no answer from the remote host "
 _CHECK_FAILURE_PREFIX = "the check `"
@@ -33,24 +34,28 @@ _WRONG_REMOTE_AUTHKEY_RC = 2
 """A connection to a remote node fails with this exit code (OCF_ERR_ARGS) if the authentication keys differ."""
 
 
-class ReasonCode(Enum):
-    """A condition that an exit reason can report."""
+class ReasonCode(StrEnum):
+    """A condition that an exit reason can report.
 
-    SUSPENDED = auto()  # A failover IP counts as started but is temporarily down.
-    CUT_OFF = auto()  # The interface of a failover IP reaches no other host.
-    IN_USE = auto()  # Another host has the address, so this node cannot bring it up.
-    ALSO_CLAIMED = auto()  # A failover IP is up here, but another host answers for it too.
-    COPY_FOUND = auto()  # Another program has added a failover IP to a node that does not run its resource.
-    NO_CONNECTION = auto()  # A remote node cannot be reached.
-    CHECK_FAILED = auto()  # A health check (ocf:standfast:check) failed.
+    The values are part of the wire format between the address keeper and the manager, which refuses an unknown value.
+    """
+
+    SUSPENDED = "suspended"  # A failover IP counts as started but is temporarily down.
+    CUT_OFF = "cut-off"  # The interface of a failover IP reaches no other host.
+    IN_USE = "in-use"  # Another host has the address, so this node cannot bring it up.
+    ALSO_CLAIMED = "also-claimed"  # A failover IP is up here, but another host answers for it too.
+    COPY_FOUND = "copy-found"  # Another program has added a failover IP to a node that does not run its resource.
+    NO_CONNECTION = "no-connection"  # A remote node cannot be reached.
+    CHECK_FAILED = "check-failed"  # A health check (ocf:standfast:check) failed.
 
 
 class ExitReason(NamedTuple):
-    """A parsed exit reason. `codes` is empty if the text is not one of Standfast's own.
+    """An exit reason: `text` for people, and codes and fields for decisions. `codes` is empty if no decision depends on it.
 
     There can be several codes, because one reason can quote another: an address may be suspended because it is in use.
     """
 
+    text: str = ""
     codes: tuple[ReasonCode, ...] = ()
     address: str = ""  # The failover IP that another program has added, if `codes` contains COPY_FOUND.
     rival_mac: str = ""  # The MAC of the other host that claims the address, if `codes` contains ALSO_CLAIMED.
@@ -58,81 +63,108 @@ class ExitReason(NamedTuple):
     check_error: str = ""  # Why the health check failed, if `codes` contains CHECK_FAILED.
 
 
+NO_EXIT_REASON = ExitReason()
+
+
 def parse(text: str | None) -> ExitReason:
-    """Return the codes and fields of an exit reason."""
+    """Translate an exit reason from a format that carries only the sentence.
+
+    A phrase counts only in the position where Standfast writes it. The output of another agent or of a health check may contain
+    the same words.
+    """
     if not text:
-        return ExitReason()
-    codes = []
-    fields = {}
-    if _ADDRESS_SUSPENDED_TEXT in text:
-        codes.append(ReasonCode.SUSPENDED)
-    if _NO_HOST_ANSWERS_TEXT in text or _NO_CARRIER_TEXT in text or _INTERFACE_DOWN_TEXT in text:
-        codes.append(ReasonCode.CUT_OFF)
-    if _IN_USE_INFIX in text:
-        codes.append(ReasonCode.IN_USE)
-    if text.startswith(_ADDRESS_ALSO_CLAIMED_TEXT):
-        codes.append(ReasonCode.ALSO_CLAIMED)
-        fields["rival_mac"] = text.removeprefix(_ADDRESS_ALSO_CLAIMED_TEXT)
-    if text.endswith(_STRAY_ADDRESS_TEXT):
-        codes.append(ReasonCode.COPY_FOUND)
-        fields["address"] = text.removesuffix(_STRAY_ADDRESS_TEXT)
-    if text.startswith((_NO_CONNECTION_PREFIX, _NO_ANSWER_PREFIX)):
-        codes.append(ReasonCode.NO_CONNECTION)
+        return NO_EXIT_REASON
     if text.startswith(_CHECK_FAILURE_PREFIX) and _CHECK_FAILURE_INFIX in text:
-        codes.append(ReasonCode.CHECK_FAILED)
-        fields["check"], _, fields["check_error"] = text.removeprefix(_CHECK_FAILURE_PREFIX).partition(_CHECK_FAILURE_INFIX)
-    return ExitReason(tuple(codes), **fields)
+        check, _, check_error = text.removeprefix(_CHECK_FAILURE_PREFIX).partition(_CHECK_FAILURE_INFIX)
+        return ExitReason(text, (ReasonCode.CHECK_FAILED,), check=check, check_error=check_error)
+    if text.startswith((_NO_CONNECTION_PREFIX, _NO_ANSWER_PREFIX)):
+        return ExitReason(text, (ReasonCode.NO_CONNECTION,))
+    if text.startswith(_ADDRESS_ALSO_CLAIMED_TEXT):
+        return address_also_claimed_reason(text.removeprefix(_ADDRESS_ALSO_CLAIMED_TEXT))
+    address, rest = _split_after_leading_address(text)
+    if rest == _STRAY_ADDRESS_TEXT:
+        return stray_address_reason(address)
+    if rest.startswith(_ADDRESS_SUSPENDED_TEXT):
+        cause = rest.removeprefix(_ADDRESS_SUSPENDED_TEXT).removeprefix(": ")
+        return ExitReason(text, (ReasonCode.SUSPENDED, *_codes_of_address_failure(cause)))
+    return ExitReason(text, _codes_of_address_failure(text))
 
 
-def has_reason_code(text: str | None, code: ReasonCode) -> bool:
-    """Return True if the exit reason reports the condition `code`."""
-    return code in parse(text).codes
+def _split_after_leading_address(text: str) -> tuple[str, str]:
+    """Return the first word of `text` and the rest, if that word looks like an IP address. Otherwise return two empty strings."""
+    word, space, rest = text.partition(" ")
+    is_ipv4 = word.count(".") == 3 and word.replace(".", "").isdecimal()
+    is_ipv6 = word.count(":") >= 2 and set(word) <= set("0123456789abcdef:.")
+    if is_ipv4 or is_ipv6:
+        return word, space + rest
+    return "", ""
 
 
-def is_retryable_connection_failure(text: str, rc: int) -> bool:
-    """Return True if the exit reason `text` reports an unreachable remote node, and the cluster will try to connect again.
+def _codes_of_address_failure(text: str) -> tuple[ReasonCode, ...]:
+    """Return the codes of a sentence that says why a failover IP is not up."""
+    if _split_after_leading_address(text)[1].startswith(_IN_USE_INFIX):
+        return (ReasonCode.IN_USE,)
+    if text.startswith(_NO_HOST_ANSWERS_TEXT):
+        return (ReasonCode.CUT_OFF,)
+    if text.startswith("interface "):
+        _, space, state = text.removeprefix("interface ").partition(" ")
+        if (space + state).startswith((_NO_CARRIER_TEXT, _INTERFACE_DOWN_TEXT)) or space + state == _INTERFACE_GONE_TEXT:
+            return (ReasonCode.CUT_OFF,)
+    return ()
+
+
+def is_retryable_connection_failure(reason: ExitReason, rc: int) -> bool:
+    """Return True if `reason` reports an unreachable remote node, and the cluster will try to connect again.
 
     A connection that failed because of a wrong authentication key, as the exit code `rc` shows, is not retried.
     """
-    return has_reason_code(text, ReasonCode.NO_CONNECTION) and rc != _WRONG_REMOTE_AUTHKEY_RC
+    return ReasonCode.NO_CONNECTION in reason.codes and rc != _WRONG_REMOTE_AUTHKEY_RC
 
 
-def address_suspended_reason(address: object) -> str:
-    """Return the exit reason for a failover IP that counts as started but is temporarily down.
-
-    The caller may append the cause.
-    """
-    return f"{address} {_ADDRESS_SUSPENDED_TEXT}"
+def describe_suspended_address(address: object) -> str:
+    """Return the sentence that says that a failover IP is suspended, without the cause."""
+    return f"{address}{_ADDRESS_SUSPENDED_TEXT}"
 
 
-def no_host_answers_reason(interface: str, witnesses: str) -> str:
+def address_suspended_reason(address: object, cause: ExitReason) -> ExitReason:
+    """Return the exit reason for a failover IP that counts as started but is temporarily down."""
+    return ExitReason(f"{describe_suspended_address(address)}: {cause.text}", (ReasonCode.SUSPENDED, *cause.codes))
+
+
+def no_host_answers_reason(interface: str, witnesses: str) -> ExitReason:
     """Return the exit reason for a failover IP on an interface on which neither `witnesses` nor other nodes answer."""
-    return f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
+    text = f"{_NO_HOST_ANSWERS_TEXT}{interface}: neither {witnesses} nor any other node answers there"
+    return ExitReason(text, (ReasonCode.CUT_OFF,))
 
 
-def no_carrier_reason(interface: str) -> str:
+def no_carrier_reason(interface: str) -> ExitReason:
     """Return the exit reason for a failover IP whose interface has no carrier."""
-    return f"interface {interface}{_NO_CARRIER_TEXT}"
+    return ExitReason(f"interface {interface}{_NO_CARRIER_TEXT}", (ReasonCode.CUT_OFF,))
 
 
-def interface_down_reason(interface: str) -> str:
+def interface_down_reason(interface: str) -> ExitReason:
     """Return the exit reason for a failover IP whose interface has been set down."""
-    return f"interface {interface}{_INTERFACE_DOWN_TEXT}{quoted(interface)} up)"
+    return ExitReason(f"interface {interface}{_INTERFACE_DOWN_TEXT}{quoted(interface)} up)", (ReasonCode.CUT_OFF,))
 
 
-def address_in_use_reason(address: object, holder: str) -> str:
-    """Return the exit reason for a failover IP that another host (`holder`) already uses. The caller may append details."""
-    return f"{address}{_IN_USE_INFIX}{holder}"
+def interface_gone_reason(interface: str) -> ExitReason:
+    """Return the exit reason for a failover IP whose interface no longer exists."""
+    return ExitReason(f"interface {interface}{_INTERFACE_GONE_TEXT}", (ReasonCode.CUT_OFF,))
 
 
-def address_also_claimed_reason(rival_mac: str) -> str:
+def address_in_use_reason(address: object, holder: str) -> ExitReason:
+    """Return the exit reason for a failover IP that another host already uses. `holder` names that host, and may add details."""
+    return ExitReason(f"{address}{_IN_USE_INFIX}{holder}", (ReasonCode.IN_USE,))
+
+
+def address_also_claimed_reason(rival_mac: str) -> ExitReason:
     """Return the exit reason of a successful monitor that saw another host answer for the failover IP."""
-    return f"{_ADDRESS_ALSO_CLAIMED_TEXT}{rival_mac}"
+    return ExitReason(f"{_ADDRESS_ALSO_CLAIMED_TEXT}{rival_mac}", (ReasonCode.ALSO_CLAIMED,), rival_mac=rival_mac)
 
 
-def stray_address_reason(address: object) -> str:
+def stray_address_reason(address: str) -> ExitReason:
     """Return the exit reason for a failover IP that another program has added to a node which does not run its resource."""
-    return f"{address}{_STRAY_ADDRESS_TEXT}"
+    return ExitReason(f"{address}{_STRAY_ADDRESS_TEXT}", (ReasonCode.COPY_FOUND,), address=address)
 
 
 def remote_unreachable_reason(server: str, port: int, cause: str) -> str:

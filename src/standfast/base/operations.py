@@ -13,6 +13,7 @@ from __future__ import annotations
 from enum import IntEnum, StrEnum
 
 from standfast.base.dataclass import dataclass
+from standfast.base.exit_reasons import ReasonCode
 
 FIRST_HEALTH_CHECK_RUN_ID = 1 << 40
 """The lowest id that a health check process can have. Lower ids identify runs of resource agents and fence agents."""
@@ -208,6 +209,8 @@ class NativeOperationDone:
     rc: int
     reason: str = ""
     status: OpStatus = OpStatus.DONE
+    reason_codes: tuple[ReasonCode, ...] = ()
+    """The conditions that `reason` reports about a failover IP."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +223,10 @@ class NativeResourceStateChanged:
     resource: str
     rc: int
     reason: str
+    reason_codes: tuple[ReasonCode, ...] = ()
+    """The conditions that `reason` reports about a failover IP."""
+    stray_address: str = ""
+    """The failover IP that another program has added, if `reason_codes` contains COPY_FOUND."""
 
 
 @dataclass(frozen=True, slots=True)

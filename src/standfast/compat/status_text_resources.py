@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from standfast.base.cib_values import is_true
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus, node_state
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.compat.exit_codes import is_probe_failure_treated_as_stopped, ocf_exit_code_text
 from standfast.compat.status_text_parts import (
     BulletListBuilder,
@@ -260,7 +260,7 @@ def nodes_with_suspended_ip(resource_id: str, situation: ObservedClusterState) -
     A suspension is recognized from the result of the IP's latest operation on the node.
     """
     nodes = dict.fromkeys(
-        f.node for f in situation.failures if f.resource == resource_id and has_reason_code(f.exit_reason, ReasonCode.SUSPENDED)
+        f.node for f in situation.failures if f.resource == resource_id and ReasonCode.SUSPENDED in f.parsed_exit_reason.codes
     )
     last = {
         node: max(
@@ -270,7 +270,7 @@ def nodes_with_suspended_ip(resource_id: str, situation: ObservedClusterState) -
         )
         for node in nodes
     }
-    return tuple(node for node, op in last.items() if op is None or has_reason_code(op.exit_reason, ReasonCode.SUSPENDED))
+    return tuple(node for node, op in last.items() if op is None or ReasonCode.SUSPENDED in op.parsed_exit_reason.codes)
 
 
 def resource_state_flags(resource: ResourceStatus, parent: ResourceStatus | None, node: str) -> list[str]:

@@ -7,7 +7,7 @@ reports that fact in ManagerPresent instead, and its duplicate services stop (sc
 from __future__ import annotations
 
 from standfast.base.agent_names import ADDRESS_AGENTS
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import Rc
 from standfast.executor.executor_effects import Result
 
@@ -34,7 +34,7 @@ class CutOffAddresses:
         if request.agent.type not in ADDRESS_AGENTS:
             return
         self._working.discard(request.resource)
-        if has_reason_code(result.reason, ReasonCode.CUT_OFF):
+        if ReasonCode.CUT_OFF in result.reason_codes:
             self._cut_off.add(request.resource)
         elif result.rc == Rc.OK and request.action in ("start", "monitor"):
             self._cut_off.discard(request.resource)

@@ -18,10 +18,9 @@ from standfast.agents.ip.ip_effects import (
     RunIpOperation,
 )
 from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
-from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import (
     CancelNativeOperation,
@@ -90,9 +89,8 @@ class KeeperRequestTracker:
             case NativeOperationDone():
                 yield from self._on_result(now_us, event)
             case NativeResourceStateChanged():
-                reason = exit_reasons.parse(event.reason)
-                if ReasonCode.COPY_FOUND in reason.codes:
-                    yield from self._on_address_added_externally(event.resource, reason.address)
+                if ReasonCode.COPY_FOUND in event.reason_codes:
+                    yield from self._on_address_added_externally(event.resource, event.stray_address)
                 else:
                     yield event
             # Tell the address keeper whether this manager has just started, then resend the quorum policy and open requests.
@@ -282,9 +280,7 @@ class FailedIpStartRechecker:
             return None
         # After a start that failed because the network was down, "address in use" also counts as a successful check.
         # That result means that another host answered the ARP probe, so the network is back.
-        is_whole = not result.rc or (
-            one.obstacle is TransientStartFailure.NETWORK and has_reason_code(result.reason, ReasonCode.IN_USE)
-        )
+        is_whole = not result.rc or (one.obstacle is TransientStartFailure.NETWORK and ReasonCode.IN_USE in result.reason_codes)
         good = one.successes + 1 if is_whole else 0
         self._waiting[check.resource] = replace(one, successes=good)
         if good < one.obstacle.successes_needed:
@@ -295,6 +291,6 @@ class FailedIpStartRechecker:
 def _transient_failure_reason(result: NativeOperationDone) -> TransientStartFailure | None:
     if result.rc == Rc.NOT_INSTALLED:
         return TransientStartFailure.NETWORK
-    if result.rc and has_reason_code(result.reason, ReasonCode.IN_USE):
+    if result.rc and ReasonCode.IN_USE in result.reason_codes:
         return TransientStartFailure.IN_USE
     return None

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Mapping
 
 from lxml.etree import _Element as Element
 
+from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.operations import OperationRequest, Rc
@@ -155,7 +156,7 @@ class LocalOperationHistory:
 
 def _is_monitor_of_suspended_address(entry: lrm_rsc_op.LrmRscOp) -> bool:
     """Only a recurring monitor counts, because no later result would replace that of a start when the address comes back."""
-    return entry.get("interval") != "0" and has_reason_code(entry.get("exit-reason"), ReasonCode.SUSPENDED)
+    return entry.get("interval") != "0" and ReasonCode.SUSPENDED in exit_reasons.parse(entry.get("exit-reason")).codes
 
 
 def _has_last_operation_failed(resource: str, entries: tuple[lrm_rsc_op.LrmRscOp, ...]) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from standfast.agents.ip.ip_effects import KeeperRequest, RunIpOperation
 from standfast.agents.ip.ipaddr2_parameters import parse
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.report import Refused
 
@@ -56,7 +56,7 @@ class ServedAddressTracker:
             operation = self._operations.pop(answer.run, None)
             return () if operation is None else self._update_address_state(operation.resource, _address_of(operation), answer.rc)
         # This report concerns a copy of the address that another program has added, not the state of the resource.
-        if has_reason_code(answer.reason, ReasonCode.COPY_FOUND):
+        if ReasonCode.COPY_FOUND in answer.reason_codes:
             return ()
         return self._update_address_state(answer.resource, self._started.get(answer.resource), answer.rc)
 

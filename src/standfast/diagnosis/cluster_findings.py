@@ -554,7 +554,7 @@ def _resource_findings(situation: ObservedClusterState, adviser: Adviser) -> Ite
     suspended: set[tuple[str, str]] = set()
     failed: dict[tuple[str, str, str], list[OperationStatus]] = {}
     for failure in situation.failures:
-        reason = exit_reasons.parse(failure.exit_reason)
+        reason = failure.parsed_exit_reason
         if ReasonCode.SUSPENDED in reason.codes:
             place = (failure.resource, failure.node)
             if place not in suspended and failure.node in nodes_with_suspended_ip(failure.resource, situation):
@@ -583,7 +583,7 @@ def _failed_operation_finding(
     `is_connected` is True if the failed resource is the connection to a Pacemaker Remote node that is online again.
     """
     resource, nodes = failures[0].resource, sorted({failure.node for failure in failures})
-    if exit_reasons.is_retryable_connection_failure(failure_reason, failures[0].rc) and not is_connected:
+    if exit_reasons.is_retryable_connection_failure(failures[0].parsed_exit_reason, failures[0].rc) and not is_connected:
         advice = Advice(
             f"start its host, with pacemaker_remote (or standfast-remote): members connect to {resource} by themselves"
         )
@@ -623,7 +623,7 @@ def _findings_without_failed_operation(situation: ObservedClusterState, adviser:
             name = op.resource.partition(":")[0]
             if op.task != "monitor" or name not in agents:
                 continue
-            parsed = exit_reasons.parse(op.exit_reason)
+            parsed = op.parsed_exit_reason
             if op.interval_ms and ReasonCode.ALSO_CLAIMED in parsed.codes:
                 mac = parsed.rival_mac
                 remedy = f"find {mac} in the switch's table, and give that host another address or switch it off"

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from standfast.base import exit_reasons
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.exit_reasons import ReasonCode
 from standfast.scheduler.actions.operation_settings import rsc_params
@@ -57,7 +56,7 @@ class ClusterCheckResources:
         self._degraded = {
             (failure.rsc.xml_id, failure.node.name)
             for failure in (cluster.failures if self.checks else ())
-            if ReasonCode.CHECK_FAILED in exit_reasons.parse(failure.entry.exit_reason).codes
+            if ReasonCode.CHECK_FAILED in failure.entry.parsed_exit_reason.codes
         }
 
     def checks_used_by_location_rules(self, rsc: Resource) -> list[CheckResource]:

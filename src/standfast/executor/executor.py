@@ -287,7 +287,7 @@ class Executor:
         if run is None or run.job is None:
             return  # The executor no longer waits for this operation, for example because a stop has superseded it.
         self._release_finished_run(run)
-        self._report_run_outcome(run, Outcome(event.status, event.rc, printable_line(event.reason)))
+        self._report_run_outcome(run, Outcome(event.status, event.rc, printable_line(event.reason), event.reason_codes))
 
     def _on_native_resource_changed(self, event: NativeResourceStateChanged) -> None:
         queue = self._queues.get(event.resource)
@@ -301,7 +301,7 @@ class Executor:
             self._log(warning("executor.unwatched", what, reason, "add an operation: op monitor interval=10s", event.resource))
             return
         job = min(monitors, key=lambda job: (job.request.interval_ms, job.order))
-        self._report_result_if_changed(job, Outcome(OpStatus.DONE, event.rc, reason), self._wall_s)
+        self._report_result_if_changed(job, Outcome(OpStatus.DONE, event.rc, reason, event.reason_codes), self._wall_s)
 
     def _on_timer(self, due: list[str]) -> None:
         was_stalled = self._armed_us is not None and self._now_us - self._armed_us > EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
@@ -625,11 +625,12 @@ class Executor:
     def _report_result(self, job: QueuedOperation, outcome: Outcome, began_s: int, exec_ms: int = 0, queue_ms: int = 0) -> None:
         changed_s = last_rc_change_s(job, began_s, self._wall_s)
         job.last_reported = (outcome.status, outcome.rc)
-        job.last_reported_reason = outcome.reason
+        job.last_reported_reason_codes = outcome.reason_codes
         job.changed_s = changed_s
         how = (outcome.status, outcome.rc, outcome.reason)
         times = (began_s, changed_s, exec_ms, queue_ms)
-        self._out.append(Result(job.request, job.call_id, *how, *times, self._agents.metadata_for(job.request)))
+        metadata = self._agents.metadata_for(job.request)
+        self._out.append(Result(job.request, job.call_id, *how, *times, metadata, outcome.reason_codes))
 
     def _log(self, report: Report) -> None:
         self._out.append(LogReport(report))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import (
     Agent,
     AgentClass,
@@ -42,6 +43,8 @@ class Result:
     queue_ms: int
     metadata: AgentMetadata | None = None
     """The agent's meta-data, if the executor has fetched it."""
+    reason_codes: tuple[ReasonCode, ...] = ()
+    """The conditions that `reason` reports about a built-in failover IP. The words of other agents decide nothing."""
 
 
 @dataclass(frozen=True, slots=True)

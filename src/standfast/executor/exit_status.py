@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import OCF_CODE_DESCRIPTIONS
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.fencing_configuration import last_error_line
 from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
 from standfast.base.report import Report
@@ -38,6 +39,7 @@ class Outcome:
     status: OpStatus
     rc: int
     reason: str = ""
+    reason_codes: tuple[ReasonCode, ...] = ()
 
 
 def describe_exit_code(rc: int) -> str:

@@ -24,7 +24,7 @@ from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.byte_reader import Malformed
 from standfast.base.cib_values import escape_xml
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import AgentClass, OperationRequest, OpStatus, Rc
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
 from standfast.base.releases import CRM_DEBUG_ORIGIN, FEATURE_SET
@@ -131,7 +131,7 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
     if result.request.action in UNRECORDED_OPERATIONS or result.status is OpStatus.CANCELLED:
         return ()
     ids = _history_entry_ids(result)
-    has_remark = is_disk_full(result) or has_reason_code(result.reason, ReasonCode.ALSO_CLAIMED)
+    has_remark = is_disk_full(result) or ReasonCode.ALSO_CLAIMED in result.reason_codes
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_history_entry_attributes(result, node, reason), *_digest_attributes(result.request, metadata))
     return tuple(LrmRscOp((("id", name), *shared)) for name in ids)

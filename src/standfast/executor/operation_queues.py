@@ -8,7 +8,7 @@ from dataclasses import field
 from enum import Enum, auto
 
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
 from standfast.executor.exit_status import Outcome
@@ -54,7 +54,7 @@ class QueuedOperation:
     order: int
     due_us: int
     last_reported: tuple[OpStatus, int] | None = None
-    last_reported_reason: str = ""
+    last_reported_reason_codes: tuple[ReasonCode, ...] = ()
     changed_s: int | None = None
     unanswered_us: int | None = None
     """Since when this monitor has been retried for lack of a conclusive result, or None if it is not being retried."""
@@ -221,8 +221,8 @@ def should_report_result(job: QueuedOperation, outcome: Outcome) -> bool:
     """
     is_demoted_early = job.is_to_be_demoted and (outcome.status, outcome.rc) == (OpStatus.DONE, Rc.OK)
     job.is_to_be_demoted = False
-    was_claimed = has_reason_code(job.last_reported_reason, ReasonCode.ALSO_CLAIMED)
-    is_claim_new = has_reason_code(outcome.reason, ReasonCode.ALSO_CLAIMED) != was_claimed
+    was_claimed = ReasonCode.ALSO_CLAIMED in job.last_reported_reason_codes
+    is_claim_new = (ReasonCode.ALSO_CLAIMED in outcome.reason_codes) != was_claimed
     return (job.last_reported != (outcome.status, outcome.rc) or is_claim_new) and not is_demoted_early
 
 

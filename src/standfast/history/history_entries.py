@@ -35,9 +35,10 @@ from typing import Any
 
 from lxml import etree
 
+from standfast.base import exit_reasons
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_MS
 from standfast.base.secret_values import ALERT_RECIPIENT_SETTING_NAME, SECRET_MASK, masked_value
 
@@ -115,7 +116,7 @@ class Entry:
     @property
     def is_about_suspended_ip(self) -> bool:
         """Return True if the entry is about a suspended failover IP, which is one that its node has removed temporarily."""
-        return has_reason_code(str(self.facts.get("reason", "")), ReasonCode.SUSPENDED)
+        return ReasonCode.SUSPENDED in exit_reasons.parse(str(self.facts.get("reason", ""))).codes
 
     def attributed_to_remote_node(self) -> Entry:
         """Return the entry as it is displayed: under the name of the Pacemaker Remote node on which the event happened.

@@ -10,10 +10,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from standfast.base import node_attributes
+from standfast.base import exit_reasons, node_attributes
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_S
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Report, Severity
@@ -429,8 +429,9 @@ def _is_failure_event(event: Json) -> bool:
     """Return True if the event reports a failed operation or a suspended failover IP. A probe never counts as failed."""
     if event["operation"] == "monitor" and not event["interval_ms"]:
         return False
-    return event["rc"] not in HEALTHY_EXIT_CODES.get(event["operation"], (0,)) or has_reason_code(
-        event.get("reason"), ReasonCode.SUSPENDED
+    return (
+        event["rc"] not in HEALTHY_EXIT_CODES.get(event["operation"], (0,))
+        or ReasonCode.SUSPENDED in exit_reasons.parse(event.get("reason")).codes
     )
 
 

@@ -129,17 +129,17 @@ def _describe_takeover(node: str, facts: EntryFacts) -> str:
 
 def _describe_failure(node: str, facts: EntryFacts) -> str:
     reason = facts.get("reason") or f"exit code {facts['rc']}"
-    codes = exit_reasons.parse(reason).codes
-    if ReasonCode.SUSPENDED in codes:
+    parsed = exit_reasons.parse(reason)
+    if ReasonCode.SUSPENDED in parsed.codes:
         return f"{node} does not serve {facts['resource']} for now: {reason} (it returns automatically with the network)"
     failed = f"{facts['operation']} of {facts['resource']} failed on {node}: {reason}"
     # Append no advice if the failover IP is in use on another host.
     # The failure reason already tells the user that the cluster recovers by itself.
-    if ReasonCode.IN_USE in codes:
+    if ReasonCode.IN_USE in parsed.codes:
         return failed
     lines = [line for line in facts.get("output", "").splitlines() if line.removeprefix("ocf-exit-reason:") != reason]
     output = f"; its agent said: {' / '.join(lines[-3:])}" if lines else ""
-    if exit_reasons.is_retryable_connection_failure(reason, facts["rc"]):
+    if exit_reasons.is_retryable_connection_failure(parsed, facts["rc"]):
         return f"{failed} (members keep trying to reconnect)"
     return f"{failed}{output} (after the repair: crm resource cleanup {quoted(facts['resource'])})"
 

@@ -26,8 +26,9 @@ from prometheus_client.core import Metric
 from standfast import __version__
 from standfast.api.permissions import MONITORING_UNIX_GROUP
 from standfast.api.status_json import cluster_state_from_json
+from standfast.base import exit_reasons
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.report import Refused, error
 from standfast.cli.option_parser import option, parse_options
 from standfast.cli.tool_runner import run_tool_with_raw_arguments, say
@@ -223,7 +224,7 @@ def failed_health_check_metric(status: dict[str, Any]) -> MetricFamily:
     found = {
         (str(each["resource"]).partition(":")[0], str(each["node"]))
         for each in status["situation"]["failures"]
-        if has_reason_code(each.get("exit_reason"), ReasonCode.CHECK_FAILED)
+        if ReasonCode.CHECK_FAILED in exit_reasons.parse(each.get("exit_reason")).codes
     }
     samples = [Sample({"resource": resource, "node": node}, 1.0) for resource, node in sorted(found)]
     return MetricFamily(

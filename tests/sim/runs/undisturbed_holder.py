@@ -16,7 +16,6 @@ from __future__ import annotations
 from functools import partial
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from standfast.sim.seeded_random import SeededRandom
@@ -60,6 +59,9 @@ SERVED_AGAIN_US = 20 * US_PER_S + SWITCH_PORT_SETTLING_US
 UPGRADED_MS = ((12_000, 0), (1_000, 8_000), (12_000, 20_000))
 """Pairs of (how long the new manager takes to load, how long monitors hang after that)."""
 
+CUT_OFF_LOG_WORDS = ("this node is cut off on ", " has no carrier: its cable", " is down (ip link set ")
+"""A node that logs one of these phrases has found that its failover IP reaches no other host."""
+
 
 class UndisturbedHolder:
     """Runs the checks L9 to L14 on the healthy nodes in `core`."""
@@ -72,7 +74,7 @@ class UndisturbedHolder:
         world.heard.append(self._heard)
 
     def _heard(self, _now_us: int, node: NodeId, text: str) -> None:
-        if has_reason_code(text, ReasonCode.CUT_OFF):
+        if any(words in text for words in CUT_OFF_LOG_WORDS):
             self._cut_off.add(node)
         if text.startswith("address: "):
             self._held.append(tuple(self._world.invariants.counts.holders))

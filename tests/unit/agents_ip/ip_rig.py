@@ -37,6 +37,7 @@ from standfast.agents.ip.ip_effects import (
     SetArpAndNdpListening,
     SurveyReachability,
 )
+from standfast.base import exit_reasons
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import LogReport
@@ -220,9 +221,11 @@ class Rig:
                 self.tell_network()
             case NativeOperationDone():
                 assert effect.run not in self.done, "answered twice"
+                assert exit_reasons.parse(effect.reason).codes == effect.reason_codes, "the CIB will store only the sentence"
                 self.done[effect.run] = effect
                 self.note(f"done {effect.rc} {effect.reason}".strip())
             case NativeResourceStateChanged():
+                assert exit_reasons.parse(effect.reason).codes == effect.reason_codes, "the CIB will store only the sentence"
                 self.changed.append(effect)
                 self.note(f"changed {effect.rc} {effect.reason}")
             case LogReport():

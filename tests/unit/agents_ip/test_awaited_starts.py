@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from standfast.agents.ip.ip_effects import RunIpOperation
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import NativeOperationDone, Rc
 from standfast.controller.keeper_requests import FailedIpStartRechecker, TransientStartFailure
 
 START = RunIpOperation(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
 NO_NETWORK = NativeOperationDone(7, Rc.NOT_INSTALLED, "no interface")
-TAKEN = NativeOperationDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host")
+TAKEN = NativeOperationDone(7, 1, "172.16.0.100 is in use by aa:00:00:00:00:01: another host", reason_codes=(ReasonCode.IN_USE,))
 
 
 def answers(starts: FailedIpStartRechecker, *codes: int) -> list[TransientStartFailure | None]:
@@ -43,7 +46,7 @@ def test_ban_for_a_network_failure_is_lifted_once_arp_probes_get_replies_again()
     found = []
     for at_us in (5 * US_PER_S, 10 * US_PER_S):
         (question,) = starts.take_due_checks(at_us)
-        found.append(starts.on_check_result(question, NativeOperationDone(question.run, 1, TAKEN.reason)))
+        found.append(starts.on_check_result(question, replace(TAKEN, run=question.run)))
     assert found == [None, TransientStartFailure.NETWORK]
 
 

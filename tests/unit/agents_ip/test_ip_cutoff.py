@@ -691,7 +691,7 @@ def test_reachability_check_asks_only_the_most_recently_seen_neighbours() -> Non
     assert again == SurveyReachability(
         "eth0", tuple(f"172.16.1.{n}" for n in range(199, 199 - PROBED_NEIGHBOURS_PER_INTERFACE_MAX, -1)), 300
     )
-    assert isolation.cut_off_reason("eth0").endswith(
+    assert isolation.cut_off_reason("eth0").text.endswith(
         "neither 172.16.1.199, 172.16.1.198, 172.16.1.197, 172.16.1.196, ... nor any other node answers there"
     )
 

@@ -18,6 +18,7 @@ from standfast.agents.ip.ip_effects import (
     RunIpOperation,
 )
 from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from tests.unit.agents_ip.ip_rig import FOREIGN, MS, PEER, PEERS, SEED, VIP, VIP6, Rig, S, reborn
 
@@ -529,7 +530,7 @@ def test_failover_ip_is_given_up_if_another_program_keeps_deleting_it() -> None:
 def test_link_failure_removes_the_address_and_is_reported_at_once(more: dict[str, bool | int], reason: str) -> None:
     rig = Rig().started()
     rig.set_link(**more)
-    assert rig.changed == [NativeResourceStateChanged("vip", 7, reason)]
+    assert rig.changed == [NativeResourceStateChanged("vip", 7, reason, (ReasonCode.CUT_OFF,))]
     assert not rig.is_up
 
 

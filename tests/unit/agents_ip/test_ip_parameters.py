@@ -217,5 +217,5 @@ def test_default_route_does_not_select_an_interface() -> None:
 def test_interface_is_reported_as_unusable_once_it_disappears() -> None:
     wanted = parse((("ip", "172.16.0.100"),))
     place = choose_address_placement(wanted, STATE)
-    assert interface_unusable_reason(place, wanted, STATE) == ""
-    assert interface_unusable_reason(place, wanted, NetworkState()) == "interface eth0 is gone"
+    assert interface_unusable_reason(place, wanted, STATE) is None
+    assert interface_unusable_reason(place, wanted, NetworkState()).text == "interface eth0 is gone"

@@ -108,7 +108,8 @@ def test_monitoring_client_sees_no_resource_parameters_and_no_agent_output():
     status = filter_reply_for_monitoring(reply)
     assert b"MARK" not in msgspec.json.encode([history, status])
     assert removed_object_ids(history["entries"][0]["facts"]["changes"]) == ("a",)
-    assert exit_reasons.has_reason_code(status["situation"]["operations"][0]["exit_reason"], exit_reasons.ReasonCode.CHECK_FAILED)
+    masked_check = exit_reasons.parse(status["situation"]["operations"][0]["exit_reason"])
+    assert masked_check.codes == (exit_reasons.ReasonCode.CHECK_FAILED,)
 
 
 @pytest.mark.parametrize(("name", "value"), [*SETTINGS, ("ip", "192.0.2.1")])

@@ -141,7 +141,7 @@ def test_status_marks_a_failover_ip_as_suspended_until_it_is_restored() -> None:
         "key": "vip_monitor_10000",
     }
     said |= {"last_rc_change_s": NOW_S, "exec_ms": 0, "queue_ms": 0, "rc": 190}
-    said["exit_reason"] = f"{exit_reasons.address_suspended_reason('10.0.0.1')}: nobody answers any more"
+    said["exit_reason"] = f"{exit_reasons.describe_suspended_address('10.0.0.1')}: nobody answers any more"
     status["situation"]["failures"] = status["situation"]["operations"] = [said]
     assert "Started node1 (SUSPENDED: not served there now)" in render_status_text(status)
     back = {**said, "rc": 0, "exit_reason": "", "last_rc_change_s": NOW_S + 1}

@@ -7,21 +7,30 @@ from unittest.mock import Mock
 import pytest
 
 from standfast.base import exit_reasons
+from standfast.base.exit_reasons import NO_EXIT_REASON, ExitReason
 from standfast.base.operations import Rc
 from standfast.controller.cut_off_addresses import CutOffAddresses
 
 NO_CARRIER = exit_reasons.no_carrier_reason("eth0")
 
 
-def record(addresses: CutOffAddresses, resource: str, action: str, rc: int, reason: str = "", *, is_alone: bool = True) -> None:
+def record(
+    addresses: CutOffAddresses, resource: str, action: str, rc: int, reason: ExitReason = NO_EXIT_REASON, *, is_alone: bool = True
+) -> None:
     request = Mock(resource=resource, action=action, agent=Mock(type="IPaddr2"))
-    addresses.on_result(Mock(request=request, rc=rc, reason=reason), is_alone=is_alone)
+    addresses.on_result(Mock(request=request, rc=rc, reason="any words", reason_codes=reason.codes), is_alone=is_alone)
 
 
 @pytest.mark.parametrize(
-    "reason", [NO_CARRIER, exit_reasons.interface_down_reason("eth0"), exit_reasons.no_host_answers_reason("eth0", "10.0.0.1")]
+    "reason",
+    [
+        NO_CARRIER,
+        exit_reasons.interface_gone_reason("eth0"),
+        exit_reasons.interface_down_reason("eth0"),
+        exit_reasons.no_host_answers_reason("eth0", "10.0.0.1"),
+    ],
 )
-def test_node_counts_as_cut_off_until_it_has_rejoined(reason: str) -> None:
+def test_node_counts_as_cut_off_until_it_has_rejoined(reason: ExitReason) -> None:
     addresses = CutOffAddresses()
     record(addresses, "vip", "start", Rc.DEGRADED, reason)
     record(addresses, "vip", "monitor", Rc.NOT_RUNNING, exit_reasons.address_in_use_reason("10.0.0.9", "02:00:00:00:00:02"))

@@ -38,7 +38,7 @@ def test_partition_causes_no_downtime_if_the_active_node_keeps_serving_the_ip() 
         "resource": "vip",
         "operation": "monitor",
         "rc": 190,
-        "reason": f"{exit_reasons.address_suspended_reason('10.0.0.9')}: a holds it too",
+        "reason": f"{exit_reasons.describe_suspended_address('10.0.0.9')}: a holds it too",
     }
     together = {**view("a", "b"), "joined": ("b",)}
     entries = record(*BEGINNING, *CUT, (30.0, "b", "failed", given_way), (31.0, "a", "view", together))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
-from standfast.base.exit_reasons import address_suspended_reason
+from standfast.base.exit_reasons import describe_suspended_address
 from standfast.scheduler.duplicates_after_split_brain import plan_to_stop_duplicates
 from standfast.scheduler.plan_result import Plan
 
@@ -68,7 +68,7 @@ def plan(
     if suspended is not None:
         resource, node = suspended
         entry = cib.find(f"status/node_state[@uname='{node}']//lrm_rsc_op[@id='{resource}_last_0']")
-        entry.attrib.update({"rc-code": "190", "exit-reason": f"{address_suspended_reason('10.0.0.9')}: no carrier"})
+        entry.attrib.update({"rc-code": "190", "exit-reason": f"{describe_suspended_address('10.0.0.9')}: no carrier"})
     for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op"):
         entry.attrib.update({"op-status": "-1", "rc-code": "193", "call-id": "-1"})
     for entry in cib.findall(f"status/node_state[@uname='{failed_on}']//lrm_rsc_op"):

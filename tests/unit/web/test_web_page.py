@@ -130,7 +130,7 @@ def test_ip_suspended_on_an_isolated_node_is_shown_as_not_served(page: PageRig) 
     entry_xml = (
         '<lrm_rsc_op id="ha-vip_monitor_10000" operation="monitor" interval="10000" call-id="99" rc-code="190" op-status="0"'
         ' transition-key="3:1:0:x" transition-magic="0:190;3:1:0:x" last-rc-change="1900000000"'
-        f' exit-reason="{exit_reasons.address_suspended_reason("172.16.0.100")}: nobody answers any more"/>'
+        f' exit-reason="{exit_reasons.describe_suspended_address("172.16.0.100")}: nobody answers any more"/>'
     )
     root = page.cluster.draft.root()
     history = root.find("status/node_state[@uname='node-1']/lrm/lrm_resources/lrm_resource[@id='ha-vip']")

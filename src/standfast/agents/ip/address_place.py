@@ -20,7 +20,7 @@ from standfast.agents.ip.ip_effects import (
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
-from standfast.base.exit_reasons import interface_down_reason, no_carrier_reason
+from standfast.base.exit_reasons import ExitReason, interface_down_reason, interface_gone_reason, no_carrier_reason
 from standfast.base.report import Refused, error
 
 NAMES_IN_ERROR_MESSAGE_MAX = 8
@@ -73,16 +73,16 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
     return AddressPlacement(name, str(parameters.ip), prefix, _broadcast_address(parameters, prefix), label)
 
 
-def interface_unusable_reason(placement: AddressPlacement, parameters: Parameters, network: NetworkState) -> str:
-    """Return a sentence that says why the interface cannot serve the address now, or "" if it can."""
+def interface_unusable_reason(placement: AddressPlacement, parameters: Parameters, network: NetworkState) -> ExitReason | None:
+    """Return why the interface cannot serve the address now, or None if it can."""
     interface = find_interface(placement.interface, network)
     if interface is None:
-        return f"interface {placement.interface} is gone"
+        return interface_gone_reason(placement.interface)
     if not interface.is_up:
         return interface_down_reason(placement.interface)
     if parameters.check_link and not interface.carrier:
         return no_carrier_reason(placement.interface)
-    return ""
+    return None
 
 
 def has_route_to_network(placement: AddressPlacement, parameters: Parameters, network: NetworkState) -> bool:

@@ -90,6 +90,7 @@ from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import ReachabilityResult
 from standfast.base import exit_reasons
 from standfast.base.effects import TimerFired
+from standfast.base.exit_reasons import NO_EXIT_REASON, ExitReason
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.quoting import quoted
@@ -211,7 +212,7 @@ class FailoverIp:
         self._raw_parameters: RawParameters = ()
         self._placement: tuple[Parameters, AddressPlacement] | None = None
         self._run: int | None = None
-        self._down_reason = ""
+        self._down_reason = NO_EXIT_REASON
         # The time at which the current phase times out.
         # In the SUSPENDED phase, this is the time until which ARP probing is paused, or 0 if it is not paused.
         self._deadline_us = 0
@@ -298,7 +299,7 @@ class FailoverIp:
     @property
     def is_idle(self) -> bool:
         """Return True if this state machine holds no state any more, so that it can be discarded."""
-        return self._phase is STOPPED and not self._down_reason and self._run is None
+        return self._phase is STOPPED and not self._down_reason.text and self._run is None
 
     def is_lease_renewal_late(self, now_us: int) -> bool:
         return self._phase is HELD and self._lease is not None and self._lease.is_past_half_lifetime(now_us)
@@ -342,16 +343,16 @@ class FailoverIp:
     def _find_chosen_interface(self, context: AddressStepContext) -> Interface | None:
         return places.find_interface(self.placement.interface, context.network)
 
-    def _interface_unusable_reason(self, context: AddressStepContext) -> str:
+    def _interface_unusable_reason(self, context: AddressStepContext) -> ExitReason | None:
         return places.interface_unusable_reason(self.placement, self._parameters, context.network)
 
     def _was_isolated(self, context: AddressStepContext) -> bool:
         return context.isolation.was_recently_isolated(context.now_us, self.placement.interface)
 
-    def _address_in_use_reason(self) -> str:
+    def _address_in_use_reason(self) -> ExitReason:
         assert self._probes is not None
-        reason = exit_reasons.address_in_use_reason(self.placement.ip, mac_text(self._probes.claimant))
-        return f"{reason} on {self.placement.interface}"
+        holder = f"{mac_text(self._probes.claimant)} on {self.placement.interface}"
+        return exit_reasons.address_in_use_reason(self.placement.ip, holder)
 
     # ---- Operations ----
 
@@ -438,7 +439,7 @@ class FailoverIp:
         if was_up and not stop.operation.is_restart:
             self._emit(*map(ResetTcpConnections, ips))
         self._stop_remark = "" if was_up else f"{stop.ip or 'the address'} was not on this node"
-        self._down_reason = ""
+        self._down_reason = NO_EXIT_REASON
         held_at = self.placement if self._phase is HELD else None
         self._remove_from_all_interfaces(context, stop.ip)
         if stop.released_signal and held_at is not None:
@@ -450,13 +451,13 @@ class FailoverIp:
             return
         self._run = None
         if self._phase is not REMOVING:
-            self._give_up_address(context, cancel.reason)
+            self._give_up_address(context, ExitReason(cancel.reason))
 
     def _on_validate(self, context: AddressStepContext, validate: ValidateAllOperation) -> None:
         run, place = validate.operation.run, validate.place
         link = places.find_interface(place.interface, context.network)
         if fault := places.interface_unusable_reason(place, validate.parameters, context.network):
-            self._emit(NativeOperationDone(run, Rc.NOT_INSTALLED, fault))
+            self._answer_operation(run, Rc.NOT_INSTALLED, fault)
         elif self._phase is not STOPPED or not places.is_ethernet(link):
             self._emit(NativeOperationDone(run, Rc.OK, f"{place.ip}/{place.prefix} on {place.interface}"))
         else:
@@ -473,7 +474,7 @@ class FailoverIp:
         operation = monitor.operation
         found = places.interface_addresses_with_ip(str(monitor.parameters.ip), context.network)
         is_unmanaged = self._resource in context.unmanaged
-        if not found or operation.probe or self._down_reason or not (context.is_member or is_unmanaged):
+        if not found or operation.probe or self._down_reason.text or not (context.is_member or is_unmanaged):
             self._on_monitor(context, monitor)
             return
         place = AddressPlacement(found[0].interface, found[0].ip, found[0].prefix, None, found[0].label or None)
@@ -493,7 +494,8 @@ class FailoverIp:
         ):
             self._emit(NativeOperationDone(run, Rc.OK, ""))
         else:
-            self._emit(NativeOperationDone(run, Rc.NOT_RUNNING, self._down_reason or f"{ip} is not on this node"))
+            reason = self._down_reason if self._down_reason.text else ExitReason(f"{ip} is not on this node")
+            self._answer_operation(run, Rc.NOT_RUNNING, reason)
 
     def _on_monitor_while_held(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = self._start_awaited_until_us = None
@@ -502,27 +504,22 @@ class FailoverIp:
             return
         if self._announcements is not None:
             self._announcements = self._announcements.with_refresh_announcements(self._parameters.arp_count_refresh)
-        remark = ""
+        remark = NO_EXIT_REASON
         if claimant := self._claims.recent_claimant(context.now_us):
             self._emit(
                 SendAddressProbe(self.placement.interface, self.placement.ip, claimant)
             )  # Probe the host that also claims the failover IP, so that the status shows the conflict while that host replies.
             remark = exit_reasons.address_also_claimed_reason(mac_text(claimant))
-        self._emit(
-            ReadNetworkState(), NativeOperationDone(monitor.operation.run, Rc.OK, remark)
-        )  # Read the network state again, in case netlink missed a change.
+        self._emit(ReadNetworkState())  # Read the network state again, in case netlink missed a change.
+        self._answer_operation(monitor.operation.run, Rc.OK, remark)
 
     def _on_monitor_while_suspended(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = None
         run = monitor.operation.run
         if self._may_retake_address(context) and not monitor.operation.probe:
-            self._emit(
-                NativeOperationDone(
-                    run, Rc.DEGRADED, f"{exit_reasons.address_suspended_reason(self.placement.ip)}: {self._down_reason}"
-                )
-            )
+            self._answer_operation(run, Rc.DEGRADED, exit_reasons.address_suspended_reason(self.placement.ip, self._down_reason))
             return
-        self._emit(NativeOperationDone(run, Rc.NOT_RUNNING, self._down_reason))
+        self._answer_operation(run, Rc.NOT_RUNNING, self._down_reason)
         self._reset_to_stopped()
 
     # ---- Events that apply in several phases ----
@@ -530,19 +527,19 @@ class FailoverIp:
     def _on_check_lease_expiry(self, context: AddressStepContext, _event: CheckLeaseExpiry) -> None:
         reason = "" if self._lease is None else self._lease.expiry_reason(context.now_us, context.member_until_us)
         if reason:
-            self._suspend_or_give_up_address(context, reason)
+            self._suspend_or_give_up_address(context, ExitReason(reason))
         elif self._phase is ADOPTING and context.now_us >= self._deadline_us:
             self._give_up_address(
-                context, "the cluster layer did not confirm this node's membership before the adopted lease ran out"
+                context, ExitReason("the cluster layer did not confirm this node's membership before the adopted lease ran out")
             )
         if self._orphan_us is not None and context.now_us >= self._orphan_us:
-            self._give_up_address(context, "it was still up and was kept, but the cluster did not ask for it")
+            self._give_up_address(context, ExitReason("it was still up and was kept, but the cluster did not ask for it"))
         if self._start_awaited_until_us is not None and context.now_us >= self._start_awaited_until_us:
             self._remove_address_added_early(context)
 
     def _on_addresses_revoked(self, context: AddressStepContext, revoked: AddressesRevoked) -> None:
         if not (self._phase is UNMANAGED and revoked.spares_unmanaged):
-            self._give_up_address(context, revoked.reason)
+            self._give_up_address(context, ExitReason(revoked.reason))
 
     def _on_manager_connected(self, context: AddressStepContext, event: ManagerConnected) -> None:
         self._orphan_us = context.now_us + ORPHANED_ADDRESS_TIMEOUT_US if event.is_new else None
@@ -552,7 +549,9 @@ class FailoverIp:
         was never sent does not show that the address is free.
         """
         if isinstance(refusal.effect, PutAddress | SendAddressProbe | SetArpAndNdpListening):
-            self._give_up_address(context, refusal.reason, Rc.INSUFFICIENT_PRIV if refusal.is_permission else Rc.UNKNOWN_ERROR)
+            self._give_up_address(
+                context, ExitReason(refusal.reason), Rc.INSUFFICIENT_PRIV if refusal.is_permission else Rc.UNKNOWN_ERROR
+            )
 
     def _on_reachability_result(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         interface = self.placement.interface
@@ -574,7 +573,7 @@ class FailoverIp:
         elif self._probes is not None and self._probes.is_claim_confirmed:
             self._fail_operation(self._address_in_use_reason())
         elif self._send_probe_if_due(context) is ProbeVerdict.FREE:
-            self._fail_operation("", Rc.OK)
+            self._fail_operation(NO_EXIT_REASON, Rc.OK)
 
     def _on_frame_while_validating(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         self._on_frame_while_probing(context, frame)
@@ -593,11 +592,13 @@ class FailoverIp:
             # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
             self._probes = None
             if context.now_us >= self._deadline_us:
-                self._fail_operation("the cluster layer does not confirm this node's membership, so it may not hold addresses")
+                self._fail_operation(
+                    ExitReason("the cluster layer does not confirm this node's membership, so it may not hold addresses")
+                )
         elif self._is_handover or is_still_configured or not places.is_ethernet(self._find_chosen_interface(context)):
             self._add_address(context)
         elif context.isolation.is_link_settling(interface):
-            self._suspend_address(context, f"the link of {interface} has just come up and no host answers on it yet")
+            self._suspend_address(context, ExitReason(f"the link of {interface} has just come up and no host answers on it yet"))
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
@@ -608,12 +609,13 @@ class FailoverIp:
         assert self._probes.first_answer_us is not None
         answered_s = (context.now_us - self._probes.first_answer_us) / US_PER_S
         mac = mac_text(self._probes.claimant)
-        self._fail_operation(
-            f"{exit_reasons.address_in_use_reason(self.placement.ip, mac)}: another host on {self.placement.interface} "
+        holder = (
+            f"{mac}: another host on {self.placement.interface} "
             f"still answers for it after {answered_s:.1f} s. It "
             f"is started as soon as that host releases it (find it: ip neigh | grep {quoted(mac)}, "
-            "or that MAC in the switch's table)",
+            "or that MAC in the switch's table)"
         )
+        self._fail_operation(exit_reasons.address_in_use_reason(self.placement.ip, holder))
 
     def _on_reachability_while_probing(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         self._restart_probes_after_isolation(context, survey)
@@ -719,14 +721,14 @@ class FailoverIp:
         if copy is None or "tentative" in copy.flags:
             return
         if "dadfailed" in copy.flags:
-            what = exit_reasons.address_in_use_reason(self.placement.ip, f"another host on {self.placement.interface}")
-            self._give_up_address(context, f"{what}: found by duplicate address detection")
+            holder = f"another host on {self.placement.interface}: found by duplicate address detection"
+            self._give_up_address(context, exit_reasons.address_in_use_reason(self.placement.ip, holder))
             return
         self._phase = HELD
         self._restart_announcements(context)
         if self._run is not None:
             self._report_operation_result(Rc.OK)
-        elif self._down_reason:  # No start is pending, so the address has been added again after a temporary removal.
+        elif self._down_reason.text:  # No start is pending, so the address has been added again after a temporary removal.
             self._log(
                 notice(
                     "ip.resumed",
@@ -735,7 +737,7 @@ class FailoverIp:
                 )
             )
             self._emit(NativeResourceStateChanged(self._resource, Rc.OK, ""))
-        self._down_reason = ""
+        self._down_reason = NO_EXIT_REASON
         if self._is_handover and places.is_ethernet(self._find_chosen_interface(context)):
             self._emit(
                 SendAddressProbe(self.placement.interface, self.placement.ip)
@@ -746,7 +748,7 @@ class FailoverIp:
             return
         if self._has_reread_kernel:
             what = f"{self.placement.ip} does not appear on {self.placement.interface}"
-            self._give_up_address(context, f"{what}, though the kernel did not refuse it")
+            self._give_up_address(context, ExitReason(f"{what}, though the kernel did not refuse it"))
             return
         self._reread_network_state()
         self._deadline_us = context.now_us + ADDRESS_ADD_TIMEOUT_US - ADDRESS_ADD_RECHECK_DELAY_US
@@ -792,7 +794,7 @@ class FailoverIp:
 
     def _on_network_change_while_adopting(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if places.address_on_chosen_interface(self.placement, context.network) is None:
-            self._give_up_address(context, "the kernel's lease ended before this node's membership was confirmed")
+            self._give_up_address(context, ExitReason("the kernel's lease ended before this node's membership was confirmed"))
         elif fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
         elif self._has_reread_kernel and context.is_member:
@@ -811,7 +813,9 @@ class FailoverIp:
             self._make_address_permanent(context)
         elif self._unrouted_since_us is not None and context.now_us - self._unrouted_since_us >= MISSING_ROUTE_GRACE_US:
             what = f"no connected network of {self.placement.interface} contains {self.placement.ip} any more"
-            self._suspend_or_give_up_address(context, f"{what}: did the host lose its own address there?", Rc.NOT_INSTALLED)
+            self._suspend_or_give_up_address(
+                context, ExitReason(f"{what}: did the host lose its own address there?"), Rc.NOT_INSTALLED
+            )
         elif self._parameters.lease_s:
             self._renew_address_lifetime(context)
 
@@ -843,7 +847,9 @@ class FailoverIp:
         count = self._record_restore_and_count_recent(context.now_us)
         window_s = ADDRESS_RESTORE_COUNT_WINDOW_US // US_PER_S
         if count > DELETED_ADDRESS_RESTORES_MAX:
-            self._give_up_address(context, f"something keeps deleting {ip} from {interface}: {count} times in {window_s} s")
+            self._give_up_address(
+                context, ExitReason(f"something keeps deleting {ip} from {interface}: {count} times in {window_s} s")
+            )
             return
         if count <= LOGGED_ADDRESS_RESTORES_MAX:
             what = f"{ip} was deleted from {interface} by another program; restored at once ({count} in {window_s} s)"
@@ -861,7 +867,7 @@ class FailoverIp:
 
     def _on_kernel_refusal_while_held(self, context: AddressStepContext, refusal: KernelRequestRefused) -> None:
         if isinstance(refusal.effect, PutAddress):
-            self._give_up_address(context, refusal.reason)
+            self._give_up_address(context, ExitReason(refusal.reason))
 
     def _on_timer_while_held(self, context: AddressStepContext, _event: TimerFired) -> None:
         now_us, dispute = context.now_us, self._dispute
@@ -933,7 +939,7 @@ class FailoverIp:
     def _on_frame_while_held(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         if frame.kind in PROBE_FRAME_KINDS and context.isolation.is_split_possible and context.is_group_cut_off(self._resource):
             self._yield_address_to_peer(
-                context, "another address of its group has lost its network here, and another node is taking over"
+                context, ExitReason("another address of its group has lost its network here, and another node is taking over")
             )
             return
         self._check_frame_for_conflict(context, frame)
@@ -972,7 +978,7 @@ class FailoverIp:
         peer = f"another node of this cluster ({mac_text(claim.mac)})"
         if isolation.is_split_possible and is_announcement and self._peer_probes.is_peer_probing_persistently(now_us):
             self._yield_address_to_peer(
-                context, f"{peer} has taken it over, because this node answers neither heartbeats nor ping"
+                context, ExitReason(f"{peer} has taken it over, because this node answers neither heartbeats nor ping")
             )
             return True
         was_isolated = self._was_isolated(context)
@@ -994,7 +1000,7 @@ class FailoverIp:
             return True
         if not was_isolated and dispute.announcer != claim.mac:
             return False
-        self._yield_address_to_peer(context, f"{peer} holds {self.placement.ip} too and takes precedence")
+        self._yield_address_to_peer(context, ExitReason(f"{peer} holds {self.placement.ip} too and takes precedence"))
         return True
 
     def _defend_address(self, context: AddressStepContext, claim: ArpOrNdpFrameReceived) -> None:
@@ -1060,8 +1066,8 @@ class FailoverIp:
 
     def _on_network_change_while_unmanaged(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if not places.interface_addresses_with_ip(self.placement.ip, context.network):
-            reason = f"{self.placement.ip} was deleted while it was not managed"
-            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
+            reason = ExitReason(f"{self.placement.ip} was deleted while it was not managed")
+            self._report_state_change(Rc.NOT_RUNNING, reason)
             self._reset_to_stopped()
 
     def _on_leave_addresses_up(self, context: AddressStepContext, leave: LeaveAddressesUp) -> None:
@@ -1076,13 +1082,13 @@ class FailoverIp:
 
     # ---- SUSPENDED ----
 
-    def _suspend_or_give_up_address(self, context: AddressStepContext, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
+    def _suspend_or_give_up_address(self, context: AddressStepContext, reason: ExitReason, rc: int = Rc.UNKNOWN_ERROR) -> None:
         if context.isolation.is_split_possible:
             self._suspend_address(context, reason)
         else:
             self._give_up_address(context, reason, rc)
 
-    def _suspend_address(self, context: AddressStepContext, reason: str) -> None:
+    def _suspend_address(self, context: AddressStepContext, reason: ExitReason) -> None:
         if self._phase is not PROBING:
             self._emit(*self._address_removal_effects(context, (self.ip,)), ReadNetworkState())
         self._clear_held_state()
@@ -1090,15 +1096,16 @@ class FailoverIp:
         self._down_reason = reason
         self._deadline_us = 0
         self._removals = 1
-        what = exit_reasons.address_suspended_reason(self.placement.ip)
+        what = exit_reasons.describe_suspended_address(self.placement.ip)
         remedy = "it returns automatically with the network: check cable, switch port, VLAN and firewall"
-        self._log(error("ip.suspended", what, reason, remedy, self._resource))
+        self._log(error("ip.suspended", what, reason.text, remedy, self._resource))
+        suspension = exit_reasons.address_suspended_reason(self.placement.ip, reason)
         if self._run is not None:
-            self._report_operation_result(Rc.DEGRADED, f"{what}: {reason}")
+            self._report_operation_result(Rc.DEGRADED, suspension)
         else:
-            self._emit(NativeResourceStateChanged(self._resource, Rc.DEGRADED, f"{what}: {reason}"))
+            self._report_state_change(Rc.DEGRADED, suspension)
 
-    def _yield_address_to_peer(self, context: AddressStepContext, reason: str) -> None:
+    def _yield_address_to_peer(self, context: AddressStepContext, reason: ExitReason) -> None:
         """Remove the failover IP so that another node can have it. This node adds it again if it later becomes free."""
         self._suspend_address(context, reason)
         self._has_yielded = True
@@ -1117,7 +1124,7 @@ class FailoverIp:
             if self._deadline_us and not is_pausing:
                 reason = self._down_reason
                 self._reset_to_stopped()
-                self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
+                self._report_state_change(Rc.NOT_RUNNING, reason)
             return
         if is_pausing:
             return
@@ -1138,7 +1145,7 @@ class FailoverIp:
         reason = self._address_in_use_reason()
         if self._resource in context.unmanaged and not context.isolation.is_split_possible:
             self._reset_to_stopped()
-            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
+            self._report_state_change(Rc.NOT_RUNNING, reason)
             return
         self._down_reason = reason
         self._pause_probing(context.now_us + ARP_PROBE_PAUSE_WHILE_SUSPENDED_US)
@@ -1192,7 +1199,7 @@ class FailoverIp:
 
     # ---- Failing and REMOVING ----
 
-    def _fail_operation(self, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
+    def _fail_operation(self, reason: ExitReason, rc: int = Rc.UNKNOWN_ERROR) -> None:
         """End the pending operation with `rc` before it has added the failover IP, and go to STOPPED.
 
         If the address is being removed, the phase stays REMOVING.
@@ -1204,7 +1211,7 @@ class FailoverIp:
         if self._run is not None:
             self._report_operation_result(rc, reason)
 
-    def _give_up_address(self, context: AddressStepContext, reason: str, rc: int = Rc.UNKNOWN_ERROR) -> None:
+    def _give_up_address(self, context: AddressStepContext, reason: ExitReason, rc: int = Rc.UNKNOWN_ERROR) -> None:
         """Remove the address for good. A pending start fails with `rc`. Otherwise the address is reported as not running."""
         if self._phase in VALIDATING | PROBING:
             self._fail_operation(reason, rc)
@@ -1214,8 +1221,8 @@ class FailoverIp:
         if self._run is not None:
             self._report_operation_result(rc, reason)
         else:
-            self._emit(NativeResourceStateChanged(self._resource, Rc.NOT_RUNNING, reason))
-        self._log(error("ip.lost", "this node lost the failover IP", reason, where=self._resource))
+            self._report_state_change(Rc.NOT_RUNNING, reason)
+        self._log(error("ip.lost", "this node lost the failover IP", reason.text, where=self._resource))
         self._enter_removing_phase(context)
 
     def _reset_to_stopped(self) -> None:
@@ -1223,7 +1230,7 @@ class FailoverIp:
         self._stop_listening_and_forget_interface()
         self._emit(PersistHeldAddress(self._resource, None))
         self._phase = STOPPED
-        self._down_reason = ""
+        self._down_reason = NO_EXIT_REASON
 
     def _remove_from_all_interfaces(self, context: AddressStepContext, other_ip: str = "") -> None:
         """Remove the failover IP from every interface that has it. If `other_ip` is given, remove that address too."""
@@ -1283,7 +1290,7 @@ class FailoverIp:
         self._removing = ()
         self._emit(PersistHeldAddress(self._resource, None))
         if self._run is not None:
-            self._report_operation_result(rc, reason or self._stop_remark)
+            self._report_operation_result(rc, ExitReason(reason or self._stop_remark))
         elif rc != Rc.OK:
             self._log(error("ip.stuck", "the address cannot be removed", reason, where=self._resource))
 
@@ -1300,7 +1307,7 @@ class FailoverIp:
         self._phase = phase
         self._raw_parameters = raw_parameters
         self._placement = (parameters, placement)
-        self._down_reason = ""
+        self._down_reason = NO_EXIT_REASON
         self._claims = AddressConflictHistory()
         self._removing = ()
         self._is_handover = False
@@ -1326,13 +1333,19 @@ class FailoverIp:
 
     def _begin_operation(self, run_id: int, superseded_reason: str) -> None:
         if self._run is not None:
-            self._report_operation_result(Rc.UNKNOWN_ERROR, superseded_reason)
+            self._report_operation_result(Rc.UNKNOWN_ERROR, ExitReason(superseded_reason))
         self._run = run_id
 
-    def _report_operation_result(self, rc: int, reason: str = "") -> None:
+    def _report_operation_result(self, rc: int, reason: ExitReason = NO_EXIT_REASON) -> None:
         assert self._run is not None
-        self._emit(NativeOperationDone(self._run, rc, reason))
+        self._answer_operation(self._run, rc, reason)
         self._run = None
+
+    def _answer_operation(self, run_id: int, rc: int, reason: ExitReason) -> None:
+        self._emit(NativeOperationDone(run_id, rc, reason.text, reason_codes=reason.codes))
+
+    def _report_state_change(self, rc: int, reason: ExitReason) -> None:
+        self._emit(NativeResourceStateChanged(self._resource, rc, reason.text, reason.codes))
 
     def _emit(self, *effects: IpEffect) -> None:
         self._effects += effects

@@ -402,9 +402,8 @@ class FailoverIps:
         self._strays_reported_us = self._now_us
         for ip in self._stray_ips:
             if ip in self._configured and ip not in self._own_ips():
-                self._effects.append(
-                    NativeResourceStateChanged(self._configured[ip][0], Rc.OK, exit_reasons.stray_address_reason(ip))
-                )
+                reason = exit_reasons.stray_address_reason(ip)
+                self._effects.append(NativeResourceStateChanged(self._configured[ip][0], Rc.OK, reason.text, reason.codes, ip))
 
     def _remove_stray_addresses(self, operation: RunIpOperation, ip: str) -> None:
         for copy in [copy for copy in self._externally_added_addresses() if copy.ip == ip]:

@@ -47,7 +47,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
-from standfast.base.exit_reasons import no_host_answers_reason
+from standfast.base.exit_reasons import ExitReason, no_host_answers_reason
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 SURVEY_TIMEOUT_MS = 1_000
@@ -243,7 +243,7 @@ class IsolationCheck:
             is_announced or not self.is_behind_virtual_switch(interface)
         )
 
-    def cut_off_reason(self, interface: str) -> str:
+    def cut_off_reason(self, interface: str) -> ExitReason:
         witnesses = self._surveys[interface].witnesses
         names = ", ".join(witnesses[:WITNESS_IPS_IN_MESSAGE_MAX]) + (
             ", ..." if len(witnesses) > WITNESS_IPS_IN_MESSAGE_MAX else ""

@@ -305,12 +305,9 @@ def _ticket_cause(rsc: Resource) -> Cause:
         need.ticket for part in self_and_ancestors(rsc) for need in part.tickets if not need.ticket.granted or need.ticket.standby
     ]
     name = needs[0].id if needs else "?"
-    state = "on standby" if needs and needs[0].granted else "not granted"
-    command = (
-        f"crm_ticket --ticket {quoted(name)} --activate"
-        if state == "on standby"
-        else f"crm_ticket --ticket {quoted(name)} --grant"
-    )
+    is_on_standby = bool(needs) and needs[0].granted
+    state = "on standby" if is_on_standby else "not granted"
+    command = f"crm_ticket --ticket {quoted(name)} {'--activate' if is_on_standby else '--grant'}"
     only_promoted = all(need.role == Role.PROMOTED for part in self_and_ancestors(rsc) for need in part.tickets)
     wants = "may be promoted only with" if only_promoted else "needs"
     what = f"{rsc.id} {wants} the ticket {name}, which is {state} here"

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from lxml import etree
 
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
-from standfast.base.exit_reasons import ReasonCode, has_reason_code
+from standfast.base.exit_reasons import ReasonCode
 from standfast.base.primitive_settings import parameters_of
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
@@ -287,7 +287,7 @@ class Advisor:
             return _RemedyStep(RemedyInvasiveness.COMMAND, Advice(commands=(cleanup,)), edit)
         entry, nodes = failures[-1].entry, english_list(sorted({failure.node.name for failure in failures}))
         reason, nic = entry.exit_reason or "", parameters_of(rsc.xml).get("nic")
-        if has_reason_code(reason, ReasonCode.IN_USE):
+        if ReasonCode.IN_USE in entry.parsed_exit_reason.codes:
             first = "give the other host another address, or switch it off; the service then starts by itself"
             # Another host is using the failover IP's address.
             # Once that conflict ends, the failover IP starts on the first node that finds the address free.

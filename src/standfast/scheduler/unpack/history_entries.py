@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from lxml import etree
 
+from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
 from standfast.base.releases import CRM_DEBUG_ORIGIN
 from standfast.cib.cib_document import compact_xml
@@ -59,6 +60,11 @@ class HistoryEntry:
     raw_call: str | None
     raw_status: str | None
     raw_rc: str | None
+
+    @property
+    def parsed_exit_reason(self) -> exit_reasons.ExitReason:
+        """Return the codes and fields of `exit_reason`, which the CIB stores only as a sentence."""
+        return exit_reasons.parse(self.exit_reason)
 
     @property
     def is_probe(self) -> bool:

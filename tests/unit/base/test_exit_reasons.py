@@ -1,0 +1,73 @@
+"""Tests the translation of exit reasons that arrive only as a sentence."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from standfast.api.monitoring_view import filter_reply_for_monitoring
+from standfast.base import exit_reasons
+from standfast.base.exit_reasons import ExitReason, ReasonCode
+from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
+from standfast.runtime.keeper.address_keeper_connection import ANSWER_FRAMING, decode_keeper_answer
+
+MAC = "02:00:00:00:00:02"
+RELEASED_SENTENCES = [
+    (exit_reasons.no_carrier_reason("eth0"), "interface eth0 has no carrier: its cable or switch port is down"),
+    (exit_reasons.interface_down_reason("eth0"), "interface eth0 is down (ip link set eth0 up)"),
+    (exit_reasons.interface_gone_reason("eth0"), "interface eth0 is gone"),
+    (
+        exit_reasons.no_host_answers_reason("eth0", "10.0.0.1"),
+        "this node is cut off on eth0: neither 10.0.0.1 nor any other node answers there",
+    ),
+    (exit_reasons.address_in_use_reason("fd00::9", MAC), f"fd00::9 is in use by {MAC}"),
+    (exit_reasons.address_also_claimed_reason(MAC), f"also claimed by {MAC}"),
+    (exit_reasons.stray_address_reason("10.0.0.9"), "10.0.0.9 is on this node, which does not run it"),
+    (
+        exit_reasons.address_suspended_reason("10.0.0.9", exit_reasons.address_in_use_reason("10.0.0.9", MAC)),
+        f"10.0.0.9 is suspended on this node: 10.0.0.9 is in use by {MAC}",
+    ),
+    (
+        exit_reasons.address_suspended_reason("fd00::9", exit_reasons.interface_gone_reason("eth0")),
+        "fd00::9 is suspended on this node: interface eth0 is gone",
+    ),
+]
+FOREIGN_SENTENCES = [
+    "the database shop is in use by postgres://admin:MARK@db",
+    "10.0.0.9:80 is in use by MARK",
+    "replication MARK is suspended on this node",
+    "MARK: bond0 has no carrier: its cable or switch port is down",
+]
+
+
+@pytest.mark.parametrize(("reason", "sentence"), RELEASED_SENTENCES)
+def test_sentence_of_an_earlier_release_is_translated_to_the_codes_that_the_agent_sends(
+    reason: ExitReason, sentence: str
+) -> None:
+    assert reason.codes
+    assert exit_reasons.parse(sentence) == reason
+
+
+@pytest.mark.parametrize("sentence", FOREIGN_SENTENCES)
+def test_same_words_from_another_agent_or_from_a_health_check_get_no_address_code(sentence: str) -> None:
+    assert exit_reasons.parse(sentence).codes == ()
+    assert exit_reasons.parse(exit_reasons.health_check_failure_reason("probe", sentence)).codes == (ReasonCode.CHECK_FAILED,)
+
+
+@pytest.mark.parametrize("sentence", FOREIGN_SENTENCES)
+def test_monitoring_client_does_not_see_agent_output_that_resembles_an_own_reason(sentence: str) -> None:
+    situation = msgspec.Raw(msgspec.json.encode({"operations": [{"exit_reason": sentence}]}))
+    assert b"MARK" not in msgspec.json.encode(filter_reply_for_monitoring({"situation": situation}))
+
+
+@pytest.mark.parametrize(("reason", "sentence"), RELEASED_SENTENCES)
+def test_answer_of_an_older_address_keeper_gets_its_codes_when_it_is_decoded(reason: ExitReason, sentence: str) -> None:
+    done = b"\0" + msgspec.msgpack.encode({"run": 7, "rc": 1, "reason": sentence, "status": 0})
+    changed = b"\1" + msgspec.msgpack.encode({"resource": "vip", "rc": 1, "reason": sentence})
+    assert decode_keeper_answer(done) == NativeOperationDone(7, 1, sentence, reason_codes=reason.codes)
+    assert decode_keeper_answer(changed) == NativeResourceStateChanged("vip", 1, sentence, reason.codes, reason.address)
+
+
+def test_codes_from_the_address_keeper_do_not_depend_on_the_wording() -> None:
+    answer = NativeOperationDone(7, 1, "any other words", reason_codes=(ReasonCode.CUT_OFF,))
+    assert decode_keeper_answer(ANSWER_FRAMING.encode(answer)[4:]) == answer
