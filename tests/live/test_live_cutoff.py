@@ -122,8 +122,7 @@ def test_lone_survivor_restores_the_address_when_its_link_returns(rig: Rig) -> N
 def test_host_reconnected_to_a_slow_switch_port_does_not_take_the_address(rig: Rig) -> None:
     """The carrier returns 150 ms before the port forwards frames.
 
-    That is too short for the host to check whether its neighbours answer, but long enough to probe for the address and take
-    it.
+    That is too short for the host to check whether its neighbours answer, but long enough to probe for the address and take it.
     """
     holder, other = up(rig)
     for _ in range(2):

@@ -1,8 +1,8 @@
 """Run the cluster layer on a production-style etcd: three servers, TLS with client certificates, users and roles.
 
-These tests cover what the plain etcd of test_live_providers.py cannot. Nodes can authenticate, and their sessions survive the
-loss of etcd's leader. If etcd compacts history that a paused node has not read, that node loses its session, but no message is
-lost.
+These tests cover what the plain etcd of test_live_providers.py cannot. Nodes can authenticate, and their sessions
+survive the loss of etcd's leader. If etcd compacts history that a paused node has not read, that node loses its session,
+but no message is lost.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Check what a client sees and what a node logs when hosts, links, processes, disks and files fail.
 
-The time limits are generous, because a loaded machine may be slow. Slowness never excuses two holders, a lost address or an
-unreported failure.
+The time limits are generous, because a loaded machine may be slow. Slowness never excuses two holders, a lost address
+or an unreported failure.
 """
 
 from __future__ import annotations

@@ -51,8 +51,8 @@ def up(rig: Rig, switch: Switch) -> tuple[Host, Host]:
 def lose_power(rig: Rig, host: Host) -> None:
     """Simulate a power loss on `host`.
 
-    The cable is cut first, because processes die one by one, and those that outlive their supervisor would announce a clean
-    shutdown.
+    The cable is cut first, because processes die one by one, and those that outlive their supervisor would
+    announce a clean shutdown.
     """
     rig.lab.cut(host.name)
     rig.stack.kill_all(host)

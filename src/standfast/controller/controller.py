@@ -402,7 +402,7 @@ class Controller:
         if applied.duplicate:
             if is_mine and view is not None:
                 answers.on_duplicate_change(applied.number, (view.id.seq, seq), self.cib.version)
-        # EXIT_TEMPORARY_FAILURE means that the change was discarded, because the members began to resynchronize the CIB.
+        # The change was discarded, because the members began to resynchronize the CIB.
         elif applied.exit_code == EXIT_TEMPORARY_FAILURE:
             if is_mine and view is not None and answers.is_change_awaited(applied.number):
                 answers.renumber_resent_change(applied.number, self._out.broadcast_with_next_number(message))

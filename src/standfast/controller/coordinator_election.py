@@ -6,7 +6,7 @@ first waits briefly for the managers of the other members.
 The planning loop is a state machine that only this module drives. Its inputs are new plans, operation results, fencing results
 and reports that the cloud is ready. Its outputs are plan requests, commands to nodes and CIB changes, which this module
 carries out. Fencing (fencing_actions.py) and delayed starts (lost_host_start_delay.py, late_member_start_delay.py,
-openstack_start_gate.py) report back with Feedback values.
+openstack_start_gate.py) report back with `CoordinatorFeedback` messages.
 """
 
 from __future__ import annotations
@@ -627,9 +627,9 @@ def hypothetical_node_loss_cib_changes(
 ) -> tuple[bytes, ...]:
     """Return hypothetical CIB changes, each marking one node as lost, for computing failover plans in advance.
 
-    Only losses after which this node would be the coordinator are included. The node with the lowest id is the coordinator, so
-    it prepares for the loss of any other node. The node with the second-lowest id prepares only for the loss of the
-    coordinator.
+    Only losses after which this node would be the coordinator are included. The node with the lowest id is the
+    coordinator, so it prepares for the loss of any other node. The node with the second-lowest id prepares only for the
+    loss of the coordinator.
     """
     if managers.view is None or managers.quorum is None or managers.local not in managers.present_node_ids:
         return ()

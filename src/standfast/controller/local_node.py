@@ -281,8 +281,9 @@ class LocalNode:
     # ---- Commands from the coordinator ----
 
     def on_command(self, sender: NodeId, order: NodeCommand) -> None:
-        """Handle a command that was broadcast to all nodes, such as an operation or a fencing job. Only its target executes
-        it.
+        """Handle a command that was broadcast to all nodes, such as an operation or a fencing job.
+
+        Only the node to which the command is addressed executes it.
         """
         local = self.identity.id
         if isinstance(order, RunFencing):
@@ -431,10 +432,9 @@ class LocalNode:
         self.remote.save_attributes_before_cib_sync()
 
     def announce_presence(self) -> None:
-        """Announce to the other nodes that this manager has joined, and add this node's state and operation history to the
-        CIB.
+        """Tell the other nodes that this manager has joined, and add this node's state and operation history to the CIB.
 
-        Called after the members have agreed on a CIB.
+        Call this after the members have agreed on a CIB.
         """
         own = self.identity
         cib = self._replica.cib

@@ -70,8 +70,8 @@ class CancelFencing(msgspec.Struct, frozen=True, tag="unfence"):
 class RelayRemoteNodeCommand(msgspec.Struct, frozen=True, tag="remote"):
     """A command for the Pacemaker Remote node `node`, relayed by the cluster node that is connected to it.
 
-    If the wrapped command is Execute or Cancel, its `target` is that cluster node. A wrapped Forget is relayed by whichever
-    node has the connection.
+    A command that executes or cancels an operation names that cluster node as its `target`. A command to forget a resource's
+    history is relayed by whichever node has the connection.
     """
 
     node: str
@@ -144,8 +144,8 @@ class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):
 
     `present` lists the nodes whose managers had joined when the claim was sent. Older releases send None instead.
 
-    The CIB change in the same message marks all other members as absent. So the claim is outdated if another manager has
-    joined since.
+    The CIB change in the same message marks all other members as absent. So the claim is outdated if another
+    manager has joined since.
     """
 
     present: tuple[NodeId, ...] | None = None
@@ -171,7 +171,7 @@ class TransitionProgress(msgspec.Struct, frozen=True, tag="step"):
 
 
 class AwaitSettled(msgspec.Struct, frozen=True, tag="await"):
-    """A request to be notified when the cluster is idle. The coordinator replies with Settled and the same `token`."""
+    """A request to be notified when the cluster is idle. The coordinator replies with ClusterSettled and the same `token`."""
 
     token: int
 
@@ -248,8 +248,7 @@ Types that every release can decode are not listed.
 class Attachment(msgspec.Struct, frozen=True, omit_defaults=True):
     """What a manager message carries besides its CIB change: an optional command and an optional event.
 
-    `action` is the id of an action in the sender's transition graph, or 0. That action is complete once the message is
-    delivered.
+    `action` is the id of an action in the sender's transition graph, or 0. That action is complete once the message is delivered.
     """
 
     order: NodeCommand | None = None
@@ -258,8 +257,7 @@ class Attachment(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_valid_only_in_sent_view(self) -> bool:
-        """Return True if this command or event must be dropped when the membership changes between its sending and its
-        delivery.
+        """Return True if this command or event must be dropped when the membership changes before it is delivered.
 
         That applies to commands, because the coordinator replans after a membership change. It also applies to results from
         remote nodes, because another cluster node may have taken over the connection.
@@ -271,13 +269,13 @@ class ManagerMessage(msgspec.Struct, frozen=True):
     """One totally ordered message between managers.
 
     - `sender` and `number` identify the message.
-    - `view` is the sequence number of the view in which it was sent. In a later view, all nodes drop certain messages as stale
-      (Attachment.is_valid_only_in_sent_view).
+    - `view` is the sequence number of the view in which it was sent. In a later view, all nodes drop certain
+      messages as stale (Attachment.is_valid_only_in_sent_view).
     - `change` is an encoded CIB Change, or empty.
     - `expected` is True if the running plan anticipates the change, so that no new plan is needed.
     - `action` is the id of the coordinator's action that completes when the message is delivered, or 0.
-    - `base`, if set, is the `admin_epoch.epoch` that the change was made for. All nodes refuse the change if the configuration
-      has another version.
+    - `base`, if set, is the `admin_epoch.epoch` that the change was made for. All nodes refuse the change if the
+      configuration has another version.
     - `holds` is (lineage, admin_epoch, epoch, num_updates) of the CIB in the sender's journal. Older releases omit it.
     - `asks` requests that every node write the agreed CIB to its journal (pending_answers.py).
     - `more` holds further attachments that were batched with the first.

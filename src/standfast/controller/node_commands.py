@@ -102,8 +102,9 @@ class StaleCommandGuard:
         return (*waiting, *self._unsent)
 
     def request_membership_confirmation(self) -> None:
-        """Broadcast one message to verify that this node is still a member, on behalf of all commands queued since the last
-        call.
+        """Broadcast a message to verify that this node is still a member.
+
+        One message covers all commands that were queued since the last call.
         """
         if self._unsent:
             orders = tuple(self._unsent)
@@ -268,8 +269,8 @@ def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager
     """Convert a request from a command-line tool on a remote node into a request to this node's API.
 
     A caller other than root is treated as a member of haclient, because the remote node's daemon admits nobody else. The
-    request gets a negative connection id, so that it cannot collide with local clients. The Answer is sent back as
-    ManagerRepliedToTool.
+    request gets a negative connection id, so that it cannot collide with local clients. The reply returns to the tool
+    through a ManagerRepliedToTool event.
     """
     groups: tuple[str, ...]
     if tool_request.user == "root":
@@ -285,8 +286,7 @@ def remote_tool_request_to_api_request(tool_request: ForwardToolRequestToManager
 class RemoteNodeRelay:
     """Relays commands to the remote nodes that this node is connected to, and reports their state and results.
 
-    Invariant: a remote node accepts commands only after this node has reported it as connected since the last membership
-    change.
+    Invariant: a remote node accepts commands only after this node has reported it as connected since the last membership change.
     """
 
     def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
@@ -294,8 +294,9 @@ class RemoteNodeRelay:
         self._replica = replica
         self._out = out
         self.needs_resend = False
-        """True if a report about a remote node, or a command for one, was dropped. The remote state must then be reported
-        again.
+        """True if a report about a remote node, or a command for one, was dropped.
+
+        The state of the remote nodes must then be reported again.
         """
         self._attributes = RemoteAttributeBackup()
 
@@ -395,8 +396,8 @@ class RemoteNodeRelay:
     def publish_result(self, remote: str, ended: OperationEnded) -> None:
         """Publish a remote operation's result to event subscribers.
 
-        Cancelled operations are skipped. If a lost connection cancelled the operation, the connection failure is reported
-        instead.
+        Cancelled operations are skipped. If a lost connection cancelled the operation, the connection failure
+        is reported instead.
         """
         if ended.status == OpStatus.CANCELLED:
             return

@@ -89,8 +89,9 @@ def test_service_running_in_both_partitions_stays_on_its_original_node_after_the
 
 
 def test_host_stops_its_services_when_corosync_or_etcd_is_down_even_if_quorum_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Corosync or etcd has stopped on one host only. The policy `ignore` assumes that a lost host is dead, but this host is
-    alive.
+    """Corosync or etcd has stopped on one host only.
+
+    The policy `ignore` assumes that a lost host is dead, but this host is alive.
     """
     rig = grouped(vip=False)
     counted = rig.quorum

@@ -6,8 +6,7 @@ without systemd, this module starts the watcher.
 A disk that already has an SBD header is left unchanged, including what other hosts wrote to it.
 
 Settings are changed only while all watchers are stopped. If a watcher fails to start with the new settings, they are rolled
-back.
-During a change the cluster is in maintenance mode: it starts, stops and fences nothing, and services keep running.
+back. During a change the cluster is in maintenance mode: it starts, stops and fences nothing, and services keep running.
 """
 
 from __future__ import annotations
@@ -75,8 +74,8 @@ FENCE_RACE_DELAY_S = 2
 
 That node needs one second to notice the loss of its peer, and one second to write the fencing message to the SBD disk.
 
-The delay need not last until the peer has reset. A node fences nobody once a fencing message is waiting for it
-(runtime/sbd_disk_tasks.py).
+The delay need not last until the peer has reset. A node fences nobody once a fencing message is waiting for
+it (runtime/sbd_disk_tasks.py).
 """
 DEFAULT_DISK_TIMEOUTS = {"watchdog": 4, "allocate": 2, "loop": 1, "msgwait": 8}
 """The timeouts for a new SBD disk, in seconds. They are below the defaults of `sbd create`, so that failover takes under 15 s."""
@@ -136,8 +135,7 @@ MAINTENANCE_OPTION = "maintenance-mode"
 UNFINISHED_CHANGE_FILE = "sbd-change-unfinished"
 """The name of a marker file in STATE_DIR, which says that an SBD command has switched maintenance mode on.
 
-If that command is killed, maintenance mode stays on. The next SBD change then finds the file, and switches maintenance mode
-off.
+If that command is killed, maintenance mode stays on. The next SBD change then finds the file, and switches maintenance mode off.
 """
 
 
@@ -363,9 +361,9 @@ def write_missing_sbd_headers(session: CommandContext, disks: Sequence[str], *, 
 def change_sbd_disks(session: CommandContext, hosts: ClusterHostNames, values: Mapping[str, str], undo: ExitStack) -> None:
     """Write the new SBD disks to each host's settings file, and remove the disk parameters from the SBD fence devices.
 
-    A fence device that still named an old disk would write its fencing messages where no host reads them. The cluster would
-    then consider a host fenced although it still runs. Without disk parameters, a fence device uses the disks in the settings
-    file.
+    A fence device that still named an old disk would write its fencing messages where no host reads them. The cluster
+    would then consider a host fenced although it still runs. Without disk parameters, a fence device uses the disks
+    in the settings file.
     """
     update_settings_files(hosts, lambda _: values, undo)
     present = session.cluster.configuration()
@@ -496,8 +494,7 @@ def stop_watchers_temporarily(session: CommandContext) -> Iterator[ClusterHostNa
     """Return a context in which the cluster is in maintenance mode and the SBD daemons (watchers) are stopped on all hosts.
 
     The previous maintenance setting is restored afterwards. SIGHUP is ignored, so that a lost terminal cannot interrupt the
-    change.
-    Raise Refused if a host is unreachable. If a watcher does not stop, start the watchers again and raise Refused.
+    change. Raise Refused if a host is unreachable. If a watcher does not stop, start the watchers again and raise Refused.
     """
     hosts = all_hosts(session.cluster)
     raise_if_any_host_failed(run_on_hosts(hosts, "true"), "not all hosts can be reached")
