@@ -50,7 +50,8 @@ class OverwrittenChangeReplay:
         self._replica = replica
         self._out = out
         self._step = step
-        self._number = 0
+        # The number of the message in flight. 0 cannot mean "none", because side messages have it (base/side_messages.py).
+        self._number: int | None = None
         self._attempts = 0
 
     def on_configuration_dropped(self, dropped: BackUpDroppedCib) -> None:
@@ -63,12 +64,12 @@ class OverwrittenChangeReplay:
         else:
             report = warning("controller.dropped", f"{own} was replaced by the cluster's", dropped.reason, kept)
             self._out.log(self._managers.put_node_names_in_report(report))
-        self._number = 0
+        self._number = None
         self._attempts = 0
 
     def reapply_oldest_lost_configuration(self) -> None:
         """Restore the oldest configuration that a partition merge overwrote, by submitting its changes to the CIB."""
-        self._number = 0
+        self._number = None
         if not self._replica.overwritten_cibs_to_reapply or not self._replica.is_synced:
             return
         cib = self._replica.cib
@@ -137,4 +138,4 @@ class OverwrittenChangeReplay:
         self.reapply_oldest_lost_configuration()
 
     def check(self) -> None:
-        assert self._replica.overwritten_cibs_to_reapply or not self._number
+        assert self._replica.overwritten_cibs_to_reapply or self._number is None

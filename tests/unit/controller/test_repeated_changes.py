@@ -6,6 +6,7 @@ import pytest
 from lxml import etree
 
 from standfast.base.ids import NodeId
+from standfast.base.side_messages import PiggybackedMessageCodec
 from standfast.cib import merge_conflicts
 from standfast.cib.journal import JournalPayload, encode_record, recover_newest_record
 from tests.unit.controller.node_rig import VIP, Rig, options, served
@@ -36,6 +37,21 @@ def change(rig: Rig, host: str, name: str, value: str = "yes") -> None:
 def values(rig: Rig, host: str) -> dict[str, str]:
     root = etree.fromstring(rig.ask(host, "cib.query")["xml"])
     return {pair.get("name", ""): pair.get("value", "") for pair in root.iterfind("configuration/crm_config//nvpair")}
+
+
+def test_side_message_of_a_joining_node_is_not_mistaken_for_reapplied_changes() -> None:
+    """A side message has the number 0. It reaches the CIB replica if it is delivered while the members agree on a CIB."""
+    rig = Rig(2)
+    rig.install(1)
+    rig.restart_manager("n2")
+    rig.install(1, 2, wait=False)
+    while rig.host("n2").node.controller.managers.view is None:
+        rig.next()
+    view = rig.host("n2").node.controller.managers.view
+    rig.broadcast(N2, PiggybackedMessageCodec("record", str).encode("hello", N2, view.id.seq))
+    rig.run(1)
+    assert rig.host("n2").node.controller.is_cib_synced
+    assert [line for line in rig.host("n2").told if "reapplied" in line] == []
 
 
 def test_conflicting_changes_from_two_partitions_are_reported_after_the_merge() -> None:
