@@ -180,6 +180,24 @@ def test_nodes_switch_to_the_last_reachable_etcd_server_in_time(tmp_path: Path, 
     play(story)
 
 
+def test_late_failure_of_an_abandoned_etcd_server_does_not_make_a_node_leave_the_healthy_one(tmp_path: Path) -> None:
+    """The watch fails first, and the node switches servers. Then a lease renewal on the old server times out."""
+
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path, servers=2)
+        await cluster.serve()
+        for host in cluster.hosts.values():
+            host.wires[0].is_cut = True
+        await asyncio.sleep(0.5)  # By now each node waits for a renewal.
+        cluster.etcd.break_watches()
+        await asyncio.sleep(6)
+        for host in cluster.hosts.values():
+            switches = [line.split(" ", 1)[1] for line in host.told if "is left for" in line]
+            assert switches == ["http://etcd1:2379 is left for http://etcd2:2379: the connection broke"]
+
+    play(story)
+
+
 def test_etcd_watch_that_goes_silent_is_detected(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)

@@ -124,6 +124,17 @@ def test_unanswered_etcd_request_times_out_and_its_connection_is_not_reused() ->
     talk(serve, story)
 
 
+def test_etcd_server_that_closes_the_connection_without_a_reply_is_reported_in_plain_words() -> None:
+    async def serve(reader: asyncio.StreamReader, _writer: asyncio.StreamWriter) -> None:
+        await request(reader)
+
+    async def story(endpoint: EtcdClient) -> None:
+        with pytest.raises(DaemonCallFailed, match=r":\d+: it closed the connection before its reply was complete$"):
+            await endpoint.call("/v3/x", {}, 5)
+
+    talk(serve, story)
+
+
 def test_expired_etcd_auth_token_is_renewed_and_the_request_retried_once(tmp_path: Path) -> None:
     password = tmp_path / "password"
     password.write_text("secret\n")

@@ -287,7 +287,12 @@ class _HttpConnection:
 
     async def _iter_response_events(self) -> AsyncIterator[Any]:
         while True:
-            event = self._state.next_event()
+            try:
+                event = self._state.next_event()
+            except h11.RemoteProtocolError:
+                if self._reader.at_eof():  # h11 would describe this in terms of its own state machine.
+                    raise ConnectionError("it closed the connection before its reply was complete") from None
+                raise
             if event is h11.NEED_DATA:
                 self._state.receive_data(await self._reader.read(READ_CHUNK_BYTES))
             elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):

@@ -315,18 +315,20 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
         watch has missed changes.
         """
         sent_us = now_us()
+        endpoint = self._current_endpoint
         try:
-            kept = await self._current_endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEPALIVE_TIMEOUT_S, "keep")
+            kept = await endpoint.call("/v3/lease/keepalive", {"ID": self._lease}, KEEPALIVE_TIMEOUT_S, "keep")
             # A TTL of 0 means that the lease has expired. The watch then reports the deletion of this node's key.
             is_renewed = int(kept.get("TTL", 0)) > 0
             mark = self._reading.snapshot_position()
+            endpoint = self._current_endpoint  # The watch may have switched endpoints during the first call.
             revision, keys = await self._list_keys(KEEPALIVE_TIMEOUT_S, "keep")
         except EtcdError:
             return
         except (DaemonCallFailed, CallTimedOut, ValueError) as fault:
             # The lease renewal failed, so restart the watch, which may hang on the same dead server.
             # Do not end the session here: EtcdEngine decides when renewals have failed for too long.
-            self._restart_watch(str(fault))
+            self._abandon_endpoint(endpoint, str(fault))
             return
 
         match self._reading.compare_with_key_list(mark, revision, keys):
@@ -339,7 +341,7 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
                 what = "etcd's watch has stalled: opening a new one"
                 why = "it has not delivered pending changes for a second"
                 self._tell(warning("etcd.silent-watch", what, why, "does a firewall drop idle connections to etcd?"))
-                self._restart_watch(what)
+                self._abandon_endpoint(endpoint, what)
 
         if is_renewed and node_key(self._prefix, self._nodes.local) in keys:
             self._step(LeaseRenewed(sent_us, keys.get(view_key(self._prefix), 0)))
@@ -354,19 +356,25 @@ class EtcdConnection(ExternalEngineConnection[EtcdInput, EtcdEffect]):
             _revision_equals_condition(node_key(self._prefix, self._nodes.local), 0),
             self._view_unchanged_condition(effect.view_revision),
         ]
+        endpoint = self._current_endpoint
         try:
             with contextlib.suppress(EtcdError):  # The lease already exists if the reply to an earlier try was lost.
-                await self._current_endpoint.call(
-                    "/v3/lease/grant", {"ID": self._lease, "TTL": str(self._ttl_s)}, KEEPALIVE_TIMEOUT_S, "restore"
-                )
+                lease = {"ID": self._lease, "TTL": str(self._ttl_s)}
+                await endpoint.call("/v3/lease/grant", lease, KEEPALIVE_TIMEOUT_S, "restore")
             asked = {"compare": compare, "success": [{"request_put": self._own_key}]}
-            await self._current_endpoint.call("/v3/kv/txn", asked, KEEPALIVE_TIMEOUT_S, "restore")
+            await endpoint.call("/v3/kv/txn", asked, KEEPALIVE_TIMEOUT_S, "restore")
         except EtcdError as refused:
             self._report_problem(refused)
         except (DaemonCallFailed, CallTimedOut) as fault:
-            self._restart_watch(str(fault))
+            self._abandon_endpoint(endpoint, str(fault))
 
-    def _restart_watch(self, reason: str) -> None:
+    def _abandon_endpoint(self, failed: EtcdClientInterface, reason: str) -> None:
+        """Switch from the endpoint `failed` to the next one, and restart the watch there.
+
+        Several requests may fail on one server. Only the first failure causes a switch, so that no healthy server is skipped.
+        """
+        if failed is not self._current_endpoint:
+            return
         self._switch_endpoint_and_log_reason(reason)
         if self._watching is not None:
             self._watching.cancel()
