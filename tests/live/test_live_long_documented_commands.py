@@ -151,9 +151,9 @@ def test_migration_check_accepts_a_running_pacemaker_cluster() -> None:
         host = lab.hosts[NAMES[0]]
         wait_until("Pacemaker serves the address", lab.holders, 2 * SETTLE_S_MAX, 0.5)
         host.type("crm_resource --wait")
-        host.type(f"mkdir /root/checkout; ln -s {sys.prefix} /root/checkout/.venv")
+        (lab.folder / ".venv").symlink_to(sys.prefix)
         host.path = f"{host.path}:{Path(sys.executable).parent}"
-        for line in ("standfast migrate --check", "cd /root/checkout; .venv/bin/standfast migrate --check"):
+        for line in ("standfast migrate --check", f"cd {lab.folder}; .venv/bin/standfast migrate --check"):
             code, output = exit_code_and_output(host, line)
             assert (code, "This node can move to Standfast" in output) == (2, True), output
 

@@ -239,10 +239,13 @@ def test_service_never_runs_twice_while_etcd_members_fail_one_by_one(hosts: Engi
     hosts.nothing_twice()
 
 
-def fill(store: Host, value_bytes: int, put: str) -> None:
-    """Write values to etcd until its space quota is exceeded."""
-    blob = f"head -c {value_bytes} /dev/zero | tr '\\0' x > /run/blob"
-    command = f"ETCDCTL_API=3 etcdctl --endpoints http://{store.address}:2379 put {put} 2>&1"
+def fill(store: Host, key: str) -> None:
+    """Write values of 1 MB to `key` until etcd's space quota is exceeded. `$i` in the key is the number of the write.
+
+    About 24 writes fill etcd. The limit is far higher, because Standfast may free space in between.
+    """
+    blob = "head -c 1000000 /dev/zero | tr '\\0' x > /run/blob"
+    command = f"ETCDCTL_API=3 etcdctl --endpoints http://{store.address}:2379 put {key} < /run/blob 2>&1"
     store.type(f"{blob}; for i in $(seq 1 300); do {command} | grep -q exceeded && exit; done; exit 1")
 
 
@@ -251,7 +254,7 @@ def test_etcd_filled_by_standfast_keys_is_compacted_so_that_a_failover_succeeds(
     holder, _ = hosts.settle()
     hosts.fault(holder)
     store = hosts.lab.others["s1"]
-    fill(store, 100_000, "/standfast/history x$i$(cat /run/blob)")
+    fill(store, "/standfast/history")
     hosts.power_off(holder)
     taken_over(hosts, holder)
     hosts.nothing_twice()
@@ -267,7 +270,7 @@ def test_config_change_on_a_full_etcd_completes_once_space_is_freed(hosts: Engin
     before = hosts.settle()
     hosts.fault()
     store = hosts.lab.others["s1"]
-    fill(store, 1_000_000, "/app/$i < /run/blob")
+    fill(store, "/app/$i")
     said = hosts.lab.hosts["n2"].type("crm configure property batch-limit=9", check=False)
     assert "etcd is full" in said
     assert "alarm disarm" in said

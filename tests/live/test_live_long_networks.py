@@ -10,6 +10,7 @@ test_live_long_networks_uml.py runs them instead.
 
 from __future__ import annotations
 
+import re
 import signal
 import subprocess
 import sys
@@ -103,10 +104,20 @@ class Play:
             host.write(engine_clusters.CRM_PATH, crm.encode())
             conf = KEEPALIVED.format(nic=network.nic, priority=100 - place, address=network.address)
             host.write("/etc/keepalived/keepalived.conf", conf.encode())
-        self.stack.boot()
         if self.is_standfast:
+            self.stack.boot()
             wait_until("both are online", self.stack.is_settled, 60, 0.5)
+        else:
+            # If both started at once, both could become MASTER, and the client could keep the loser's MAC for 5 s.
+            self.boot_keepalived(self.hosts[0], "MASTER")
+            self.boot_keepalived(self.hosts[1], "BACKUP")
         self.stack.configure()
+
+    def boot_keepalived(self, host: Host, state: str) -> None:
+        """Start keepalived, and wait until it enters the VRRP state `state` or finds its interface unusable."""
+        self.stack.boot_host(host)
+        log, entered = self.stack.log(host), re.compile(f"Entering ({state}|FAULT) STATE", re.IGNORECASE)
+        wait_until(f"keepalived on {host.name} is {state}", lambda: entered.search(log.read_text(errors="replace")), 60, 0.1)
 
     def holders(self) -> list[Host]:
         return [host for host in self.hosts if host.holds(self.network.address)]
