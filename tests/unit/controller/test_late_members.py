@@ -8,7 +8,7 @@ import pytest
 
 from standfast.controller.node_effects import WriteJournalData
 from tests.unit.controller.fencing_rig import device, fenced
-from tests.unit.controller.node_rig import DUMMY, Host, Rig, options
+from tests.unit.controller.node_rig import DUMMY, VIP, Host, Rig, options
 
 
 def install_view_while_disk_stalls(rig: Rig, name: str, *members: int) -> None:
@@ -97,3 +97,25 @@ def test_rejoined_member_is_fenced_if_it_never_announces_itself() -> None:
     install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
     rig.run(13)
     assert [line.partition(" ")[2] for line in rig.asked if "reboot" in line] == ["reboot n3"]
+
+
+def test_failover_ip_does_not_wait_for_a_late_member() -> None:
+    rig = cluster_without_fencing("n3")
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(3)
+    rig.configure("n1", "resources", VIP, "create")
+    rig.run(2)
+    assert len(rig.holders()) == 1
+    assert starts_and_stops(rig) == []
+
+
+def test_delayed_start_is_dropped_when_the_membership_changes() -> None:
+    rig = cluster_without_fencing("n3")
+    install_view_while_disk_stalls(rig, "n3", 1, 2, 3)
+    rig.run(4)
+    rig.host("n2").is_up = False
+    rig.install(1, 3)
+    rig.disk_done("n3")
+    rig.run(12)
+    assert starts_and_stops(rig) == []
+    assert rig.where()["dummy"] == "n3"
