@@ -6,8 +6,9 @@ one of those instants, or when the cluster is quiet. No timeout is configured he
 
 A child is a forked copy of its parent's world, so the common prefix of schedules is simulated once.
 
-Two kinds of schedules are left out. A move that changes nothing, such as freezing a host that is off, is never made. The first
-move never hits the second of two standbys alone, because the standbys differ only in their ids until then.
+Three kinds of schedules are left out. A move that changes nothing, such as freezing a host that is off, is never made. The first
+move never hits the second of two standbys alone, because the standbys differ only in their ids until then. A last move is not
+made if it would repeat the run of another schedule (equivalent_moves.py).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import field, replace
 from functools import cache, partial
+from itertools import zip_longest
 from typing import TypeVar
 
 from standfast.base.dataclass import dataclass
@@ -25,6 +27,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.engine_contract import MembershipConfirmed, QuorumChanged, ViewInstalled
 from standfast.engine.engine_effects import EngineEffect, ToClient
 from standfast.sim.cluster.simulated_kernel import ADDRESS
+from tests.sim.runs.equivalent_moves import LastMoveFilter, PathLookups, paths_changed_by, record_path_lookups
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.play_run import BUGS, describe
 from tests.sim.runs.run_plan import read
@@ -89,6 +92,8 @@ class Scope:
     offsets_ms: tuple[int, ...] = (BEFORE_MS, AT_MS, AFTER_MS)
     only_service_host: bool = False
     only_flapping: bool = False
+    plays_equivalent_moves: bool = False
+    """Also play the last moves that only repeat the run of another schedule."""
     is_counting: bool = False
     """Play only the schedules that have continuations, and just count the others."""
 
@@ -111,6 +116,16 @@ class Findings:
         self.schedules += other.schedules
         self.failed += other.failed
         self.failures += other.failures[: FAILURES_MAX - len(self.failures)]
+
+
+@dataclass(frozen=True, slots=True)
+class PlayedSchedule:
+    """The result of one run: its failure or "", when it ended, the times for a further move, and its lookups of cuts."""
+
+    failure: str
+    end_ms: int
+    times_ms: list[int] = field(default_factory=list)
+    lookups: PathLookups = field(default_factory=dict)
 
 
 def faults_of(node: NodeId, nodes: int) -> list[Move]:
@@ -171,37 +186,41 @@ class Search:
         return work(schedule)
 
     def _list_continuations(self, schedule: Schedule) -> tuple[Findings, list[Schedule]]:
-        findings, times_ms = self._judge(schedule)
-        return findings, list(self._continuations(schedule, times_ms))
+        findings, played = self._judge(schedule)
+        return findings, list(self._continuations(schedule, played))
 
     def _explore(self, schedule: Schedule) -> Findings:
-        findings, times_ms = self._judge(schedule)
-        for longer in self._continuations(schedule, times_ms):
+        findings, played = self._judge(schedule)
+        for longer in self._continuations(schedule, played):
             if self._scope.is_counting and len(longer) == self._scope.faults:
                 findings.schedules += 1
             else:
                 findings.add(_in_fork(partial(self._explore, longer)))
         return findings
 
-    def _judge(self, schedule: Schedule) -> tuple[Findings, list[int]]:
-        """Play `schedule`, and return its findings and the times for a further move.
+    def _judge(self, schedule: Schedule) -> tuple[Findings, PlayedSchedule]:
+        """Play `schedule`, and return its findings and the result of its run.
 
         A schedule that can be extended is played in a fork, so that this process keeps the world as it was before the last move.
         """
         is_longest = len(schedule) == self._scope.faults
-        failure, times_ms = self._play(schedule) if is_longest else _in_fork(partial(self._play, schedule))
-        if failure:
-            return Findings(1, 1, [_scenario(self._world.settings, schedule, times_ms[-1], failure)]), []
-        return Findings(1), [] if is_longest else times_ms
+        played = self._play(schedule) if is_longest else _in_fork(partial(self._play, schedule))
+        if played.failure:
+            return Findings(1, 1, [_scenario(self._world.settings, schedule, played.end_ms, played.failure)]), played
+        return Findings(1), played
 
-    def _continuations(self, schedule: Schedule, times_ms: list[int]) -> Iterator[Schedule]:
+    def _continuations(self, schedule: Schedule, played: PlayedSchedule) -> Iterator[Schedule]:
         """Yield each schedule with one more move. At each yield, the world has advanced to just before that move."""
-        if times_ms:
-            self._make(schedule[-1][1])
-        for at_ms in times_ms:
+        if len(schedule) == self._scope.faults or played.failure:
+            return
+        self._make(schedule[-1][1])
+        is_filtered = len(schedule) + 1 == self._scope.faults and not self._scope.plays_equivalent_moves
+        for at_ms, next_ms in zip_longest(played.times_ms, played.times_ms[1:]):
             self._run_until(at_ms)
+            last_moves = LastMoveFilter(self._world, played.lookups, None if next_ms is None else next_ms * US_PER_MS)
             for move in self._next_moves(schedule):
-                yield (*schedule, (at_ms, move))
+                if not is_filtered or last_moves.accepts(move.commands):
+                    yield (*schedule, (at_ms, move))
 
     def _next_moves(self, schedule: Schedule) -> list[Move]:
         scope, nodes = self._scope, self._world.hosts
@@ -220,12 +239,9 @@ class Search:
     def _has_effect(self, command: str) -> bool:
         verb, *words = command.split()
         world = self._world
-        ends = [int(word) for word in words if word != "->"]
         if verb in ("cut", "mend"):
-            directions = [ends] if "->" in words else [ends, ends[::-1]]
-            are_cut = [(source, target, 0) in world.network.cuts for source, target in directions]
-            return any(are_cut) if verb == "mend" else not all(are_cut)
-        machine = world.machines[NodeId(ends[0])]
+            return bool(paths_changed_by(world, command))
+        machine = world.machines[NodeId(int(words[0]))]
         is_on, is_frozen = machine.host.is_powered, machine.is_frozen
         return {"freeze": is_on and not is_frozen, "thaw": is_frozen, "power": is_on, "start": machine.node is None}[verb]
 
@@ -236,9 +252,10 @@ class Search:
         for command in move.commands:
             self._commands.do(command)
 
-    def _play(self, schedule: Schedule) -> tuple[str, list[int]]:
-        """Make the last move and run until the cluster is quiet. Return the failure or "", and the times for a further move."""
+    def _play(self, schedule: Schedule) -> PlayedSchedule:
+        """Make the last move of `schedule`, and run until the cluster is quiet."""
         begun_ms, move = schedule[-1]
+        lookups = record_path_lookups(self._world) if len(schedule) < self._scope.faults else {}
         try:
             self._make(move)
             self._last_leases_and_services = self._leases_and_services()
@@ -249,8 +266,9 @@ class Search:
             if self._is_repaired():
                 self._require_service()
         except BUGS as broken:
-            return describe(broken), [self._now_ms + 1]
-        return "", sorted(at_ms for at_ms in {*times_ms, quiet_ms} if begun_ms < at_ms <= quiet_ms)
+            return PlayedSchedule(describe(broken), self._now_ms + 1)
+        later_ms = sorted(at_ms for at_ms in {*times_ms, quiet_ms} if begun_ms < at_ms <= quiet_ms)
+        return PlayedSchedule("", self._now_ms, later_ms, lookups)
 
     @property
     def _now_ms(self) -> int:
