@@ -38,6 +38,7 @@ from standfast.cib.apply_change import ChangeOutcome, apply, write_version
 from standfast.cib.change_format import decode_change
 from standfast.cib.cib_document import Cib, CibTransaction, Version, compact_xml
 from standfast.cib.cib_effects import (
+    EMPTY_STATE,
     SNAPSHOT_PART_BYTES_MAX,
     BackUpDroppedCib,
     Broadcast,
@@ -412,9 +413,7 @@ class ReplicatedCib:
         them. A freshly installed node could have the higher number merely because it has booted more often. Its empty CIB
         would then replace that of a real cluster. Such a node therefore reports 0 as its number.
         """
-        resources = self.cib.configuration.find("resources")
-        is_empty = resources is None or not len(resources)
-        return len(self._members) > 1 and is_empty and list(nodes(self.cib.root)) == [str(int(self._local))]
+        return len(self._members) > 1 and not _has_resources(self.cib) and list(nodes(self.cib.root)) == [str(int(self._local))]
 
     # ---- agreement --------------------------------------------------------------------------------------------------
 
@@ -631,13 +630,20 @@ class ReplicatedCib:
 
         That configuration is the base for reapplying this node's own changes to the new CIB. Return b"" if the new CIB already
         includes those changes, or if the two nodes have no shared configuration.
+
+        New hosts that have not met yet share only the empty configuration. It serves as the base if only this node has
+        resources, so that an administrator's first configuration is not lost to hosts that were never configured.
         """
         if includes_state(combined.past.states, self._past.current_state):
             return b""  # The members' common CIB already includes this node's changes, so none need reapplying.
         theirs = self._hellos[owner].past or ()
-        if not self._in_common.may_share_ancestor(owner, theirs, self._past.states):
-            return b""
-        return self._in_common.merge_base(owner, theirs, self._past)
+        if self._in_common.may_share_ancestor(owner, theirs, self._past.states):
+            return self._in_common.merge_base(owner, theirs, self._past)
+        # An ancestry that began before release 0.3.0 is incomplete. The other side may have had these resources and deleted them.
+        were_founded_separately = EMPTY_STATE in theirs and EMPTY_STATE in self._past.states
+        if were_founded_separately and _has_resources(self.cib) and not _has_resources(combined.cib):
+            return compact_xml(Cib.empty().configuration)
+        return b""
 
     def _sync_completed_report(self, owner: NodeId, merged: tuple[NodeId, ...], *, replaced: bool) -> Report:
         if merged:
@@ -725,6 +731,10 @@ class ReplicatedCib:
         shared, overwritten = self._in_common.merge_data_to_save()
         saved = JournalPayload(self._lineage, self.cib.xml_without_status(), self._agreed, self._past, shared, overwritten)
         return (self._journal.write(saved),)
+
+
+def _has_resources(cib: Cib) -> bool:
+    return cib.configuration.find("resources/*") is not None
 
 
 def _version_numbers(version: Version) -> tuple[int, int, int]:
