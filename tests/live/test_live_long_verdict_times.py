@@ -35,15 +35,20 @@ stop) rm -f $state;;
 monitor) test -e $state || exit 7;;
 esac
 """
-FIRST_ANSWER = """
+MEASURE_WEB_OUTAGE = """
 import socket, sys, time
-print("ready", flush=True)
+answered_s = None
 while True:
     try:
         with socket.create_connection((sys.argv[1], 80), 0.03) as line:
             line.sendall(b"GET / HTTP/1.0\\r\\n\\r\\n")
-            if sys.argv[2] in line.makefile().read():
-                sys.exit(print(time.monotonic()))
+            page = line.makefile().read()
+        if sys.argv[3] in page:
+            sys.exit(print(time.monotonic() - answered_s))
+        if sys.argv[2] in page:
+            if answered_s is None:
+                print("ready", flush=True)
+            answered_s = time.monotonic()
     except OSError:
         pass
     time.sleep(0.02)
@@ -73,14 +78,16 @@ def assert_close(predicted: float, measured: float) -> None:
 
 
 def web_outage_s(hosts: VerdictCluster, fault: Callable[[], object]) -> float:
-    """Return the time from the fault until the standby's web server answers a client that asks every 50 ms."""
-    command = hosts.lab.client.command([sys.executable, "-uSc", FIRST_ANSWER, VIP, TWO])
+    """Return the time from the holder's last answer to the standby's first, for a client that asks every 20 to 50 ms.
+
+    The client does the timing, because `fault` may return well after the outage has begun.
+    """
+    command = hosts.lab.client.command([sys.executable, "-uSc", MEASURE_WEB_OUTAGE, VIP, ONE, TWO])
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as client:
         try:
             client.stdout.readline()
             fault()
-            since_s = time.monotonic()
-            return float(client.communicate(timeout=60)[0]) - since_s
+            return float(client.communicate(timeout=60)[0])
         finally:
             client.kill()
 
