@@ -307,7 +307,8 @@ def _ticket_cause(rsc: Resource) -> Cause:
     name = needs[0].id if needs else "?"
     is_on_standby = bool(needs) and needs[0].granted
     state = "on standby" if is_on_standby else "not granted"
-    command = f"crm_ticket --ticket {quoted(name)} {'--activate' if is_on_standby else '--grant'}"
+    flag = "--activate" if is_on_standby else "--grant"
+    command = f"crm_ticket --ticket {quoted(name)} {flag}"
     only_promoted = all(need.role == Role.PROMOTED for part in self_and_ancestors(rsc) for need in part.tickets)
     wants = "may be promoted only with" if only_promoted else "needs"
     what = f"{rsc.id} {wants} the ticket {name}, which is {state} here"
