@@ -59,7 +59,7 @@ RENAME = (
 
 
 def dies(host: Host, step: tuple[str, int], words: str, stdin: str = "") -> None:
-    said = host.type(f"{sys.executable} /root/dies {step[0]} {step[1]} {words}; echo $?", stdin=stdin)
+    said = host.type(f"{sys.executable} /tmp/dies {step[0]} {step[1]} {words}; echo $?", stdin=stdin)
     assert said.endswith("9\n"), f"{step}: {said}"
 
 
@@ -75,7 +75,7 @@ def test_interrupted_cluster_init_rename_or_join_succeeds_when_run_again() -> No
     with Lab([f"node-{number}" for number in range(1, 2 + len(JOIN))]) as lab:
         first, *others = lab.hosts.values()
         for host in lab.hosts.values():
-            host.write("/root/dies", DIES.format(crm=str(Path(sys.executable).parent / "crm")).encode())
+            host.write("/tmp/dies", DIES.format(crm=str(Path(sys.executable).parent / "crm")).encode())
         init = "cluster init --vip 172.16.0.100 --yes"
         for step in INIT:
             dies(first, step, init)

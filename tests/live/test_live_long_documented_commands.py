@@ -105,15 +105,15 @@ def test_commands_documented_as_differing_from_pacemaker_behave_as_documented(pa
     first.type("crm configure property fencing-enabled=true; crm configure property stonith-enabled=false")
     assert first.type("crm_attribute -n fencing-enabled -G -q") == "false\n"
 
-    first.write("/root/lines", b"resource start missing\nconfigure property batch-limit=7\n")
-    assert exit_code_and_output(first, "crm --strict -f /root/lines")[0] == 1
+    first.write("/tmp/lines", b"resource start missing\nconfigure property batch-limit=7\n")
+    assert exit_code_and_output(first, "crm --strict -f /tmp/lines")[0] == 1
     assert "batch-limit" not in first.type("crm configure show")
-    assert exit_code_and_output(first, "crm -f /root/lines")[0] == 1
+    assert exit_code_and_output(first, "crm -f /tmp/lines")[0] == 1
     assert "batch-limit=7" in first.type("crm configure show")
 
-    first.type('cd /root; cibadmin -Q >old.xml; sed \'s/value="7"/value="8"/\' old.xml >new.xml')
-    first.type("cd /root; crm_diff --cib -o old.xml -n new.xml >patch.xml", check=False)
-    assert 'name="batch-limit" value="8"' in first.type("cd /root; crm_diff --patch patch.xml -o old.xml")
+    first.type('cd /tmp; cibadmin -Q >old.xml; sed \'s/value="7"/value="8"/\' old.xml >new.xml')
+    first.type("cd /tmp; crm_diff --cib -o old.xml -n new.xml >patch.xml", check=False)
+    assert 'name="batch-limit" value="8"' in first.type("cd /tmp; crm_diff --patch patch.xml -o old.xml")
 
     first.type("crm cib new one; crm cib new two")
     first.type("crm -c one configure primitive one Dummy; crm -c two configure primitive two Dummy")
@@ -135,8 +135,8 @@ def test_commands_documented_as_differing_from_pacemaker_behave_as_documented(pa
 
 def test_crm_configure_edit_applies_the_changes_made_in_the_editor(pair: Lab) -> None:
     first, _ = pair.hosts.values()
-    first.write("/root/editor", b"#!/bin/sh\necho 'primitive edited Dummy' >>\"$1\"\n", 0o755)
-    first.type("export EDITOR=/root/editor; crm configure edit")
+    first.write("/tmp/editor", b"#!/bin/sh\necho 'primitive edited Dummy' >>\"$1\"\n", 0o755)
+    first.type("export EDITOR=/tmp/editor; crm configure edit")
     assert "primitive edited" in first.type("crm configure show")
 
 

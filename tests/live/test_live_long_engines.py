@@ -291,12 +291,12 @@ def test_restoring_etcd_from_a_backup_keeps_services_and_configuration(hosts: En
     only(hosts, ETCD)
     before = hosts.settle()
     store = hosts.lab.others["s1"]
-    hosts.etcdctl("snapshot save /root/backup.db")
+    hosts.etcdctl("snapshot save /tmp/backup.db")
     for value in range(10):
         hosts.lab.hosts["n1"].type(f"crm_attribute -t nodes -N n1 -n later -v {value}")
     peer = f"http://{store.address}:2380"
     store.type(
-        "ETCDCTL_API=3 etcdctl snapshot restore /root/backup.db --name s1 --data-dir /var/lib/standfast/restored "
+        "ETCDCTL_API=3 etcdctl snapshot restore /tmp/backup.db --name s1 --data-dir /var/lib/standfast/restored "
         f"--initial-cluster s1={peer} --initial-advertise-peer-urls {peer}"
     )
     hosts.fault()

@@ -160,5 +160,5 @@ def moves_to_another_address(lab: Lab, host: Host, other: Host) -> None:
 
 def write_token(host: Host, member: Host) -> str:
     """Write a new invitation token to a file on `host`, and return the path of the file."""
-    host.write("/root/token", token(member.type("crm cluster invite")).encode(), 0o600)
-    return "/root/token"
+    host.write("/tmp/token", token(member.type("crm cluster invite")).encode(), 0o600)
+    return "/tmp/token"
