@@ -58,7 +58,7 @@ class Watchdog:
     def __init__(self, path: Path, timeout_s: int = WATCHDOG_S) -> None:
         os.mkfifo(path)
         self.path = path
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._reader = os.open(path, os.O_RDWR | os.O_NONBLOCK)
         self.fed_s: float | None = None
 
@@ -67,7 +67,7 @@ class Watchdog:
         with contextlib.suppress(BlockingIOError):
             while data := os.read(self._reader, 4096):
                 self.fed_s = None if data.endswith(b"V") else now_s
-        return self.fed_s is not None and now_s - self.fed_s > self._timeout_s
+        return self.fed_s is not None and now_s - self.fed_s > self.timeout_s
 
     def close(self) -> None:
         os.close(self._reader)
@@ -140,15 +140,24 @@ def loop_device(folder: Path, watchdog_s: int = WATCHDOG_S, msgwait_s: int = MSG
 
 
 @contextlib.contextmanager
-def sbd_hosts(device: str, kind: type[SbdHosts] = SbdHosts, stack_type: type[Standfast] = Standfast) -> Iterator[SbdHosts]:
+def sbd_hosts(
+    device: str,
+    kind: type[SbdHosts] = SbdHosts,
+    stack_type: type[Standfast] = Standfast,
+    *,
+    watchdog_s: int = WATCHDOG_S,
+    msgwait_s: int = MSGWAIT_S,
+) -> Iterator[SbdHosts]:
     """Yield two hosts that run a service on the shared disk.
 
     `device` is the crm text of the fence device. A subclass given as `kind` can run another `sbd` program.
     """
-    with Lab(["test-node-1", "test-node-2"]) as lab, loop_device(lab.folder) as messages:
+    with Lab(["test-node-1", "test-node-2"]) as lab, loop_device(lab.folder, watchdog_s, msgwait_s) as messages:
         stack = stack_type(lab)
         stack.prepare()
         with kind(lab, stack, messages) as disk:
+            for watchdog in disk.watchdogs.values():
+                watchdog.timeout_s = watchdog_s
             _serve(disk, device + CRM.format(folder=disk.folder))
             yield disk
 

@@ -8,7 +8,6 @@ import pytest
 
 from standfast.lab import lab_network
 from standfast.lab.lab_network import wait_until
-from tests.live import debian_sbd_hosts
 from tests.live.debian_sbd_hosts import missing, sbd_hosts
 from tests.live.shared_disk import Verdict, judge
 
@@ -24,10 +23,8 @@ DEVICE = 'primitive stonith-sbd stonith:fence_sbd params pcmk_delay_base="test-n
 
 @pytest.mark.timed
 @pytest.mark.parametrize(("lost", "other"), [("test-node-1", "test-node-2"), ("test-node-2", "test-node-1")])
-def test_the_service_of_a_crashed_host_is_back_within_15_s(monkeypatch: pytest.MonkeyPatch, lost: str, other: str) -> None:
-    monkeypatch.setattr(debian_sbd_hosts, "WATCHDOG_S", 4)
-    monkeypatch.setattr(debian_sbd_hosts, "MSGWAIT_S", 8)
-    with sbd_hosts(DEVICE) as disk:
+def test_the_service_of_a_crashed_host_is_back_within_15_s(lost: str, other: str) -> None:
+    with sbd_hosts(DEVICE, watchdog_s=4, msgwait_s=8) as disk:
         if disk.writer() != lost:
             disk.lab.hosts[other].type("crm --wait node standby; crm --wait node online")
         wait_until(f"{lost} writes", lambda: disk.writer() == lost, 30, 0.2)
