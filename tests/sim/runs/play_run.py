@@ -319,8 +319,10 @@ class ClusterRun:
         return "" if coordinators else "L4: nobody coordinates"
 
     def _misplaced_service(self) -> str:
+        if why := self._not_agreed():  # A node whose stop outlasted the faults may be restarting, and then has no engine.
+            return why
         view = self.world.checks.lives[self.plan.core[0]].view
-        return self._not_agreed() or misplaced_service(self.world, () if view is None else view.members)
+        return misplaced_service(self.world, () if view is None else view.members)
 
     def _ports_wrong(self) -> str:
         """Return why a node's cloud port does not allow the right addresses, or "" if all ports do."""
