@@ -112,8 +112,8 @@ def _plan_repeats_or_stops_operation(in_progress: Action, graph: Graph) -> bool:
 def _prerequisite_operation_ids(graph: Graph, ids: set[int]) -> set[int]:
     """Return the ids of the resource operations that the actions in `ids` depend on, directly or indirectly.
 
-    The caller holds these prerequisites back, because an earlier transition has already started some of the actions in `ids`.
-    Running a prerequisite at the same time could violate an order constraint of kind Serialize.
+    A new graph can give prerequisites to an action that an earlier transition has already started, for example through an order
+    constraint of kind Serialize. The caller holds those prerequisites back, so that they do not run at the same time as it.
     """
     by_id = {action.id: action for action in graph.actions}
     found: set[int] = set()

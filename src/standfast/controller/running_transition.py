@@ -280,11 +280,11 @@ Most operations finish sooner, and the next plan can then run in full. After thi
 does not depend on those operations is started.
 """
 REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US = 100 * US_PER_MS
-"""How long the next plan waits for an aborted transition in which only fence device operations are still running.
+"""A shorter REPLAN_DELAY_AFTER_ABORT_US, which keeps slow fence devices from prolonging the outage of a service.
 
-This wait is shorter than REPLAN_DELAY_AFTER_ABORT_US. It applies if the transition has stopped or demoted a resource, because
-a service may then be down. That happens when a node shuts down, because its fence devices move along with its services. A
-device's start and first monitor each contact its hardware or cloud, which often takes seconds.
+It applies if the aborted transition has stopped or demoted a resource, and only fence device operations are still running. A
+node's shutdown is the usual case, because its fence devices move along with its services. A device's start and first monitor
+each contact its hardware or cloud, which often takes seconds.
 """
 
 _CIB_CHANGING_OPERATIONS = ("delete", "lrm_delete", "cancel", "clear_failcount")

@@ -207,7 +207,7 @@ class SingleFaultAnalysis:
         return f"No verdict while {names} {'is' if len(self.down) == 1 else 'are'} down (crm doctor)"
 
     def lines(self) -> list[str]:
-        """Return one line per fault. Services that simply recover share a single line."""
+        """Return one line per rehearsed fault. The failures of services that recover without harm are listed in one line."""
         if self.down:
             return [self._services_down_sentence(), *(loss.sentence() for loss in self.harmful_faults())]
         recovering = [loss.subject for loss in self.losses if loss.kind == SERVICE and not loss.effect]

@@ -158,11 +158,12 @@ class ViewAndLostNodeHistory:
     """What a member knows about earlier views and lost nodes, which it tells the other members during a view change.
 
     - `quorate_seq` is the number of the last view in which the member had quorum, or 0.
-    - `objection_seq` is the number of an earlier view that may still have quorum elsewhere, or 0 (quorum/quorum_history.py).
-    - `stopping_us` is how much longer a lost node may still be running its services (embedded/lost_nodes.py).
+    - `objection_seq` is the number of an earlier view whose other nodes may still have quorum, or 0. By naming that view, the
+      member objects to the new view having quorum too (quorum/quorum_history.py).
+    - `stopping_us` is how much longer a lost node may still be running its services, based on when the member last heard that
+      node (embedded/lost_nodes.py).
 
-    `stopping_us` is based on when the member last heard the lost node. The record is sent only if all members
-    support protocol level 4.
+    None of this is sent unless all members support protocol level 4.
     """
 
     quorate_seq: int = 0

@@ -262,7 +262,7 @@ class StallRecovery:
         return self.until_us is not None and now_us >= self.until_us
 
     def end_wait_after_stall(self) -> Report:
-        """End the wait after a stall, and return the warning to log about the stall."""
+        """Stop waiting for the peers that this node probed when it resumed. Return a warning about how long it was stalled."""
         self.until_us = None
         self._waiting = {}
         stood_us = self._stalled_us
