@@ -22,6 +22,7 @@ from tests.live.idle_connections import ServingPair
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
 
 OUTER_IP = "172.16.1.100"
+FORMER_IP = "172.16.0.201"
 ADDRESS = f"primitive vip IPaddr2 params ip={VIP} cidr_netmask=24 op monitor interval=10s\n"
 SERVICE = "primitive service Dummy params state=/run/service op monitor interval=10s\n"
 
@@ -32,7 +33,7 @@ def lab():
         yield made
 
 
-def start(lab, crm):
+def start(lab, crm, address=VIP):
     """Start both nodes with `crm`, and return the stack, the holder of the address and the standby."""
     stack, (holder, standby) = Standfast(lab), lab.hosts.values()
     stack.prepare()
@@ -40,12 +41,12 @@ def start(lab, crm):
     holder.write(engine_clusters.CRM_PATH, f"{settings}{crm}location first vip 10: {holder.name}\n".encode())
     stack.boot()
     stack.configure()
-    wait_until("the first host has the address", holder.holds, 30)
+    wait_until("the first host has the address", lambda: holder.holds(address), 30)
     return stack, holder, standby
 
 
-def ping(lab):
-    return lab.client.run(["ping", "-c1", "-W1", VIP], check=False).returncode == 0
+def ping(lab, address=VIP):
+    return lab.client.run(["ping", "-c1", "-W1", address], check=False).returncode == 0
 
 
 def runs_service(host):
@@ -127,6 +128,30 @@ def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_cli
     wait_until("both are online", stack.is_settled, 60)
     wait_until("one holder is left", lambda: len(lab.holders()) == 1, 30)
     assert (lab.holders(), watch.lost_s(holder.name, since_s)) == ([holder.name], None)
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize(("address", "has_former_client"), [(VIP, False), (VIP, True), ("fd00::100", False)])
+def test_client_that_arrives_just_before_the_holder_dies_reaches_the_standby_at_once(lab, address, has_former_client):
+    """The holder is frozen before the client arrives, so that it cannot name the client to the standby.
+
+    A client that hears no announcement keeps the dead holder's MAC for 15 s at least.
+    """
+    for number, host in enumerate((lab.client, *lab.hosts.values()), 1):
+        host.run(["ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad"])
+    stack, holder, standby = start(lab, f"primitive vip IPaddr2 params ip={address} op monitor interval=10s\n", address)
+    wait_until("both are online", stack.is_settled, 60)
+    if has_former_client:
+        lab.client.run(["sh", "-ec", f"ip address add {FORMER_IP}/24 dev eth0; ping -c1 -I {FORMER_IP} {VIP}"])
+        lab.client.run(["sh", "-ec", f"ip address del {FORMER_IP}/24 dev eth0; ip neighbour flush all"])
+    time.sleep(3)  # Let the holder share its neighbours.
+    holder.signal_all(signal.SIGSTOP)
+    assert ping(lab, address)
+    lab.cut(holder.name)
+    waited_s = wait_until("the client is served", lambda: ping(lab, address), 70)
+    print(f"served after {waited_s:.1f} s")
+    assert waited_s < 10
+    assert standby.holds(address)
 
 
 def test_address_restart_caused_by_a_group_edit_resets_no_client_connections(lab):

@@ -20,6 +20,7 @@ from standfast.agents.ip.ip_effects import (
     IpEffect,
     IpInput,
     KernelRequestRefused,
+    ListenForClients,
     MayHoldAddressesUntil,
     Neighbour,
     NetworkChanged,
@@ -63,6 +64,8 @@ class Rig:
         self.ips = FailoverIps(PEERS)
         self.cut = False  # no frame passes, though the carrier stays
         self.living: dict[str, bytes] = {}  # the neighbours that answer, as IP to MAC
+        self.quiet: set[str] = set()  # these neighbours answer only if a survey names them
+        self.overheard_ips: tuple[str, ...] = ()  # requests for these addresses are reported
         self.known: tuple[Neighbour, ...] = ()  # the kernel's neighbour table
         self.surveys: dict[str, SurveyReachability] = {}  # the surveys in progress, by interface
         self.now = 0
@@ -242,12 +245,14 @@ class Rig:
                 self.labels[ip] = label
             case SetAddressLabel(ip, _, False):
                 self.labels.pop(ip, None)
+            case ListenForClients():
+                self.overheard_ips = effect.ips
             case SetArpAndNdpListening() | EnablePromoteSecondaries():
                 pass
 
     def answered(self, survey: SurveyReachability) -> tuple[str, ...]:
-        """Return the neighbours that would answer now: all living ones, whether asked, known to the kernel, or just overheard."""
-        return tuple(self.living) if self.passes else ()
+        """Return the neighbours that would answer now: all living ones, and the quiet ones that the survey names."""
+        return (*self.living, *(ip for ip in survey.ips if ip in self.quiet)) if self.passes else ()
 
     @property
     def passes(self) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 import struct
 from dataclasses import replace
 
@@ -14,6 +16,7 @@ from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_U
 from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     ArpOrNdpFrameReceived,
+    ClientOverheard,
     ColocatedAddressGroupsChanged,
     Interface,
     MajorityChanged,
@@ -31,7 +34,8 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.isolation_check import IsolationCheck
 from standfast.controller.keeper_policy import address_keeper_settings
-from standfast.runtime.keeper import netlink_messages, witness_frames
+from standfast.runtime.keeper import arp_ndp, netlink_messages, witness_frames
+from standfast.runtime.keeper.client_requests import REQUESTS_PER_LISTENING_MAX, ClientRequestListener
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, SEED, STATICS, VIP, VIP6, Rig, S
 
 CLIENT_IP = "172.16.0.200"
@@ -165,6 +169,34 @@ def test_standby_knowing_no_neighbours_takes_the_address_and_announces_it_once_a
     assert rig.announced
 
 
+@pytest.mark.parametrize("departed", [(), ("172.16.0.201",)])
+@pytest.mark.parametrize("is_probed_first", [True, False])
+def test_standby_announces_at_once_to_a_client_that_the_dead_holder_never_named(departed, is_probed_first):
+    rig = Rig()
+    rig.run(10 * MS)
+    steps = [lambda: rig.operate("monitor", probe=True), lambda: rig.give(WitnessesShared("eth0", (STATICS[0].ip,), departed))]
+    for step in steps if is_probed_first else reversed(steps):
+        step()
+    assert rig.overheard_ips == (VIP,)
+    rig.quiet = {CLIENT_IP}
+    for number in (*range(220, 240), 200):
+        rig.give(ClientOverheard("eth0", f"172.16.0.{number}"))
+    rig.give(PeersChanged(("172.16.0.20", "172.16.0.30")))
+    rig.give(PeerSuspected(is_suspect=True))
+    rig.run(185 * MS)
+    assert takeover_ms(rig) == 0
+
+
+def test_silence_of_an_overheard_client_does_not_keep_the_standby_from_taking_the_address():
+    rig = Rig()
+    rig.run(10 * MS)
+    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), ()))
+    rig.give(ClientOverheard("eth0", CLIENT_IP))
+    assert takeover_ms(rig) is None
+    rig.run(5 * S)
+    assert rig.is_up
+
+
 def test_isolated_standby_still_does_not_take_the_address_after_a_nodelist_change():
     rig = standby()
     rig.give(PeersChanged(("172.16.0.20", "172.16.0.30")))
@@ -195,6 +227,57 @@ def test_address_holder_shares_recently_seen_neighbours_with_peers_and_probes_id
         after_s * S, NeighbourTableReceived("eth0", (Neighbour(CLIENT_IP, CLIENT, age_s),)), ETH0, ()
     )
     assert list(map(type, effects)) == kinds
+
+
+@pytest.mark.parametrize(
+    ("ip", "client_ip", "build_request", "other_frames"),
+    [
+        (
+            VIP,
+            CLIENT_IP,
+            arp_ndp.arp_request,
+            (
+                arp_ndp.arp_request(PEER, "172.16.0.7", "172.16.0.8"),
+                arp_ndp.arp_probe(PEER, VIP),
+                *arp_ndp.arp_announcements(PEER, VIP),
+            ),
+        ),
+        (
+            VIP6,
+            "fd00::c8",
+            arp_ndp.nd_solicitation,
+            (arp_ndp.nd_solicitation(PEER, "fd00::7", "fd00::8"), arp_ndp.nd_advertisement(PEER, VIP6)),
+        ),
+    ],
+    ids=["IPv4", "IPv6"],
+)
+def test_listener_reports_a_limited_number_of_requests_for_a_failover_ip_and_no_other_frames(
+    monkeypatch, ip, client_ip, build_request, other_frames
+):
+    wire, receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
+    monkeypatch.setattr(arp_ndp, "open_packet_socket", lambda *_: receiver)
+    monkeypatch.setattr(arp_ndp, "join_solicited_node_group", lambda *_: None)
+    heard = []
+
+    async def send(*frames):
+        for frame in frames:
+            wire.send(frame)
+            await asyncio.sleep(0)
+        await asyncio.sleep(0)
+
+    async def overhear():
+        listener = ClientRequestListener(asyncio.get_running_loop(), heard.append)
+        listener.listen(ETH0.interfaces[0], (ip,))
+        await send(*other_frames, *[build_request(CLIENT, client_ip, ip)] * (REQUESTS_PER_LISTENING_MAX + 1))
+        assert heard == [ClientOverheard("eth0", client_ip)] * REQUESTS_PER_LISTENING_MAX
+        listener.listen(ETH0.interfaces[0], (ip,))
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        assert len(heard) == REQUESTS_PER_LISTENING_MAX + 1
+        listener.close()
+
+    with wire:
+        asyncio.run(overhear())
 
 
 def test_neighbour_list_frame_survives_encoding_and_decoding():

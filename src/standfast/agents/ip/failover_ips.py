@@ -41,6 +41,7 @@ from standfast.agents.ip.ip_effects import (
     AdoptAddress,
     AnnounceAddress,
     ArpOrNdpFrameReceived,
+    ClientOverheard,
     ColocatedAddressGroupsChanged,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
@@ -48,6 +49,7 @@ from standfast.agents.ip.ip_effects import (
     IpEffect,
     IpInput,
     KernelRequestRefused,
+    ListenForClients,
     MajorityChanged,
     MayHoldAddressesUntil,
     NeighbourTableReceived,
@@ -205,6 +207,8 @@ class FailoverIps:
                 self._on_peer_or_handover_event(event)
             case PeersChanged() | MajorityChanged() | ReachabilitySurveyDone() | NeighbourTableReceived() | WitnessesShared():
                 self._on_isolation_event(event)
+            case ClientOverheard():
+                self._isolation.on_client_overheard(event)
             case KernelRequestRefused():
                 self._on_kernel_refusal(event)
             case _:
@@ -237,12 +241,17 @@ class FailoverIps:
                 self._effects += self._isolation.on_neighbours_read(self._now_us, event, self._network, self._configured)
             case WitnessesShared():
                 self._isolation.on_witnesses_shared(self._now_us, event, self._network)
+                self._listen_for_clients()
+
+    def _listen_for_clients(self) -> None:
+        self._effects += self._isolation.requests_to_listen_for_clients(tuple(self._configured))
 
     def _on_kernel_refusal(self, event: KernelRequestRefused) -> None:
         if isinstance(event.effect, SurveyReachability):
             self._isolation.on_survey_send_failed(self._now_us, event.effect.interface)
         elif not isinstance(
-            event.effect, ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbourTable | ShareWitnesses
+            event.effect,
+            ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbourTable | ShareWitnesses | ListenForClients,
         ):
             self._effects += self._early_probes.discard(event.effect.ip)
             self._deliver_to_matching_state_machines(event, event.effect.ip)
@@ -477,10 +486,12 @@ class FailoverIps:
 
     def _remember_address_parameters(self, resource: str, parameters: Parameters) -> None:
         ip = str(parameters.ip)
-        self._configured.pop(ip, None)
+        is_new = self._configured.pop(ip, None) is None
         self._configured[ip] = (resource, parameters)
         if len(self._configured) > REMEMBERED_IP_RESOURCES_MAX:
             del self._configured[next(iter(self._configured))]
+        if is_new:
+            self._listen_for_clients()
 
     def _on_operation(self, operation: RunIpOperation, parameters: Parameters) -> None:
         """Run the operation on a failover IP. Raise Refused if no interface of this host is suitable for the address."""

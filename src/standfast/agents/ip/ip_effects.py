@@ -289,6 +289,14 @@ class WitnessesShared:
 
 
 @dataclass(frozen=True, slots=True)
+class ClientOverheard:
+    """Event: the host `ip` has asked for a failover IP by ARP or neighbour discovery (see ListenForClients)."""
+
+    interface: str
+    ip: str
+
+
+@dataclass(frozen=True, slots=True)
 class HandoverSignalHeard:
     """Event: another node has broadcast a signal that coordinates the planned move of a failover IP (see SendHandoverSignal)."""
 
@@ -480,6 +488,17 @@ class ShareWitnesses:
 
 
 @dataclass(frozen=True, slots=True)
+class ListenForClients:
+    """Effect: report the next hosts that ask for one of the failover IPs `ips`, with ClientOverheard events.
+
+    The number of events is limited. Repeating the effect renews that limit. A failure to listen is not reported.
+    """
+
+    interface: str
+    ips: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class SendHandoverSignal:
     """Effect: broadcast a signal between a failover IP's old and new holder in a planned move (direct_handover.py).
 
@@ -552,6 +571,7 @@ KernelEffect = (
     | ReadNetworkState
     | ReadNeighbourTable
     | ShareWitnesses
+    | ListenForClients
     | SendHandoverSignal
     | SetAddressLabel
 )
@@ -574,6 +594,7 @@ IpInput = (
     | ReachabilitySurveyDone
     | NeighbourTableReceived
     | WitnessesShared
+    | ClientOverheard
     | UnmanagedResourcesChanged
     | ColocatedAddressGroupsChanged
     | AddressesRevoked

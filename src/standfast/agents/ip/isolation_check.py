@@ -17,6 +17,9 @@ announces an address, and as soon as it has a new neighbour. A standby that know
 has answered. If the holder had no neighbours, the standby takes the address but does not announce it until some host answers.
 Clients may have come to the holder during the cut, and any other client has to ask for the address anyway.
 
+The holder may die before it has named its newest client, which then keeps the dead holder's MAC until it hears an announcement.
+So a standby also overhears which hosts ask for a failover IP, and includes them in its surveys.
+
 A hypervisor's virtual switch (OVN) answers ARP for every port, even without an uplink. It reveals itself by mirroring the request
 for another node, which that node's kernel would not do. Behind such a switch, only echoes and clients' packets count. Security
 groups drop most pings, so only a host that has answered one before is a witness. A *census* finds these hosts while no split is
@@ -36,6 +39,8 @@ from standfast.agents.ip.ip_effects import (
     EXPECTED_ARP_REPLY_TIME_MS,
     NEIGHBOURS_SHARED_WITH_PEERS_MAX,
     PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
+    ClientOverheard,
+    ListenForClients,
     Neighbour,
     NeighbourTableReceived,
     NetworkState,
@@ -175,12 +180,13 @@ class _WitnessIpsFromHolder:
     """The neighbouring hosts that the holder of a failover IP has recently heard on one interface.
 
     The holder (possibly this node) sent the list at `shared_us`, so that every node can test its own network with these hosts.
-    `former_ips` come from earlier lists. They get ARP requests too, but their silence does not show that this node is cut off.
+    `unconfirmed_ips` come from earlier lists, or were overheard asking for a failover IP. They get ARP requests too, but their
+    silence does not show that this node is cut off.
     """
 
     ips: tuple[str, ...]
     shared_us: int
-    former_ips: tuple[str, ...] = ()
+    unconfirmed_ips: tuple[str, ...] = ()
 
 
 class IsolationCheck:
@@ -218,7 +224,7 @@ class IsolationCheck:
         for census in self._censuses.values():
             assert len(census.witnesses) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
         for shared in self._shared.values():
-            assert len(shared.ips) + len(shared.former_ips) <= NEIGHBOURS_SHARED_WITH_PEERS_MAX, shared
+            assert len(shared.ips) + len(shared.unconfirmed_ips) <= NEIGHBOURS_SHARED_WITH_PEERS_MAX, shared
         for survey in self._surveys.values():
             assert len(survey.witnesses) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
             assert not set(survey.witnesses) & set(self.peers), survey
@@ -343,7 +349,9 @@ class IsolationCheck:
         self._censuses.clear()
         self._are_censuses_current = False
         for name, shared in self._shared.items():
-            self._shared[name] = _WitnessIpsFromHolder(tuple(ip for ip in shared.ips if ip not in peers), shared.shared_us)
+            ips = tuple(ip for ip in shared.ips if ip not in peers)
+            unconfirmed_ips = tuple(ip for ip in shared.unconfirmed_ips if ip not in peers)
+            self._shared[name] = _WitnessIpsFromHolder(ips, shared.shared_us, unconfirmed_ips)
         for survey in self._surveys.values():
             survey.witnesses = tuple(ip for ip in survey.witnesses if ip not in peers)
             if not survey.witnesses and survey.result is ReachabilityResult.CUT_OFF:
@@ -449,12 +457,27 @@ class IsolationCheck:
         Hosts from earlier reports are kept as far as there is room, because a holder that has only just taken over does not
         know the previous holder's clients yet.
         """
-        former_ips = tuple(ip for ip in self._current_and_former_witness_ips(interface) if ip not in ips)
-        self._shared[interface] = _WitnessIpsFromHolder(ips, now_us, former_ips[: NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(ips)])
+        former_ips = tuple(ip for ip in self._shared_and_unconfirmed_ips(interface) if ip not in ips)
+        room = NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(ips)
+        self._shared[interface] = _WitnessIpsFromHolder(ips, now_us, former_ips[:room])
 
-    def _current_and_former_witness_ips(self, interface: str) -> tuple[str, ...]:
+    def requests_to_listen_for_clients(self, failover_ips: tuple[str, ...]) -> tuple[ListenForClients, ...]:
+        """Return a request to overhear clients for each interface on which the holder's list has room for more hosts."""
+        with_room = (name for name, shared in self._shared.items() if len(shared.ips) < NEIGHBOURS_SHARED_WITH_PEERS_MAX)
+        return tuple(ListenForClients(name, failover_ips) for name in with_room)
+
+    def on_client_overheard(self, event: ClientOverheard) -> None:
+        """Include a host that has asked for a failover IP in future surveys, in place of the oldest unconfirmed host."""
+        shared = self._shared.get(event.interface)
+        if shared is None or event.ip in shared.ips or event.ip in self.peers:
+            return
+        newest_first = _unique_ips_up_to_neighbour_limit(event.ip, *shared.unconfirmed_ips)
+        room = NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(shared.ips)
+        self._shared[event.interface] = replace(shared, unconfirmed_ips=newest_first[:room])
+
+    def _shared_and_unconfirmed_ips(self, interface: str) -> tuple[str, ...]:
         shared = self._shared.get(interface)
-        return () if shared is None else (*shared.ips, *shared.former_ips)
+        return () if shared is None else (*shared.ips, *shared.unconfirmed_ips)
 
     def _unexpired_shared_witnesses(self, now_us: int, interface: str) -> tuple[str, ...]:
         shared = self._shared.get(interface)
@@ -484,7 +507,7 @@ class IsolationCheck:
             return ()
         return (
             SurveyReachability(
-                interface, self._current_and_former_witness_ips(interface), EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True
+                interface, self._shared_and_unconfirmed_ips(interface), EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True
             ),
         )
 
@@ -524,7 +547,7 @@ class IsolationCheck:
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
             interface,
-            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._current_and_former_witness_ips(interface)),
+            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._shared_and_unconfirmed_ips(interface)),
             window_ms,
         )
 

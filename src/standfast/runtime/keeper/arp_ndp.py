@@ -234,6 +234,29 @@ def arp_filter(ips: tuple[str, ...]) -> tuple[BpfInstruction, ...]:
     return tuple(program)
 
 
+def arp_request_filter(ips: list[str]) -> tuple[BpfInstruction, ...]:
+    """Return a BPF program that accepts ARP requests for one of `ips`, except probes and gratuitous ARP."""
+    words = [int(IPv4Address(ip)) for ip in ips]
+    program: list[BpfInstruction] = [(_LD_H, 0, 0, 20), (_JEQ, 1, 0, _ARP_REQUEST), (_RET, 0, 0, 0), (_LD_W, 0, 0, 28)]
+    for sender in (0, *words):
+        program += [(_JEQ, 0, 1, sender), (_RET, 0, 0, 0)]
+    program.append((_LD_W, 0, 0, 38))
+    for target in words:
+        program += [(_JEQ, 0, 1, target), (_RET, 0, 0, 0xFFFF)]
+    return (*program, (_RET, 0, 0, 0))
+
+
+def nd_solicitation_filter(ips: list[str]) -> tuple[BpfInstruction, ...]:
+    """Return a BPF program that accepts neighbour solicitations for one of `ips`. It compares only the last 32 bits."""
+    program: list[BpfInstruction] = []
+    for offset, value in ((20, _ICMPV6), (54, _SOLICITATION)):
+        program += [(_LD_B, 0, 0, offset), (_JEQ, 1, 0, value), (_RET, 0, 0, 0)]
+    program.append((_LD_W, 0, 0, 74))
+    for ip in ips:
+        program += [(_JEQ, 0, 1, int(IPv6Address(ip)) & 0xFFFF_FFFF), (_RET, 0, 0, 0xFFFF)]
+    return (*program, (_RET, 0, 0, 0))
+
+
 def netlink_address_change_filter(ips: tuple[str, ...]) -> tuple[BpfInstruction, ...]:
     """Return a BPF program for a netlink socket that accepts only messages about these IPv4 addresses.
 
@@ -311,6 +334,13 @@ def open_packet_socket(interface: str, ether_type: int, program: tuple[BpfInstru
         sock.close()
         raise
     return sock
+
+
+def join_solicited_node_group(sock: socket.socket, interface_index: int, ip: str) -> None:
+    """Let the interface receive neighbour solicitations for `ip`. The kernel joins their group only for its own addresses."""
+    group = b"\x33\x33" + solicited_node_address(ip).packed[12:]
+    membership = struct.pack("IHH8s", interface_index, _PACKET_MR_MULTICAST, 6, group)
+    sock.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, membership)
 
 
 def close_socket_later(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> None:
@@ -454,11 +484,7 @@ class ArpNdpSockets:
             attach_filter(sock, arp_filter(watched_interface.watched_ipv4_addresses))
             return
         sock = self._get_or_open_socket(interface, watched_interface, ETH_IPV6)
-        # Join the address's solicited-node multicast group, in order to receive neighbour solicitations for it.
-        # The kernel joins that group only once the address is configured.
-        group = b"\x33\x33" + solicited_node_address(ip).packed[12:]
-        membership = struct.pack("IHH8s", watched_interface.index, _PACKET_MR_MULTICAST, 6, group)
-        sock.setsockopt(_SOL_PACKET, _PACKET_ADD_MEMBERSHIP, membership)
+        join_solicited_node_group(sock, watched_interface.index, ip)
 
     def _get_or_open_socket(self, interface: str, watched_interface: _WatchedInterface, ether_type: int) -> socket.socket:
         if ether_type in watched_interface.sockets:

@@ -24,6 +24,7 @@ from standfast.agents.ip.ip_effects import (
     NEIGHBOURS_SHARED_WITH_PEERS_MAX,
     AnnounceAddress,
     ArpOrNdpFrameReceived,
+    ClientOverheard,
     DropAddress,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
@@ -31,6 +32,7 @@ from standfast.agents.ip.ip_effects import (
     InterfaceAddress,
     KernelEffect,
     KernelRequestRefused,
+    ListenForClients,
     Neighbour,
     NeighbourTableReceived,
     NetworkChanged,
@@ -57,6 +59,7 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, notice, warning
 from standfast.runtime.keeper import netlink_messages as rtnl
 from standfast.runtime.keeper.arp_ndp import ArpNdpSockets, sysctl_name, sysctl_path
+from standfast.runtime.keeper.client_requests import ClientRequestListener
 from standfast.runtime.keeper.handover_frames import HandoverSocket
 from standfast.runtime.keeper.neighbour_survey import NeighbourSurvey, own_addresses, read_gateway_ips, source_address_for
 from standfast.runtime.keeper.new_neighbours import NewNeighbourWatcher
@@ -85,6 +88,7 @@ NetworkEvent = (
     | KernelRequestRefused
     | NeighbourTableReceived
     | WitnessesShared
+    | ClientOverheard
     | HandoverSignalHeard
 )
 
@@ -244,6 +248,7 @@ class KernelNetworkIo:
         self._neighbours = ArpNdpSockets(loop, self._interface_by_name, self._own_macs, on_event, on_report)
         self._witnesses = WitnessListSocket(loop, on_event)
         self._handover_signals = HandoverSocket(loop, on_event)
+        self._client_requests = ClientRequestListener(loop, on_event)
         self._new_neighbours = NewNeighbourWatcher(loop)
         self._recent_neighbour_ips: frozenset[str] = frozenset()
         """The IP addresses that were recently active, according to the last reading of the kernel's neighbour (ARP) table.
@@ -289,6 +294,7 @@ class KernelNetworkIo:
         self._neighbours.close()
         self._witnesses.close()
         self._handover_signals.close()
+        self._client_requests.close()
         self._new_neighbours.close()
         for survey in self._surveys.values():
             survey.close()
@@ -334,6 +340,8 @@ class KernelNetworkIo:
                 self._send_handover_signal(effect)
             case ShareWitnesses():
                 self._perform_or_report_refusal(effect, lambda: self._broadcast_known_neighbours(effect))
+            case ListenForClients():
+                self._listen_for_clients(effect)
             case SetArpAndNdpListening():
                 self._perform_or_report_refusal(effect, lambda: self._neighbours.watch(effect.interface, effect.ip, on=effect.on))
             case SendAddressProbe():
@@ -412,6 +420,12 @@ class KernelNetworkIo:
             read_again = functools.partial(self.perform, ReadNeighbourTable(effect.interface))
             self._new_neighbours.wait(link.index, self._recent_neighbour_ips, read_again)
         self._witnesses.send(link.mac, effect)
+
+    def _listen_for_clients(self, effect: ListenForClients) -> None:
+        if (link := self._interface_by_name(effect.interface)) is not None:
+            # Ignore a failure, because the holder's next list of neighbours repeats this effect.
+            with contextlib.suppress(OSError):
+                self._client_requests.listen(link, effect.ips)
 
     def _restore_route(self, route: RouteWithSourceAddress) -> None:
         request = rtnl.build_add_route_request(route, self._next_sequence_number())

@@ -1,0 +1,79 @@
+"""Overhears clients that ask for a failover IP by ARP or neighbour discovery. Every node receives these requests.
+
+agents/ip/isolation_check.py explains why a standby needs to know such clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from dataclasses import field
+
+from standfast.agents.ip.ip_effects import ClientOverheard, Interface
+from standfast.base.dataclass import dataclass
+from standfast.runtime.keeper import arp_ndp
+from standfast.runtime.keeper.arp_ndp import BPF_FILTER_IPS_MAX, ETH_ARP, ETH_IPV6
+
+REQUESTS_PER_LISTENING_MAX = 64
+"""How many requests a socket reports until `listen` is called again, so that a busy network does not occupy the keeper."""
+
+
+@dataclass(slots=True)
+class _RequestSocket:
+    """The packet socket for one interface and one Ethernet type. `ips` are the addresses that its filter accepts."""
+
+    sock: socket.socket
+    interface_index: int
+    ips: list[str] = field(default_factory=list)
+    requests_left: int = 0
+
+
+class ClientRequestListener:
+    """Reports the hosts that ask for a failover IP. A filter in the kernel drops all other frames."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_client: Callable[[ClientOverheard], None]) -> None:
+        self._loop = loop
+        self._on_client = on_client
+        self._sockets: dict[tuple[str, int], _RequestSocket] = {}
+
+    def listen(self, link: Interface, ips: tuple[str, ...]) -> None:
+        """Report the next requests on `link` for `ips`, or for BPF_FILTER_IPS_MAX of them in each family. Raises OSError."""
+        for ether_type in (ETH_ARP, ETH_IPV6):
+            of_family = sorted(ip for ip in ips if (":" in ip) == (ether_type == ETH_IPV6))
+            if of_family:
+                self._listen_for_family(link, ether_type, of_family[:BPF_FILTER_IPS_MAX])
+
+    def close(self) -> None:
+        for listening in self._sockets.values():
+            self._loop.remove_reader(listening.sock.fileno())
+            listening.sock.close()
+        self._sockets.clear()
+
+    def _listen_for_family(self, link: Interface, ether_type: int, ips: list[str]) -> None:
+        key = link.name, ether_type
+        if key in self._sockets and self._sockets[key].interface_index != link.index:
+            arp_ndp.close_socket_later(self._loop, self._sockets.pop(key).sock)
+        build_filter = arp_ndp.arp_request_filter if ether_type == ETH_ARP else arp_ndp.nd_solicitation_filter
+        if key not in self._sockets:
+            self._sockets[key] = _RequestSocket(arp_ndp.open_packet_socket(link.name, ether_type, build_filter([])), link.index)
+        listening = self._sockets[key]
+        if ips != listening.ips:
+            arp_ndp.attach_filter(listening.sock, build_filter(ips))
+            for ip in ips:
+                if ether_type == ETH_IPV6 and ip not in listening.ips:
+                    arp_ndp.join_solicited_node_group(listening.sock, link.index, ip)
+            listening.ips = ips
+        listening.requests_left = REQUESTS_PER_LISTENING_MAX
+        self._loop.add_reader(listening.sock.fileno(), self._on_readable, link.name, listening)
+
+    def _on_readable(self, interface: str, listening: _RequestSocket) -> None:
+        listening.requests_left -= 1
+        if not listening.requests_left:
+            self._loop.remove_reader(listening.sock.fileno())
+        try:
+            frame = listening.sock.recv(256)
+        except OSError:  # The interface went down, which netlink reports separately.
+            return
+        if (sender := arp_ndp.parse_sender_ip(frame)) is not None:
+            self._on_client(ClientOverheard(interface, sender[0]))
