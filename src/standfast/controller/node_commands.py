@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 from lxml.etree import _Element as Element
@@ -71,8 +72,8 @@ class StaleCommandGuard:
     although the keeper probes for the address first: on an overcommitted host, probe replies can arrive too late. If the view
     ends or this manager is declared absent, the waiting commands are dropped and the coordinator replans.
 
-    Invariants (`check`): commands for the same target keep their order, so a command behind a waiting one waits too. Every
-    waiting command has its confirmation message sent by the end of the step.
+    Invariants (`check`): commands for the same target keep their order, so a command behind a waiting one waits too. A harmless
+    command waits for no other reason. Every waiting command has its confirmation message sent by the end of the step.
     """
 
     def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
@@ -140,6 +141,25 @@ class StaleCommandGuard:
     def _execute_confirmed_commands(self) -> None:
         while self._batches and self._is_membership_confirmed(self._batches[0].seq):
             self._out.add(*self._batches.pop(0).orders)
+            self._execute_unblocked_commands()
+
+    def _execute_unblocked_commands(self) -> None:
+        """Execute the harmless commands that waited only for an earlier command, which has been executed now."""
+        blocked_targets: set[tuple[str, str]] = set()
+
+        def execute_or_keep(commands: Iterable[LocalCommand]) -> list[LocalCommand]:
+            kept = []
+            for command in commands:
+                if _is_harmful_if_stale(command) or _command_target(command) in blocked_targets:
+                    blocked_targets.add(_command_target(command))
+                    kept.append(command)
+                else:
+                    self._out.add(command)
+            return kept
+
+        for batch in self._batches:
+            batch.orders = tuple(execute_or_keep(batch.orders))
+        self._unsent = execute_or_keep(self._unsent)
 
     def _is_membership_confirmed(self, seq: int | None) -> bool:
         if seq is None or self._managers.view is None:

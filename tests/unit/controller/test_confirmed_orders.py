@@ -86,6 +86,24 @@ def test_stop_queues_behind_a_start_that_awaits_membership_confirmation() -> Non
     assert [effect.action for effect in node.out.take_effects() if isinstance(effect, OperationRequest)] == ["start", "stop"]
 
 
+@pytest.mark.parametrize("is_second_check_sent", [False, True])
+def test_queued_stop_runs_as_soon_as_the_start_before_it_has_run(is_second_check_sent: bool) -> None:
+    node = Node()
+    first = node.order(START)
+    stop = dataclasses.replace(START, action="stop")
+    for request in (stop, START, stop):
+        node.orders.submit(request)
+    if is_second_check_sent:
+        node.order()
+
+    node.orders.on_own_message_delivered(11, first)
+
+    assert [effect.action for effect in node.out.take_effects() if isinstance(effect, OperationRequest)] == ["start", "stop"]
+    node.orders.request_membership_confirmation()
+    node.orders.check()
+    assert node.orders.drop_waiting_commands() == (START, stop)
+
+
 ADDRESS = Agent(AgentClass.OCF, "heartbeat", "IPaddr2")
 
 
