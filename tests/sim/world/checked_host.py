@@ -164,8 +164,11 @@ class CheckedHost(SimulatedHost):
 
     @property
     def is_storing(self) -> bool:
-        """Whether the manager has changes that are not in its journal yet, and so have not been reported to anyone."""
-        return self._storing > 0
+        """Whether the manager has changes that are not in its journal yet, and so have not been reported to anyone.
+
+        That includes a manager that was paused after it had decided on a write, and before it could start the write.
+        """
+        return self._storing > 0 or any(isinstance(effect, fx.WriteJournalData) for effect in self._effects)
 
     @property
     def unanswered(self) -> int:
