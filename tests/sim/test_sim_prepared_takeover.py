@@ -27,6 +27,7 @@ class Cluster:
         (self.holder,) = self.holders()
         self.standby = next(node for node in world.machines if node != self.holder)
         self.steps = []
+        self.starts = []
         holding_keeper = world.machines[self.holder].keeper.keeper
         step = AddressKeeper.step
 
@@ -34,6 +35,7 @@ class Cluster:
             effects = step(keeper, now_us, event)
             if isinstance(event, RunIpOperation) and event.action == "start":
                 self.steps.append("start")
+                self.starts.append(event)
             if keeper is not holding_keeper and any(isinstance(effect, PutAddress) for effect in effects):
                 self.steps.append("add")
             return effects
@@ -117,6 +119,22 @@ def test_target_of_a_planned_move_adds_the_address_ahead_of_its_start_operation(
     assert cluster.steps[:2] == ["add", "start"]
     assert len(cluster.holders()) == 1
     assert cluster.holders() != [cluster.holder]
+
+
+@pytest.mark.parametrize(("lost_since_s", "may_still_hold_address"), [(0.5, True), (10, False)])
+def test_planned_move_probes_first_while_a_lost_node_may_still_hold_the_address(
+    monkeypatch, lost_since_s, may_still_hold_address
+):
+    cluster = Cluster(monkeypatch, nodes=3)
+    cluster.do(f"isolate {cluster.standby}")
+    cluster.run(lost_since_s)
+
+    cluster.ban_holder()
+    cluster.run(3)
+
+    (start,) = cluster.starts
+    assert start.handover is not may_still_hold_address
+    assert cluster.steps[:2] == (["start", "add"] if may_still_hold_address else ["add", "start"])
 
 
 def test_planned_move_falls_back_to_a_normal_start_if_the_handover_broadcasts_are_lost(monkeypatch):
