@@ -490,6 +490,30 @@ def test_stopping_the_address_keeps_the_other_addresses_of_its_subnet(lab: dict[
     assert len(a.addresses("10.77.0.2")) == 1, "net.ipv4.conf.eth0.promote_secondaries"
 
 
+def dropped_netlink_messages(node: Node) -> int:
+    """Return how many messages the host's netlink sockets have lost because their buffers were full."""
+    header, *sockets = (
+        line.split() for line in sh("ip", "netns", "exec", node.namespace, "cat", "/proc/net/netlink").splitlines()
+    )
+    return sum(int(columns[header.index("Drops")]) for columns in sockets)
+
+
+@pytest.mark.thorough
+def test_network_change_is_noticed_although_its_notification_was_lost_in_a_flood(lab: dict[str, Node]) -> None:
+    a = lab["a"].drive()
+    a.signal(signal.SIGSTOP)
+    flood = "addr add 10.0.0.1/32 dev lo\naddr del 10.0.0.1/32 dev lo\n" * 5000
+    subprocess.run(["ip", "-n", a.namespace, "-batch", "-"], input=flood, text=True, check=True)
+    dropped_before = dropped_netlink_messages(a)
+    a.ip("addr", "add", "10.77.0.10/24", "dev", "eth0")
+    assert dropped_netlink_messages(a) > dropped_before
+
+    a.signal(signal.SIGCONT)
+
+    assert a.start({"ip": "10.77.0.100"})["rc"] == 0
+    assert [(address["dev"], address["prefixlen"]) for address in a.addresses("10.77.0.100")] == [("eth0", 24)]
+
+
 @pytest.mark.thorough
 def test_deleted_failover_ip_is_still_restored_after_a_flood_of_netlink_messages(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
