@@ -6,6 +6,7 @@ import pytest
 
 from standfast.agents.ip.ip_effects import PutAddress, RunIpOperation
 from standfast.base.ids import US_PER_S
+from standfast.controller.node_effects import ToKeeper
 from standfast.processes.keeper import AddressKeeper
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.fault_commands import FaultCommands
@@ -135,6 +136,38 @@ def test_planned_move_probes_first_while_a_lost_node_may_still_hold_the_address(
     (start,) = cluster.starts
     assert start.handover is not may_still_hold_address
     assert cluster.steps[:2] == (["start", "add"] if may_still_hold_address else ["add", "start"])
+
+
+def test_target_that_stalls_during_a_move_does_not_add_the_address_beside_the_next_holder(monkeypatch):
+    cluster = Cluster(monkeypatch, nodes=3)
+    target = cluster.standby
+    machine = cluster.world.machines[target]
+    perform = machine.perform
+
+    def stall_before_passing_on_the_start(effects):
+        requests = [effect.request for effect in effects if isinstance(effect, ToKeeper)]
+        if any(isinstance(request, RunIpOperation) and request.action == "start" for request in requests):
+            monkeypatch.setattr(machine, "perform", perform)
+            cluster.do(f"pause {target}")
+        perform(effects)
+
+    monkeypatch.setattr(machine, "perform", stall_before_passing_on_the_start)
+    monkeypatch.setattr(cluster.world.segment, "broadcast_handover_signal", lambda *_: None)
+    cluster.do(f"move {cluster.holder} {target}")
+    cluster.run(4)
+    assert cluster.holders() not in ([], [target])
+
+    cluster.do(f"pause {cluster.holder} manager")  # The cluster is slow to stop the old start.
+    cluster.world.resume(target)  # The engine and the keeper resume before the manager.
+    machine.keeper.resume()
+    cluster.run(0.01)
+    cluster.do(f"resume {target}")
+    cluster.run(1)
+    cluster.do(f"resume {cluster.holder}")
+    cluster.run(15)
+
+    assert cluster.world.invariants.counts.overlaps == 0
+    assert len(cluster.holders()) == 1
 
 
 def test_planned_move_falls_back_to_a_normal_start_if_the_handover_broadcasts_are_lost(monkeypatch):

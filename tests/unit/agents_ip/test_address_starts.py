@@ -12,7 +12,7 @@ from tests.unit.agents_ip.ip_rig import MS, VIP, Rig, S
 
 def member():
     rig = Rig()
-    rig.run(10 * MS)
+    rig.run(2 * S)
     return rig
 
 
@@ -106,3 +106,35 @@ def test_failure_to_remove_the_ip_during_a_suspected_split_brain_is_reported_onc
     rig.run(S)
 
     assert rig.told == ["ip.suspended", "ip.stuck"]
+
+
+def stalled_while_another_node_took_the_address():
+    rig = member()
+    rig.confirming = False
+    rig.run(3 * S)
+    rig.stranger_until = rig.now + 60 * S
+    return rig
+
+
+def test_handover_probes_first_if_it_had_to_wait_for_the_membership():
+    rig = stalled_while_another_node_took_the_address()
+    start = rig.operate("start", handover=True)
+    rig.run(S)
+
+    rig.confirming = True
+    rig.run(10 * S)
+
+    assert rig.puts == []
+    assert rig.done[start].rc == Rc.UNKNOWN_ERROR
+
+
+def test_handover_probes_first_if_it_is_read_just_after_a_gap_in_the_membership():
+    rig = stalled_while_another_node_took_the_address()
+    rig.confirming = True
+    rig.run(MS)
+
+    start = rig.operate("start", handover=True)
+    rig.run(10 * S)
+
+    assert rig.puts == []
+    assert rig.done[start].rc == Rc.UNKNOWN_ERROR

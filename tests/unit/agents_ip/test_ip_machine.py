@@ -69,10 +69,10 @@ def test_gratuitous_arp_series_restarts_after_a_partition_heals() -> None:
 
 def test_start_after_a_handover_adds_the_address_without_probing() -> None:
     rig = Rig()
-    rig.run(10 * MS)
+    rig.run(1010 * MS)
     rig.operate("start", handover=True)
     rig.run(5 * MS)
-    assert rig.log == ["10: put 172.16.0.100/32 on eth0", "10: announce", "10: done 0", "10: ask"]
+    assert rig.log == ["1010: put 172.16.0.100/32 on eth0", "1010: announce", "1010: done 0", "1010: ask"]
 
 
 def test_start_of_a_held_address_succeeds_without_changes() -> None:
@@ -370,7 +370,7 @@ def test_start_is_blocked_by_a_host_that_answers_only_one_arp_probe_in_eight() -
 def test_monitor_reports_a_conflicting_mac_only_while_that_host_claims_the_ip() -> None:
     rig = Rig()
     rig.stranger_until = 200 * S
-    rig.run(10 * MS)
+    rig.run(2 * S)
     rig.operate("start", handover=True)
     said = []
     for _ in range(30):

@@ -28,6 +28,7 @@ class AddressStepContext:
     """
 
     now_us: int
+    member_since_us: int
     member_until_us: int
     grace_s: int
     network: NetworkState
@@ -40,6 +41,11 @@ class AddressStepContext:
     def is_member(self) -> bool:
         """Return True if this node's membership is confirmed, so that it may hold addresses."""
         return self.now_us < self.member_until_us
+
+    @property
+    def confirmed_for_us(self) -> int:
+        """Return how long this node's membership has been confirmed without a gap, or 0 if it is not confirmed."""
+        return self.now_us - self.member_since_us if self.is_member else 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,6 +103,13 @@ The wait is long for two reasons. The confirmation comes late on an overloaded h
 from this node.
 """
 
+HANDOVER_CONFIRMED_US_MIN = US_PER_S
+"""A start in a planned move skips its ARP probes only if this node's membership has been confirmed for this long without a gap.
+
+During a gap, the other nodes may have started the address elsewhere. A process that was stalled or restarted may read the start
+from before the gap just after the confirmation that ends it, because the two arrive on different sockets.
+"""
+
 START_TIMEOUT_MARGIN_US = US_PER_S
 """The part of a start operation's timeout that is reserved for sending the ARP probes and reporting the result."""
 
@@ -389,7 +396,7 @@ class FailoverIp:
             return
 
         self._enter_phase_on_interface(PROBING, operation.parameters, start.parameters, place)
-        self._is_handover = operation.handover
+        self._is_handover = operation.handover and context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN
         self._probes = start.early_probes
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
         wait_us = min(MEMBERSHIP_WAIT_US_MAX, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)

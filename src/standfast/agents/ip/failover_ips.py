@@ -106,6 +106,7 @@ class FailoverIps:
         self._network = NetworkState()
         self._is_network_known = False
         self._now_us = 0
+        self._member_since_us = 0
         self._member_until_us = 0
         self._grace_s = 0
         self._split_recent_until_us = 0
@@ -130,6 +131,8 @@ class FailoverIps:
             # This is needed because a timer can fire a microsecond before anything is due.
             self._timer_us = None
         if isinstance(event, MayHoldAddressesUntil):
+            if now_us >= self._member_until_us:
+                self._member_since_us = now_us
             self._member_until_us = max(self._member_until_us, event.until_us)
             self._grace_s = math.ceil(event.grace_us / US_PER_S)
         # A node in the majority never suspects a split. It learns of the split only when the other nodes rejoin, because it is
@@ -348,6 +351,7 @@ class FailoverIps:
     def _step_context(self) -> AddressStepContext:
         return AddressStepContext(
             self._now_us,
+            self._member_since_us,
             self._member_until_us,
             self._grace_s,
             self._network,
