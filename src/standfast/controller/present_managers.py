@@ -198,7 +198,7 @@ class PresentManagers:
             self._present[node] = release
             self.names[node] = node_name
             self.partition_sizes[node_name] = partition_size
-            # A coordinator that is already chosen has planned without this manager, and so has not seen its duplicates.
+            # If a coordinator is already chosen, it has planned without this node. A resource may then run on two nodes.
             is_late = self.coordinator is not None
             self.is_merging |= partition_size == 0 or is_late
             if action_limit > 0:

@@ -559,7 +559,7 @@ class _FaultSimulator:
         return "", self._evidence.missing_evidence_message(device, node)
 
     def _apply_readiness_evidence(self, prediction: FaultPrediction, outcome: _PartitionOutcome) -> FaultPrediction:
-        """Return `prediction`, updated by whether the starts and promotions after a host's loss would succeed.
+        """Check that the starts and promotions after a host's loss would succeed, and return the corrected `prediction`.
 
         The evidence comes from the nodes that would run these operations. A known obstacle marks the fault as harmful. Missing
         evidence marks the recovery as unproven.
