@@ -2,11 +2,45 @@
 
 from __future__ import annotations
 
+import pytest
+
+from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
+from tests.sim.runs.running_services import misplaced_service
+from tests.sim.world.simulated_people import GROUP_ADDRESSES, GROUP_SERVICE, SERVICE
 
 
 def test_check_of_service_placement_names_a_node_without_an_engine_instead_of_crashing() -> None:
     """A node whose stop outlasts the faults restarts while this check is being polled."""
     run = ClusterRun(read("> cluster seed=1 nodes=3 resources=vip+db\n> core 1 2 3\n> safety 1000ms"))
     assert run._misplaced_service() == "L1: n1 is in no view"
+
+
+MAINTENANCE_ENDS_WITHOUT_THE_HOLDER = """\
+> cluster seed=1 nodes=3 resources=vip+svc+group
+> at 5000ms maintenance 1 cluster true
+> core {core}
+> broken pause {holder}
+> safety 7000ms
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("holder", "address", "service"), [(1, ADDRESS, SERVICE), (2, GROUP_ADDRESSES[0], GROUP_SERVICE)])
+def test_service_stays_off_the_members_while_a_stalled_host_keeps_its_address_from_maintenance(holder, address, service) -> None:
+    members = tuple(node for node in (1, 2, 3) if node != holder)
+    run = ClusterRun(read(MAINTENANCE_ENDS_WITHOUT_THE_HOLDER.format(core=" ".join(map(str, members)), holder=holder)))
+    verdicts = []
+
+    def judge_with_a_second_copy() -> None:
+        assert address in run.world.machines[holder].kernel.held
+        running = run.world.machines[members[0]].agents.running
+        running[service] = True
+        verdicts.append(misplaced_service(run.world, members))
+        del running[service]
+
+    run._stop = judge_with_a_second_copy
+
+    assert run.play().failure == ""
+    assert verdicts == [f"L15: {service} runs on [{members[0]}] without its address"]
