@@ -10,6 +10,7 @@ from standfast.engine.engine_effects import PingAnswered
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.runs.run_plan import read
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_people import SERVICE
@@ -31,7 +32,7 @@ class Cluster:
         world.run(5 * US_PER_S)
 
     def running(self) -> list[NodeId]:
-        return [node for node, machine in self.world.machines.items() if machine.agents.running.get(SERVICE)]
+        return service_hosts(self.world)
 
     def cut_off(self, host: NodeId) -> tuple[int, int]:
         """Isolate `host`. Return the milliseconds until it has stopped the service, and until another host has started it."""
@@ -110,3 +111,44 @@ def test_failover_ip_moves_without_waiting_for_the_isolated_hosts_services() -> 
     cluster.do(f"isolate {holder}")
     cluster.world.run(600 * US_PER_MS)
     assert cluster.world.invariants.counts.holders not in ([], [holder])
+
+
+def scenario(*commands: str, settings: str = "") -> CheckedCluster:
+    """Start three nodes with the service on n1, and play `commands`. A number lets that many milliseconds pass."""
+    plan = read(f"> cluster seed=1 nodes=3 resources=svc+vip clients=1 {settings}\n")
+    world = CheckedCluster(plan.seed, plan.settings)
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    world.run(3 * US_PER_S)
+    assert service_hosts(world) == [1]
+    faults = FaultCommands(world)
+    for command in commands:
+        if command.isdecimal():
+            world.run(int(command) * US_PER_MS)
+        else:
+            faults.do(command)
+    return world
+
+
+def service_hosts(world: CheckedCluster) -> list[NodeId]:
+    return [node for node, machine in world.machines.items() if machine.agents.running.get(SERVICE)]
+
+
+def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won() -> None:
+    """n2 returns before n1 and n3 have agreed on a CIB without it. The CIB of n2 has no status of n1."""
+    world = scenario("power 2", "367", "start 2", "1", "cut 1 2", "cut 1 3", "4000")
+    assert service_hosts(world) in ([2], [3])
+
+
+def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted() -> None:
+    world = scenario("cut 1 2", "cut 1 3", "power 2 3", "100", "start 2 3", "14000", settings="token_ms=10000")
+    assert service_hosts(world) in ([2], [3])
+
+
+def test_start_waits_for_a_host_that_left_cleanly_and_has_since_returned_to_another_partition() -> None:
+    """n1 sees n2 leave, and is isolated while n2 returns and gets the service."""
+    return_unseen = ("stop 2", "2000", "isolate 1", "3000", "start 2", "5000")
+    move_to_n2 = ("standby 2 3 on", "2000", "standby 2 3 off", "2000")
+    world = scenario(*return_unseen, *move_to_n2, "rejoin 1", "cut 1 2", "cut 2 3", "4000")
+    assert service_hosts(world) in ([1], [3])

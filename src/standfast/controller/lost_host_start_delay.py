@@ -9,7 +9,7 @@ from lxml.etree import _Element as Element
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.effects import SetTimer
-from standfast.base.ids import US_PER_S
+from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.planning_loop import (
@@ -41,9 +41,9 @@ class StartDelayAfterHostLoss:
     """Delays the start of a service until a lost host has had time to stop it, and while this host is isolated.
 
     The cluster layer reports how long an isolated host may take to notice its isolation and stop its services
-    (ViewInstalled.stopping_until_us). Without fencing, no better guarantee exists. Starts do not wait for a host that is known
-    to be off, or for one that keeps its services running anyway (`no-quorum-policy=ignore` or `freeze`, `two_node`). A
-    failover IP never waits, because its new holder probes for the address first.
+    (ViewInstalled.stopping_until_us). Without fencing, no better guarantee exists. Starts do not wait for a host that this
+    manager saw shut down or get fenced, or for one that keeps its services running anyway (`no-quorum-policy=ignore` or
+    `freeze`, `two_node`). A failover IP never waits, because its new holder probes for the address first.
 
     A host without a network carrier takes over nothing, whatever the policy. It reaches no client, and the other nodes already
     run everything. A replica that was promoted there would diverge, and would need a full resynchronization. When the
@@ -126,12 +126,9 @@ class StartDelayAfterHostLoss:
 
         A delayed start is queued until `release_due_starts` releases or withdraws it.
         """
-        is_early = self._out.now.us < self.until_us and not self._would_lost_hosts_keep_services(root)
-        if (
-            not (is_early or self._is_isolated_or_rejoining)
-            or not is_service_start_or_promote(start.action)
-            or not self._missing_host_may_be_up(root)
-        ):
+        if not is_service_start_or_promote(start.action):
+            return False
+        if not self._may_lost_host_be_stopping(root) and not self._may_unreachable_host_be_serving(root):
             return False
         self._held[start.action.id] = start
         self._set_timer_for_delayed_starts()
@@ -160,13 +157,26 @@ class StartDelayAfterHostLoss:
         quorum = self._managers.quorum
         return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or cib_queries.may_keep_resources_without_quorum(root)
 
-    def _missing_host_may_be_up(self, root: Element) -> bool:
-        """Return True if some node is not a member at present and is not known to be down."""
+    def _may_lost_host_be_stopping(self, root: Element) -> bool:
+        """Return True if a missing host may be about to stop services that it still runs."""
+        if self._out.now.us >= self.until_us or self._would_lost_hosts_keep_services(root):
+            return False
+        return not all(self._is_known_to_be_down(root, node) for node in self._missing_nodes(root))
+
+    def _may_unreachable_host_be_serving(self, root: Element) -> bool:
+        """Return True if this host is isolated or has not rejoined yet, and a missing host was last seen running."""
+        if not self._is_isolated_or_rejoining:
+            return False
+        return any(cib_queries.expected_node_state(root, node) == "member" for node in self._missing_nodes(root))
+
+    def _is_known_to_be_down(self, root: Element, node: NodeId) -> bool:
+        return self._managers.is_node_state_current(node) and cib_queries.expected_node_state(root, node) != "member"
+
+    def _missing_nodes(self, root: Element) -> list[NodeId]:
         view = self._managers.view
         if view is None:
-            return False
-        missing = [node for node, _ in cib_queries.configured_nodes(root) if node not in view.members]
-        return any(cib_queries.expected_node_state(root, node) == "member" for node in missing)
+            return []
+        return [node for node, _ in cib_queries.configured_nodes(root) if node not in view.members]
 
 
 def is_service_start_or_promote(action: Action) -> bool:

@@ -139,6 +139,8 @@ class PresentManagers:
     """The names of the nodes whose failover IPs reached no other host before the partitions merged."""
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
+    _present_since_merge: set[NodeId] = field(default_factory=set)
+    """The nodes whose managers have been present at some time since another node last joined the membership."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_merging: bool = False
     """True while the cluster recovers after partitions have merged, or after a stalled or late manager has announced itself.
@@ -151,7 +153,9 @@ class PresentManagers:
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """Record a new cluster membership. No manager counts as present until it announces itself again."""
         self.view = view
-        self.is_merging |= self.has_view_merged_partitions
+        if self.has_view_merged_partitions:
+            self.is_merging = True
+            self._present_since_merge.clear()
         self.set_quorum(quorum)
         self.forget_present_managers(now_us)
 
@@ -196,6 +200,7 @@ class PresentManagers:
         self.incarnations[node] = incarnation_id
         if node in self.members and not self.is_fenced(node):
             self._present[node] = release
+            self._present_since_merge.add(node)
             self.names[node] = node_name
             self.partition_sizes[node_name] = partition_size
             # If a coordinator is already chosen, it has planned without this node. A resource may then run on two nodes.
@@ -204,6 +209,14 @@ class PresentManagers:
             if action_limit > 0:
                 self.action_limits[node_name] = action_limit
             self._last_releases[node] = release
+
+    def is_node_state_current(self, node: NodeId) -> bool:
+        """Return True if the CIB's record of `node` is known to describe the node's latest run.
+
+        A manager writes that record when it announces itself. The CIB that wins a later merge may come from a host that has
+        rebooted or was cut off, and may then show a running node as down.
+        """
+        return node in self._present_since_merge
 
     def mark_fenced(self, incarnation_ids: Iterable[str]) -> None:
         """Record the manager processes with the ids in `incarnation_ids` as fenced, and stop counting them as present."""

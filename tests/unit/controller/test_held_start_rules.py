@@ -40,7 +40,8 @@ def start(number: int, node: str, agent: tuple[str, str, str], ip: str = "192.0.
 
 @pytest.mark.parametrize(("expected", "waits"), [("member", True), ("down", False)])
 def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_up(expected: str, waits: bool) -> None:
-    wait = StartDelayAfterHostLoss(None, SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,))), output())
+    managers = SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,)), is_node_state_current=lambda _node: True)
+    wait = StartDelayAfterHostLoss(None, managers, output())
     wait.on_view_installed(US_PER_S)
 
     assert (

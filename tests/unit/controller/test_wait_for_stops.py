@@ -35,11 +35,11 @@ def cib(policy: str = "stop", expected: str = "member") -> Any:
 class Setting:
     """A partition of nodes 2 and 3. The lost node 1 may still run services until the clock reads 1000 microseconds."""
 
-    def __init__(self, *flags: str) -> None:
+    def __init__(self, *flags: str, is_state_current: bool = True) -> None:
         self.woken: list[Any] = []
         self.out = fake(now=fake(us=10), add=self.woken.append)
         self.coordinator = fake(is_action_in_progress=lambda _key: True, is_transition_aborting=False)
-        managers = fake(view=fake(members=(2, 3)), quorum=fake(flags=flags))
+        managers = fake(view=fake(members=(2, 3)), quorum=fake(flags=flags), is_node_state_current=lambda _node: is_state_current)
         self.wait = StartDelayAfterHostLoss(self.coordinator, managers, self.out)
         self.wait.until_us = 1000
 
@@ -62,6 +62,10 @@ def test_stops_failover_ips_and_fence_devices_do_not_wait_for_a_lost_host() -> N
     assert not wait.delay_start_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))
     assert not wait.delay_start_if_needed(cib(), start(operation="stop"))
     assert not wait.delay_start_if_needed(cib(expected="down"), start()), "it was fenced, or has left in order"
+
+
+def test_start_waits_for_a_host_that_only_an_outdated_cib_shows_as_down() -> None:
+    assert Setting(is_state_current=False).wait.delay_start_if_needed(cib(expected="down"), start())
 
 
 def test_start_is_not_delayed_if_the_quorum_rules_let_the_lost_host_keep_its_services() -> None:

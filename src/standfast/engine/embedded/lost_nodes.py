@@ -78,9 +78,11 @@ class LostNodeTracker:
     def on_views_merged(self, now_us: int) -> None:
         """Record the time at which another partition merged with this one.
 
-        Nodes that are missing now may have been running services in that partition until this moment.
+        Nodes that are missing now may have been running services in that partition until this moment. That includes a node that
+        this host saw leave gracefully, because it may have restarted since.
         """
         self._merged_us = now_us
+        self._left.clear()
 
     def record_lost_node_stop_time(self, now_us: int, stopping_us: int) -> None:
         """Record that the nodes missing from the membership may keep running their services for another `stopping_us`.
