@@ -140,7 +140,7 @@ class PresentManagers:
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     _present_since_merge: set[NodeId] = field(default_factory=set)
-    """The nodes whose managers have been present at some time since another node last joined the membership."""
+    """The nodes whose managers have announced themselves since the last merge."""
     clocks: HostClocks = field(default_factory=HostClocks)
     is_merging: bool = False
     """True while the cluster recovers after partitions have merged, or after a stalled or late manager has announced itself.
@@ -211,7 +211,7 @@ class PresentManagers:
             self._last_releases[node] = release
 
     def is_node_state_current(self, node: NodeId) -> bool:
-        """Return True if the CIB's record of `node` is known to describe the node's latest run.
+        """Return True if the CIB's record of `node` was written since the last merge.
 
         A manager writes that record when it announces itself. The CIB that wins a later merge may come from a host that has
         rebooted or was cut off, and may then show a running node as down.
