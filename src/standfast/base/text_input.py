@@ -32,8 +32,6 @@ _INVISIBLE_CHAR_PATTERN = "[\u00ad\u200b\u200e\u200f\u202a-\u202e\u2060-\u2064\u
 """Matches zero-width spaces, direction marks and soft hyphens. Joiners are kept because emoji and several scripts need them."""
 _UNICODE_LINE_SEPARATORS = "[\u2028\u2029]"
 """Matches the Unicode line and paragraph separators that word processors use."""
-_NUL_PADDING_PATTERN = "(?<!\0)\0+(?=\n|\\Z)"
-"""Matches the NUL padding that fixed-width exports leave at the end of a line. Other NULs are left for the parser to reject."""
 _DOS_END_OF_FILE = "\x1a"
 """The Ctrl-Z character, which DOS editors append to a file."""
 _UNICODE_SPACE_PATTERN = "[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]"
@@ -63,9 +61,16 @@ def decode_text_file(data: bytes, source: str) -> DecodedText:
     if "\x1b" in text:
         text = re.sub(_TERMINAL_ESCAPE_PATTERN, "", text)
     if "\0" in text:
-        text = re.sub(_NUL_PADDING_PATTERN, "", text)
+        text = _strip_nul_padding(text)
     text = text.removesuffix(_DOS_END_OF_FILE)
     return DecodedText(text if text.isascii() else re.sub(_INVISIBLE_CHAR_PATTERN, "", text), tuple(notes))
+
+
+def _strip_nul_padding(text: str) -> str:
+    """Remove the NULs that fixed-width exports leave at the end of a line. Other NULs are left for the parser to reject."""
+    # The search runs backwards, so that it starts only at line ends and not at each of a damaged file's millions of NULs.
+    backwards = text[::-1].lstrip("\0")
+    return re.sub("\n\0+", "\n", backwards)[::-1]
 
 
 def replace_unicode_spaces(text: str) -> str:

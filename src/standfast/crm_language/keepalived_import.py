@@ -31,7 +31,7 @@ EXPANDED_CHARS_MAX = 4 * 1024 * 1024
 """The most characters that all input files may have in total, counting the expansions of their variables."""
 DEFAULT_VRRP_PRIORITY = 100
 _TOKEN_PATTERN = re.compile(
-    r"""\s*(?:(?P<comment>[#!].*)|(?P<brace>[{}])|"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<plain>(?:\$\{\w+\}|[^\s{}])+))"""
+    r"""\s*(?:(?P<comment>[#!].*)|(?P<brace>[{}])|"(?P<double>[^"]*)"|'(?P<single>[^']*)'|(?P<plain>(?:[^\s{}$]+|\$\{\w+\}|\$)+))"""
 )
 _COMMAND_TOKEN_PATTERN = re.compile(r"""\s*(?![#!])((?:\\.|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\$\{\w+\}|[^\s{}])+)""")
 """Matches the command after a keyword such as `script` or `notify`.
@@ -41,7 +41,7 @@ Commands need their own pattern, because keepalived allows escapes and inner quo
 COMMAND_KEYWORDS = frozenset(("script", "notify", "notify_master", "notify_backup", "notify_fault", "notify_stop"))
 _INCLUDE_LINE_PATTERN = re.compile(r"\s*include[rmwba]?\s+(\S+)")
 _HOST_CONDITION_PATTERN = re.compile(r"\s*@(\^?)(\S+)(.*)")
-_VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)")
+_VARIABLE_DEFINITION_PATTERN = re.compile(r"\s*\$([A-Za-z_]\w*)=(.*)", re.DOTALL)
 _VARIABLE_REFERENCE_PATTERN = re.compile(r"\$\{(\w+)\}|\$(\w+)(?=\s|$)")
 
 IncludeReader = Callable[[str, str], Iterable[tuple[str, str]]]
@@ -383,8 +383,11 @@ class _Preprocessor:
             raise Refused(error("keepalived.include", f"{path} includes itself", why, "", path))
         lines = enumerate(text.splitlines(), start=1)
         for number, line in lines:
+            position = f"{path}:{number}"
+            self._count_line_against_limits(len(line), position)
+            if not line.strip():
+                continue
             where = f"{number} of {inside}" if inside else str(number)
-            self._count_line_against_limits(len(line), _format_source_position(path, str(number)))
             included = _INCLUDE_LINE_PATTERN.match(line)
             if included is not None:
                 is_missing = True
@@ -397,7 +400,7 @@ class _Preprocessor:
             while "$" in line and "=" in line and line.endswith("\\"):  # a multi-line variable definition
                 following = next(lines, None)
                 line = line[:-1].rstrip() + "\n" + (following[1] if following is not None else "")  # noqa: PLW2901
-                _refuse_overlong_line(len(line), _format_source_position(path, str(number)))
+                _refuse_overlong_line(len(line), position)
             yield from self._expand_line(line, where)
 
     def _expand_line(self, line: str, line_number: str, depth: int = 0) -> Iterator[tuple[str, str]]:
@@ -410,7 +413,10 @@ class _Preprocessor:
             if (condition[2] == self._host) is not bool(condition[1]):
                 yield from self._expand_line(condition[3], line_number, depth + 1)
             return
-        definition = re.match(_VARIABLE_DEFINITION_PATTERN.pattern, line, re.DOTALL)
+        if "$" not in line:
+            yield line_number, line
+            return
+        definition = _VARIABLE_DEFINITION_PATTERN.match(line)
         if definition is not None:
             self._names[definition[1]] = definition[2].strip()
             return
@@ -419,11 +425,7 @@ class _Preprocessor:
             for found in _VARIABLE_REFERENCE_PATTERN.finditer(line)
         )
         _refuse_overlong_line(len(line) + growth, f"line {line_number}")
-        meant = (
-            _VARIABLE_REFERENCE_PATTERN.sub(lambda found: self._names.get(found[1] or found[2], found[0]), line)
-            if self._names
-            else line
-        )
+        meant = _VARIABLE_REFERENCE_PATTERN.sub(lambda found: self._names.get(found[1] or found[2], found[0]), line)
         if meant == line:
             yield line_number, line
             return

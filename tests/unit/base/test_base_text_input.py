@@ -37,6 +37,7 @@ def test_one_invalid_byte_does_not_corrupt_the_surrounding_utf8() -> None:
         ("👨\u200d🔬", "👨\u200d🔬"),
         ("a\0\0\nb\0", "a\nb"),
         ("a\0b", "a\0b"),
+        ("\0\0a\0\nb\n\0\n\0c", "\0\0a\nb\n\n\0c"),
         ("a\r\nb\r\n\x1a", "a\nb\n"),
         ("a\u2028b", "a\nb"),
         ("", ""),
