@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
@@ -9,30 +11,41 @@ from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.engine.engine_effects import PingAnswered
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.repeats import repeats
+from tests.sim.runs.exhaustive_search import CLUSTERS, READY_MS
 from tests.sim.runs.fault_commands import FaultCommands
-from tests.sim.runs.run_plan import read
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.simulated_people import SERVICE
 
 QUIET, LOSSY = NetworkConditions(), NetworkConditions(delay_us=500, jitter_us=50_000, loss=50)
+SETTINGS = ClusterSettings(nodes=3, resources="vip+svc")
 STEP_US = 2 * US_PER_MS
 
 
 class Cluster:
     """Three nodes that run an address and a service."""
 
-    def __init__(self, seed: int, conditions: NetworkConditions, policy: str = "stop") -> None:
-        self.world = world = CheckedCluster(seed, ClusterSettings(nodes=3, resources="vip+svc", policy=policy), conditions)
+    def __init__(
+        self, seed: int, conditions: NetworkConditions, settings: ClusterSettings = SETTINGS, ready_ms: int = 5000
+    ) -> None:
+        self.world = world = CheckedCluster(seed, settings, conditions)
         self.do = FaultCommands(world).do
         self.waits_ms: list[int] = []
         for node in world.hosts:
             world.boot(node)
         world.at(US_PER_S, world.people.configure)
-        world.run(5 * US_PER_S)
+        world.run(ready_ms * US_PER_MS)
 
     def running(self) -> list[NodeId]:
-        return service_hosts(self.world)
+        return [node for node, machine in self.world.machines.items() if machine.agents.running.get(SERVICE)]
+
+    def play(self, *steps: str | int) -> None:
+        """Run each fault command in turn. A number lets that many milliseconds pass."""
+        for step in steps:
+            if isinstance(step, int):
+                self.world.run(step * US_PER_MS)
+            else:
+                self.do(step)
 
     def cut_off(self, host: NodeId) -> tuple[int, int]:
         """Isolate `host`. Return the milliseconds until it has stopped the service, and until another host has started it."""
@@ -113,42 +126,31 @@ def test_failover_ip_moves_without_waiting_for_the_isolated_hosts_services() -> 
     assert cluster.world.invariants.counts.holders not in ([], [holder])
 
 
-def scenario(*commands: str, settings: str = "") -> CheckedCluster:
-    """Start three nodes with the service on n1, and play `commands`. A number lets that many milliseconds pass."""
-    plan = read(f"> cluster seed=1 nodes=3 resources=svc+vip clients=1 {settings}\n")
-    world = CheckedCluster(plan.seed, plan.settings)
-    for node in world.hosts:
-        world.boot(node)
-    world.at(US_PER_S, world.people.configure)
-    world.run(3 * US_PER_S)
-    assert service_hosts(world) == [1]
-    faults = FaultCommands(world)
-    for command in commands:
-        if command.isdecimal():
-            world.run(int(command) * US_PER_MS)
-        else:
-            faults.do(command)
-    return world
+def cluster_as_in_the_exhaustive_search(**settings: int) -> Cluster:
+    cluster = Cluster(1, QUIET, replace(CLUSTERS[3], **settings), READY_MS)
+    assert cluster.running() == [1]
+    return cluster
 
 
-def service_hosts(world: CheckedCluster) -> list[NodeId]:
-    return [node for node, machine in world.machines.items() if machine.agents.running.get(SERVICE)]
-
-
-def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won() -> None:
+@pytest.mark.parametrize("cuts", [("cut 1 2", "cut 1 3"), ("cut 1 -> 2", "cut 1 -> 3")], ids=["both ways", "one way"])
+def test_start_waits_for_the_isolated_host_if_the_cib_of_a_rebooted_node_has_won(cuts: tuple[str, str]) -> None:
     """n2 returns before n1 and n3 have agreed on a CIB without it. The CIB of n2 has no status of n1."""
-    world = scenario("power 2", "367", "start 2", "1", "cut 1 2", "cut 1 3", "4000")
-    assert service_hosts(world) in ([2], [3])
+    cluster = cluster_as_in_the_exhaustive_search()
+    cluster.play("power 2", 367, "start 2", 1, *cuts, 4000)
+    assert cluster.running() in ([2], [3])
 
 
-def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted() -> None:
-    world = scenario("cut 1 2", "cut 1 3", "power 2 3", "100", "start 2 3", "14000", settings="token_ms=10000")
-    assert service_hosts(world) in ([2], [3])
+@pytest.mark.parametrize("fencing", [False, True], ids=["without fencing", "with fencing"])
+def test_start_waits_for_the_isolated_host_if_all_other_nodes_have_rebooted(fencing: bool) -> None:
+    cluster = cluster_as_in_the_exhaustive_search(token_ms=10_000, fencing=fencing)
+    cluster.play("cut 1 2", "cut 1 3", "power 2 3", 100, "start 2 3", 30_000 if fencing else 14_000)
+    assert cluster.running() in ([2], [3])
 
 
 def test_start_waits_for_a_host_that_left_cleanly_and_has_since_returned_to_another_partition() -> None:
     """n1 sees n2 leave, and is isolated while n2 returns and gets the service."""
-    return_unseen = ("stop 2", "2000", "isolate 1", "3000", "start 2", "5000")
-    move_to_n2 = ("standby 2 3 on", "2000", "standby 2 3 off", "2000")
-    world = scenario(*return_unseen, *move_to_n2, "rejoin 1", "cut 1 2", "cut 2 3", "4000")
-    assert service_hosts(world) in ([1], [3])
+    cluster = cluster_as_in_the_exhaustive_search()
+    cluster.play("stop 2", 2000, "isolate 1", 3000, "start 2", 5000)
+    cluster.play("standby 2 3 on", 2000, "standby 2 3 off", 2000)
+    cluster.play("rejoin 1", "cut 1 2", "cut 2 3", 4000)
+    assert cluster.running() in ([1], [3])

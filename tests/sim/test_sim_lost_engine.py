@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import node_effects as fx
-from tests.sim.test_sim_cut_off_services import QUIET, STEP_US, Cluster
+from tests.sim.test_sim_cut_off_services import QUIET, SETTINGS, STEP_US, Cluster
 
 
 def watch(cluster: Cluster, seconds: float) -> list[list[NodeId]]:
@@ -22,7 +24,7 @@ def watch(cluster: Cluster, seconds: float) -> list[list[NodeId]]:
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["stop", "ignore"])
 def test_node_whose_engine_died_stops_its_service_before_another_node_starts_it(policy: str) -> None:
-    cluster = Cluster(1, QUIET, policy)
+    cluster = Cluster(1, QUIET, replace(SETTINGS, policy=policy))
     (holder,) = cluster.running()
     cluster.world.kill(holder)
     seen = watch(cluster, 4)
