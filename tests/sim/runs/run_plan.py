@@ -108,7 +108,7 @@ def _cluster(plan: RunPlan, given: dict[str, str]) -> RunPlan:
         for field in fields(thing):
             if field.name in given:
                 before, word = getattr(thing, field.name), given.pop(field.name)
-                values[field.name] = word == "yes" if isinstance(before, bool) else type(before)(word)
+                values[field.name] = _yes_or_no(word) if isinstance(before, bool) else type(before)(word)
         things.append(replace(thing, **values))  # type: ignore[arg-type]
     if given:
         raise ValueError(f"unknown: {', '.join(given)}")
@@ -116,6 +116,12 @@ def _cluster(plan: RunPlan, given: dict[str, str]) -> RunPlan:
     assert isinstance(settings, ClusterSettings)
     assert isinstance(conditions, NetworkConditions)
     return replace(plan, seed=seed, settings=settings, conditions=conditions)
+
+
+def _yes_or_no(word: str) -> bool:
+    if word not in ("yes", "no"):
+        raise ValueError(f"{word} is neither yes nor no")
+    return word == "yes"
 
 
 def _fault(text: str) -> Fault:
