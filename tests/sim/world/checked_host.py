@@ -267,8 +267,8 @@ class CheckedHost(SimulatedHost):
             case CallCloudApi() | ReadCloudIdentity():
                 assert self.world.neutron is not None, "no cloud is configured here"
                 self.world.neutron.perform(self, effect)
-            case ex.RunSystemdJob() | ex.WatchInheritedProcess():
-                raise AssertionError(f"no units, no agents of an earlier manager here: {effect}")
+            case ex.RunSystemdJob():
+                raise AssertionError(f"no systemd units are simulated here: {effect}")
         super()._perform_one(effect)
 
     def _send_message(self, effect: fx.ToEngine | fx.ReplyToClient) -> None:

@@ -339,10 +339,17 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.scheduler = self._new_scheduler()
         session, level = int.from_bytes(self.world.entropy(8), "big"), self.world.newest_level(self.id)
         settings = ManagerStartupSettings(
-            self.id, self.name, f"{self.id}-{self.life}-{session:x}", "sim", PARALLEL_OPERATIONS_MAX, newest_level=level
+            self.id,
+            self.name,
+            f"{self.id}-{self.life}-{session:x}",
+            "sim",
+            PARALLEL_OPERATIONS_MAX,
+            left_operations=self.agents.running_operations(),
+            newest_level=level,
         )
         self.node = self._new_event_router(settings, ReplicatedCib(self.id, session, recovered))
         self._on_process_started()
+        self.perform(self.node.start(self.now))
         if self.keeper.is_running:
             self.deliver_soon(fx.KeeperConnected())
         self._connect_to_engine()
@@ -440,16 +447,23 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.keeper.deliver_soon(request)
             case ProbeTcpService(run):  # Service health checks always succeed in the simulation.
                 self.handle_or_queue_event(CheckResult(run, is_good=True))
+            case RunAgent() | ex.RunSystemdJob() | ex.WatchInheritedProcess() | KillAgent():
+                self._perform_agent_effect(effect)
+            case fx.ExitManager(exit_code, _):
+                self.end()
+                self.world.on_manager_exit(self.id, exit_code)
+
+    def _perform_agent_effect(self, effect: RunAgent | ex.RunSystemdJob | ex.WatchInheritedProcess | KillAgent) -> None:
+        match effect:
             case RunAgent():
                 self.agents.run(self.life, effect)
             case ex.RunSystemdJob():
                 unit, action = effect.unit.removesuffix(".service"), "monitor" if effect.verb == "status" else effect.verb
                 self.agents.begin_agent_action(AgentProcess(effect.run, self.life, self.units.get(unit, unit), action))
+            case ex.WatchInheritedProcess():
+                self.agents.watch_inherited_process(self.life, effect)
             case KillAgent():
                 self.agents.end(self.life, effect)
-            case fx.ExitManager(exit_code, _):
-                self.end()
-                self.world.on_manager_exit(self.id, exit_code)
 
     def _on_plan_made(self, made: fx.PlanMade) -> None:
         self.deliver_soon(made, self.world.random_planning_time_us())

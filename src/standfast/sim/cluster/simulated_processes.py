@@ -17,6 +17,7 @@ from standfast.base.ids import US_PER_MS
 from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import BroadcastDelivered
+from standfast.executor.executor_effects import InheritedOperation, WatchInheritedProcess
 from standfast.executor.started_resources import METADATA_ACTION
 from standfast.scheduler.incremental_planner import PREPARED_MAX, IncrementalPlanner
 from standfast.scheduler.plan import schedule
@@ -85,12 +86,17 @@ SIMULATED_FENCE_AGENT_METADATA = (
 
 @dataclass(slots=True)
 class AgentProcess:
-    """A simulated resource agent process that has not exited yet."""
+    """A simulated resource agent process that has not exited yet.
+
+    `life` is the manager process that awaits the agent, and `run` is that manager's id for it. Both change when a later manager
+    inherits the agent. `record` is what that manager finds, or None if the process is not a resource operation.
+    """
 
     run: int
     life: int
     resource: str
     action: str
+    record: InheritedOperation | None = None
 
 
 class SimulatedAgents:
@@ -112,13 +118,30 @@ class SimulatedAgents:
         self.changed: Callable[[], None] = lambda: None
         self.fencing_ms = 0
         self.power_off_node: Callable[[str], bool] | None = None
+        self._last_pid = 0
 
     def run(self, life: int, effect: RunAgent) -> None:
         if self.power_off_node is not None and effect.argv[0].endswith(SIMULATED_FENCE_AGENT):
             self._run_fence_agent(life, effect, self.power_off_node)
             return
         resource = dict(effect.environment).get("OCF_RESOURCE_INSTANCE", "")
-        self.begin_agent_action(AgentProcess(effect.run, life, resource, effect.argv[-1]))
+        self._last_pid += 1
+        record = InheritedOperation(effect.resource, self._last_pid, effect.deadline_us) if effect.resource else None
+        self.begin_agent_action(AgentProcess(effect.run, life, resource, effect.argv[-1], record))
+
+    def running_operations(self) -> tuple[InheritedOperation, ...]:
+        """Return the resource operations that a manager inherits if it starts now."""
+        return tuple(process.record for process in self.processes.values() if process.record is not None)
+
+    def watch_inherited_process(self, life: int, effect: WatchInheritedProcess) -> None:
+        """Report the exit of an earlier manager's agent to the manager process `life`, even if the agent is already gone."""
+        for process in self.processes.values():
+            if process.record is not None and process.record.pid == effect.pid:
+                del self.processes[process.life, process.run]
+                process.life, process.run = life, effect.run
+                self.processes[life, effect.run] = process
+                return
+        self._at(0, lambda: self._exited(life, AgentExited(effect.run, 0, b"", b"")))
 
     def _run_fence_agent(self, incarnation: int, effect: RunAgent, power_off_node: Callable[[str], bool]) -> None:
         given = dict(line.split("=", 1) for line in effect.stdin.decode().splitlines() if "=" in line)
