@@ -158,6 +158,7 @@ class Rig:
         elif self.timer is not None and self.timer <= self.now:
             self.timer = None
             self.give(TimerFired())
+            assert self.timer is None or self.timer > self.now, "the timer is due again at once, so the keeper would spin"
 
     def confirmation(self, until: int) -> None:
         self.until = max(self.until, until)

@@ -579,8 +579,10 @@ class FailoverIp:
             self._fail_operation(fault, Rc.NOT_INSTALLED)
         elif self._probes is not None and self._probes.is_claim_confirmed:
             self._fail_operation(self._address_in_use_reason())
-        elif self._send_probe_if_due(context) is ProbeVerdict.FREE:
+        elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._fail_operation(NO_EXIT_REASON, Rc.OK)
+        elif verdict is ProbeVerdict.IN_USE:
+            self._fail_operation(self._address_in_use_reason())
 
     def _on_frame_while_validating(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         self._on_frame_while_probing(context, frame)
