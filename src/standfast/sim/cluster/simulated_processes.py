@@ -134,7 +134,10 @@ class SimulatedAgents:
         return tuple(process.record for process in self.processes.values() if process.record is not None)
 
     def watch_inherited_process(self, life: int, effect: WatchInheritedProcess) -> None:
-        """Report the exit of an earlier manager's agent to the manager process `life`, even if the agent is already gone."""
+        """Hand a running agent over to the restarted manager `life`, which is notified when the agent exits.
+
+        If the agent has already exited, the manager is notified at once.
+        """
         for process in self.processes.values():
             if process.record is not None and process.record.pid == effect.pid:
                 del self.processes[process.life, process.run]
