@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim.test_sim_cut_off_services import QUIET, Cluster
+from tests.sim.service_rig import QUIET, Cluster
 
 
 def cluster_whose_manager_died_during_a_stop(behaviour: str) -> Cluster:

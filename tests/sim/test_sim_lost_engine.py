@@ -8,7 +8,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import node_effects as fx
-from tests.sim.test_sim_cut_off_services import QUIET, SETTINGS, STEP_US, Cluster
+from tests.sim.service_rig import QUIET, SETTINGS, STEP_US, Cluster
 
 
 def watch(cluster: Cluster, seconds: float) -> list[list[NodeId]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from tests.sim.test_sim_cut_off_services import QUIET, Cluster
+from tests.sim.service_rig import QUIET, Cluster
 
 NODE = NodeId(3)
 
