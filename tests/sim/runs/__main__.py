@@ -42,6 +42,8 @@ from tests.sim.runs.shrink_failure import shrink
 from tests.sim.runs.timeline_drawing import TimelineDrawing
 
 CRASHES_AMONG = 64
+SEEDS_PER_PROGRESS_LINE = 250
+"""A long run reports its progress after this many seeds, which is every few minutes."""
 
 
 @dataclass(slots=True)
@@ -149,6 +151,8 @@ def many(options: argparse.Namespace) -> int:
             )
             if options.first:
                 break
+        if played % SEEDS_PER_PROGRESS_LINE == 0:
+            say(f"up to seed {result.seed}: {len(failed)} of {played} failed, {time.monotonic() - begun_s:.0f} s")
     say(
         f"{played - len(failed)} of {played} seeds held: {_hours(by_size)} simulated hours, {faults} faults,"
         f" {_speed(by_size.values())} x real time per core, {time.monotonic() - begun_s:.0f} s"
