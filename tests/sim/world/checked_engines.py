@@ -76,6 +76,11 @@ class CheckedEngines(EngineWorld):
         self.checks.ended(self.hosts[node])
         super().kill(node, power=power)
 
+    def resume(self, node: NodeId) -> None:
+        if self.hosts[node].is_paused:
+            self.checks.resuming(self.hosts[node])
+        super().resume(node)
+
     def give(self, node: NodeId, event: EngineInput) -> None:
         match event:
             case Requested(AttachManager()):

@@ -105,6 +105,8 @@ class CheckedKeeper(SimulatedKeeper):
     def __init__(self, machine: CheckedHost) -> None:
         super().__init__(machine)
         self._machine, self._steps = machine, 0
+        self._adopted_by: object | None = None
+        """The keeper that has adopted the address after an administrator added it, until that keeper removes it."""
 
     def _decide(self, event: KeeperInput | NetworkChange) -> tuple[KeeperEffect, ...]:
         effects = super()._decide(event)
@@ -124,11 +126,27 @@ class CheckedKeeper(SimulatedKeeper):
     def _perform_one(self, effect: KeeperEffect) -> None:
         world = self._machine.world
         is_put = isinstance(effect, ip.PutAddress) and effect.ip == ADDRESS
-        if is_put and world.neutron is not None and ADDRESS not in self.kernel.held:
-            world.neutron.put(self._machine)
+        if is_put:
+            self._check_cloud_allows_put()
+        elif isinstance(effect, ip.DropAddress) and effect.ip == ADDRESS:
+            self._adopted_by = None
         super()._perform_one(effect)
         if is_put:
             world.invariants.put(self._machine, ADDRESS)
+
+    def _check_cloud_allows_put(self) -> None:
+        """Check that the cloud was ready if the keeper is about to take the address.
+
+        An address that an administrator added never waited for the cloud. Restoring it after a deletion is not taking it.
+        """
+        world = self._machine.world
+        if world.neutron is None:
+            return
+        if ADDRESS in self.kernel.held:
+            if self.id in world.invariants.by_hand:
+                self._adopted_by = self.keeper
+        elif self._adopted_by is not self.keeper:
+            world.neutron.put(self._machine)
 
 
 class CheckedHost(SimulatedHost):

@@ -66,6 +66,7 @@ class EngineLife:
     quorate_since_us: int = 0
     together_us: int = 0
     proven_us: int = 0
+    was_last_pause_long: bool = False
     apart: dict[NodeId, int] = field(default_factory=dict)
     seen: dict[bytes, int] = field(default_factory=dict)
     newest: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
@@ -100,6 +101,17 @@ class EngineInvariants:
     def ended(self, host: EngineHost) -> None:
         """Forget the incarnation that has ended."""
         self.lives.pop(host.id, None)
+
+    def resuming(self, host: EngineHost) -> None:
+        """Record whether the pause that ends now was too long for a node that is alone in its view to ignore.
+
+        The timeouts during the pause decide. They may change right after it, when a peer with an older release answers.
+        """
+        life = self.lives.get(host.id)
+        if life is None or host.engine is None:
+            return
+        paused_us = self._world.now_us - host.paused_us
+        life.was_last_pause_long = paused_us > self._longest_lease_us(host) // 2 + host.engine.times.heartbeat_us
 
     def disk_replaced(self, node: NodeId) -> None:
         """Forget the views that the node coordinated. With a new disk, its engine may reuse their numbers."""
@@ -171,16 +183,20 @@ class EngineInvariants:
     def _speaks(self, host: EngineHost, view: View) -> None:
         """Check S14: all members of a view use the same protocol level, and no node returns to a lower one."""
         level = host.engine.level.in_use if host.engine is not None else LOWEST_PROTOCOL_LEVEL
-        known, before = self._levels.setdefault(view.id, level), self._level_of.get(host.id, LOWEST_PROTOCOL_LEVEL)
+        known = level if self._is_forgotten_by_coordinator(host, view) else self._levels.setdefault(view.id, level)
+        before = self._level_of.get(host.id, LOWEST_PROTOCOL_LEVEL)
         self._must(level == known, host, f"S14: view {view.id} speaks level {level}, elsewhere {known}")
         self._must(level >= before, host, f"S14: level {level} after {before}")
         self._level_of[host.id] = level
 
     # ---- S3 -------------------------------------------------------------------------------------------------------
 
+    def _is_forgotten_by_coordinator(self, host: EngineHost, view: View) -> bool:
+        """Return True if `host` reports a view whose coordinator has since lost its disk, and so may use the view's id again."""
+        return (view.id, view.members) in self._former and host.id != view.id.coordinator
+
     def _installed(self, host: EngineHost, life: EngineLife, view: View) -> None:
-        is_told_late = (view.id, view.members) in self._former and host.id != view.id.coordinator
-        known = view.members if is_told_late else self._members.setdefault(view.id, view.members)
+        known = view.members if self._is_forgotten_by_coordinator(host, view) else self._members.setdefault(view.id, view.members)
         self._must(known == view.members, host, f"view {view.id} has members {view.members}, elsewhere {known}")
         self._must(host.id in view.members, host, f"view {view.id} without its own node")
         newest = self._newest_seq.get(host.id, 0)
@@ -287,13 +303,18 @@ class EngineInvariants:
             life.quorate_since_us = self._world.now_us
         life.quorum = quorum
 
+    def _longest_lease_us(self, host: EngineHost) -> int:
+        """Return how much simulated time the host's membership lease may last, allowing for the drift of its clock."""
+        times = self._world.times if host.engine is None else host.engine.times
+        if host.ppm:
+            return times.lease_us + times.lease_us * DRIFT_PPM_MAX // 1_000_000
+        return times.lease_us
+
     def _on_confirmation(self, host: EngineHost, life: EngineLife, until_us: int) -> None:
         world = self._world
         now_us = world.now_us
         times = world.times if host.engine is None else host.engine.times
-        lease_us = times.lease_us
-        if host.ppm:
-            lease_us += lease_us * DRIFT_PPM_MAX // 1_000_000
+        lease_us = self._longest_lease_us(host)
         self._must(now_us < until_us <= now_us + lease_us, host, f"confirmation until {until_us} at {now_us}")
         is_same_lease = life.lease_terms_us == (times.lease_us, times.grace_us)  # A changed lease is confirmed anew.
         life.lease_terms_us = times.lease_us, times.grace_us
@@ -303,12 +324,11 @@ class EngineInvariants:
         life.confirmed_until_us = until_us
         self._must(life.view is not None, host, "a confirmation without a view")
         assert life.view is not None
-        slept = host.resumed_us - host.paused_us
-        # A survivor that got no CPU time keeps confirming itself: see Engine._wake.
+        # A survivor that was paused only briefly keeps confirming itself: see StallRecovery.peers_may_notice_stall.
         # So does a node that has met or heard from peers since it resumed, and then lost them.
         if len(life.view.members) > 1:
             life.proven_us = now_us
-        is_unproven = slept > lease_us // 2 + times.heartbeat_us and (max(life.together_us, life.proven_us) < host.resumed_us)
+        is_unproven = life.was_last_pause_long and max(life.together_us, life.proven_us) < host.resumed_us
         if len(life.view.members) == 1 and is_unproven:
             awake_us = now_us - host.resumed_us
             self._must(awake_us >= times.listen_us - US_PER_MS, host, f"alone, and a confirmation {awake_us} us after waking")
