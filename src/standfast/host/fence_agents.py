@@ -36,12 +36,14 @@ class AgentOutput(NamedTuple):
 
 
 def installed_agent_names() -> list[str]:
+    """Return the names of this host's cluster-glue plugins and then of its fence agents, in the order of Pacemaker's list."""
     try:
-        found = {name for name in os.listdir(FENCE_AGENT_DIR) if name.startswith("fence_")}
+        agents = {name for name in os.listdir(FENCE_AGENT_DIR) if name.startswith("fence_")}
     except OSError:
-        found = set()
-    found |= set(filter(is_cluster_glue_plugin, installed_agents.list_agents(AgentClass.STONITH)))
-    return sorted(found | {name for name in OWN_FENCE_AGENTS if os.access(_agent_path(name), os.X_OK)})
+        agents = set()
+    agents |= {name for name in OWN_FENCE_AGENTS if os.access(_agent_path(name), os.X_OK)}
+    plugins = filter(is_cluster_glue_plugin, installed_agents.list_agents(AgentClass.STONITH))
+    return [*sorted(plugins), *sorted(agents)]
 
 
 def metadata(agent: str) -> AgentOutput:

@@ -10,7 +10,7 @@ from lxml import etree
 
 from standfast.base.report import Refused, error
 from standfast.compat.status_sections import describe_fencing_record, fence_event_attributes, fencing_history_sections
-from standfast.host import fence_agents
+from standfast.host import fence_agents, installed_agents
 from standfast.tools.pacemaker import stonith_admin
 
 FAILED = {
@@ -81,12 +81,43 @@ def run(monkeypatch: pytest.MonkeyPatch, daemon: Daemon, *argv: str) -> int:
     return stonith_admin.main(list(argv))
 
 
-def test_stonith_admin_lists_fence_devices(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    daemon = Daemon(fence_devices={"devices": [["fence-a", "fence_x", ["n1"]], ["fence-b", "fence_x", []]], "levels": []})
-    assert run(monkeypatch, daemon, "-L") == 0
-    assert capsys.readouterr().out == "  * fence-a\n  * fence-b\n2 fence devices found\n"
-    assert run(monkeypatch, Daemon(fence_devices={"devices": [], "levels": []}), "--list", "n1") == 0
-    assert capsys.readouterr().out == "0 fence devices found\n"
+@pytest.mark.parametrize("words", ["-L", "-L -q", "--list n1", "--list n1 -q"])
+@pytest.mark.parametrize(
+    ("names", "printed_by_pacemaker"),
+    [
+        ([], "0 fence devices found\n"),
+        (["fence-a"], "fence-a\n1 fence device found\n"),
+        (["fence-a", "fence-b"], "fence-a\nfence-b\n2 fence devices found\n"),
+    ],
+)
+def test_stonith_admin_lists_fence_devices_as_pacemaker_does(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], words: str, names: list[str], printed_by_pacemaker: str
+) -> None:
+    daemon = Daemon(fence_devices={"devices": [[name, "fence_x", ["n1"]] for name in names], "levels": []})
+    assert run(monkeypatch, daemon, *words.split()) == 0
+    assert capsys.readouterr().out == printed_by_pacemaker
+
+
+def test_stonith_admin_lists_plugins_of_cluster_glue_before_fence_agents(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    (tmp_path / "fence_virsh").touch()
+    monkeypatch.setattr(fence_agents, "FENCE_AGENT_DIR", str(tmp_path))
+    monkeypatch.setattr(fence_agents, "OWN_FENCE_AGENTS", ())
+    monkeypatch.setattr(installed_agents, "list_agents", lambda _class: ["ssh", "fence_virsh", "external/ipmi"])
+    assert run(monkeypatch, Daemon(), "-I") == 0
+    assert capsys.readouterr().out == "external/ipmi\nssh\nfence_virsh\n3 fence devices found\n"
+
+
+def test_stonith_admin_lists_every_name_and_alias_of_a_devices_targets(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    listed = "vm1,alias1\nvm3 on\nvm4;off\n\n5,web.example.org,ON\nvm2,\n"
+    monkeypatch.setattr(fence_agents, "run_agent_action", lambda *_: fence_agents.AgentOutput(0, listed, ""))
+    daemon = Daemon(fence_devices={"devices": [["fence-a", "fence_x", []]], "levels": []})
+    daemon.find_elements = lambda _xpath: []
+    assert run(monkeypatch, daemon, "--list-targets", "fence-a") == 0
+    assert capsys.readouterr().out == "vm1\nalias1\nvm3\nvm4\n5\nweb.example.org\nvm2\n7 fence targets found\n"
 
 
 def test_stonith_admin_prints_the_history_and_the_last_fencing_time(

@@ -17,6 +17,7 @@ from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, op
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
 from standfast.compat.date_text import ctime_text, iso_text
 from standfast.compat.status_sections import describe_fencing_record, fence_event_attributes, newest_fencing_records
+from standfast.fencing.fencing_devices import parse_host_list
 from standfast.host import fence_agents
 
 DEFAULT_TIMEOUT_S = 120
@@ -73,6 +74,8 @@ Devices and levels are made in the configuration, and nowhere else:
 )
 _ACTIONS = tuple(item.key for item in (*_QUERY_OPTIONS, *_FENCING_OPTIONS, _UNSUPPORTED_OPTIONS[0]))
 _FENCE_ACTION_BY_OPTION = {"fence": "off", "reboot": "reboot", "unfence": "on"}
+_POWER_STATES = ("on", "off")
+"""Some fence agents print one of these words after each target in their list. They are not names of targets."""
 
 
 @tool_entry_point(COMMAND)
@@ -179,8 +182,8 @@ def _print_list(
 ) -> int:
     if output.tree is not None:
         output.tree.add_list(title, names, item)
-    output.say("".join(f"  * {name}\n" for name in names))
-    output.say_unless_quiet(f"{_count_with_noun(len(names), noun)} found\n")
+    output.say("".join(f"{name}\n" for name in names))
+    output.say(f"{_count_with_noun(len(names), noun)} found\n")
     return 0
 
 
@@ -197,8 +200,8 @@ def _list_targets(manager: ManagerClient, options: ParsedOptions, output: ToolOu
     if answer.code:
         output.print_error(f"stonith_admin: Couldn't list targets: {answer.stderr.strip()}")
         return 1
-    lines = [line.replace(",", " ").split() for line in answer.stdout.splitlines()]
-    return _print_list(output, [words[0] for words in lines if words], "fence targets", "fence target", None)
+    targets = [word for word in parse_host_list(answer.stdout) if word and word.lower() not in _POWER_STATES]
+    return _print_list(output, targets, "fence targets", "fence target", None)
 
 
 def _fence_agent_call_arguments(manager: ManagerClient, name: str, action: str) -> tuple[str, str, Mapping[str, str]]:
