@@ -1,10 +1,12 @@
 """Type the lines of client_commands.txt at two living clusters, Pacemaker's and ours, and compare what becomes of them.
 
-    .venv/bin/python -m tests.live.compare_clients [SECTION...] [-v]
+    .venv/bin/python -m tests.live.compare_clients [SECTION...] [-v] [--diff]
 
 The clients are Debian's crmsh and pcs, unmodified, and the tools by their names. A line counts as the same when its exit code is
 that of the original stack; for a tool, when it also prints something where that does. What the original stack itself refuses is
-counted apart. Needs root, and Debian's packages corosync, pacemaker, crmsh and pcs.
+counted apart. The texts contain times, versions and ids, so they are not judged: `--diff` shows how they differ.
+
+Needs root, and Debian's packages corosync, pacemaker, crmsh and pcs.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from difflib import unified_diff
 from pathlib import Path
 
 from standfast.base.dataclass import dataclass
@@ -33,6 +36,7 @@ PROGRAMS = {
 }
 LINE_S, SERVED_S = 90, 90.0
 EXIT_TIMEOUT = 124
+DIFF_LINES_MAX = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +90,7 @@ def clusters(ends: ExitStack) -> Iterator[Host]:
         yield host
 
 
-def compare(client: str, lines: Sequence[str], hosts: Sequence[Host], *, is_verbose: bool) -> str:
+def compare(client: str, lines: Sequence[str], hosts: Sequence[Host], *, is_verbose: bool, shows_diff: bool) -> str:
     """Run a client's command lines on both clusters, and return a one-line summary of how many behaved the same."""
     same = refused = 0
     with ThreadPoolExecutor(len(hosts)) as pool:
@@ -98,7 +102,15 @@ def compare(client: str, lines: Sequence[str], hosts: Sequence[Host], *, is_verb
                 same += 1
             elif is_verbose:
                 print(f"--- {client} {line}\n  original: {_short(theirs)}\n  ours:     {_short(ours)}", flush=True)
+            if shows_diff and ours.stdout != theirs.stdout:
+                print(f"$ {PROGRAMS[client]}{line}", *_differing_lines(theirs, ours), sep="\n    ", flush=True)
     return f"{client}: {same} of {len(lines) - refused} as the original; {refused} more the original refuses, too"
+
+
+def _differing_lines(theirs: Said, ours: Said) -> list[str]:
+    """Return the first lines of output that only the original (-) or only Standfast (+) printed."""
+    diff = list(unified_diff(theirs.stdout.splitlines(), ours.stdout.splitlines(), n=0, lineterm=""))
+    return [text for text in diff[2:] if not text.startswith("@@")][:DIFF_LINES_MAX]
 
 
 def _short(said: Said) -> str:
@@ -110,6 +122,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("section", nargs="*", help=f"one or more of {', '.join(PROGRAMS)} (default all)")
     parser.add_argument("-v", "--verbose", action="store_true", help="show what differs")
+    parser.add_argument("--diff", action="store_true", help="show how the standard output differs, even if the line counts as same")
     options = parser.parse_args()
     if missing := Pacemaker.missing():
         print(missing, file=sys.stderr)
@@ -117,7 +130,7 @@ def main() -> int:
     with ExitStack() as ends:
         hosts = list(clusters(ends))
         chosen = {name: lines for name, lines in sections().items() if not options.section or name in options.section}
-        rows = [compare(name, lines, hosts, is_verbose=options.verbose) for name, lines in chosen.items()]
+        rows = [compare(name, lines, hosts, is_verbose=options.verbose, shows_diff=options.diff) for name, lines in chosen.items()]
     print("\n".join(rows))
     return int(any(row.split()[1] != row.split()[3] for row in rows))
 
