@@ -171,13 +171,3 @@ def _parse_strict_duration(text: str) -> Duration | None:
     """Parse an ISO 8601 duration strictly. Return None if it is invalid, zero or followed by other text."""
     found = parse_duration(text.upper()) if re.fullmatch(r"P[\dYMWDTHS]+", text, re.ASCII | re.IGNORECASE) else None
     return found if found != Duration() else None
-
-
-def resource_refresh_output_lines(cleared_count: int) -> list[str]:
-    """Return the lines that Pacemaker's `crm_resource --refresh` prints at the end. Scripts wait for the last of them.
-
-    `cleared_count` is the number of resource histories that were cleared. Pacemaker prints one "got reply" line for each.
-    """
-    count = max(cleared_count, 1)
-    waiting = f"Waiting for {count} {'reply' if count == 1 else 'replies'} from the controller"
-    return [waiting, *["... got reply"] * (count - 1), "... got reply (done)"]

@@ -136,6 +136,25 @@ def test_crm_resource_fail_increments_the_fail_count_and_triggers_recovery(
     assert ("Recover", "vip") in changes
 
 
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("crm_resource --cleanup", "no resource has any failures"),
+        ("crm_resource --refresh", "no resource has any history"),
+        ("crm_resource --cleanup -r vip", "vip has no failures"),
+        ("crm_resource --refresh -r vip", "vip has no history"),
+        ("crm_resource --cleanup -N node2", "no resource has any failures on node2"),
+        ("crm_resource --cleanup -r vip -N node2", "vip has no failures on node2"),
+        ("crm_failcount --delete -r vip -N node2", "vip has no failures on node2"),
+    ],
+)
+def test_cleanup_that_finds_nothing_says_where_it_has_looked(
+    cluster: Any, capsys: pytest.CaptureFixture[str], line: str, reason: str
+) -> None:
+    cluster.reply("resource.cleanup", cleaned=[])
+    assert run(line.split(), capsys).splitlines()[:1] == [f"Nothing to clean up: {reason}"]
+
+
 def test_crm_mon_reads_a_cib_from_a_file_or_a_pipe(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setenv("CIB_file", str(Path(__file__).parent / "two_nodes.xml"))
     said = run(["crm_mon", "-1"], capsys)

@@ -13,8 +13,8 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_value
 from standfast.base.unknown_names import no_such_resource
+from standfast.compat.cleanup_text import resource_refresh_output_lines
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.move_constraints import resource_refresh_output_lines
 from standfast.crm_language.resource_attributes import AttributeSelector, delete_resource_attribute, set_resource_attribute
 from standfast.shell.command_context import run_tool
 from standfast.shell.command_table import (

@@ -8,6 +8,7 @@ from standfast.cli import attribute_sets as sets
 from standfast.cli.manager_client import ManagerClient
 from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
+from standfast.compat.cleanup_text import cleanup_text
 from standfast.compat.xml_text import xpath_literal
 
 COMMAND = CommandLineDefinition(
@@ -53,7 +54,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
         operation = options.value("operation")
         chosen = {"operation": operation, "interval_ms": str(_interval_ms(options))} if operation else {}
         reply = manager.call("resource.cleanup", resource=resource, node=node, client="crm_failcount", **chosen)
-        output.say("".join(f"Cleaned up {name} on {where}\n" for name, where in reply["cleaned"]))
+        output.say(cleanup_text(reply["cleaned"], resource, node, is_refresh=False))
         return 0
     place = sets.attribute_location(manager, "status", node)
     found = [

@@ -16,8 +16,9 @@ from standfast.base.report import Refused, error
 from standfast.cib.element_lookup import resource_ids_affected_by_cleanup
 from standfast.cli import attribute_sets as sets
 from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation, nested_xml
+from standfast.compat.cleanup_text import cleanup_text, resource_refresh_output_lines
 from standfast.compat.xml_text import AttributeSetLocation, transient_attribute_location, xpath_literal
-from standfast.crm_language.move_constraints import MoveOrBanRequest, ban_constraint_id, resource_refresh_output_lines
+from standfast.crm_language.move_constraints import MoveOrBanRequest, ban_constraint_id
 from standfast.scheduler.cluster_options import interval_ms
 from standfast.tools.pacemaker.crm_resource_constraints import reasons_not_to_run
 from standfast.tools.pacemaker.crm_resource_request import (
@@ -68,12 +69,7 @@ def _clear_history(invocation: CrmResourceInvocation, *, refresh: bool) -> int:
         }
     chosen |= {"resource": invocation.name, "node": node, "client": invocation.manager.client}
     cleaned = invocation.manager.call("resource.cleanup", refresh=refresh, whole=not invocation.is_forced, **chosen)["cleaned"]
-    for resource, where in cleaned:
-        invocation.output.say_unless_quiet(f"Cleaned up {resource} on {where}\n")
-    if not cleaned:
-        invocation.output.say_unless_quiet(
-            f"Nothing to clean up: {invocation.name or 'no resource'} has no {'history' if refresh else 'failures'}\n"
-        )
+    invocation.output.say_unless_quiet(cleanup_text(cleaned, invocation.name, node, is_refresh=refresh))
     _print_reasons_not_to_run(invocation)
     if refresh:
         invocation.output.say_unless_quiet("".join(f"{line}\n" for line in resource_refresh_output_lines(len(cleaned))))
