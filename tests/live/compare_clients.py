@@ -98,6 +98,8 @@ def compare(client: str, lines: Sequence[str], hosts: Sequence[Host], *, is_verb
             theirs, ours = pool.map(lambda host: typed(host, PROGRAMS[client] + line), hosts)  # noqa: B023  (both end before the next)
             if client != "tools" and theirs.code:
                 refused += 1
+                if is_verbose:
+                    print(f"--- {client} {line}\n  the original refuses it: {_short(theirs)}", flush=True)
             elif ours.code == theirs.code and (client != "tools" or bool(ours.stdout) == bool(theirs.stdout)):
                 same += 1
             elif is_verbose:
