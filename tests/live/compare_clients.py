@@ -124,7 +124,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("section", nargs="*", help=f"one or more of {', '.join(PROGRAMS)} (default all)")
     parser.add_argument("-v", "--verbose", action="store_true", help="show what differs")
-    parser.add_argument("--diff", action="store_true", help="show how the standard output differs, even if the line counts as same")
+    parser.add_argument(
+        "--diff", action="store_true", help="show how the standard output differs, even if the line counts as same"
+    )
     options = parser.parse_args()
     if missing := Pacemaker.missing():
         print(missing, file=sys.stderr)
@@ -132,7 +134,9 @@ def main() -> int:
     with ExitStack() as ends:
         hosts = list(clusters(ends))
         chosen = {name: lines for name, lines in sections().items() if not options.section or name in options.section}
-        rows = [compare(name, lines, hosts, is_verbose=options.verbose, shows_diff=options.diff) for name, lines in chosen.items()]
+        rows = [
+            compare(name, lines, hosts, is_verbose=options.verbose, shows_diff=options.diff) for name, lines in chosen.items()
+        ]
     print("\n".join(rows))
     return int(any(row.split()[1] != row.split()[3] for row in rows))
 

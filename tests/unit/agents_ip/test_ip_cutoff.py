@@ -333,6 +333,18 @@ def test_holder_keeps_the_address_if_another_host_has_it_configured_statically()
     assert sum("ask" in line for line in rig.log) < 100, "a rival that stays is not asked without a pause"
 
 
+def test_holder_that_keeps_the_address_answers_every_announcement_of_a_peer() -> None:
+    """Clients follow the latest announcement, so the limit on defending against strangers must not apply to a peer."""
+    rig = holding()
+    rig.run(12 * S)
+    rig.announced.clear()
+    for count in (1, 2, 3):
+        rig.give(ArpOrNdpFrameReceived("eth0", VIP, PEER, "announcement"))
+        assert len(rig.announced) == count
+        rig.run(100 * MS)
+    assert rig.is_up
+
+
 def test_address_is_announced_at_once_when_the_interface_mac_changes() -> None:
     rig = holding()
     rig.run(12 * S)

@@ -57,6 +57,15 @@ def test_recovery_uses_the_previous_record_if_the_end_of_the_journal_is_zeroed()
         assert found.cib.version.epoch == (2 if data[cut:] != b"\0" * (len(data) - cut) else 3)
 
 
+def test_recovery_skips_a_record_over_the_size_limit_even_if_its_checksum_is_right(monkeypatch: pytest.MonkeyPatch) -> None:
+    data, _ = file_of(1)
+    oversized = encode_record(2, JournalPayload(7, document(2, padding=1000)))
+    monkeypatch.setattr(journal, "PAYLOAD_BYTES_MAX", len(data))
+    found = recover_newest_record(data + oversized)
+    assert found is not None
+    assert (found.cib.version.epoch, found.lost_bytes) == (1, len(oversized))
+
+
 def test_corrupt_older_record_is_reported_and_the_newest_record_is_still_recovered() -> None:
     data, ends = file_of(1, 2, 3)
     for at in range(ends[1]):
