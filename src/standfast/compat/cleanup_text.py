@@ -8,7 +8,7 @@ from collections.abc import Sequence
 def cleanup_text(cleaned: Sequence[Sequence[str]], resource: str, node: str, *, is_refresh: bool) -> str:
     """Return one line for each (resource, node) in `cleaned`, or a line that says that there was nothing to clean up.
 
-    `resource` and `node` are the names that the user asked for. An empty name stands for all of them.
+    `resource` and `node` are the names that the user asked for. An empty name means every resource or every node.
     """
     if cleaned:
         return "".join(f"Cleaned up {name} on {where}\n" for name, where in cleaned)
@@ -19,7 +19,7 @@ def cleanup_text(cleaned: Sequence[Sequence[str]], resource: str, node: str, *, 
 
 
 def resource_refresh_output_lines(cleared_count: int) -> list[str]:
-    """Return the lines that Pacemaker's `crm_resource --refresh` prints at the end. Scripts wait for the last of them.
+    """Return the lines that Pacemaker's `crm_resource --refresh` prints at the end. Scripts wait for the last line.
 
     `cleared_count` is the number of resource histories that were cleared. Pacemaker prints one "got reply" line for each.
     """

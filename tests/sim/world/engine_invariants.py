@@ -105,7 +105,7 @@ class EngineInvariants:
     def resuming(self, host: EngineHost) -> None:
         """Record whether the pause that ends now was too long for a node that is alone in its view to ignore.
 
-        The timeouts during the pause decide. They may change right after it, when a peer with an older release answers.
+        Use the timeouts that applied during the pause. A peer with an older release may shorten them right afterwards.
         """
         life = self.lives.get(host.id)
         if life is None or host.engine is None:

@@ -134,9 +134,9 @@ class SimulatedAgents:
         return tuple(process.record for process in self.processes.values() if process.record is not None)
 
     def watch_inherited_process(self, life: int, effect: WatchInheritedProcess) -> None:
-        """Hand a running agent over to the restarted manager `life`, which is notified when the agent exits.
+        """Hand a running agent over to a restarted manager, which is notified when the agent exits.
 
-        If the agent has already exited, the manager is notified at once.
+        `life` is the incarnation number of that manager. If the agent has already exited, the manager is notified at once.
         """
         for process in self.processes.values():
             if process.record is not None and process.record.pid == effect.pid:
