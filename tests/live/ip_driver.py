@@ -2,6 +2,7 @@
 
 test_live_ip.py starts this program in a network namespace. It reads commands from stdin and writes events to stdout, as JSON
 lines. The commands are {"confirm": bool}, {"revoke": reason}, {"doubt": bool}, {"adopt": parameters} and {"operate": {...}}.
+{"renew_after": argv} runs a program, and renews the addresses before it reads the kernel's notifications.
 Every event has `at`, in seconds of CLOCK_MONOTONIC, which all namespaces of a machine share.
 """
 
@@ -10,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import subprocess
 import sys
 import time
 from typing import Any
@@ -104,6 +106,9 @@ class Driver:
             self.give(AddressesRevoked(said["revoke"]))
         if "doubt" in said:
             self.give(MajorityChanged(said["doubt"]))
+        if "renew_after" in said:
+            subprocess.run(said["renew_after"], check=True)
+            self.give(MayHoldAddressesUntil(now_us() + 1_500_000))
         if "adopt" in said:
             self.give(AdoptAddress("vip", tuple(sorted(said["adopt"].items()))))
         if "operate" in said:

@@ -288,6 +288,31 @@ def test_address_deleted_by_hand_is_restored_at_once(lab: dict[str, Node]) -> No
     assert len(a.addresses()) == 1
 
 
+@pytest.mark.parametrize(("ip", "prefix"), [(VIP, "32"), (VIP6, "128")])
+def test_deletion_just_before_a_renewal_is_reported_and_announced(lab: dict[str, Node], ip: str, prefix: str) -> None:
+    a = lab["a"].drive()
+    assert a.start({"ip": ip, "cidr_netmask": prefix, "nic": "eth0", "arp_count": "1"})["rc"] == 0
+
+    a.tell(renew_after=["ip", "addr", "del", f"{ip}/{prefix}", "dev", "eth0"])
+
+    assert "(1 in " in a.wait("Tell", code="ip.deleted")["text"]
+    assert a.wait("AnnounceAddress", ip=ip)
+    assert len(a.addresses(ip)) == 1
+
+
+def test_keepers_own_deletion_is_not_blamed_on_another_program(lab: dict[str, Node]) -> None:
+    a = lab["a"].drive()
+    parameters = {"ip": VIP, "cidr_netmask": "24"}
+    assert a.start(parameters)["rc"] == 0
+
+    # The host's own address returns as a secondary one. The keeper corrects that by deleting and adding the failover IP.
+    a.tell(renew_after=["sh", "-ec", "ip addr del 172.16.77.10/24 dev eth0; ip addr add 172.16.77.10/24 dev eth0"])
+    a.wait("DropAddress")
+    a.wait("Done", run=a.ask("stop", parameters))
+
+    assert [line for line in a.said if line.get("code") == "ip.deleted"] == []
+
+
 @pytest.mark.timed
 def test_address_is_dropped_when_quorum_is_lost(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()

@@ -209,3 +209,21 @@ def test_address_that_was_on_two_nodes_in_maintenance_runs_with_its_service_on_o
     cluster.run(3)
     assert len(cluster.holders()) == 1
     assert cluster.running() == cluster.holders()
+
+
+def test_deletion_just_before_a_renewal_is_logged_once(monkeypatch):
+    cluster = Cluster()
+    kernel = cluster.world.machines[cluster.holder].kernel
+    log = []
+    cluster.world.heard.append(lambda _us, _node, line: log.append(line))
+
+    def delete_then_renew(effect):
+        monkeypatch.undo()
+        cluster.do(f"delete-address {cluster.holder}")
+        return kernel.add_or_renew_address(effect)
+
+    monkeypatch.setattr(kernel, "add_or_renew_address", delete_then_renew)
+    cluster.run(2)
+
+    assert sum("by another program" in line for line in log) == 1
+    assert cluster.holders() == [cluster.holder]

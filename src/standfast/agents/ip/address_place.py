@@ -13,6 +13,7 @@ from standfast.agents.ip.ip_effects import (
     DropAddress,
     Interface,
     InterfaceAddress,
+    NetworkChanged,
     NetworkState,
     PutAddress,
     RouteWithSourceAddress,
@@ -128,6 +129,13 @@ def address_on_chosen_interface(placement: AddressPlacement, network: NetworkSta
         ),
         None,
     )
+
+
+def was_address_deleted(placement: AddressPlacement, change: NetworkChanged) -> bool:
+    """Return True if the failover IP is missing, or if it was deleted and a renewal has already added it again."""
+    if (placement.interface, placement.ip, placement.prefix) in change.deleted_addresses:
+        return True
+    return address_on_chosen_interface(placement, change.state) is None
 
 
 def is_host_address_secondary(placement: AddressPlacement, network: NetworkState) -> bool:

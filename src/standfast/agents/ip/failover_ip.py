@@ -828,7 +828,7 @@ class FailoverIp:
         elif self._parameters.lease_s:
             self._renew_address_lifetime(context)
 
-    def _on_network_change_while_held(self, context: AddressStepContext, _event: NetworkChanged) -> None:
+    def _on_network_change_while_held(self, context: AddressStepContext, change: NetworkChanged) -> None:
         if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
             return
@@ -839,7 +839,7 @@ class FailoverIp:
             self._unrouted_since_us = None
         elif self._unrouted_since_us is None:
             self._unrouted_since_us = context.now_us
-        if places.address_on_chosen_interface(self.placement, context.network) is None:
+        if places.was_address_deleted(self.placement, change):
             self._restore_deleted_address(context)
         elif (
             places.is_host_address_secondary(self.placement, context.network)

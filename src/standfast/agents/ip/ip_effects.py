@@ -142,10 +142,14 @@ class NetworkChanged:
     `state` already reflects every earlier PutAddress and DropAddress. So if an added address is missing, it has been
     deleted since. `lost_routes` lists the routes that the kernel has deleted since the previous event, because their
     source address was removed.
+
+    `deleted_addresses` lists the addresses that were deleted since the previous event, except by DropAddress. Each is given
+    as (interface, IP, prefix length). `state` alone can hide a deletion, because a renewal adds a missing address again.
     """
 
     state: NetworkState
     lost_routes: tuple[RouteWithSourceAddress, ...] = ()
+    deleted_addresses: frozenset[tuple[str, str, int]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

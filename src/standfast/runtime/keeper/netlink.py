@@ -94,6 +94,9 @@ NetworkEvent = (
 
 SourcedRoutes = tuple[tuple[rtnl.RouteKey, RouteWithSourceAddress], ...]
 
+AddressKey = tuple[int, str, int]
+"""The interface index, IP and prefix length that identify an address in the kernel."""
+
 _ALREADY_GONE_ERRNOS = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENOENT)
 
 
@@ -102,7 +105,11 @@ class KernelNetworkCache:
 
     def __init__(self) -> None:
         self.links: dict[int, Interface] = {}
-        self.addresses: dict[tuple[int, str, int], rtnl.Address] = {}
+        self.addresses: dict[AddressKey, rtnl.Address] = {}
+        self.own_deletions: set[AddressKey] = set()
+        """The addresses that this process has deleted. Each stays here until the kernel's notification has been read."""
+        self.foreign_deletions: set[AddressKey] = set()
+        """The addresses that the kernel or another program has deleted. Each stays here until it has been reported."""
         self.routes: dict[rtnl.ConnectedRoute, None] = {}
         self.sourced: dict[rtnl.RouteKey, RouteWithSourceAddress] = {}
         # Routes that the kernel deleted because their source address was removed.
@@ -142,6 +149,16 @@ class KernelNetworkCache:
         )
         routes = tuple(Route(r.network, name[r.index], r.metric) for r in self.routes if r.index in name)
         return NetworkState(tuple(self.links.values()), addresses, routes)
+
+    def take_change_event(self, leased_ips: Container[str]) -> NetworkChanged:
+        """Return the cached state as an event, with the routes and addresses that were deleted since the previous call."""
+        deleted = frozenset(
+            (self.links[index].name, ip, prefix) for index, ip, prefix in self.foreign_deletions if index in self.links
+        )
+        event = NetworkChanged(self.state(leased_ips), tuple(self.lost), deleted)
+        self.lost.clear()
+        self.foreign_deletions.clear()
+        return event
 
     def drop_routes_whose_source_ip_is_gone(self) -> None:
         """Remove the cached routes whose source address is gone, and queue them to be reported as lost.
@@ -205,6 +222,10 @@ class KernelNetworkCache:
         key = (told.index, told.ip, told.prefix)
         if message_type == rtnl.DELADDR:
             self.addresses.pop(key, None)
+            if key in self.own_deletions:
+                self.own_deletions.remove(key)
+            else:
+                self.foreign_deletions.add(key)
             if any(route.source == told.ip for route in self.sourced.values()):
                 self.drop_routes_whose_source_ip_is_gone()
             return True
@@ -377,9 +398,9 @@ class KernelNetworkIo:
     def _delete_address(self, effect: DropAddress) -> None:
         link = self._interface_by_name(effect.interface)
         if link is not None:  # If the interface was deleted, so were its addresses.
-            self._send_address_request(
-                effect, rtnl.build_delete_address_request(effect, link.index, self._next_sequence_number())
-            )
+            request = rtnl.build_delete_address_request(effect, link.index, self._next_sequence_number())
+            if self._send_address_request(effect, request):
+                self._picture.own_deletions.add((link.index, effect.ip, effect.prefix))
         self._leased_ips.discard(effect.ip)
 
     def _set_ipv6_address_label(self, label: SetAddressLabel) -> None:
@@ -440,12 +461,14 @@ class KernelNetworkIo:
         elif code != errno.EEXIST:
             self._on_report(warning("net.route", f"{what}, and cannot be restored", os.strerror(code), "ip route shows the rest"))
 
-    def _send_address_request(self, effect: PutAddress | DropAddress, request: bytes) -> None:
+    def _send_address_request(self, effect: PutAddress | DropAddress, request: bytes) -> bool:
+        """Send the request for `effect`, and return True if the kernel has carried it out. Report a refusal as an event."""
         code = self._send_and_read_errno(request)
         if code and not (isinstance(effect, DropAddress) and code in _ALREADY_GONE_ERRNOS):
             verb = "put" if isinstance(effect, PutAddress) else "delete"
             what = f"cannot {verb} {effect.ip}/{effect.prefix} on {effect.interface}: {os.strerror(code)}"
             self._emit_kernel_refusal_event(effect, what, is_permission=code in (errno.EPERM, errno.EACCES))
+        return code == 0
 
     def _send_and_read_errno(self, request: bytes) -> int:
         """Send a request and return its errno, 0 on success. The kernel queues the acknowledgement before `send` returns."""
@@ -552,8 +575,7 @@ class KernelNetworkIo:
 
     def _emit_network_change_event(self) -> None:
         self._last_event_s = self._loop.time()
-        lost, self._picture.lost = tuple(self._picture.lost), []
-        self._on_event(NetworkChanged(self._picture.state(self._leased_ips), lost))
+        self._on_event(self._picture.take_change_event(self._leased_ips))
 
     def _drain_notifications(self) -> bool:
         """Apply all pending netlink notifications. Return True if anything relevant changed."""
@@ -612,6 +634,7 @@ class KernelNetworkIo:
             self._report_dump_error(fault)
             return
         fresh.sourced, fresh.lost = self._picture.sourced, self._picture.lost
+        fresh.foreign_deletions = self._picture.foreign_deletions
         fresh.replace_main_table_routes(routes)
         self._picture = fresh
 

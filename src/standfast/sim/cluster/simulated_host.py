@@ -266,7 +266,7 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
                 if reason := kernel.add_or_renew_address(effect):
                     self.deliver_soon(ip.KernelRequestRefused(effect, reason))
             case ip.DropAddress(_, address, _):
-                kernel.drop_address(address)
+                kernel.drop_address(address, is_by_keeper=True)
                 self.deliver_soon(NetworkChange())
             case ip.RestoreRoute(route):
                 kernel.add_route(route)

@@ -54,6 +54,7 @@ class SimulatedKernel:
         self.routes = self.routes_after_boot()
         self.lost_routes: tuple[ip.RouteWithSourceAddress, ...] = ()
         """The routes that the kernel has deleted because their source address was removed. `report` returns and clears them."""
+        self._foreign_deletions: set[tuple[str, str, int]] = set()
         self.carrier = True
         self.is_forwarded = True
         """True if the switch port forwards frames. It may begin to do so some time after the carrier returns."""
@@ -94,8 +95,10 @@ class SimulatedKernel:
             self.changed()
         return ""
 
-    def drop_address(self, address: str) -> None:
-        if self.held.pop(address, None) is not None:
+    def drop_address(self, address: str, *, is_by_keeper: bool = False) -> None:
+        if (held := self.held.pop(address, None)) is not None:
+            if not is_by_keeper:
+                self._foreign_deletions.add((held.seen.interface, address, held.seen.prefix))
             gone = [network for network, route in self.routes.items() if route.source == address]
             self.lost_routes += tuple(map(self.routes.pop, gone))
             self.changed()
@@ -167,14 +170,17 @@ class SimulatedKernel:
     def boot(self) -> None:
         """Reset the network state as a reboot does, leaving only the host's permanent addresses and routes."""
         self.held.clear()
+        self._foreign_deletions.clear()
         self.routes, self.lost_routes = self.routes_after_boot(), ()
         self.watched.clear()
         self.contacts.clear()
 
     def report(self) -> ip.NetworkChanged:
-        """Return the current network state as a netlink event. Each lost route is reported only once."""
+        """Return the current network state as a netlink event. Each lost route and each deletion is reported only once."""
         lost, self.lost_routes = self.lost_routes, ()
-        return ip.NetworkChanged(self.state(), lost)
+        deleted = frozenset(self._foreign_deletions)
+        self._foreign_deletions.clear()
+        return ip.NetworkChanged(self.state(), lost, deleted)
 
     def state(self) -> ip.NetworkState:
         link = ip.Interface(NIC, 2, mac_of(self.host.id), is_up=True, carrier=self.carrier)
