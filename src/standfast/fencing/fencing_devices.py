@@ -61,9 +61,7 @@ def parse_duration_ms(text: str | None, default_ms: int) -> int:
 
 def parse_host_list(text: str) -> tuple[str, ...]:
     """Split pcmk_host_list, or the output of an agent's `list` action, at whitespace, commas and semicolons."""
-    if text.strip():
-        return tuple(re.split(r"[\s,;]+", text.strip())[:HOST_LIST_ENTRIES_MAX])
-    return ()
+    return tuple(re.findall(r"[^\s,;]+", text)[:HOST_LIST_ENTRIES_MAX])
 
 
 def parse_host_map(text: str) -> dict[str, str]:

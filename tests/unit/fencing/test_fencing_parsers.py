@@ -131,3 +131,8 @@ def test_invalid_fence_agent_name_is_refused(name: str) -> None:
         return
     with pytest.raises(Refused):
         device_actions.fence_agent_path(name)
+
+
+@pytest.mark.parametrize(("text", "hosts"), [("n1,\nn2,\n", ("n1", "n2")), (";n1", ("n1",)), (" , ", ()), ("", ())])
+def test_separators_at_the_ends_of_a_host_list_name_no_host(text: str, hosts: tuple[str, ...]) -> None:
+    assert fencing_devices.parse_host_list(text) == hosts

@@ -48,6 +48,11 @@ def test_fence_watchdog_resource_limits_watchdog_fencing_to_its_host_list() -> N
     assert waits("10", BOTH, limit) == ("n2", 10_000)
 
 
+def test_fence_watchdog_host_list_that_names_no_host_limits_nothing() -> None:
+    limit = FenceDevice("watchdog", "fence_watchdog", (("pcmk_host_list", ","),), ("n1",))
+    assert waits("30", BOTH, limit) == ("n1 n2", 30_000)
+
+
 def test_watchdog_fencing_is_tried_last_unless_a_fencing_topology_level_names_it() -> None:
     own = watchdog_fencing.build_watchdog_fence_device("10", BOTH, ())
     assert own is not None

@@ -200,7 +200,7 @@ def _list_targets(manager: ManagerClient, options: ParsedOptions, output: ToolOu
     if answer.code:
         output.print_error(f"stonith_admin: Couldn't list targets: {answer.stderr.strip()}")
         return 1
-    targets = [word for word in parse_host_list(answer.stdout) if word and word.lower() not in _POWER_STATES]
+    targets = [word for word in parse_host_list(answer.stdout) if word.lower() not in _POWER_STATES]
     return _print_list(output, targets, "fence targets", "fence target", None)
 
 
