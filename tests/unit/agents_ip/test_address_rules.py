@@ -266,7 +266,7 @@ def test_listener_reports_a_limited_number_of_requests_for_a_failover_ip_and_no_
         await asyncio.sleep(0)
 
     async def overhear():
-        listener = ClientRequestListener(asyncio.get_running_loop(), heard.append)
+        listener = ClientRequestListener(asyncio.get_running_loop(), heard.append, heard.append)
         listener.listen(ETH0.interfaces[0], (ip,))
         await send(*other_frames, *[build_request(CLIENT, client_ip, ip)] * (REQUESTS_PER_LISTENING_MAX + 1))
         assert heard == [ClientOverheard("eth0", client_ip)] * REQUESTS_PER_LISTENING_MAX

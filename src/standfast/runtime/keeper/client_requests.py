@@ -12,6 +12,7 @@ from dataclasses import field
 
 from standfast.agents.ip.ip_effects import ClientOverheard, Interface
 from standfast.base.dataclass import dataclass
+from standfast.base.report import Report, warning
 from standfast.runtime.keeper import arp_ndp
 from standfast.runtime.keeper.arp_ndp import BPF_FILTER_IPS_MAX, ETH_ARP, ETH_IPV6
 
@@ -32,23 +33,43 @@ class _RequestSocket:
 class ClientRequestListener:
     """Reports the hosts that ask for a failover IP. A filter in the kernel drops all other frames."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_client: Callable[[ClientOverheard], None]) -> None:
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, on_client: Callable[[ClientOverheard], None], on_report: Callable[[Report], None]
+    ) -> None:
         self._loop = loop
         self._on_client = on_client
+        self._on_report = on_report
+        self._failing_interfaces: set[str] = set()
         self._sockets: dict[tuple[str, int], _RequestSocket] = {}
 
     def listen(self, link: Interface, ips: tuple[str, ...]) -> None:
-        """Report the next requests on `link` for `ips`, or for BPF_FILTER_IPS_MAX of them in each family. Raises OSError."""
-        for ether_type in (ETH_ARP, ETH_IPV6):
-            of_family = sorted(ip for ip in ips if (":" in ip) == (ether_type == ETH_IPV6))
-            if of_family:
-                self._listen_for_family(link, ether_type, of_family[:BPF_FILTER_IPS_MAX])
+        """Report the next requests on `link` for `ips`, or for BPF_FILTER_IPS_MAX of them in each family.
+
+        A failure needs no retry here, because the holder's next list of neighbours causes another call.
+        """
+        try:
+            for ether_type in (ETH_ARP, ETH_IPV6):
+                of_family = sorted(ip for ip in ips if (":" in ip) == (ether_type == ETH_IPV6))
+                if of_family:
+                    self._listen_for_family(link, ether_type, of_family[:BPF_FILTER_IPS_MAX])
+        except OSError as fault:
+            self._log_failure_once(link.name, fault)
+        else:
+            self._failing_interfaces.discard(link.name)
 
     def close(self) -> None:
         for listening in self._sockets.values():
             self._loop.remove_reader(listening.sock.fileno())
             listening.sock.close()
         self._sockets.clear()
+
+    def _log_failure_once(self, interface: str, fault: OSError) -> None:
+        if interface in self._failing_interfaces:
+            return
+        self._failing_interfaces.add(interface)
+        what = f"cannot listen for the clients of failover IPs on {interface}"
+        why = f"{fault.strerror}; a new client may notice a failover to this node late"
+        self._on_report(warning("net.clients", what, why))
 
     def _listen_for_family(self, link: Interface, ether_type: int, ips: list[str]) -> None:
         key = link.name, ether_type

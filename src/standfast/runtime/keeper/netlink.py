@@ -269,7 +269,7 @@ class KernelNetworkIo:
         self._neighbours = ArpNdpSockets(loop, self._interface_by_name, self._own_macs, on_event, on_report)
         self._witnesses = WitnessListSocket(loop, on_event)
         self._handover_signals = HandoverSocket(loop, on_event)
-        self._client_requests = ClientRequestListener(loop, on_event)
+        self._client_requests = ClientRequestListener(loop, on_event, on_report)
         self._new_neighbours = NewNeighbourWatcher(loop)
         self._recent_neighbour_ips: frozenset[str] = frozenset()
         """The IP addresses that were recently active, according to the last reading of the kernel's neighbour (ARP) table.
@@ -444,9 +444,7 @@ class KernelNetworkIo:
 
     def _listen_for_clients(self, effect: ListenForClients) -> None:
         if (link := self._interface_by_name(effect.interface)) is not None:
-            # Ignore a failure, because the holder's next list of neighbours repeats this effect.
-            with contextlib.suppress(OSError):
-                self._client_requests.listen(link, effect.ips)
+            self._client_requests.listen(link, effect.ips)
 
     def _restore_route(self, route: RouteWithSourceAddress) -> None:
         request = rtnl.build_add_route_request(route, self._next_sequence_number())
