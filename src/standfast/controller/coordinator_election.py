@@ -42,7 +42,7 @@ from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.openstack_start_gate import CloudStartGate
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.overlapping_transitions import CLONE_WIDE_OPERATIONS, FENCING_OPERATION
+from standfast.controller.overlapping_transitions import FENCING_OPERATION, delays_only_ordered_resources
 from standfast.controller.pending_clone_starts import with_waits_for_starting_clones
 from standfast.controller.planning_loop import Coordinator, CoordinatorState
 from standfast.controller.prepared_takeover import PreparedTakeover
@@ -264,7 +264,7 @@ class CoordinatorRole:
         busy = [
             action.resource
             for action in self._coordinator.operations_of_earlier_transitions
-            if action.operation in CLONE_WIDE_OPERATIONS
+            if delays_only_ordered_resources(action)
         ]
         unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
         recheck_us = cib_queries.recheck_interval_ms(self._replica.cib.root) * US_PER_MS

@@ -11,7 +11,8 @@ Instances of a clone wait for each other, except for a failed primary (see below
 
 The scheduler always assumes that a pending promotion has finished, but a promotion may take minutes (Galera copies all data
 during it). So the configuration decides what waits: every resource that a chain of order constraints links to the promoted
-clone. Notifications are treated in the same way.
+clone. Notifications are treated in the same way, and so is the start of a fence device. A view change repeats a pending start,
+and the scheduler takes the device for started as soon as the first of the two has ended.
 
 A primary whose server has died is restarted and promoted on the same node, even while a replica is still starting:
 
@@ -47,8 +48,8 @@ def independent_actions_graph(
     `primaries` are failed promoted clone instances. They may be restarted and promoted on the same node while a
     replica is still starting.
 
-    `unordered` are the resources that need not wait for a promotion or notification in progress, because no order constraint
-    links them to it.
+    `unordered` are the resources that no order constraint links to an operation in progress. Only the operations that
+    `delays_only_ordered_resources` accepts count for this.
     """
     present: list[Action] = []
     for action in in_progress:
@@ -61,14 +62,20 @@ def independent_actions_graph(
     return _independent_subgraph(graph, present, unordered)
 
 
+def delays_only_ordered_resources(operation: Action) -> bool:
+    """Return True if order constraints alone decide what waits for this unfinished operation when a new plan omits it."""
+    is_fence_device_start = operation.agent[0] == "stonith" and operation.operation == "start"
+    return is_fence_device_start or operation.operation in CLONE_WIDE_OPERATIONS
+
+
 def _independent_subgraph(graph: Graph, in_progress: Collection[Action], unordered: Collection[str]) -> Graph:
     names = {_primitive_id(action) for action in in_progress}
     own: set[int] = set()
     for action in graph.actions:
         if action.resource and _primitive_id(action) in names:
             own.add(action.id)
-    if unmentioned := {action.operation for action in in_progress if not _plan_repeats_or_stops_operation(action, graph)}:
-        free = unordered if unmentioned.issubset(CLONE_WIDE_OPERATIONS) else ()
+    if unmentioned := [action for action in in_progress if not _plan_repeats_or_stops_operation(action, graph)]:
+        free = unordered if all(map(delays_only_ordered_resources, unmentioned)) else ()
         for action in graph.actions:
             if _is_resource_operation(action) and _primitive_id(action) not in free:
                 own.add(action.id)

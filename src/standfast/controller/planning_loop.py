@@ -250,7 +250,7 @@ class Coordinator:
         """Handle the scheduler's reply, and start a transition if the plan is still current.
 
         `now_s` is the wall clock, used for the plan's recheck time. `at_a_time` maps node names to their action limits.
-        `unordered` are the resources that no order constraint links to a promotion or notification in progress
+        `unordered` are the resources that no order constraint links to an unfinished promotion, notification or device start
         (overlapping_transitions.py). `recheck_us` is cluster-recheck-interval, where 0 means never.
         """
         if request_number != self._request_number:

@@ -200,8 +200,14 @@ class RunningTransition:
         """Return how long the next plan waits for this transition's operations after an abort, if none of them finishes."""
         if any(action.agent[0] != "stonith" for action in self._in_flight.values()):
             return REPLAN_DELAY_AFTER_ABORT_US
-        has_stopped_resource = any(self._by_id[action_id].operation in ("stop", "demote") for action_id in self._started)
-        return REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US if has_stopped_resource else REPLAN_DELAY_AFTER_ABORT_US
+        return REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US if self._may_leave_resource_down else REPLAN_DELAY_AFTER_ABORT_US
+
+    @property
+    def _may_leave_resource_down(self) -> bool:
+        """Return True if this transition has stopped or demoted a resource, or has yet to start or promote one."""
+        started = {self._by_id[action_id].operation for action_id in self._started}
+        unstarted = {action.operation for action in self.graph.actions if action.id not in self._started}
+        return bool(started & {"stop", "demote"} or unstarted & {"start", "promote"})
 
     @property
     def is_over(self) -> bool:
@@ -282,7 +288,7 @@ does not depend on those operations is started.
 REPLAN_DELAY_FOR_FENCE_DEVICE_OPS_US = 100 * US_PER_MS
 """A shorter REPLAN_DELAY_AFTER_ABORT_US, which keeps slow fence devices from prolonging the outage of a service.
 
-It applies if the aborted transition has stopped or demoted a resource, and only fence device operations are still running. A
+It applies if a resource may be down until the next plan, and only fence device operations are still running. A
 node's shutdown is the usual case, because its fence devices move along with its services. A device's start and first monitor
 each contact its hardware or cloud, which often takes seconds.
 """

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.effects import SetTimer
@@ -125,6 +127,32 @@ def test_starting_fence_device_delays_replanning_after_an_abort_only_briefly() -
     talk.now_us = 600_000
     assert "plan 2?" in words(talk.it.on_timer(talk.now_us))
     assert [each.action.resource for each in starts(talk.planned(2, plan(action(2, "start", "n2"), device)))] == ["vip"]
+
+
+@pytest.mark.parametrize(("cancelled", "delay_us"), [("start", 100_000), ("promote", 100_000), ("monitor", SECOND)])
+def test_service_that_an_earlier_transition_stopped_waits_only_briefly_for_a_fence_device(cancelled: str, delay_us: int) -> None:
+    device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
+    service = replace(action(2, cancelled, "n2", (1,)), resource="app")
+    talk = Talk()
+    talk.it.on_became_coordinator(0)
+    address_start, _ = starts(talk.planned(1, plan(action(1, "start", "n2"), service, device)))
+    talk.it.on_cluster_changed(0, "a result from before the view change")
+
+    assert talk.it.on_operation_ended(0, operation_ended(address_start)) == (SetTimer(delay_us),)
+
+
+@pytest.mark.parametrize(("unordered", "started"), [({"vip"}, ["vip"]), (set(), [])])
+def test_repeated_start_of_a_fence_device_delays_only_resources_ordered_with_it(unordered: set[str], started: list[str]) -> None:
+    device = replace(action(3, "start", "n2"), resource="ec2", agent=("stonith", "", "external/ec2"))
+    talk = Talk()
+    talk.it.on_became_coordinator(0)
+    talk.planned(1, plan(device))
+    talk.it.on_cluster_changed(0, "the device's start from before the view change has ended")
+    assert "plan 2?" in words(talk.it.on_timer(SECOND))
+
+    effects = talk.it.on_plan_made(SECOND, 0, 2, plan(action(1, "start", "n2")), None, unordered=frozenset(unordered))
+
+    assert [each.action.resource for each in starts(effects)] == started
 
 
 def test_cluster_change_during_planning_makes_the_plan_stale() -> None:
