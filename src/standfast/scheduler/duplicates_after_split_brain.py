@@ -18,6 +18,9 @@ A node on which one of their failover IPs is suspended comes last, because it se
 cut off chooses between two promoted instances, because the node that serves now may have the older data. A copy that is still
 starting, or already stopping, does not count as running.
 
+A node that is only starting or stopping failover IPs also comes last, whatever the size of its partition. It has taken nothing
+over, and its start cannot succeed while the other node answers for the address.
+
 Owns: choosing the duplicates and planning their stops. Does not own: detecting a merge (controller/), or ordinary plans.
 """
 
@@ -212,7 +215,9 @@ def _surviving_copy_sort_key(
     has_primary = any(rsc.promotable for rsc in resources)
     is_suspended = not has_primary and any(is_address_suspended_on(cluster, one, node) for one in active)
     was_cut_off = not has_primary and node.name in partitions.cut_off_nodes
-    return is_suspended, -partitions.sizes.get(node.name, 1), -len(running), was_cut_off, min(since_s, default=0), node.id
+    has_only_pending_addresses = not running and all(one.uses_builtin_ipaddr2 for one in active)
+    serves_nobody = is_suspended or has_only_pending_addresses
+    return serves_nobody, -partitions.sizes.get(node.name, 1), -len(running), was_cut_off, min(since_s, default=0), node.id
 
 
 def _is_pending_start_or_stop(entry: HistoryEntry) -> bool:

@@ -69,7 +69,7 @@ def plan(
         resource, node = suspended
         entry = cib.find(f"status/node_state[@uname='{node}']//lrm_rsc_op[@id='{resource}_last_0']")
         entry.attrib.update({"rc-code": "190", "exit-reason": f"{describe_suspended_address('10.0.0.9')}: no carrier"})
-    for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op"):
+    for entry in cib.findall(f"status/node_state[@uname='{starting_on}']//lrm_rsc_op[@rc-code='0']"):
         entry.attrib.update({"op-status": "-1", "rc-code": "193", "call-id": "-1"})
     for entry in cib.findall(f"status/node_state[@uname='{failed_on}']//lrm_rsc_op"):
         failure = {"id": entry.get("id").replace("last", "last_failure"), "rc-code": "1", "call-id": "0", "last-rc-change": "2"}
@@ -218,3 +218,15 @@ def test_older_copy_stops_if_only_its_node_was_cut_off(cut_off_nodes: tuple[str,
 def test_node_that_was_cut_off_still_wins_against_a_node_that_was_stalled() -> None:
     made = plan(dummy("a"), {"n1": {"a": 5}, "n2": {"a": 9}}, came_with={"n1": 0}, cut_off_nodes=("n2",))
     assert stops(made) == ["a_stop_0 n1"]
+
+
+@pytest.mark.parametrize(
+    ("starting", "loser"),
+    [({"a": 9}, "n1"), ({"a": 9, "b": 9}, "n2")],
+    ids=["only the address", "the service too"],
+)
+def test_larger_partition_loses_if_it_is_only_probing_for_a_failover_ip(starting: dict[str, int], loser: str) -> None:
+    address = '<primitive id="a" class="ocf" provider="heartbeat" type="IPaddr2"/>'
+    runs = {"n1": starting, "n2": {"a": 5, "b": 5}}
+    made = plan(address + dummy("b"), runs, constraints=WITH, came_with={"n1": 2, "n2": 0}, starting_on="n1")
+    assert f"a_stop_0 {loser}" in stops(made)
