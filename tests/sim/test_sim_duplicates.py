@@ -6,6 +6,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
 from tests.sim.runs.fault_commands import FaultCommands
+from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE
 from tests.sim.world.simulated_people import SERVICE, VIP
@@ -109,3 +110,14 @@ def test_older_copy_keeps_running_if_its_node_suspended_the_address_only_because
     assert len(pair.active_nodes()) == 2
     pair.do("rejoin {holder}", 3)
     assert pair.active_nodes() == [pair.holder]
+
+
+def test_holder_keeps_the_address_if_it_rejoins_while_the_majority_is_still_probing() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, policy="freeze", resources="vip+svc"))
+    counts = cluster.world.invariants.counts
+    (holder,) = cluster.running()
+
+    cluster.play(f"restart-engine {holder} 1050", 5_000)
+
+    assert (counts.holders, cluster.running()) == ([holder], [holder])
+    assert (counts.takeovers, counts.starts) == (1, 1)
