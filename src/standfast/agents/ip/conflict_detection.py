@@ -138,6 +138,11 @@ class ProbeRound:
         return cls(now_us, lease_s * US_PER_S, interval_us, silent_since_us=now_us)
 
     @property
+    def duration_us(self) -> int:
+        """Return how long one round of unanswered probes takes."""
+        return PROBES_PER_ROUND * self.interval_us
+
+    @property
     def timeout_us(self) -> int:
         """Return how long another host may keep answering the ARP probes before the address counts as in use.
 
@@ -155,6 +160,10 @@ class ProbeRound:
         to a second one.
         """
         return self.unicast_replies > 1
+
+    def has_silence_outlasted_lease(self, now_us: int) -> bool:
+        """Return True if the probes have gone unanswered for longer than a kernel keeps an address that is not renewed."""
+        return now_us - self.silent_since_us > self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
 
     def verdict(self, now_us: int) -> ProbeVerdict | None:
         """Return whether to send another probe, or whether the address is free or in use. Return None if no probe is due yet."""

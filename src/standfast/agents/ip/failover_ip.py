@@ -643,16 +643,13 @@ class FailoverIp:
         """Send an ARP probe for the failover IP if one is due.
 
         Return whether the address is free, in use or still being probed, or None if nothing is due.
-
-        Probes also go unanswered if this node is cut off. So if neighbouring hosts are known, the address is declared free
-        only after one of them has answered an ARP request during the probing.
         """
         now_us, interface = context.now_us, self.placement.interface
         if self._probes is None:
             self._probes = ProbeRound.begin(now_us, self._parameters.lease_s, is_patient=self._has_yielded)
         verdict = self._probes.verdict(now_us)
         is_taking = verdict is ProbeVerdict.FREE and self._phase is not VALIDATING
-        if is_taking and context.isolation.is_arp_reply_missing_since(now_us, interface, self._probes.silent_since_us):
+        if is_taking and not self._is_silence_conclusive(context, self._probes):
             context.isolation.make_survey_due_now(now_us, interface)
             verdict = ProbeVerdict.PROBE
         if verdict is ProbeVerdict.PROBE:
@@ -661,6 +658,18 @@ class FailoverIp:
             self._probes = self._probes.with_probe_sent(now_us, must_echo=must_echo)
             self._emit(SendAddressProbe(interface, self.placement.ip, self._probes.examined))
         return verdict
+
+    def _is_silence_conclusive(self, context: AddressStepContext, probes: ProbeRound) -> bool:
+        """Return True if the unanswered `probes` show that the address is free. They also go unanswered if they reach nobody.
+
+        A switch port may drop them after the link has come back. Until some host answers there, only the end of the old
+        holder's lease makes the address free. During a split, a known neighbour must have answered while the probes were sent.
+        """
+        isolation, interface = context.isolation, self.placement.interface
+        may_be_dropped = isolation.may_switch_port_have_blocked(interface, context.now_us - probes.duration_us)
+        if may_be_dropped and not probes.has_silence_outlasted_lease(context.now_us):
+            return False
+        return not isolation.is_arp_reply_missing_since(context.now_us, interface, probes.silent_since_us)
 
     def _on_frame_while_probing(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         link = self._find_chosen_interface(context)

@@ -210,8 +210,8 @@ class IsolationCheck:
         """Maps each MAC address seen for another cluster node to that node's IP address. The most recently seen is last."""
         self._answered_us: dict[str, int] = {}
         self._settling_since_us: dict[str, int] = {}
-        self._settled_by_answer: set[str] = set()
-        """The interfaces whose switch port is known to forward traffic again since the link last came up.
+        self._settled_by_answer_us: dict[str, int] = {}
+        """For each interface, when its switch port was found to forward traffic again after the link last came up.
 
         The evidence is an ARP reply from a real host. A reply from a hypervisor's virtual switch does not count.
         """
@@ -301,12 +301,18 @@ class IsolationCheck:
         """
         return self.is_split_possible and interface in self._settling_since_us
 
+    def may_switch_port_have_blocked(self, interface: str, at_us: int) -> bool:
+        """Return True if the link has just come back, and no host had answered on it by `at_us`."""
+        if interface in self._settled_by_answer_us:
+            return at_us < self._settled_by_answer_us[interface]
+        return interface in self._settling_since_us
+
     def is_cluster_link_forwarding(self, network: NetworkState) -> bool:
         """Return True if a link to the other cluster nodes has come back up and is known to carry traffic again.
 
         The evidence is an ARP reply from any host on that link.
         """
-        return any(self._peer_ips_on_interface(name, network) for name in self._settled_by_answer)
+        return any(self._peer_ips_on_interface(name, network) for name in self._settled_by_answer_us)
 
     def is_behind_virtual_switch(self, interface: str) -> bool:
         """Return True if the hypervisor's virtual switch answers ARP requests on `interface` in place of the hosts."""
@@ -368,7 +374,7 @@ class IsolationCheck:
             if old is not None and (old.is_up, old.carrier) == (link.is_up, link.carrier):
                 continue
             self._end_link_settling(link.name)
-            self._settled_by_answer.discard(link.name)
+            self._settled_by_answer_us.pop(link.name, None)
             self._censuses.pop(link.name, None)
             if old is not None and link.is_up and link.carrier:
                 self._settling_since_us[link.name] = now_us
@@ -376,7 +382,7 @@ class IsolationCheck:
                 self._surveys[link.name] = _ReachabilitySurveyState(now_us, witnesses=self._surveys[link.name].witnesses)
         for name in {link.name for link in before.interfaces} - {link.name for link in after.interfaces}:
             self._end_link_settling(name)
-            self._settled_by_answer.discard(name)
+            self._settled_by_answer_us.pop(name, None)
             self._silent_until_us.pop(name, None)
             self._shared.pop(name, None)
             self._answered_us.pop(name, None)
@@ -643,7 +649,7 @@ class IsolationCheck:
             survey.result = ReachabilityResult.CUT_OFF if survey.witnesses else ReachabilityResult.EMPTY
             survey.due_us = now_us
         if name in self._settling_since_us and not set(event.answered) <= set(event.mirrored):
-            self._settled_by_answer.add(name)
+            self._settled_by_answer_us[name] = now_us
         if event.answered or event.mirrored:
             self._end_link_settling(name)
         return event

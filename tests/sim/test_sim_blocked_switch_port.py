@@ -1,0 +1,51 @@
+"""A node with quorum takes over a failover IP while its switch port on the clients' network does not forward yet."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+
+pytestmark = pytest.mark.slow
+
+
+def cluster_with_replugged_standbys(blocked_ms: int) -> Cluster:
+    """Return a cluster in which n1 holds the address. Heartbeats use a network of their own."""
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, lan="apart"))
+    cluster.play("carrier 2 off", "carrier 3 off", 100, f"carrier 2 on {blocked_ms}", f"carrier 3 on {blocked_ms}")
+    assert cluster.world.invariants.counts.holders == [1]
+    return cluster
+
+
+@pytest.mark.parametrize("blocked_ms", [1_200, 1_600, 5_000])
+def test_probes_that_a_blocked_port_drops_do_not_cause_a_second_holder(blocked_ms: int) -> None:
+    cluster = cluster_with_replugged_standbys(blocked_ms)
+    counts = cluster.world.invariants.counts
+
+    cluster.play("cut 1 2", "cut 1 3", "pause 1")  # The holder's kernel keeps the address until its lease ends.
+    for _ in range(600):
+        cluster.play(10)
+        assert len(counts.holders) <= 1
+
+    assert counts.holders == [2]
+
+
+@pytest.mark.parametrize(("blocked_ms", "takeover_ms"), [(0, 600), (30_000, 4_200)])
+def test_takeover_waits_until_a_host_answers_or_the_old_lease_has_ended(blocked_ms: int, takeover_ms: int) -> None:
+    cluster = cluster_with_replugged_standbys(blocked_ms)
+
+    cluster.play("power 1", takeover_ms)
+
+    assert cluster.world.invariants.counts.holders == [2]
+
+
+def test_whole_round_of_probes_follows_once_the_port_forwards() -> None:
+    cluster = cluster_with_replugged_standbys(1_200)
+    counts = cluster.world.invariants.counts
+
+    cluster.play("power 1", 1_200 + 80)
+    assert 2 not in counts.holders
+
+    cluster.play(150)
+    assert counts.holders == [2]
