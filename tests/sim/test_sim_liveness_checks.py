@@ -44,3 +44,21 @@ def test_service_stays_off_the_members_while_a_stalled_host_keeps_its_address_fr
 
     assert run.play().failure == ""
     assert verdicts == [f"L15: {service} runs on [{members[0]}] without its address"]
+
+
+FENCED_HOST_RETURNS_WITH_A_STOP = """\
+> cluster seed=1 nodes=3 resources=vip+svc fencing=yes cloud=exclusive
+> at 500ms cloud away
+> at 4000ms role 1 vip Started
+> at 5000ms isolate 1
+> at 6000ms role 1 vip Stopped
+> core 2 3
+> broken pause 1
+> safety 6500ms
+"""
+
+
+@pytest.mark.slow
+def test_administrator_undoes_a_stop_that_a_fenced_host_brings_back_after_the_tidying() -> None:
+    """Found by seed 9523470. The merge is right to keep the stop, so the missing address is no fault of the cluster."""
+    assert ClusterRun(read(FENCED_HOST_RETURNS_WITH_A_STOP)).play().failure == ""

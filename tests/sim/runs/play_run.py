@@ -104,6 +104,7 @@ class ClusterRun:
         self.situations = ReachedSituations()
         self.world.heard.append(self.situations.heard)
         self._is_over = False
+        self._absent_when_tidied: set[NodeId] = set()
 
     def play(self) -> Outcome:
         """Run the plan to its end, or to the first violated invariant."""
@@ -220,6 +221,15 @@ class ClusterRun:
         if manager is not None and manager.controller.cib.root.find(f".//primitive[@id='{people.first_resource}']") is None:
             people.is_configured = False  # All disks were lost, so configure the cluster again.
             people.configure(self.plan.core)
+        self._undo_commands()
+        self.world.run(REPAIR_US)
+        self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
+        people.cleanup(by)
+
+    def _undo_commands(self) -> None:
+        """Undo every move, standby, maintenance and stop that the administrator has asked for."""
+        people, by = self.world.people, self.plan.core[0]
+        self._absent_when_tidied = set(self.world.hosts) - set(self.plan.core) - self._present_nodes()
         people.clear(by)
         for node in self.world.hosts:
             people.attribute(by, node, "standby", "off")
@@ -227,9 +237,20 @@ class ClusterRun:
             people.maintenance(by, target, "false")
         if self.plan.settings.has("vip"):
             people.role(by, "vip", "Started")
-        self.world.run(REPAIR_US)
-        self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
-        people.cleanup(by)
+
+    def _undo_commands_of_returned_hosts(self) -> None:
+        """Undo the administrator's commands again if a host has joined since that was last done.
+
+        Fencing reboots a host that the plan leaves broken. The merge then applies the commands that were typed there while it
+        was cut off. Failures are not cleaned up again, and no deadline is extended.
+        """
+        if self._absent_when_tidied & self._present_nodes():
+            self._undo_commands()
+
+    def _present_nodes(self) -> set[NodeId]:
+        """Return the nodes whose managers have reported to the first node of the core."""
+        first = self.world.machines[self.plan.core[0]].node
+        return set() if first is None else set(first.controller.managers.present_node_ids)
 
     def _until_agents_rest(self) -> None:
         hangs_until_us = self.world.now_us + HUNG_US
@@ -249,6 +270,7 @@ class ClusterRun:
             why = wrong()
             if not why:
                 return
+            self._undo_commands_of_returned_hosts()
             if any(self._is_held(node) for node in self.plan.core) and world.now_us < begun_us + PROBATION_US:
                 limit_us = max(limit_us, world.now_us + within_us)
                 step_us = 500 * US_PER_MS
@@ -284,8 +306,7 @@ class ClusterRun:
         This may lag behind the view. A manager writes its attributes when it reports, and a slow disk must first
         store the earlier changes.
         """
-        first = self.world.machines[self.plan.core[0]].node
-        missing = set(self.plan.core) - set(first.controller.managers.present_node_ids if first is not None else ())
+        missing = set(self.plan.core) - self._present_nodes()
         return f"L1: the managers of {sorted(missing)} have not reported" if missing else ""
 
     def _not_served(self) -> str:
