@@ -335,6 +335,24 @@ def test_carrier_loss_drops_the_address_and_is_reported_at_once(lab: dict[str, N
     assert a.addresses() == []
 
 
+@pytest.mark.timed
+def test_start_behind_a_blocked_switch_port_outwaits_the_old_holders_lease(lab: dict[str, Node]) -> None:
+    a, b = lab["a"].drive(), lab["b"]
+    assert a.start()["rc"] == 0
+    switch = b.namespace[:-1] + "sw"
+    sh("ip", "-n", switch, "link", "set", "pb", "nomaster", "down")
+    until(lambda: not b.is_link_up())
+    b.drive()
+    b.wait("Done", run=b.ask("monitor"))
+    sh("ip", "-n", switch, "link", "set", "pb", "up")  # The carrier returns, but the port forwards nothing.
+    until(b.is_link_up)
+
+    a.signal(signal.SIGSTOP)
+
+    assert b.start()["rc"] == 0
+    assert a.addresses() == []
+
+
 def test_start_fails_if_another_host_already_uses_the_address(lab: dict[str, Node]) -> None:
     a, c = lab["a"].drive(), lab["c"]
     c.ip("addr", "add", f"{VIP}/24", "dev", "eth0")
