@@ -63,7 +63,10 @@ def independent_actions_graph(
 
 
 def delays_only_ordered_resources(operation: Action) -> bool:
-    """Return True if order constraints alone decide what waits for this unfinished operation when a new plan omits it."""
+    """Return True if only the resources that have an order constraint with `operation` must wait for it to finish.
+
+    This matters if a new plan does not mention the operation. For any other kind of operation, all resources then wait.
+    """
     is_fence_device_start = operation.agent[0] == "stonith" and operation.operation == "start"
     return is_fence_device_start or operation.operation in CLONE_WIDE_OPERATIONS
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from ipaddress import IPv4Interface, ip_network
 
 from standfast.agents.ip.ip_effects import (
+    DeletedAddress,
     DropAddress,
     Interface,
     InterfaceAddress,
@@ -133,7 +134,7 @@ def address_on_chosen_interface(placement: AddressPlacement, network: NetworkSta
 
 def was_address_deleted(placement: AddressPlacement, change: NetworkChanged) -> bool:
     """Return True if the failover IP is missing, or if it was deleted and a renewal has already added it again."""
-    if (placement.interface, placement.ip, placement.prefix) in change.deleted_addresses:
+    if DeletedAddress(placement.interface, placement.ip, placement.prefix) in change.deleted_addresses:
         return True
     return address_on_chosen_interface(placement, change.state) is None
 

@@ -136,6 +136,15 @@ class RunIpOperation:
 
 
 @dataclass(frozen=True, slots=True)
+class DeletedAddress:
+    """An IP address that was deleted from an interface."""
+
+    interface: str
+    ip: str
+    prefix: int
+
+
+@dataclass(frozen=True, slots=True)
 class NetworkChanged:
     """Event: this host's interfaces, addresses or routes have changed, or were read again (ReadNetworkState).
 
@@ -143,13 +152,13 @@ class NetworkChanged:
     deleted since. `lost_routes` lists the routes that the kernel has deleted since the previous event, because their
     source address was removed.
 
-    `deleted_addresses` lists the addresses that were deleted since the previous event, except by DropAddress. Each is given
-    as (interface, IP, prefix length). `state` alone can hide a deletion, because a renewal adds a missing address again.
+    `deleted_addresses` lists the addresses that were deleted since the previous event, except by DropAddress.
+    `state` alone can hide a deletion, because a renewal adds a missing address again.
     """
 
     state: NetworkState
     lost_routes: tuple[RouteWithSourceAddress, ...] = ()
-    deleted_addresses: frozenset[tuple[str, str, int]] = frozenset()
+    deleted_addresses: frozenset[DeletedAddress] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

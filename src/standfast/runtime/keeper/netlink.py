@@ -25,6 +25,7 @@ from standfast.agents.ip.ip_effects import (
     AnnounceAddress,
     ArpOrNdpFrameReceived,
     ClientOverheard,
+    DeletedAddress,
     DropAddress,
     EnablePromoteSecondaries,
     HandoverSignalHeard,
@@ -153,7 +154,9 @@ class KernelNetworkCache:
     def take_change_event(self, leased_ips: Container[str]) -> NetworkChanged:
         """Return the cached state as an event, with the routes and addresses that were deleted since the previous call."""
         deleted = frozenset(
-            (self.links[index].name, ip, prefix) for index, ip, prefix in self.foreign_deletions if index in self.links
+            DeletedAddress(self.links[index].name, ip, prefix)
+            for index, ip, prefix in self.foreign_deletions
+            if index in self.links
         )
         event = NetworkChanged(self.state(leased_ips), tuple(self.lost), deleted)
         self.lost.clear()

@@ -54,7 +54,7 @@ class SimulatedKernel:
         self.routes = self.routes_after_boot()
         self.lost_routes: tuple[ip.RouteWithSourceAddress, ...] = ()
         """The routes that the kernel has deleted because their source address was removed. `report` returns and clears them."""
-        self._foreign_deletions: set[tuple[str, str, int]] = set()
+        self._foreign_deletions: set[ip.DeletedAddress] = set()
         self.carrier = True
         self.is_forwarded = True
         """True if the switch port forwards frames. It may begin to do so some time after the carrier returns."""
@@ -98,7 +98,7 @@ class SimulatedKernel:
     def drop_address(self, address: str, *, is_by_keeper: bool = False) -> None:
         if (held := self.held.pop(address, None)) is not None:
             if not is_by_keeper:
-                self._foreign_deletions.add((held.seen.interface, address, held.seen.prefix))
+                self._foreign_deletions.add(ip.DeletedAddress(held.seen.interface, address, held.seen.prefix))
             gone = [network for network, route in self.routes.items() if route.source == address]
             self.lost_routes += tuple(map(self.routes.pop, gone))
             self.changed()
