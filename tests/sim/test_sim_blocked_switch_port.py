@@ -10,9 +10,9 @@ from tests.sim.world.checked_cluster import ClusterSettings
 pytestmark = pytest.mark.slow
 
 
-def cluster_with_replugged_standbys(blocked_ms: int) -> Cluster:
+def cluster_with_replugged_standbys(blocked_ms: int, token_ms: int = 0) -> Cluster:
     """Return a cluster in which n1 holds the address. Heartbeats use a network of their own."""
-    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, lan="apart"))
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3, lan="apart", token_ms=token_ms, has_silence_floor=bool(token_ms)))
     cluster.play("carrier 2 off", "carrier 3 off", 100, f"carrier 2 on {blocked_ms}", f"carrier 3 on {blocked_ms}")
     assert cluster.world.invariants.counts.holders == [1]
     return cluster
@@ -49,3 +49,23 @@ def test_whole_round_of_probes_follows_once_the_port_forwards() -> None:
 
     cluster.play(150)
     assert counts.holders == [2]
+
+
+@pytest.mark.parametrize("blocked_ms", [8_000, 30_000])
+def test_wait_covers_the_lifetime_that_a_long_token_adds(blocked_ms: int) -> None:
+    cluster = cluster_with_replugged_standbys(blocked_ms, token_ms=30_000)
+    counts = cluster.world.invariants.counts
+
+    cluster.play("cut 1 2", "cut 1 3", "pause 1", 30_000)
+    assert counts.holders == [1]
+
+    cluster.play(5_000)
+    assert counts.holders in ([2], [3])
+
+
+def test_wait_that_outlasts_the_start_timeout_does_not_ban_the_node() -> None:
+    cluster = cluster_with_replugged_standbys(30_000, token_ms=30_000)
+
+    cluster.play("carrier 3 off", "power 1", 36_000)
+
+    assert cluster.world.invariants.counts.holders == [2]

@@ -152,6 +152,11 @@ def interface_gone_reason(interface: str) -> ExitReason:
     return ExitReason(f"interface {interface}{_INTERFACE_GONE_TEXT}", (ReasonCode.CUT_OFF,))
 
 
+def link_settling_reason(interface: str) -> ExitReason:
+    """Return the exit reason for a failover IP whose switch port may not forward traffic yet."""
+    return ExitReason(f"the link of {interface} has just come up and no host answers on it yet")
+
+
 def address_in_use_reason(address: object, holder: str) -> ExitReason:
     """Return the exit reason for a failover IP that another host already uses. `holder` names that host, and may add details."""
     return ExitReason(f"{address}{_IN_USE_INFIX}{holder}", (ReasonCode.IN_USE,))

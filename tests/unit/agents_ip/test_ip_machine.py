@@ -223,6 +223,16 @@ def test_address_probe_timer_that_fires_early_is_set_again() -> None:
     assert ips.step(10 * MS - 1, TimerFired()) == (SetTimer(10 * MS),)
 
 
+def test_start_reports_a_foreign_host_before_its_timeout_even_if_the_lease_is_long() -> None:
+    rig = Rig()
+    rig.run(10 * MS)
+    rig.stranger_until = 1000 * S
+    run = rig.operate("start", (*SEED, ("lease", "10")))
+    rig.run(19_500 * MS)
+    assert "in use by 02:00:00:00:00:ff" in rig.done[run].reason
+    assert not rig.is_up
+
+
 def test_start_fails_without_announcing_if_a_foreign_host_has_the_address() -> None:
     rig = Rig()
     rig.run(10 * MS)

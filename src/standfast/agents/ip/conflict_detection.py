@@ -161,9 +161,12 @@ class ProbeRound:
         """
         return self.unicast_replies > 1
 
-    def has_silence_outlasted_lease(self, now_us: int) -> bool:
-        """Return True if the probes have gone unanswered for longer than a kernel keeps an address that is not renewed."""
-        return now_us - self.silent_since_us > self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
+    def has_silence_outlasted_lease(self, now_us: int, grace_s: int) -> bool:
+        """Return True if the probes have gone unanswered for longer than a kernel keeps an address that is not renewed.
+
+        `grace_s` is what a long `token` adds to the lifetime of the address.
+        """
+        return now_us - self.silent_since_us > self._lease_expiry_us + grace_s * US_PER_S
 
     def verdict(self, now_us: int) -> ProbeVerdict | None:
         """Return whether to send another probe, or whether the address is free or in use. Return None if no probe is due yet."""
@@ -215,9 +218,14 @@ class ProbeRound:
             after = replace(after, first_answer_us=now_us, due_us=now_us + PROBE_INTERVAL_AFTER_REPLY_US)
         return after
 
+    @property
+    def _lease_expiry_us(self) -> int:
+        """Return how long another host's kernel may keep the address after its last renewal, not counting a grace."""
+        return self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
+
     def _is_ping_reply_overdue(self, now_us: int) -> bool:
         """Return True if the host that replies to ARP has not answered a ping for a whole lifetime of the address."""
-        return not self.has_echoed and now_us - self.examined_since_us > self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
+        return not self.has_echoed and now_us - self.examined_since_us > self._lease_expiry_us
 
     def _restart_probing_ignoring_mac(self, now_us: int, mac: bytes) -> ProbeRound:
         """Return a state that goes back to broadcast probes and ignores replies from `mac`."""

@@ -223,6 +223,7 @@ class FailoverIp:
         # The time at which the current phase times out.
         # In the SUSPENDED phase, this is the time until which ARP probing is paused, or 0 if it is not paused.
         self._deadline_us = 0
+        self._probing_deadline_us = 0  # When a start that is still probing must end, so that it does not time out.
         self._orphan_us: int | None = None
         # During a takeover, the failover IP may be added before the cluster's start operation arrives.
         # This field is the deadline for that operation, or None if no start is awaited.
@@ -399,8 +400,9 @@ class FailoverIp:
         self._is_handover = operation.handover and context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN
         self._probes = start.early_probes
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
-        wait_us = min(MEMBERSHIP_WAIT_US_MAX, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)
-        self._deadline_us = context.now_us + max(START_TIMEOUT_MARGIN_US, wait_us)
+        wait_us = max(START_TIMEOUT_MARGIN_US, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)
+        self._deadline_us = context.now_us + min(MEMBERSHIP_WAIT_US_MAX, wait_us)
+        self._probing_deadline_us = context.now_us + wait_us
         self._continue_start(context)
 
     def _on_prepared_start(self, context: AddressStepContext, start: AddAddressAheadOfStart) -> None:
@@ -607,11 +609,26 @@ class FailoverIp:
         elif self._is_handover or is_still_configured or not places.is_ethernet(self._find_chosen_interface(context)):
             self._add_address(context)
         elif context.isolation.is_link_settling(interface):
-            self._suspend_address(context, ExitReason(f"the link of {interface} has just come up and no host answers on it yet"))
+            self._suspend_address(context, exit_reasons.link_settling_reason(interface))
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
             self._fail_because_address_in_use(context)
+        elif context.now_us >= self._probing_deadline_us:
+            self._fail_start_before_timeout(context)
+
+    def _fail_start_before_timeout(self, context: AddressStepContext) -> None:
+        """End a start that is still waiting for the old holder's lease, because the lease is longer than the start's timeout.
+
+        A start that times out bans the address from this node until an administrator cleans up. The failures that are reported
+        here are cleared automatically (controller/keeper_requests.py).
+        """
+        assert self._probes is not None
+        interface = self.placement.interface
+        if self._probes.first_answer_us is not None:
+            self._fail_because_address_in_use(context)
+        elif context.isolation.may_switch_port_have_blocked(interface, context.now_us):
+            self._fail_operation(exit_reasons.link_settling_reason(interface), Rc.NOT_INSTALLED)
 
     def _fail_because_address_in_use(self, context: AddressStepContext) -> None:
         assert self._probes is not None
@@ -667,7 +684,7 @@ class FailoverIp:
         """
         isolation, interface = context.isolation, self.placement.interface
         may_be_dropped = isolation.may_switch_port_have_blocked(interface, context.now_us - probes.duration_us)
-        if may_be_dropped and not probes.has_silence_outlasted_lease(context.now_us):
+        if may_be_dropped and not probes.has_silence_outlasted_lease(context.now_us, context.grace_s):
             return False
         return not isolation.is_arp_reply_missing_since(context.now_us, interface, probes.silent_since_us)
 
