@@ -201,6 +201,16 @@ class NodesDeclaredLost(Struct, frozen=True):
     cut_off: str = ""
 
 
+class StepDownScheduled(Struct, frozen=True):
+    """Event: too few members acknowledge this node's heartbeats, so it must stop its services at `due_us` (CLOCK_MONOTONIC).
+
+    A `due_us` of 0 cancels that. The engine enforces the time itself, so the manager needs it only if the engine ends first.
+    The event is sent only if the client set `AttachManager.wants_step_down`.
+    """
+
+    due_us: int
+
+
 ClientEvent = (
     ViewInstalled
     | QuorumChanged
@@ -212,6 +222,7 @@ ClientEvent = (
     | CongestionChanged
     | EngineReportLogged
     | NodesDeclaredLost
+    | StepDownScheduled
 )
 
 # ---- requests from the client to the provider -------------------------------------------------------------------------
@@ -220,9 +231,9 @@ ClientEvent = (
 class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
-    In that reply, all members count as having just joined. `wants_reports` and `wants_lost` subscribe to the events
-    EngineReportLogged and NodesDeclaredLost. They are optional because a manager of an earlier release, which may run briefly
-    during an upgrade, does not know these events.
+    In that reply, all members count as having just joined. `wants_reports`, `wants_lost` and `wants_step_down` subscribe to the
+    events EngineReportLogged, NodesDeclaredLost and StepDownScheduled. They are optional because a manager of an earlier
+    release, which may run briefly during an upgrade, does not know these events.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.
     Only a client that does not act on `until_us` may set it.
@@ -231,6 +242,7 @@ class AttachManager(Struct, frozen=True):
     wants_reports: bool = False
     wants_lost: bool = False
     accepts_fewer_confirmations: bool = False
+    wants_step_down: bool = False
 
 
 class Broadcast(Struct, frozen=True):

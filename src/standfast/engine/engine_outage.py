@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.engine.engine_contract import ClientEvent, ClientRequest, ViewInstalled
+from standfast.engine.engine_contract import ClientEvent, ClientRequest, StepDownScheduled, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.layer_outage import SingleNodeView
 from standfast.engine.view_numbers import encode_view_number_file
@@ -31,7 +31,11 @@ class EngineOutageHandler:
     To that end, the manager gets a view that contains only this node and has no quorum.
 
     The grace period starts when the real view is lost, and only a new view ends it. So an engine that keeps crashing before it
-    has a view cannot restart the period. An engine that is connected is allowed more time to form its view.
+    has a view cannot restart the period.
+
+    The other nodes count from the last heartbeat that they heard, which may be long before the engine ended. If the engine had
+    already scheduled a step-down, the grace period therefore ends at that time. A new engine that is connected is allowed more
+    time to form its view, but only if the lost view had no other member that could take over.
 
     Invariant (`check`): the single-node view exists only after the grace period has started.
     """
@@ -47,6 +51,8 @@ class EngineOutageHandler:
         self._last_view_seq = 0
         self._is_connected = False
         self._may_run_services = False
+        self._had_other_members = False
+        self._step_down_us = 0
         self._deadline_us: int | None = None
         self._was_extended = False
         self._lone_partition: SingleNodeView | None = None
@@ -67,17 +73,23 @@ class EngineOutageHandler:
     def on_engine_lost(self, now_us: int) -> tuple[SetTimer, ...]:
         """Start or resume the grace period, because the connection to the engine has ended."""
         self._is_connected = False
+        step_down_us, self._step_down_us = self._step_down_us, 0
         if not self._grace_us or not self._may_run_services or self.has_single_node_view:
             return ()
         if self._deadline_us is None:
             self._deadline_us = now_us + self._grace_us
             self._was_extended = False
+        if step_down_us:
+            self._deadline_us = min(self._deadline_us, max(now_us, step_down_us))
         return (SetTimer(max(now_us, self._deadline_us), ENGINE_OUTAGE_GRACE_TIMER),)
 
     def on_engine_event(self, event: ClientEvent) -> None:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
         self._is_connected = True
-        if isinstance(event, ViewInstalled):
+        if isinstance(event, StepDownScheduled):
+            self._step_down_us = event.due_us
+        elif isinstance(event, ViewInstalled):
+            self._had_other_members = len(event.view.members) > 1
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq
             self._names = dict(event.names)
@@ -85,8 +97,10 @@ class EngineOutageHandler:
             self._lone_partition = None
 
     def on_timer(self, now_us: int) -> tuple[SetTimer | ToClient, ...]:
-        """Install the single-node view if the engine is still gone after the grace period."""
-        if self._is_connected or self.has_single_node_view or self._deadline_us is None or now_us < self._deadline_us:
+        """Install the single-node view if no engine has reported a view by the end of the grace period."""
+        if self.has_single_node_view or self._deadline_us is None or now_us < self._deadline_us:
+            return ()
+        if self._is_connected and not self._had_other_members:
             return ()
         if now_us > self._deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
             self._was_extended = True
@@ -98,7 +112,8 @@ class EngineOutageHandler:
         self._lone_partition = SingleNodeView(
             self._local, votes, self._names, encode_view_number_file(self._last_view_seq), tells_along=True
         )
-        why = "the engine is not running, and other nodes may take over: stopping the resources here"
+        state = "has not rejoined the cluster" if self._is_connected else "is not running"
+        why = f"the engine {state}, and other nodes may take over: stopping the resources here"
         effects = self._lone_partition.install_single_node_view(why)
         return tuple(effect for effect in effects if isinstance(effect, ToClient))
 

@@ -27,6 +27,7 @@ from standfast.engine.engine_contract import (
     MessagesBecameStable,
     NodesDeclaredLost,
     QuorumChanged,
+    StepDownScheduled,
     ViewInstalled,
 )
 
@@ -78,6 +79,7 @@ _EVENT_CODEC = message_frames.MessageFrameCodec(
         CongestionChanged,
         EngineReportLogged,
         NodesDeclaredLost,
+        StepDownScheduled,
     ),
     FRAME_BYTES_MAX,
 )

@@ -48,6 +48,7 @@ from standfast.engine.engine_contract import (
     MembershipConfirmed,
     Quorum,
     QuorumChanged,
+    StepDownScheduled,
     View,
     ViewId,
     ViewInstalled,
@@ -150,6 +151,7 @@ class Engine:
         self._lost = LostNodeTracker()
         self._stall = StallRecovery(self._times)
         self._step_down = StepDownTimer(me.node)
+        self._reported_step_down_us: int | None = None  # None if the manager has not subscribed to StepDownScheduled.
         self._ignores_quorum = False
         self._timer_us: int | None = None
         self._faults = NetworkFaultMonitor(self._output, self._links)
@@ -315,6 +317,7 @@ class Engine:
             self._resume_after_stall(now_us)
         self._membership.run_timers(now_us, self._output)
         self._step_down_if_due(now_us)
+        self._report_step_down_deadline(now_us)
         self._membership.reserve_view_numbers_ahead(self._output)
         self._ordering.run_timers(now_us, self._output)
         self.on_quorum_changed(self._quorum.on_timer(now_us))
@@ -330,6 +333,22 @@ class Engine:
         self._faults.run_timers(now_us, self._listed, self._detector, self._view, self._quorum)
         self._renew_membership_lease(now_us)
 
+    @property
+    def _is_step_down_pointless(self) -> bool:
+        """Return True if leaving the membership would not make this node stop any service."""
+        return self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave
+
+    def _report_step_down_deadline(self, now_us: int) -> None:
+        """Tell the manager by when it must stop its services if this process ends, if that time has changed."""
+        if self._reported_step_down_us is None:
+            return
+        due_us = 0
+        if not self._is_step_down_pointless:
+            due_us = self._step_down.deadline_if_overdue_us(now_us, self._times, self._listed.votes, self._votes_needed)
+        if due_us != self._reported_step_down_us:
+            self._reported_step_down_us = due_us
+            self._output.notify_client(StepDownScheduled(due_us))
+
     def _step_down_if_due(self, now_us: int) -> None:
         """Leave the cluster membership if too few members have recently acknowledged this node's heartbeats.
 
@@ -338,9 +357,7 @@ class Engine:
         not_before_us = self._stall.woke_us + self._times.listen_us
         if not self._step_down.is_due(now_us, self._detector.peers, self._listed.votes, self._votes_needed, not_before_us):
             return
-        if self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave:
-            # A node leaves the membership so that losing quorum stops its services.
-            # With no-quorum-policy=ignore, with two_node or during a graceful leave, that would stop nothing, so stay.
+        if self._is_step_down_pointless:
             self._step_down.next_us = now_us + self._times.step_down_us
             return
         why = f"too few members have acknowledged its heartbeats for {self._times.step_down_us // US_PER_MS} ms"
@@ -610,7 +627,8 @@ class Engine:
 
     def _on_request(self, now_us: int, request: ClientRequest) -> None:
         match request:
-            case AttachManager(_, wants_lost, accepts_fewer_confirmations):
+            case AttachManager(_, wants_lost, accepts_fewer_confirmations, wants_step_down):
+                self._reported_step_down_us = 0 if wants_step_down else None
                 self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=accepts_fewer_confirmations)
                 self._client.on_event(now_us, ManagerEvent.ATTACHED)
                 self._output.set_manager_absent(absent=False)

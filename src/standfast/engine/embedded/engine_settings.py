@@ -319,6 +319,11 @@ class EngineTimeouts:
         """Return the longest time since this node sent its last acknowledged heartbeat that is normal on a healthy network."""
         return HEALTHY_ACK_AGE_HEARTBEATS_MAX * self.heartbeat_us
 
+    @property
+    def overdue_ack_age_us(self) -> int:
+        """Return the age of the last acknowledged heartbeat at which the next acknowledgement is clearly missing."""
+        return self.healthy_ack_age_us_max + self.heartbeat_us // 2
+
     def adjusted_for_peer_releases(self, *, has_old_peers: bool) -> EngineTimeouts:
         """Return a copy of the timeouts that is safe with the releases that the peers run.
 

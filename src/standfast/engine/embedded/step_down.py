@@ -5,7 +5,8 @@ not, they take over its services after a wait (lost_nodes.py).
 
 So a node also watches which of its own heartbeats the members acknowledge. If too few acknowledge one within
 `EngineTimeouts.step_down_us`, the node forms a view of its own, loses quorum and stops its services. Nothing may postpone that
-step: neither a pending view change, nor the wait for readmission, nor a peer that is still heard.
+step: neither a pending view change, nor the wait for readmission, nor a peer that is still heard. Nor may a crash of the engine,
+so the manager is told the deadline as soon as the acknowledgements are overdue (engine_outage.py).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from standfast.base.ids import NodeId
+from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer
 from standfast.engine.embedded.membership_lease import latest_time_acked_by_quorum
 
@@ -33,6 +35,7 @@ class StepDownTimer:
         self._members: tuple[NodeId, ...] = ()
         self._acknowledged_us: dict[NodeId, int] = {}
         self._promised_us = 0
+        self._on_time_until_us = 0
         self.next_us: int | None = None
         """The time at which `is_due` must be called next, or None if this node needs no acknowledgements to stay a member."""
 
@@ -54,6 +57,7 @@ class StepDownTimer:
         """Start watching the members of a new view."""
         self._members = tuple(node for node in members if node != self._local)
         self._acknowledged_us = {node: max(self._acknowledged_us.get(node, 0), self._promised_us) for node in self._members}
+        self._on_time_until_us = 0
         self.next_us = now_us if self._members else None
 
     def on_timeouts_changed(self, first_check_us: int) -> None:
@@ -87,6 +91,22 @@ class StepDownTimer:
             # The normal timeout applies again as soon as the peer sends a packet, so check again soon.
             self.next_us = min(self.next_us, now_us + peer.times.probe_us)
         return False
+
+    def deadline_if_overdue_us(self, now_us: int, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int) -> int:
+        """Return when this node must step down unless more acknowledgements arrive, or 0 if they are arriving on time.
+
+        Pings do not extend this deadline, because it is used when no engine is left to send them.
+        """
+        if now_us < self._on_time_until_us:
+            return 0
+        acknowledged_us = {node: self._acknowledged_us[node] for node in self._members if node in votes}
+        latest_us = latest_time_acked_by_quorum(self._local, acknowledged_us, votes, votes_needed)
+        if latest_us is None:
+            return 0
+        self._on_time_until_us = latest_us + times.overdue_ack_age_us
+        if now_us < self._on_time_until_us:
+            return 0
+        return latest_us + times.step_down_us
 
     def _deadline_us(self, peer: Peer) -> int:
         if peer.has_answered_ping:

@@ -1,0 +1,45 @@
+"""The engine crashes on the host that runs a service. Its manager lives on, and must stop the service before a takeover."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from tests.sim.service_rig import QUIET, SETTINGS, Cluster
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("is_one_way", [False, True])
+@pytest.mark.parametrize(
+    ("token_ms", "crash_ms", "restart_ms"),
+    [(0, 0, 950), (0, 200, 950), (0, 300, 950), (0, 360, 950), (0, 360, 5_000), (3_000, 2_900, 1_400), (3_000, 2_900, 9_000)],
+)
+def test_crash_on_a_cut_off_host_does_not_postpone_the_stop(
+    token_ms: int, crash_ms: int, restart_ms: int, is_one_way: bool
+) -> None:
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms))
+    (host,) = cluster.running()
+    for peer in cluster.world.hosts.keys() - {host}:
+        cluster.play(f"cut {host} -> {peer}" if is_one_way else f"cut {host} {peer}")
+    cluster.play(crash_ms)
+
+    cluster.play(f"restart-engine {host} {restart_ms}")
+    for _ in range(800):
+        cluster.play(5)
+        assert len(cluster.running()) <= 1
+
+    assert cluster.running() not in ([], [host])
+
+
+@pytest.mark.parametrize("earlier_cut_ms", [0, 2_000])
+def test_crash_on_a_connected_host_stops_nothing(earlier_cut_ms: int) -> None:
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=3_000))
+    (host,) = cluster.running()
+    cluster.play(f"isolate {host}", earlier_cut_ms, f"rejoin {host}", 1_500)
+
+    cluster.play(f"restart-engine {host} 900")
+    for _ in range(1_000):
+        cluster.play(5)
+        assert cluster.running() == [host]
