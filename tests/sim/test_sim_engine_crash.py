@@ -39,7 +39,20 @@ def test_crash_on_a_connected_host_stops_nothing(earlier_cut_ms: int) -> None:
     (host,) = cluster.running()
     cluster.play(f"isolate {host}", earlier_cut_ms, f"rejoin {host}", 1_500)
 
-    cluster.play(f"restart-engine {host} 900")
+    cluster.play(f"restart-engine {host} 2000")
     for _ in range(1_000):
         cluster.play(5)
         assert cluster.running() == [host]
+
+
+@pytest.mark.parametrize("token_ms", [36, 100, 375, 0, 3_000])
+def test_wait_for_a_new_engine_ends_before_the_takeover_with_any_token(token_ms: int) -> None:
+    cluster = Cluster(1, QUIET, replace(SETTINGS, token_ms=token_ms))
+    (host,) = cluster.running()
+
+    cluster.play(f"isolate {host}", f"restart-engine {host} 60000")
+    for _ in range(1_000):
+        cluster.play(5)
+        assert len(cluster.running()) <= 1
+
+    assert cluster.running() not in ([], [host])

@@ -201,14 +201,17 @@ class NodesDeclaredLost(Struct, frozen=True):
     cut_off: str = ""
 
 
-class StepDownScheduled(Struct, frozen=True):
-    """Event: too few members acknowledge this node's heartbeats, so it must stop its services at `due_us` (CLOCK_MONOTONIC).
+class StepDownTerms(Struct, frozen=True):
+    """Event: when the manager must stop its services if this engine ends, and no new engine reports a view first.
 
-    A `due_us` of 0 cancels that. The engine enforces the time itself, so the manager needs it only if the engine ends first.
-    The event is sent only if the client set `AttachManager.wants_step_down`.
+    - `wait_us` counts from the end of the engine. It is 0 if no other member relies on this node to step down.
+    - `due_us` (CLOCK_MONOTONIC) is the latest time. It is 0 while the members acknowledge this node's heartbeats on time.
+
+    The event is sent when either changes, and only if the client set `AttachManager.wants_step_down`.
     """
 
-    due_us: int
+    wait_us: int = 0
+    due_us: int = 0
 
 
 ClientEvent = (
@@ -222,7 +225,7 @@ ClientEvent = (
     | CongestionChanged
     | EngineReportLogged
     | NodesDeclaredLost
-    | StepDownScheduled
+    | StepDownTerms
 )
 
 # ---- requests from the client to the provider -------------------------------------------------------------------------
@@ -232,7 +235,7 @@ class AttachManager(Struct, frozen=True):
     """Request: register the manager with the engine, which replies with the current view (ViewInstalled).
 
     In that reply, all members count as having just joined. `wants_reports`, `wants_lost` and `wants_step_down` subscribe to the
-    events EngineReportLogged, NodesDeclaredLost and StepDownScheduled. They are optional because a manager of an earlier
+    events EngineReportLogged, NodesDeclaredLost and StepDownTerms. They are optional because a manager of an earlier
     release, which may run briefly during an upgrade, does not know these events.
 
     With `accepts_fewer_confirmations`, the embedded engine omits most MembershipConfirmed events while nothing else happens.

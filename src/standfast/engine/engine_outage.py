@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.engine.engine_contract import ClientEvent, ClientRequest, StepDownScheduled, ViewInstalled
+from standfast.engine.engine_contract import ClientEvent, ClientRequest, StepDownTerms, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.layer_outage import SingleNodeView
 from standfast.engine.view_numbers import encode_view_number_file
@@ -33,9 +33,8 @@ class EngineOutageHandler:
     The grace period starts when the real view is lost, and only a new view ends it. So an engine that keeps crashing before it
     has a view cannot restart the period.
 
-    The other nodes count from the last heartbeat that they heard, which may be long before the engine ended. If the engine had
-    already scheduled a step-down, the grace period therefore ends at that time. A new engine that is connected is allowed more
-    time to form its view, but only if the lost view had no other member that could take over.
+    If other members rely on this node to step down, the engine has said in advance when the period ends (StepDownTerms), and
+    that time is binding. Otherwise the period lasts `grace_ms`, and a new engine that is connected gets more time for its view.
 
     Invariant (`check`): the single-node view exists only after the grace period has started.
     """
@@ -51,8 +50,8 @@ class EngineOutageHandler:
         self._last_view_seq = 0
         self._is_connected = False
         self._may_run_services = False
-        self._had_other_members = False
-        self._step_down_us = 0
+        self._terms = StepDownTerms()
+        self._is_deadline_binding = False
         self._deadline_us: int | None = None
         self._was_extended = False
         self._lone_partition: SingleNodeView | None = None
@@ -73,23 +72,23 @@ class EngineOutageHandler:
     def on_engine_lost(self, now_us: int) -> tuple[SetTimer, ...]:
         """Start or resume the grace period, because the connection to the engine has ended."""
         self._is_connected = False
-        step_down_us, self._step_down_us = self._step_down_us, 0
+        terms, self._terms = self._terms, StepDownTerms()
         if not self._grace_us or not self._may_run_services or self.has_single_node_view:
             return ()
         if self._deadline_us is None:
-            self._deadline_us = now_us + self._grace_us
+            self._deadline_us = now_us + (terms.wait_us or self._grace_us)
+            self._is_deadline_binding = terms.wait_us > 0
             self._was_extended = False
-        if step_down_us:
-            self._deadline_us = min(self._deadline_us, max(now_us, step_down_us))
+        if terms.due_us:
+            self._deadline_us = min(self._deadline_us, max(now_us, terms.due_us))
         return (SetTimer(max(now_us, self._deadline_us), ENGINE_OUTAGE_GRACE_TIMER),)
 
     def on_engine_event(self, event: ClientEvent) -> None:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
         self._is_connected = True
-        if isinstance(event, StepDownScheduled):
-            self._step_down_us = event.due_us
+        if isinstance(event, StepDownTerms):
+            self._terms = event
         elif isinstance(event, ViewInstalled):
-            self._had_other_members = len(event.view.members) > 1
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq
             self._names = dict(event.names)
@@ -100,7 +99,7 @@ class EngineOutageHandler:
         """Install the single-node view if no engine has reported a view by the end of the grace period."""
         if self.has_single_node_view or self._deadline_us is None or now_us < self._deadline_us:
             return ()
-        if self._is_connected and not self._had_other_members:
+        if self._is_connected and not self._is_deadline_binding:
             return ()
         if now_us > self._deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
             self._was_extended = True

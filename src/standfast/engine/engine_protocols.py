@@ -27,7 +27,7 @@ from standfast.engine.engine_contract import (
     MessagesBecameStable,
     NodesDeclaredLost,
     QuorumChanged,
-    StepDownScheduled,
+    StepDownTerms,
     ViewInstalled,
 )
 
@@ -79,7 +79,7 @@ _EVENT_CODEC = message_frames.MessageFrameCodec(
         CongestionChanged,
         EngineReportLogged,
         NodesDeclaredLost,
-        StepDownScheduled,
+        StepDownTerms,
     ),
     FRAME_BYTES_MAX,
 )

@@ -442,7 +442,7 @@ def _build_cib_file_copy(startup: StartupConfig, on_report: Callable[[Report], N
 def _engine_restart_wait_ms(config: ClusterConfig) -> int:
     """Return how long the manager waits for its engine process to come back, or 0 with Corosync or etcd.
 
-    The other nodes wait at least as long before they consider this node lost.
+    The engine overrides this time while other members rely on this node to step down (engine/engine_outage.py).
     """
     return (
         max(ENGINE_RESTART_WAIT_MS_MIN, config.failure_timeout_ms_max, config.tolerated_node_silence_ms)

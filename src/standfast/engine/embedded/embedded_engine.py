@@ -48,7 +48,7 @@ from standfast.engine.engine_contract import (
     MembershipConfirmed,
     Quorum,
     QuorumChanged,
-    StepDownScheduled,
+    StepDownTerms,
     View,
     ViewId,
     ViewInstalled,
@@ -151,7 +151,7 @@ class Engine:
         self._lost = LostNodeTracker()
         self._stall = StallRecovery(self._times)
         self._step_down = StepDownTimer(me.node)
-        self._reported_step_down_us: int | None = None  # None if the manager has not subscribed to StepDownScheduled.
+        self._reported_step_down: StepDownTerms | None = None  # None if the manager has not subscribed to these events.
         self._ignores_quorum = False
         self._timer_us: int | None = None
         self._faults = NetworkFaultMonitor(self._output, self._links)
@@ -317,7 +317,7 @@ class Engine:
             self._resume_after_stall(now_us)
         self._membership.run_timers(now_us, self._output)
         self._step_down_if_due(now_us)
-        self._report_step_down_deadline(now_us)
+        self._report_step_down_terms(now_us)
         self._membership.reserve_view_numbers_ahead(self._output)
         self._ordering.run_timers(now_us, self._output)
         self.on_quorum_changed(self._quorum.on_timer(now_us))
@@ -338,16 +338,17 @@ class Engine:
         """Return True if leaving the membership would not make this node stop any service."""
         return self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave
 
-    def _report_step_down_deadline(self, now_us: int) -> None:
-        """Tell the manager by when it must stop its services if this process ends, if that time has changed."""
-        if self._reported_step_down_us is None:
+    def _report_step_down_terms(self, now_us: int) -> None:
+        """Tell the manager when it must stop its services if this process ends, if that has changed."""
+        if self._reported_step_down is None:
             return
-        due_us = 0
-        if not self._is_step_down_pointless:
-            due_us = self._step_down.deadline_if_overdue_us(now_us, self._times, self._listed.votes, self._votes_needed)
-        if due_us != self._reported_step_down_us:
-            self._reported_step_down_us = due_us
-            self._output.notify_client(StepDownScheduled(due_us))
+        if self._is_step_down_pointless:
+            terms = StepDownTerms()
+        else:
+            terms = self._step_down.terms_for_manager(now_us, self._times, self._listed.votes, self._votes_needed)
+        if terms != self._reported_step_down:
+            self._reported_step_down = terms
+            self._output.notify_client(terms)
 
     def _step_down_if_due(self, now_us: int) -> None:
         """Leave the cluster membership if too few members have recently acknowledged this node's heartbeats.
@@ -568,6 +569,7 @@ class Engine:
         self._report_view_to_manager(self._view)
 
         self._step_down.on_view_installed(now_us, members)
+        self._report_step_down_terms(now_us)
         self._lost.update_missing_nodes(now_us, self._listed.peers, members)
         self._files.on_view_installed(installed.id, members)
         self._ordering.install(now_us, output, installed.id, members)
@@ -628,7 +630,6 @@ class Engine:
     def _on_request(self, now_us: int, request: ClientRequest) -> None:
         match request:
             case AttachManager(_, wants_lost, accepts_fewer_confirmations, wants_step_down):
-                self._reported_step_down_us = 0 if wants_step_down else None
                 self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=accepts_fewer_confirmations)
                 self._client.on_event(now_us, ManagerEvent.ATTACHED)
                 self._output.set_manager_absent(absent=False)
@@ -639,6 +640,8 @@ class Engine:
                     for node in [n for n in self._ordering.absent if n != self._me.node]:
                         self._output.notify_client(ClientAbsent(v.id, 0, node))
                 self._lost.on_manager_attached(self._output, is_wanted=wants_lost)
+                self._reported_step_down = StepDownTerms() if wants_step_down else None
+                self._report_step_down_terms(now_us)
                 self._acknowledgements.confirmed_until_us = 0
                 self._renew_membership_lease(now_us)
             case Broadcast(payload):

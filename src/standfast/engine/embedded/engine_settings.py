@@ -222,6 +222,9 @@ class EngineTimeouts:
     Such a peer may only be stalled, so this time applies instead of `step_down_us`.
     """
 
+    engine_outage_us_max: int = field(init=False)
+    """How long a member's manager keeps its services running after its engine has crashed, while it waits for a new view."""
+
     takeover_us: int = field(init=False)
     """How long the cluster waits before it starts a lost node's services elsewhere.
 
@@ -308,6 +311,7 @@ class EngineTimeouts:
         self._store_derived_timeouts(
             step_down_us=step_down_us,
             frozen_step_down_us=frozen_step_down_us,
+            engine_outage_us_max=min(step_down_us, max(self.bound_us_max, DEFAULT_TOKEN_MS * US_PER_MS)),
             takeover_us=with_drift_margin_us(step_down_us) + SERVICE_STOP_ALLOWANCE_US,
             frozen_takeover_us=frozen_takeover_us,
             fencing_us=fencing_us,
@@ -337,6 +341,7 @@ class EngineTimeouts:
         assert self.bound_us_min <= self.restart_us_max <= self.frozen_us_max
         assert self.frozen_us_max + self.healthy_ack_age_us_max <= self.lease_us
         assert self.bound_us_min + self.healthy_ack_age_us_max < self.step_down_us <= self.frozen_step_down_us
+        assert self.restart_us_max <= self.engine_outage_us_max <= self.step_down_us
         assert with_drift_margin_us(self.step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.takeover_us
         assert with_drift_margin_us(self.frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
         assert self.takeover_us <= self.frozen_takeover_us <= self.fencing_us <= self.fencing_us_max

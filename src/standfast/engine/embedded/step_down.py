@@ -17,6 +17,7 @@ from standfast.base.ids import NodeId
 from standfast.engine.embedded.engine_settings import EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer
 from standfast.engine.embedded.membership_lease import latest_time_acked_by_quorum
+from standfast.engine.engine_contract import StepDownTerms
 
 
 class StepDownTimer:
@@ -92,21 +93,22 @@ class StepDownTimer:
             self.next_us = min(self.next_us, now_us + peer.times.probe_us)
         return False
 
-    def deadline_if_overdue_us(self, now_us: int, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int) -> int:
-        """Return when this node must step down unless more acknowledgements arrive, or 0 if they are arriving on time.
+    def terms_for_manager(
+        self, now_us: int, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int
+    ) -> StepDownTerms:
+        """Return when the manager must stop its services if the engine ends now.
 
-        Pings do not extend this deadline, because it is used when no engine is left to send them.
+        Pings extend nothing here, because no engine would be left to send them.
         """
         if now_us < self._on_time_until_us:
-            return 0
+            return StepDownTerms(times.engine_outage_us_max)
         acknowledged_us = {node: self._acknowledged_us[node] for node in self._members if node in votes}
         latest_us = latest_time_acked_by_quorum(self._local, acknowledged_us, votes, votes_needed)
         if latest_us is None:
-            return 0
+            return StepDownTerms()
         self._on_time_until_us = latest_us + times.overdue_ack_age_us
-        if now_us < self._on_time_until_us:
-            return 0
-        return latest_us + times.step_down_us
+        due_us = 0 if now_us < self._on_time_until_us else latest_us + times.step_down_us
+        return StepDownTerms(times.engine_outage_us_max, due_us)
 
     def _deadline_us(self, peer: Peer) -> int:
         if peer.has_answered_ping:
