@@ -1,4 +1,4 @@
-"""Restart the engine process as its systemd unit would. The address and the services must not move."""
+"""Restart the engine as its systemd unit would. The address and the services must not move, unless the host is cut off."""
 
 from __future__ import annotations
 
@@ -13,9 +13,10 @@ import pytest
 
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.cluster_stacks import Standfast
-from standfast.lab.lab_network import Host, wait_until
+from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.outage_measurements import Rig
 from tests.live.counted_service import CONFIGURE, SERVICE, is_told_running, starts
+from tests.live.live_faults import write_for_three
 
 pytestmark = pytest.mark.live
 
@@ -192,3 +193,33 @@ def test_stopping_manager_exits_only_after_the_unit_of_its_engine(daemons: tuple
     for daemon in ("engine", "manager"):
         stack.start(host, daemon, -15)
     wait_until("all nodes online", stack.is_settled, 60)
+
+
+def runs_service(host: Host) -> bool:
+    return host.run(["/etc/init.d/counted", "status"], check=False).returncode == 0
+
+
+@pytest.mark.timed
+@pytest.mark.thorough
+def test_service_stops_before_the_takeover_if_the_engine_of_a_cut_off_host_dies() -> None:
+    with Lab(["test-node-1", "test-node-2", "test-node-3"]) as lab:
+        stack = Daemons(lab)
+        stack.prepare()
+        write_for_three(lab)
+        holder, *others = lab.hosts.values()
+        for host in lab.hosts.values():
+            conf = host.read(engine_clusters.CONF_PATH).replace("version: 2", "version: 2\n  token: 3000")
+            host.write(engine_clusters.CONF_PATH, conf.encode())
+            host.write("/etc/init.d/counted", SERVICE, 0o755)
+        stack.boot()
+        stack.configure()
+        holder.type(f"{CONFIGURE}; crm configure location first counted inf: {holder.name}")
+        wait_until("the service runs", lambda: is_told_running(holder), 30)
+
+        lab.silence(holder.name)
+        time.sleep(2.5)  # The engine has not declared its peers down yet.
+        assert runs_service(holder)
+        holder.signal_all(signal.SIGKILL, "sf-engine")
+
+        wait_until("another host runs the service", lambda: any(map(runs_service, others)), 30)
+        assert not runs_service(holder)
