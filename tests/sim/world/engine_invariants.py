@@ -4,7 +4,7 @@ Owns: a record of the events that each manager received, and the checks. Does no
 
 - S2: the messages of a view have one order and no gaps.
 - S3: a view has the same members everywhere, view ids grow, and virtual synchrony holds.
-- S4: no two quorate views exist side by side.
+- S4: no two quorate views exist side by side, unless a member of the earlier one has carried the quorum on.
 - The guarantees of the membership confirmation (engine/embedded/membership_lease.py) and of MessagesBecameStable hold.
 - A broadcast is delivered once to each node that stays in a view with its sender, and exactly once to the sender.
 """
@@ -83,6 +83,7 @@ class EngineInvariants:
         self._former: set[tuple[ViewId, tuple[NodeId, ...]]] = set()  # Views that their coordinator forgot when it lost its disk.
         self._commands: dict[ViewId, dict[tuple[tuple[NodeId, ...], int], tuple[NodeId, bytes]]] = {}
         self._newest_seq: dict[NodeId, int] = {}
+        self._newest_quorate_seq: dict[NodeId, int] = {}
         self._levels: dict[ViewId, int] = {}
         self._level_of: dict[NodeId, int] = {}
         self._moves: dict[tuple[ViewId, ViewId], tuple[NodeId, int]] = {}
@@ -116,6 +117,7 @@ class EngineInvariants:
     def disk_replaced(self, node: NodeId) -> None:
         """Forget the views that the node coordinated. With a new disk, its engine may reuse their numbers."""
         self._newest_seq.pop(node, None)
+        self._newest_quorate_seq.pop(node, None)
         self._level_of.pop(node, None)
         self._former |= {(view, members) for view, members in self._members.items() if view.coordinator == node}
         self._forget(self._members, node)
@@ -162,10 +164,10 @@ class EngineInvariants:
             case ViewInstalled(view, quorum):
                 self._installed(host, life, view)
                 self._speaks(host, view)
-                self._counted(life, quorum)
+                self._counted(host, life, quorum)
                 self._no_two_quorate()
             case QuorumChanged(quorum):
-                self._counted(life, quorum)
+                self._counted(host, life, quorum)
                 self._no_two_quorate()
             case BroadcastDelivered(view_id, seq, sender, payload):
                 self._ordered(host, life, view_id, seq, sender, payload)
@@ -275,6 +277,7 @@ class EngineInvariants:
             for node, life in sorted(self.lives.items())
             if life.quorum is not None and life.quorum.quorate and life.view is not None and self._may_act(life, life.quorum)
             if not self._has_slept_through_quorum_change(node, life, life.quorum)
+            if not self._has_just_been_succeeded(node, life.view, life.quorum)
         ]
         for i, (node, view, quorum) in enumerate(quorate):
             for other, beside, _ in quorate[i + 1 :]:
@@ -291,6 +294,23 @@ class EngineInvariants:
             return False
         return self._world.hosts[node].is_paused and life.confirmed_until_us <= self._world.now_us
 
+    def _has_just_been_succeeded(self, node: NodeId, view: View, quorum: Quorum) -> bool:
+        """Return True if a member of `view` has been in a later quorate view, and `node` need not have noticed that yet.
+
+        A new view does not wait for the old lease (docs/protocol.md). With majorities, the two views then share a member. If a
+        minority can be quorate, that member may already have left again. S1 and S17 check that nothing runs twice meanwhile.
+        """
+        if MINORITY_QUORUM_FLAGS.isdisjoint(quorum.flags):
+            return False
+        host = self._world.hosts[node]
+        # A host whose clock stood still during a pause has the rest of its lease afterwards.
+        lease_end_us = self.lives[node].confirmed_until_us
+        if host.resumed_us:
+            lease_end_us = max(lease_end_us, host.resumed_us + self._longest_lease_us(host))
+        if self._world.now_us >= lease_end_us:
+            return False
+        return any(self._newest_quorate_seq.get(member, 0) > view.id.seq for member in view.members)
+
     def _may_act(self, life: EngineLife, quorum: Quorum) -> bool:
         """Return True if a quorate node may still act.
 
@@ -298,10 +318,12 @@ class EngineInvariants:
         """
         return "Qdevice" not in quorum.flags or life.confirmed_until_us > self._world.now_us
 
-    def _counted(self, life: EngineLife, quorum: Quorum) -> None:
+    def _counted(self, host: EngineHost, life: EngineLife, quorum: Quorum) -> None:
         if quorum.quorate and (life.quorum is None or not life.quorum.quorate):
             life.quorate_since_us = self._world.now_us
         life.quorum = quorum
+        if quorum.quorate and life.view is not None:
+            self._newest_quorate_seq[host.id] = life.view.id.seq
 
     def _longest_lease_us(self, host: EngineHost) -> int:
         """Return how much simulated time the host's membership lease may last, allowing for the drift of its clock."""
