@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.sim.service_rig import QUIET, SETTINGS, Cluster
+from tests.sim.world.engine_invariants import InvariantViolated
 
 pytestmark = pytest.mark.slow
 
@@ -25,3 +26,12 @@ def test_last_node_waits_for_a_holder_that_only_its_lost_peer_has_heard(frozen_m
         assert len(cluster.running()) <= 1
 
     assert cluster.running() == [3]
+
+
+def test_checker_finds_two_quorate_partitions_if_the_history_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("standfast.engine.quorum.votequorum.is_quorum_vetoed_by_history", lambda _handovers: False)
+    cluster = Cluster(1, QUIET, replace(SETTINGS, nodes=4, resources="svc", quorum_option="auto_tie_breaker"))
+    cluster.play("cut 1 2", "cut 1 3", "cut 1 4", 4_000)
+
+    with pytest.raises(InvariantViolated, match="beside node"):
+        cluster.play("cut 4 2", "cut 4 3", "mend 1 4", 4_000)
