@@ -225,6 +225,9 @@ class ClusterRun:
         self.world.run(REPAIR_US)
         self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
         people.cleanup(by)
+        # No monitor watches a copy that a lying agent has reported as stopped. Only a new probe finds it, as in Pacemaker.
+        if any(self.world.machines[node].agents.running.get(SERVICE) for node in self.world.invariants.false_confirmations):
+            people.refresh(by)
 
     def _undo_commands(self) -> None:
         """Undo every move, standby, maintenance and stop that the administrator has asked for."""

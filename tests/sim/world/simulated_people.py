@@ -214,6 +214,10 @@ class SimulatedPeople:
         """Simulate `crm resource cleanup`."""
         self.world.machines[node].ask(lambda answer: self.heard("cleanup", answer), "resource.cleanup", {})
 
+    def refresh(self, node: NodeId) -> None:
+        """Simulate `crm resource refresh`."""
+        self.world.machines[node].ask(lambda answer: self.heard("refresh", answer), "resource.cleanup", {"refresh": True})
+
     def rest(self, node: NodeId, timeout_s: int) -> None:
         """Simulate `crm_resource --wait`."""
         self.world.machines[node].ask(lambda answer: self.heard("wait", answer), "wait", {"timeout_s": timeout_s})
