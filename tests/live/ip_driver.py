@@ -27,6 +27,7 @@ from standfast.agents.ip.ip_effects import (
     IpInput,
     MajorityChanged,
     MayHoldAddressesUntil,
+    NetworkChanged,
     PutAddress,
     ReadNetworkState,
     ResetTcpConnections,
@@ -65,6 +66,7 @@ class Driver:
         self.network = KernelNetworkIo(loop, self.give, lambda report: self.say("report", text=report.as_one_line()))
         self.timer: asyncio.TimerHandle | None = None
         self.confirming = True
+        self.without_carrier: set[str] = set()
 
     def say(self, kind: str, **more: Any) -> None:
         sys.stdout.write(json.dumps({"kind": kind, "at": time.monotonic(), **more}) + "\n")
@@ -76,6 +78,11 @@ class Driver:
         self.ips.check(now)
         for effect in effects:
             self.perform(effect)
+        if isinstance(event, NetworkChanged):
+            without_carrier = {link.name for link in event.state.interfaces if not link.carrier}
+            for name in self.without_carrier - without_carrier:
+                self.say("CarrierBack", interface=name)
+            self.without_carrier = without_carrier
 
     def perform(self, effect: IpEffect) -> None:
         if isinstance(effect, KERNEL):

@@ -345,11 +345,12 @@ def test_start_behind_a_blocked_switch_port_outwaits_the_old_holders_lease(lab: 
     b.drive()
     b.wait("Done", run=b.ask("monitor"))
     sh("ip", "-n", switch, "link", "set", "pb", "up")  # The carrier returns, but the port forwards nothing.
-    until(b.is_link_up)
+    b.wait("CarrierBack", interface="eth0")
 
     a.signal(signal.SIGSTOP)
 
-    assert b.start()["rc"] == 0
+    done = b.start()
+    assert done["rc"] == 0, done["reason"]
     assert a.addresses() == []
 
 
