@@ -220,7 +220,7 @@ class ProbeRound:
 
     @property
     def _lease_expiry_us(self) -> int:
-        """Return how long another host's kernel may keep the address after its last renewal, not counting a grace."""
+        """Return how long another host's kernel may keep the address after its last renewal, with the default `token`."""
         return self.lease_us + PEER_LEASE_EXPIRY_MARGIN_US
 
     def _is_ping_reply_overdue(self, now_us: int) -> bool:

@@ -335,7 +335,7 @@ class Engine:
 
     @property
     def _is_step_down_pointless(self) -> bool:
-        """Return True if leaving the membership would not make this node stop any service."""
+        """Return True if this node would keep its services without its peers, or is already leaving the cluster."""
         return self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave
 
     def _report_step_down_terms(self, now_us: int) -> None:

@@ -325,7 +325,7 @@ class EngineTimeouts:
 
     @property
     def overdue_ack_age_us(self) -> int:
-        """Return the age of the last acknowledged heartbeat at which the next acknowledgement is clearly missing."""
+        """Return how old the last acknowledged heartbeat may get before the next acknowledgement counts as overdue."""
         return self.healthy_ack_age_us_max + self.heartbeat_us // 2
 
     def adjusted_for_peer_releases(self, *, has_old_peers: bool) -> EngineTimeouts:
