@@ -18,6 +18,7 @@ QUORUM_SEEDS = 300
 TOKEN_SEEDS = 150
 MAINTENANCE_SEEDS = 200
 WRITE_CRASH_SEEDS = 200
+HUNG_MANAGER_SEEDS = 200
 EARLY_TAKEOVER_SEEDS = 500
 """Each of these is the number of seeds in 1,000 that get the variation."""
 
@@ -30,6 +31,8 @@ QUORUM_OPTIONS = (
     "expected_votes_tracking",
 )
 LONG_TOKENS_MS = (3_000, 10_000)
+HUNG_MANAGER_MS = 40_000
+"""Longer than the 30 s after which the other nodes stop waiting for a manager that does not answer."""
 ADDRESS_COMMANDS = ("move", "role", "stranger", "add-address", "delete-address")
 
 
@@ -42,6 +45,7 @@ def choose_varied_plan(seed: int) -> RunPlan:
         _with_early_takeover,
         _with_maintenance,
         _with_write_crashes,
+        _with_hung_manager,
     ):
         plan = vary(plan)
     return replace(plan, faults=tuple(sorted(plan.faults, key=lambda fault: fault.at_ms)))
@@ -116,3 +120,15 @@ def _with_write_crashes(plan: RunPlan) -> RunPlan:
         faults.append(Fault(at_ms + 1, f"{chance.choice(('mark', 'contest', 'kill-engine'))} {node}"))
         at_ms += 2_000 + chance.below(12_000)
     return replace(plan, faults=(*plan.faults, *faults))
+
+
+def _with_hung_manager(plan: RunPlan) -> RunPlan:
+    """Pause one manager until the other nodes carry on without it, if the run is long enough for that."""
+    chance = SeededRandom(plan.seed, "hung manager")
+    latest_ms = plan.safety_ms - HUNG_MANAGER_MS
+    if latest_ms <= CONFIGURED_MS or not chance.happens(HUNG_MANAGER_SEEDS):
+        return plan
+    node = chance.between(1, plan.settings.nodes)
+    at_ms = chance.between(CONFIGURED_MS, latest_ms)
+    pause = Fault(at_ms, f"pause {node} manager", at_ms + HUNG_MANAGER_MS, f"resume {node}")
+    return replace(plan, faults=(*plan.faults, pause))
