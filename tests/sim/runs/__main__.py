@@ -6,6 +6,7 @@
 ./run sim --seed 31 --shrink              leave out what a failure does not need; prints the plan that is left
 ./run sim --play FILE [--timeline OUT.html]  a plan from a file (--timeline with --seed works too)
 ./run sim --seeds 1000 --situations       fails when a situation that must be reached was not
+./run sim --seeds 3000 --tally FILE       the same command continues an interrupted run
 ./run sim --pauses 100 [--tally FILE]     that many hours of pauses of up to a second, in 5 % loss and 50 ms jitter
 ./run sim --crashes 5 [--nodes 64]        power lost at one of many: until all others have the view (two minutes each)
 ./run sim --seed 31 --seeds 1 --basic     without the variations of resources, quorum options, token and maintenance
@@ -23,11 +24,10 @@ import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import field, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_S
 from tests.sim.runs import engine_run, exhaustive_search
 from tests.sim.runs.choose_configuration import choose_varied_plan
@@ -38,6 +38,7 @@ from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.reached_situations import REQUIRED, missing
 from tests.sim.runs.run_plan import RunPlan, read
 from tests.sim.runs.run_report import cluster_sentence, engine_sentence
+from tests.sim.runs.seed_tally import SeedResult, SeedTally
 from tests.sim.runs.shrink_failure import shrink
 from tests.sim.runs.timeline_drawing import TimelineDrawing
 
@@ -46,27 +47,13 @@ SEEDS_PER_PROGRESS_LINE = 250
 """A long run reports its progress after this many seeds, which is every few minutes."""
 
 
-@dataclass(slots=True)
-class Result:
-    """The result of one seed, as a worker process returns it."""
-
-    seed: int
-    failure: str
-    text: str
-    simulated_us: int
-    faults: int
-    cpu_s: float
-    nodes: int = 0
-    situations: dict[str, int] = field(default_factory=dict)
-
-
-def run_engine(seed: int) -> Result:
+def run_engine(seed: int) -> SeedResult:
     """Run one seed that simulates only the engines."""
     begun_s = time.process_time()
     gc.collect()  # Free the previous seed's world.
     outcome = engine_run.run(seed)
     cpu_s = time.process_time() - begun_s
-    return Result(seed, outcome.failure, engine_sentence(outcome), outcome.simulated_us, outcome.faults, cpu_s)
+    return SeedResult(seed, outcome.failure, engine_sentence(outcome), outcome.simulated_us, outcome.faults, cpu_s)
 
 
 def settle() -> None:
@@ -82,7 +69,7 @@ def plan_of(seed: int, *, is_basic: bool) -> RunPlan:
     return choose_plan(seed) if is_basic else choose_varied_plan(seed)
 
 
-def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: bool = False) -> Result:
+def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: bool = False) -> SeedResult:
     """Run one seed that simulates whole nodes."""
     begun_s = time.process_time()
     gc.collect()  # Free the previous seed's world.
@@ -90,7 +77,7 @@ def run_cluster(seed: int, *, is_basic: bool, every_change: bool, is_traced: boo
     run.world.plans.after_every_change, run.world.is_traced = every_change, is_traced
     outcome = run.play()
     cpu_s = time.process_time() - begun_s
-    return Result(
+    return SeedResult(
         seed,
         outcome.failure,
         cluster_sentence(outcome),
@@ -108,11 +95,23 @@ def say(text: str) -> None:
     sys.stdout.flush()
 
 
-def results(options: argparse.Namespace) -> Iterator[Result]:
-    """Run the selected seeds, in parallel if possible, and yield their results in the order of the seeds."""
+def results(options: argparse.Namespace) -> Iterator[SeedResult]:
+    """Yield the result of each selected seed. Seeds that the tally already has come first, and are not played again."""
     seeds: Sequence[int] = range(options.seed, options.seed + options.seeds)
     if options.nodes and not options.engine:
         seeds = [seed for seed in seeds if choose_plan(seed).settings.nodes == options.nodes]
+    tally = SeedTally(options.tally, f"engine={options.engine} basic={options.basic} every-change={options.every_change}")
+    earlier = [tally.earlier_results[seed] for seed in seeds if seed in tally.earlier_results]
+    if earlier:
+        say(f"continuing after {len(earlier)} seeds from {options.tally}; the seconds below do not include them")
+    yield from earlier
+    for result in play_seeds(options, [seed for seed in seeds if seed not in tally.earlier_results]):
+        tally.record(result)
+        yield result
+
+
+def play_seeds(options: argparse.Namespace, seeds: Sequence[int]) -> Iterator[SeedResult]:
+    """Play the seeds, in parallel if possible, and yield their results in the order of the seeds."""
     work = (
         run_engine
         if options.engine
@@ -269,7 +268,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--timeline", "--lanes", metavar="FILE", help="with one seed or --play: draw it as HTML")
     parser.add_argument("--play", metavar="FILE", help="play the plan in a file")
     parser.add_argument("--pauses", type=int, default=0, metavar="HOURS", help="pauses alone: see above")
-    parser.add_argument("--tally", type=Path, metavar="FILE", help="with --pauses or --exhaustive: continue from this file")
+    parser.add_argument("--tally", type=Path, metavar="FILE", help="record the progress in this file, and continue from it")
     parser.add_argument("--crashes", type=int, default=0, metavar="RUNS", help="one of many nodes dies, engines alone")
     help_nodes = "of these seeds only those whose cluster has so many; with --crashes: how many (default 64)"
     parser.add_argument("--nodes", type=int, default=0, help=help_nodes)
@@ -294,7 +293,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         return one(options, read(text))
     if options.log or options.shrink or options.timeline:
         return one(options, plan_of(options.seed, is_basic=options.basic))
-    return many(options)
+    try:
+        return many(options)
+    except BadTally as bad:
+        say(str(bad))
+        return 2
 
 
 if __name__ == "__main__":

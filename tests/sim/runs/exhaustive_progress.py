@@ -20,7 +20,7 @@ PROGRESS_INTERVAL_S = 60
 
 
 class BadTally(Exception):
-    """The file is not a tally of the exhaustive search, or cannot be used."""
+    """The file is not a tally of this kind of run, or cannot be used."""
 
 
 class Tally:
