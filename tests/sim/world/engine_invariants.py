@@ -7,6 +7,7 @@ Owns: a record of the events that each manager received, and the checks. Does no
 - S4: no two quorate views exist side by side, unless a member of the earlier one has carried the quorum on.
 - The guarantees of the membership confirmation (engine/embedded/membership_lease.py) and of MessagesBecameStable hold.
 - A broadcast is delivered once to each node that stays in a view with its sender, and exactly once to the sender.
+- An engine that has just started declares no node lost, unless that node has left gracefully.
 """
 
 from __future__ import annotations
@@ -18,12 +19,14 @@ from typing import Any
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL
+from standfast.engine.embedded.engine_settings import SILENCE_BEFORE_FENCING_US_MIN
 from standfast.engine.engine_contract import (
     BroadcastDelivered,
     ClientAbsent,
     ClientEvent,
     MembershipConfirmed,
     MessagesBecameStable,
+    NodesDeclaredLost,
     Quorum,
     QuorumChanged,
     View,
@@ -56,6 +59,7 @@ class EngineLife:
     manager that attached late has missed.
     """
 
+    started_us: int
     view: View | None = None
     quorum: Quorum | None = None
     seq: int | None = None
@@ -67,6 +71,7 @@ class EngineLife:
     together_us: int = 0
     proven_us: int = 0
     was_last_pause_long: bool = False
+    lost: tuple[NodeId, ...] = ()
     apart: dict[NodeId, int] = field(default_factory=dict)
     seen: dict[bytes, int] = field(default_factory=dict)
     newest: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
@@ -97,7 +102,7 @@ class EngineInvariants:
 
     def started(self, host: EngineHost) -> None:
         """Record that a new incarnation of the engine has started."""
-        self.lives[host.id] = EngineLife()
+        self.lives[host.id] = EngineLife(self._world.now_us)
 
     def ended(self, host: EngineHost) -> None:
         """Forget the incarnation that has ended."""
@@ -179,6 +184,18 @@ class EngineInvariants:
                 self._stable(host, life, view_id, seq)
             case MembershipConfirmed(until_us):
                 self._on_confirmation(host, life, host.to_simulation_time_us(until_us))
+            case NodesDeclaredLost(nodes):
+                self._on_nodes_lost(host, life, nodes)
+
+    def _on_nodes_lost(self, host: EngineHost, life: EngineLife, nodes: tuple[NodeId, ...]) -> None:
+        """Check that the engine has listened for long enough to know that the nodes are silent."""
+        assert host.engine is not None
+        silent = [node for node in nodes if node not in life.lost and node not in host.engine._lost._left]
+        life.lost = nodes
+        age_us = self._world.now_us - life.started_us
+        drift_us = age_us * DRIFT_PPM_MAX // 1_000_000
+        has_waited = age_us + drift_us >= SILENCE_BEFORE_FENCING_US_MIN
+        self._must(has_waited or not silent, host, f"{silent} may be fenced only {age_us} us after the engine's start")
 
     # ---- S14 ------------------------------------------------------------------------------------------------------
 

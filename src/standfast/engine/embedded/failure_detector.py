@@ -285,11 +285,7 @@ class FailureDetector:
         """
         self._raise_timeouts_after_stall(now_us, stall_us)
         for p in self.peers.values():
-            if p.has_answered_ping:
-                # Move both times, so that the answer still counts as later than the last packet from the peer.
-                p.ping_answered_us = min(now_us, p.ping_answered_us + stall_us)
-            p.heard_us = min(now_us, p.heard_us + stall_us)
-            p.hold_down.since_us = min(now_us, p.hold_down.since_us + stall_us)
+            p.compensate_for_local_stall(now_us, stall_us)
 
     def reprobe_peers(self, now_us: int) -> None:
         """Probe every peer that is not down, and restart its timeout.
@@ -547,6 +543,7 @@ class Peer:
     has_left: bool = False
     """True if the peer has left gracefully and has not been heard since."""
     heard_us: int = 0
+    """When the last packet from the peer arrived, or 0 if none has arrived since this engine started."""
     admitted_us: int = 0
     lost_us: int | None = None
     losses: int = 0
@@ -738,6 +735,16 @@ class Peer:
                 self.on_event(now_us, PeerEvent.SILENT)
         elif silent_us >= self.times.suspect_us:
             self.on_event(now_us, PeerEvent.LATE)
+
+    def compensate_for_local_stall(self, now_us: int, stall_us: int) -> None:
+        """Exclude `stall_us`, the time for which this process was stalled, from the peer's silence."""
+        if not self.heard_us:
+            return  # Any other value would say that the peer has been silent since this host booted.
+        if self.has_answered_ping:
+            # Move both times, so that the answer still counts as later than the last packet from the peer.
+            self.ping_answered_us = min(now_us, self.ping_answered_us + stall_us)
+        self.heard_us = min(now_us, self.heard_us + stall_us)
+        self.hold_down.since_us = min(now_us, self.hold_down.since_us + stall_us)
 
     def clear_timed_out_state(self) -> None:
         """Forget that the peer was lost through a timeout. This is called if the cause was this host's own loss of carrier."""

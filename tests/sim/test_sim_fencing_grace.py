@@ -1,0 +1,27 @@
+"""Tests that a lost node gets its time to return, even if the node that would fence it has not seen it disappear."""
+
+from __future__ import annotations
+
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+
+WITH_FENCING = ClusterSettings(nodes=3, resources="svc", fencing=True)
+
+
+def restart_and_stall_beside_a_frozen_node() -> Cluster:
+    """Return a cluster in which n1 has started and then stalled, without ever having heard the frozen n3."""
+    cluster = Cluster(1, QUIET, WITH_FENCING)
+    cluster.play("stop 1", 5_000, "freeze 3", 200, "start 1", 500, "stall 1 200", 1_500)
+    return cluster
+
+
+def test_stall_after_a_start_does_not_shorten_the_wait_before_fencing() -> None:
+    cluster = restart_and_stall_beside_a_frozen_node()
+    cluster.play("thaw 3", 5_000)
+    assert not cluster.world.switch.fenced
+
+
+def test_node_that_stays_frozen_is_fenced_by_a_node_that_never_heard_it() -> None:
+    cluster = restart_and_stall_beside_a_frozen_node()
+    cluster.play(5_000)
+    assert cluster.world.switch.fenced == {3: 1}
