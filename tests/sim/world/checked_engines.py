@@ -158,6 +158,7 @@ class CheckedEngines(EngineWorld):
     def _perform_effects(self, host: EngineHost, effects: tuple[EngineEffect, ...], event: EngineInput | None) -> None:
         if self.is_traced:
             self._hash(host, event, effects)
+        self.checks.record_leaving_peers(host)
         for effect in effects:
             if self.power_fails_after and self._fails_now(host):
                 self.kill(host.id, power=True)

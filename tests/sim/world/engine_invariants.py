@@ -72,6 +72,7 @@ class EngineLife:
     proven_us: int = 0
     was_last_pause_long: bool = False
     lost: tuple[NodeId, ...] = ()
+    seen_leaving: set[NodeId] = field(default_factory=set)
     apart: dict[NodeId, int] = field(default_factory=dict)
     seen: dict[bytes, int] = field(default_factory=dict)
     newest: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
@@ -156,6 +157,15 @@ class EngineInvariants:
         life.view = life.seq = None
         life.waiting.clear()
 
+    def record_leaving_peers(self, host: EngineHost) -> None:
+        """Record the peers that the engine has seen leave gracefully.
+
+        An engine that awaits the third vote withholds its events. It may have forgotten a leave by the time it reports it.
+        """
+        life = self.lives.get(host.id)
+        if life is not None and host.engine is not None:
+            life.seen_leaving.update(host.engine._lost._left)
+
     def stepped(self, host: EngineHost, effects: tuple[EngineEffect, ...]) -> None:
         """Check the engine's internal invariants. Only some steps are checked, because a check costs as much as a step."""
         self._steps += 1
@@ -189,8 +199,7 @@ class EngineInvariants:
 
     def _on_nodes_lost(self, host: EngineHost, life: EngineLife, nodes: tuple[NodeId, ...]) -> None:
         """Check that the engine has listened for long enough to know that the nodes are silent."""
-        assert host.engine is not None
-        silent = [node for node in nodes if node not in life.lost and node not in host.engine._lost._left]
+        silent = [node for node in nodes if node not in life.lost and node not in life.seen_leaving]
         life.lost = nodes
         age_us = self._world.now_us - life.started_us
         drift_us = age_us * DRIFT_PPM_MAX // 1_000_000
