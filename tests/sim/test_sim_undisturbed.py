@@ -9,6 +9,7 @@ from standfast.sim.cluster.network_segment import SWITCH_KINDS
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.undisturbed_holder import AWAY, CUTS, STOOD_MS, STOOD_STILL, UPGRADED_MS, UndisturbedHolder
+from tests.sim.service_rig import QUIET, Cluster
 from tests.sim.world.checked_cluster import CheckedCluster, ClusterSettings
 from tests.sim.world.faulty_agents import DATABASE, AgentBehaviour
 from tests.sim.world.simulated_people import SERVICE
@@ -56,6 +57,18 @@ def test_standby_whose_link_just_came_back_can_take_over_the_address(lan: str) -
     judge = settled(2, lan=lan)
     judge.host_returns(("carrier {} off", "carrier {} on"), 2_500)
     judge.holder_returns(STOOD_STILL[1], STOOD_MS[0])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("token_ms", [0, 3_000, 10_000])
+def test_exclusive_address_leaves_a_paused_coordinator_whatever_the_token(token_ms: int) -> None:
+    settings = ClusterSettings(nodes=2, qnetd=True, resources="vip+svc", cloud="exclusive", token_ms=token_ms)
+    world = Cluster(1, QUIET, settings, ready_ms=20_000).world
+    assert world.invariants.counts.holders == [1]
+
+    UndisturbedHolder(world, FaultCommands(world), tuple(world.hosts)).holder_returns(STOOD_STILL[1], STOOD_MS[0])
+
+    assert world.invariants.counts.holders == [2]
 
 
 @pytest.mark.parametrize("policy", ["freeze", "ignore"])

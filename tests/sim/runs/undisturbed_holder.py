@@ -138,9 +138,9 @@ class UndisturbedHolder:
         if settings.nodes == 2 and settings.quorum.auto_tie_breaker:
             winner = 2 if settings.quorum.auto_tie_breaker_node == "highest" else 1
             takes_over = takes_over or stood != winner
-        away_ms += 2 * settings.token_ms  # A paused host is declared down after the token, and is then waited for.
         if settings.cloud == "exclusive":  # A new coordinator first reads the cloud, at one call per second.
             away_ms = max(away_ms, *STOOD_MS)
+        away_ms += 2 * settings.token_ms  # A paused host is declared down after the token, and is then waited for.
         begin, end = away
         self._commands.do(begin.format(stood))
         world.run(away_ms * 1000)
