@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from standfast.base.ids import US_PER_MS
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
@@ -62,3 +63,32 @@ FENCED_HOST_RETURNS_WITH_A_STOP = """\
 def test_administrator_undoes_a_stop_that_a_fenced_host_brings_back_after_the_tidying() -> None:
     """Found by seed 9523470. The merge is right to keep the stop, so the missing address is no fault of the cluster."""
     assert ClusterRun(read(FENCED_HOST_RETURNS_WITH_A_STOP)).play().failure == ""
+
+
+DEAF_HOLDER_MISSES_THE_END_OF_MAINTENANCE = """\
+> cluster seed=1 nodes=3
+> at 5000ms maintenance 1 cluster true
+> core 2 3
+> broken cut 2 -> 1
+> broken cut 3 -> 1
+> safety 7000ms
+"""
+
+
+@pytest.mark.slow
+def test_deaf_holder_that_missed_the_end_of_maintenance_shares_the_address_only_until_it_hears_again() -> None:
+    """Without fencing, the others cannot tell such a holder from a dead host (docs/failover-ip.md, "Maintenance")."""
+    run = ClusterRun(read(DEAF_HOLDER_MISSES_THE_END_OF_MAINTENANCE))
+    holder_counts = []
+
+    def mend_the_cuts() -> None:
+        holder_counts.append(len(run.world.invariants.counts.holders))
+        run.commands.do("mend 2 1")
+        run.commands.do("mend 3 1")
+        run.world.run(1_500 * US_PER_MS)
+        holder_counts.append(len(run.world.invariants.counts.holders))
+
+    run._stop = mend_the_cuts
+
+    assert run.play().failure == ""
+    assert holder_counts == [2, 1]

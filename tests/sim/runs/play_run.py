@@ -322,7 +322,8 @@ class ClusterRun:
             return why
         for client in world.segment.clients.values() if world.settings.has("vip") else ():
             there = world.segment.answering_nodes(client.id, ADDRESS)
-            if len(there) != 1 and not (there and world.goes_on_alone):
+            may_overlap = world.goes_on_alone or world.invariants.is_overlap_left_from_maintenance(client.id)
+            if not there or (len(there) > 1 and not may_overlap):
                 return f"L2: client {client.id - 99} is answered by {', '.join(f'n{n}' for n in there) or 'nobody'}"
             for holder in there:
                 if world.segment.announced.get((ADDRESS, holder), -1) < world.machines[holder].kernel.held[ADDRESS].since_us:

@@ -210,6 +210,11 @@ class ClusterInvariants:
                 world.say(NodeId(0), f"two answer client {key[0]}: n{key[1]} n{key[2]}")
             self._judge(key)
 
+    def is_overlap_left_from_maintenance(self, client: int) -> bool:
+        """Return True if several hosts answer `client`, only because a holder that is cut off missed the end of maintenance."""
+        overlaps = [over for key, over in self.overlaps.items() if key[0] == client]
+        return bool(overlaps) and all(over.has_missed_end_of_maintenance and over.until_us == FOR_EVER_US for over in overlaps)
+
     def _judge(self, key: tuple[int, NodeId, NodeId]) -> None:
         over = self.overlaps.get(key)
         if over is None:
