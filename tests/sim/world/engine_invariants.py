@@ -71,7 +71,6 @@ class EngineLife:
     together_us: int = 0
     proven_us: int = 0
     was_last_pause_long: bool = False
-    lost: tuple[NodeId, ...] = ()
     seen_leaving: set[NodeId] = field(default_factory=set)
     apart: dict[NodeId, int] = field(default_factory=dict)
     seen: dict[bytes, int] = field(default_factory=dict)
@@ -199,8 +198,7 @@ class EngineInvariants:
 
     def _on_nodes_lost(self, host: EngineHost, life: EngineLife, nodes: tuple[NodeId, ...]) -> None:
         """Check that the engine has listened for long enough to know that the nodes are silent."""
-        silent = [node for node in nodes if node not in life.lost and node not in life.seen_leaving]
-        life.lost = nodes
+        silent = [node for node in nodes if node not in life.seen_leaving]
         age_us = self._world.now_us - life.started_us
         drift_us = age_us * DRIFT_PPM_MAX // 1_000_000
         has_waited = age_us + drift_us >= SILENCE_BEFORE_FENCING_US_MIN
