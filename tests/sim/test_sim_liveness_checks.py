@@ -92,3 +92,12 @@ def test_deaf_holder_that_missed_the_end_of_maintenance_shares_the_address_only_
 
     assert run.play().failure == ""
     assert holder_counts == [2, 1]
+
+
+@pytest.mark.slow
+def test_with_fencing_a_deaf_holder_that_missed_the_end_of_maintenance_never_shares_the_address() -> None:
+    run = ClusterRun(read(DEAF_HOLDER_MISSES_THE_END_OF_MAINTENANCE.replace("nodes=3", "nodes=3 fencing=yes")))
+
+    assert run.play().failure == ""
+    assert 1 in run.world.switch.fenced
+    assert run.world.invariants.counts.overlaps == 0

@@ -236,7 +236,8 @@ class ClusterInvariants:
         world, since_us = self._world, over.since_us
         until_us = since_us
         # With fencing, no node takes over before the holder is fenced, unless the device has reported a false success.
-        alone = world.goes_on_alone and (not world.settings.fencing or world.switch.has_confirmed_falsely)
+        may_be_unfenced = not world.settings.fencing or world.switch.has_confirmed_falsely
+        alone = world.goes_on_alone and may_be_unfenced
         # A node that may act alone takes over whichever nodes it cannot see, and the last holder may be one of them.
         pairs = [pair for pair in self._pairs if (a in pair or b in pair if alone else pair == (a, b))]
         is_deaf = any(world.segment.is_cut_between(*pair) for pair in pairs)
@@ -249,7 +250,7 @@ class ClusterInvariants:
 
         # A holder whose address has no lease keeps it while it is cut off. Its peers cannot tell it from a dead host.
         over.has_missed_end_of_maintenance |= deaf_us > since_us - REMEMBERED_US and self._has_missed_end_of_maintenance(a, b)
-        may_serve_apart = alone or over.has_missed_end_of_maintenance
+        may_serve_apart = alone or (over.has_missed_end_of_maintenance and may_be_unfenced)
         if may_serve_apart and is_deaf:
             return FOR_EVER_US
         if may_serve_apart:
