@@ -65,6 +65,8 @@ class EngineLife:
     seq: int | None = None
     is_attaching: bool = False
     confirmed_until_us: int = 0
+    confirmed_until_host_us: int = 0
+    """The same time on the host's clock. If that clock runs fast, two of its microseconds can fall into one simulated one."""
     confirmed_since_us: int = 0
     lease_terms_us: tuple[int, int] = (0, 0)
     quorate_since_us: int = 0
@@ -192,7 +194,7 @@ class EngineInvariants:
             case MessagesBecameStable(view_id, seq):
                 self._stable(host, life, view_id, seq)
             case MembershipConfirmed(until_us):
-                self._on_confirmation(host, life, host.to_simulation_time_us(until_us))
+                self._on_confirmation(host, life, until_us)
             case NodesDeclaredLost(nodes):
                 self._on_nodes_lost(host, life, nodes)
 
@@ -245,6 +247,7 @@ class EngineInvariants:
         life.seq = None if life.is_attaching else 0
         life.is_attaching = False
         life.confirmed_until_us = 0
+        life.confirmed_until_host_us = 0
 
     def _together(self, host: EngineHost, life: EngineLife, old: View, new: View) -> None:
         """Check that nodes that move from one view to the same next view delivered equally many messages.
@@ -356,18 +359,20 @@ class EngineInvariants:
             return times.lease_us + times.lease_us * DRIFT_PPM_MAX // 1_000_000
         return times.lease_us
 
-    def _on_confirmation(self, host: EngineHost, life: EngineLife, until_us: int) -> None:
+    def _on_confirmation(self, host: EngineHost, life: EngineLife, until_host_us: int) -> None:
         world = self._world
         now_us = world.now_us
+        until_us = host.to_simulation_time_us(until_host_us)
         times = world.times if host.engine is None else host.engine.times
         lease_us = self._longest_lease_us(host)
         self._must(now_us < until_us <= now_us + lease_us, host, f"confirmation until {until_us} at {now_us}")
         is_same_lease = life.lease_terms_us == (times.lease_us, times.grace_us)  # A changed lease is confirmed anew.
         life.lease_terms_us = times.lease_us, times.grace_us
-        self._must(until_us > life.confirmed_until_us or not is_same_lease, host, "a confirmation that goes back")
+        self._must(until_host_us > life.confirmed_until_host_us or not is_same_lease, host, "a confirmation that goes back")
         if now_us > life.confirmed_until_us:
             life.confirmed_since_us = now_us
         life.confirmed_until_us = until_us
+        life.confirmed_until_host_us = until_host_us
         self._must(life.view is not None, host, "a confirmation without a view")
         assert life.view is not None
         # A survivor that was paused only briefly keeps confirming itself: see StallRecovery.peers_may_notice_stall.
