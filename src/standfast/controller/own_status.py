@@ -192,7 +192,8 @@ class OwnAttributeBackup:
     The score of a resource that is promoted here is restored anyway (`restore_promotion_scores`). An isolated former primary
     keeps lowering that score until it is demoted.
 
-    Invariant: the saved attributes come from the last CIB that contained this node's own state.
+    Invariant: the saved attributes come from the last CIB that contained this node's own state. They also include those
+    that this node is still writing back.
     """
 
     def __init__(self, node: NodeId, name: str, operations: LocalOperationHistory) -> None:
@@ -200,6 +201,8 @@ class OwnAttributeBackup:
         self._name = name
         self._operations = operations
         self._saved: Mapping[str, str] = {}
+        self._being_restored: Mapping[str, str] = {}
+        """The attributes that this node has sent again after a late join. A view change can discard that message."""
         self._is_written = False
         self._reported: dict[str, str] | None = None
         """A backup of this node's attributes while its join message (ManagerPresent) is in transit, and otherwise None.
@@ -251,8 +254,14 @@ class OwnAttributeBackup:
                     lost[key] = value
         self._is_written = True
         self._reported = None
-        self._saved = there | lost
+        self._being_restored = lost
+        self._refresh_backup(root)
         return self._operations_to_set_attributes(lost)
+
+    def _refresh_backup(self, root: Element) -> None:
+        there = cib_queries.transient_attributes(root, self._node)
+        self._being_restored = {key: value for key, value in self._being_restored.items() if key not in there}
+        self._saved = {**there, **self._being_restored}
 
     def has_change_marked_this_node_offline(self, root: Element, change: bytes) -> bool:
         """Return True if the CIB no longer shows this node as online after `change`, as after `cibadmin --replace -o status`.
@@ -264,13 +273,13 @@ class OwnAttributeBackup:
         if self._node not in cib_queries.online_nodes(root):
             return True
         if b"transient_attributes" in change:
-            self._saved = cib_queries.transient_attributes(root, self._node)
+            self._refresh_backup(root)
         return False
 
     def save(self, root: Element) -> None:
         """Back up this node's attributes before a CIB synchronization, which may replace the local CIB with another member's."""
         if self._is_written and self._node in cib_queries.online_nodes(root):
-            self._saved = cib_queries.transient_attributes(root, self._node)
+            self._refresh_backup(root)
         elif self._reported is not None:
             self._saved = {**self._reported, **self._saved}
         self._is_written = False
