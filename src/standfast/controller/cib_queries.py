@@ -176,11 +176,15 @@ def unmanaged_resources(root: Element, node: NodeId) -> tuple[str, ...]:
     Settings that depend on a rule are ignored. Maintenance set with `crm_attribute -l reboot` is ignored too: it ends when the
     node leaves, and other nodes then start the resources.
     """
-    own = root.find(f"configuration/nodes/node[@id='{node}']")
-    is_off = own is not None and cib_values.is_true(element_lookup.nvpair_value(own, "maintenance") or "")
-    all_of_them = is_off or option_value(root, "maintenance-mode") == "true"
+    all_of_them = is_node_in_maintenance(root, node) or option_value(root, "maintenance-mode") == "true"
     found = root.iterfind("configuration/resources//primitive")
     return tuple(each.get("id", "") for each in found if all_of_them or not _is_managed(each))
+
+
+def is_node_in_maintenance(root: Element, node: NodeId) -> bool:
+    """Return True if the node's permanent attribute `maintenance` is set."""
+    own = root.find(f"configuration/nodes/node[@id='{node}']")
+    return own is not None and cib_values.is_true(element_lookup.nvpair_value(own, "maintenance") or "")
 
 
 def _is_managed(primitive: Element) -> bool:

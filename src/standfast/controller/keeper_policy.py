@@ -66,6 +66,14 @@ def address_keeper_settings(root: Element) -> KeeperClusterSettings:
     return KeeperClusterSettings(cib_queries.may_keep_resources_without_quorum(root), unmanaged, groups)
 
 
+def resources_in_node_maintenance_only(root: Element, node: NodeId) -> tuple[str, ...]:
+    """Return the ids of the resources that are unmanaged on `node` only because that node is in maintenance."""
+    if not cib_queries.is_node_in_maintenance(root, node):
+        return ()
+    everywhere = set(cib_queries.unmanaged_resources(root, _NO_NODE))
+    return tuple(name for name in cib_queries.unmanaged_resources(root, node) if name not in everywhere)
+
+
 def _colocated_addresses(root: Element, addresses: dict[str, Element]) -> tuple[tuple[str, ...], ...]:
     """Return the sets of failover IPs that groups and mandatory colocations tie to one node, directly or indirectly."""
     ties = [

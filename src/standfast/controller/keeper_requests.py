@@ -35,7 +35,9 @@ from standfast.cib import element_lookup
 from standfast.cib.document_choice import Configuration, configuration_epochs
 from standfast.controller.cib_queries import unmanaged_resources
 from standfast.controller.controller import Controller
+from standfast.controller.keeper_policy import resources_in_node_maintenance_only
 from standfast.controller.node_effects import KeeperConnected, ToKeeper
+from standfast.controller.unwatched_addresses import UnwatchedAddresses
 from standfast.openstack import wanted_addresses
 from standfast.openstack.openstack_effects import AddressMoved
 
@@ -56,6 +58,7 @@ class KeeperRequestTracker:
         self._policy = KeeperClusterSettings(is_allowed=False)
         self._waiting: dict[int, RunIpOperation] = {}
         self._starts = FailedIpStartRechecker()
+        self._unwatched = UnwatchedAddresses()
         self._configuration: Configuration | None = None
         self._resources: dict[str, tuple[str, ...]] = {}
         """A cache that maps each IP address to the ids of the failover IP resources that are configured with it.
@@ -82,6 +85,8 @@ class KeeperRequestTracker:
                 # so send them again.
                 request = RestartAddressAnnouncements()
         yield ToKeeper(request)
+        if isinstance(request, KeeperClusterSettings):
+            yield from self._watch_unmanaged_addresses()
 
     def step(self, now_us: int, event: Input) -> Iterator[Effect]:
         """Handle a message from the keeper or a timer. Operation results are passed on to the executor."""
@@ -100,6 +105,8 @@ class KeeperRequestTracker:
                 )
                 self._was_connected = True
                 yield from (ToKeeper(first), ToKeeper(self._policy), *map(ToKeeper, self._waiting.values()))
+                self._unwatched.on_keeper_replaced()
+                yield from self._watch_unmanaged_addresses()
             case TimerFired():
                 yield from self._recheck_failed_starts(now_us)
 
@@ -156,7 +163,18 @@ class KeeperRequestTracker:
         if operation.action == "start":
             self._starts.on_start_result(now_us, operation, result)
             yield from self._starts.next_check_timer()
+        self._unwatched.on_result(operation, result.rc)
+        if operation.probe:
+            yield from self._watch_unmanaged_addresses()
         yield result
+
+    def _watch_unmanaged_addresses(self) -> Iterator[ToKeeper]:
+        if self._unwatched.is_empty:
+            return
+        # The keeper learns of maintenance later than the CIB does, and would lease the address until then.
+        unmanaged = self._policy.unmanaged or ()
+        unmanaged += resources_in_node_maintenance_only(self._controller.cib.root, self._controller.identity.id)
+        yield from map(ToKeeper, self._unwatched.take_watch_requests(unmanaged))
 
     def _on_address_added_externally(self, resource: str, address: str) -> Iterator[Effect]:
         """Handle the address of a failover IP that another program has added to an interface of this host.

@@ -71,6 +71,7 @@ class Overlap:
     until_us: int
     apart_us: int = 0
     has_missed_end_of_maintenance: bool = False
+    was_left_in_node_maintenance: bool = False
 
 
 @dataclass(slots=True)
@@ -151,6 +152,7 @@ class ClusterInvariants:
         self._is_deaf: dict[tuple[NodeId, NodeId], bool] = {}
         self._lossy_us = -FOR_EVER_US
         self._permanent_since_us: dict[NodeId, int] = {}
+        self._stopped_in_node_maintenance: set[NodeId] = set()
         self._nodes_with_unmanaged_address: set[NodeId] = set()
         self._maintenance_ended_us: dict[NodeId, int] = {}
         self._known: dict[NodeId, AgreedDocument] = {}
@@ -249,12 +251,15 @@ class ClusterInvariants:
                 return FOR_EVER_US
 
         # A holder whose address has no lease keeps it while it is cut off. Its peers cannot tell it from a dead host.
-        over.has_missed_end_of_maintenance |= deaf_us > since_us - REMEMBERED_US and self._has_missed_end_of_maintenance(a, b)
-        may_serve_apart = alone or (over.has_missed_end_of_maintenance and may_be_unfenced)
+        was_deaf = deaf_us > since_us - REMEMBERED_US
+        over.has_missed_end_of_maintenance |= was_deaf and self._has_missed_end_of_maintenance(a, b)
+        # The same holds for a node that was stopped in its own maintenance. It has left cleanly, so nobody fences it.
+        over.was_left_in_node_maintenance |= was_deaf and not self._stopped_in_node_maintenance.isdisjoint((a, b))
+        may_serve_apart = alone or over.was_left_in_node_maintenance or (over.has_missed_end_of_maintenance and may_be_unfenced)
         if may_serve_apart and is_deaf:
             return FOR_EVER_US
         if may_serve_apart:
-            was_apart = deaf_us > since_us - REMEMBERED_US or self._lossy_us >= since_us - US_PER_S
+            was_apart = was_deaf or self._lossy_us >= since_us - US_PER_S
             if was_apart and not self._share_a_view(a, b):
                 over.apart_us = world.now_us  # The view in which one of the two yields is still to come.
                 until_us = max(until_us, world.now_us + US_PER_S)
@@ -304,7 +309,10 @@ class ClusterInvariants:
             held = machine.kernel.held.get(ADDRESS)
             if held is not None and held.ends_us is None:
                 self._permanent_since_us[machine.id] = self._world.now_us
+                if not machine.is_wanted and machine.id not in self._nodes_with_unmanaged_address:
+                    self._stopped_in_node_maintenance.add(machine.id)
             else:
+                self._stopped_in_node_maintenance.discard(machine.id)
                 self._permanent_since_us.pop(machine.id, None)
 
     # ---- S13 --------------------------------------------------------------------------------------------------------

@@ -116,6 +116,14 @@ class Recover:
 
 
 @dataclass(frozen=True, slots=True)
+class WatchUnmanagedAddress:
+    """A request to take charge of a failover IP that is up in maintenance, where no recurring monitor would do that."""
+
+    raw_parameters: RawParameters
+    parameters: Parameters
+
+
+@dataclass(frozen=True, slots=True)
 class CheckLeaseExpiry:
     """Tells a failover IP to check whether its lifetime in the kernel (its lease) has run out.
 

@@ -115,6 +115,11 @@ def is_ethernet(interface: Interface | None) -> bool:
     return interface is not None and len(interface.mac) == 6 and any(interface.mac)
 
 
+def placement_of(address: InterfaceAddress) -> AddressPlacement:
+    """Return the placement of an address that is already up."""
+    return AddressPlacement(address.interface, address.ip, address.prefix, None, address.label or None)
+
+
 def interface_addresses_with_ip(ip: str, network: NetworkState) -> tuple[InterfaceAddress, ...]:
     """Return every assignment of `ip` to an interface of this host, whatever its prefix length and label."""
     return tuple(seen for seen in network.addresses if seen.ip == ip)

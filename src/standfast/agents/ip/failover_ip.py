@@ -4,6 +4,7 @@
     PROBING, ADDING, HELD -> SUSPENDED -> ADDING                       a node without a majority loses its network, or yields
     STOPPED -> ADDING                                                  a prepared takeover or direct handover, before its start
     HELD <-> UNMANAGED                                                 maintenance
+    STOPPED -> UNMANAGED                                               the keeper was started in maintenance
     UNMANAGED -> SUSPENDED                                             a split has left the address on two nodes
     STOPPED -> ADOPTING -> HELD                                        the keeper was restarted
 
@@ -33,6 +34,7 @@ from standfast.agents.ip.address_inputs import (
     StartOperation,
     Stop,
     ValidateAllOperation,
+    WatchUnmanagedAddress,
 )
 from standfast.agents.ip.address_lease import Lease
 from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
@@ -486,7 +488,7 @@ class FailoverIp:
         if not found or operation.probe or self._down_reason.text or not (context.is_member or is_unmanaged):
             self._on_monitor(context, monitor)
             return
-        place = AddressPlacement(found[0].interface, found[0].ip, found[0].prefix, None, found[0].label or None)
+        place = places.placement_of(found[0])
         if is_unmanaged:
             self._enter_phase_on_interface(UNMANAGED, operation.parameters, monitor.parameters, place)
             self._emit(NativeOperationDone(operation.run, Rc.OK, ""))
@@ -1074,6 +1076,15 @@ class FailoverIp:
         self._lease = None
         self._unrouted_since_us = None
 
+    def _on_watch_request(self, context: AddressStepContext, watch: WatchUnmanagedAddress) -> None:
+        """Take charge of an address that is up, without changing it. After a split, look for a second holder."""
+        found = places.interface_addresses_with_ip(str(watch.parameters.ip), context.network)
+        if not found:
+            return
+        self._enter_phase_on_interface(UNMANAGED, watch.raw_parameters, watch.parameters, places.placement_of(found[0]))
+        if context.is_split_recent:
+            self._restart_announcements(context)
+
     def _on_timer_unmanaged(self, context: AddressStepContext, event: TimerFired) -> None:
         if context.is_split_recent:
             self._on_timer_while_held(context, event)
@@ -1085,7 +1096,7 @@ class FailoverIp:
         if context.is_split_recent:
             self._check_frame_for_conflict(context, frame)
 
-    def _adopt_address_if_managed_again(self, context: AddressStepContext, _event: UnmanagedResourcesChanged) -> None:
+    def _adopt_address_if_managed_again(self, context: AddressStepContext, _event: object) -> None:
         """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
 
         The address gets a limited lifetime once this node is confirmed as a cluster member. If no confirmation comes, the
@@ -1410,6 +1421,7 @@ TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
 
     (STOPPED,    AddAddressAheadOfStart,             _Ip._on_prepared_start,                 ADDING),
     (STOPPED,    MonitorOperation,                   _Ip._on_monitor_while_stopped,          ADDING | UNMANAGED),
+    (STOPPED,    WatchUnmanagedAddress,     _Ip._on_watch_request,                  UNMANAGED),
     (STOPPED,    Recover,                   _Ip._on_recover_after_restart,          ADOPTING),
 
     (VALIDATING, MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),
@@ -1453,6 +1465,7 @@ TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     (UNMANAGED,  MajorityChanged,           _Ip._on_majority_change_while_held,        PHASE_UNCHANGED),
     (UNMANAGED,  RestartAddressAnnouncements,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
     (UNMANAGED,  UnmanagedResourcesChanged, _Ip._adopt_address_if_managed_again, ADOPTING),
+    (UNMANAGED,  MayHoldAddressesUntil,     _Ip._adopt_address_if_managed_again,    ADOPTING),
     (UNMANAGED,  LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
     (ADOPTING,   MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),

@@ -20,6 +20,7 @@ from standfast.agents.ip.address_inputs import (
     StartOperation,
     Stop,
     ValidateAllOperation,
+    WatchUnmanagedAddress,
 )
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
@@ -196,9 +197,8 @@ class FailoverIps:
             case AddressesRevoked():
                 self._member_until_us = 0
                 self._deliver_to_matching_state_machines(event)
-            case UnmanagedResourcesChanged(resources):
-                self._unmanaged = frozenset(resources)
-                self._deliver_to_matching_state_machines(event)
+            case UnmanagedResourcesChanged():
+                self._on_unmanaged_resources_changed(event)
             case ColocatedAddressGroupsChanged(groups):
                 self._groups = groups
             case NetworkChanged():
@@ -216,6 +216,12 @@ class FailoverIps:
                 self._on_kernel_refusal(event)
             case _:
                 self._deliver_to_matching_state_machines(event)
+
+    def _on_unmanaged_resources_changed(self, event: UnmanagedResourcesChanged) -> None:
+        managed_again = self._unmanaged.difference(event.resources)
+        self._unmanaged = frozenset(event.resources)
+        for resource in sorted(managed_again):
+            self._deliver_to_resource(resource, event)
 
     def _on_peer_or_handover_event(self, event: PeerSuspected | PeerDeclaredDown | HandoverSignalHeard) -> None:
         match event:
@@ -511,6 +517,8 @@ class FailoverIps:
                 self._monitor(operation, parameters)
             case "validate-all":
                 self._validate(operation, parameters)
+            case "watch":
+                self._watch(operation, parameters)
             case "remove-copy":
                 self._remove_stray_addresses(operation, str(parameters.ip))
             case _:
@@ -564,6 +572,14 @@ class FailoverIps:
             self._report_operation_result(
                 operation, Rc.NOT_RUNNING, f"{parameters.ip} is not here; {owner.resource} has the same address"
             )
+
+    def _watch(self, operation: RunIpOperation, parameters: Parameters) -> None:
+        if str(parameters.ip) in self._own_ips():
+            return
+        # This keeper may have started too late to see the other nodes join, and one of them may have the address too.
+        search_until_us = self._member_since_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
+        self._split_recent_until_us = max(self._split_recent_until_us, search_until_us)
+        self._deliver_to_resource(operation.resource, WatchUnmanagedAddress(operation.parameters, parameters))
 
     def _validate(self, operation: RunIpOperation, parameters: Parameters) -> None:
         place = places.choose_address_placement(parameters, self._network)

@@ -1,0 +1,79 @@
+"""Tests a failover IP that stays up in maintenance while the processes of its holder are restarted."""
+
+from __future__ import annotations
+
+import pytest
+
+from standfast.base.ids import NodeId
+from standfast.sim.cluster.simulated_kernel import ADDRESS
+from tests.sim.service_rig import QUIET, Cluster
+from tests.sim.world.checked_cluster import ClusterSettings
+
+
+def holders(cluster: Cluster) -> list[NodeId]:
+    return cluster.world.invariants.counts.holders
+
+
+def is_leased(cluster: Cluster, node: int) -> bool:
+    return cluster.world.machines[NodeId(node)].kernel.held[ADDRESS].ends_us is not None
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ("stop 1", "start 1", "rejoin 1"),
+        ("stop 2", "start 2", "rejoin 1"),
+        ("stop 1", "rejoin 1", "start 1"),
+        ("stop 2", "rejoin 1", "start 2"),
+        ("stop 1", "stop 2", "rejoin 1", "start 1", "start 2"),
+        ("kill-keeper 1", "rejoin 1"),
+        ("kill-keeper 2", "rejoin 1"),
+    ],
+    ids=", ".join,
+)
+def test_one_of_two_holders_yields_in_maintenance_even_after_a_restart(steps: tuple[str, ...]) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play("maintenance 1 cluster true", 1000, "isolate 1", 2000)
+    cluster.play("maintenance 2 cluster false", 3000, "maintenance 2 cluster true", 1000)
+    assert holders(cluster) == [1, 2]
+
+    for step in steps:
+        cluster.play(step, 2000)
+    cluster.play(3000)
+
+    (holder,) = holders(cluster)
+    assert not is_leased(cluster, holder)
+
+
+def test_address_is_leased_again_after_a_restart_in_node_maintenance() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play("maintenance 1 n1 true", 1000, "stop 1", 3000, "start 1", 3000)
+    assert holders(cluster) == [1]
+    assert cluster.world.invariants.counts.takeovers == 1
+    assert is_leased(cluster, 1)
+
+    cluster.play("isolate 1", 5000)
+
+    assert holders(cluster) in ([2], [3])
+
+
+def test_address_that_a_stopped_node_in_maintenance_kept_through_a_cut_has_one_holder_after_its_start() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play("maintenance 1 n1 true", 1000, "stop 1", 1000, "isolate 1", 3000, "rejoin 1", 8000)
+    assert holders(cluster) == [1, 2]
+
+    cluster.play("start 1", 4000)
+
+    assert len(holders(cluster)) == 1
+
+
+@pytest.mark.parametrize("target", ["cluster", "vip", "n1"])
+def test_address_stays_up_on_a_node_that_restarts_in_maintenance_without_quorum(target: str) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play(f"maintenance 1 {target} true", 1000, "stop 1", 500, "power 2", "power 3", 500)
+
+    cluster.play("start 1", 30_000)
+
+    assert holders(cluster) == [1]
+    assert cluster.world.invariants.counts.takeovers == 1
+    assert not is_leased(cluster, 1)
