@@ -104,6 +104,22 @@ def test_unmanaged_address_survives_a_pulled_cable_and_frozen_or_killed_daemons(
     assert ping(lab)
 
 
+def test_address_stays_up_and_is_leased_again_when_a_node_in_maintenance_restarts(lab):
+    stack, holder, standby = start(lab, ADDRESS)
+    holder.type(f"crm node maintenance {holder.name}")
+    wait_until("the standby knows", lambda: "maintenance" in status(standby), 30)
+    watch, since_s = lab.watch(), time.monotonic()
+
+    holder.signal_all(signal.SIGTERM, "standfast")
+    wait_until("the holder has stopped", lambda: not holder.named("standfast"), 60)
+    assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
+    stack.boot_host(holder)
+
+    wait_until("the lease is on", lambda: "dynamic" in holder.type(f"ip -o address show to {VIP}"), 30)
+    time.sleep(8)  # The standby's attempt to start the address is over by then.
+    assert (watch.lost_s(holder.name, since_s), watch.two_holders_s(since_s)) == (None, 0)
+
+
 @pytest.mark.parametrize("is_client_first", [True, False])
 def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_client_first):
     """The test first waits until the holder's initial announcements are over.
