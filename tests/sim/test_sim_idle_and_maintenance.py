@@ -10,6 +10,7 @@ from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
 from tests.sim.world.engine_invariants import InvariantViolated
+from tests.sim.world.simulated_people import GROUP_SERVICE
 
 pytestmark = pytest.mark.slow
 
@@ -130,3 +131,14 @@ def test_monitor_failure_that_pacemaker_recorded_is_dropped_when_the_node_joins(
 
     assert is_monitored(player)
     assert not player.world.machines[ONE].node.controller.cib.root.xpath(foreign)
+
+
+def test_service_starts_after_maintenance_if_its_address_was_suspended_at_its_start_and_has_returned() -> None:
+    player = played(
+        "cluster nodes=2 policy=ignore resources=vip+group",
+        "at 5s isolate 1 until 12s rejoin 1",
+        "at 9s power 2",
+        "at 10s maintenance 1 n1 true until 18s maintenance 1 n1 false",
+        "safety 19s",
+    )
+    assert player.world.machines[ONE].agents.running.get(GROUP_SERVICE)

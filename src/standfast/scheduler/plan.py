@@ -171,7 +171,7 @@ def _run_scheduler_phases(cluster: Cluster) -> Plan:
     set_initial_node_scores(cluster)
     for rsc in cluster.iter_resources():
         rsc.variant_methods().internal_constraints(cluster, rsc)
-    block_dependents_of_suspended_addresses(cluster)
+    blocking_addresses = block_dependents_of_suspended_addresses(cluster)
     handle_config_changes(cluster)
     assign_resources(cluster)
     run_deferred_digest_checks(cluster)
@@ -197,6 +197,7 @@ def _run_scheduler_phases(cluster: Cluster) -> Plan:
         recheck_s=cluster.recheck_by_s or None,
         loads=tuple(cluster.loads),
         fencing=fencing,
+        blocking_addresses=blocking_addresses,
     )
 
 

@@ -95,6 +95,8 @@ class Plan:
 
     If `is_first_part` is true, the plan only stops resources that run twice after a split brain. Another plan
     must follow immediately.
+
+    `blocking_addresses` are the suspended failover IPs for which other resources wait.
     """
 
     graph: Graph
@@ -107,6 +109,7 @@ class Plan:
     loads: tuple[UtilizationRecord, ...] = ()
     fencing: FencingConfiguration = FencingConfiguration()
     is_first_part: bool = False
+    blocking_addresses: tuple[str, ...] = ()
 
     def without_explanations(self) -> Plan:
         """Return a copy of the plan without the parts that only explain it: scores, reasons, utilization and cluster status."""

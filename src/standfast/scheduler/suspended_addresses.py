@@ -21,12 +21,13 @@ from standfast.scheduler.cluster_model import Cluster, Node, Ordering, Resource,
 from standfast.scheduler.flags_and_policies import RUNNABLE, Order
 
 
-def block_dependents_of_suspended_addresses(cluster: Cluster) -> None:
+def block_dependents_of_suspended_addresses(cluster: Cluster) -> tuple[str, ...]:
     """Add orderings that block every resource that must start after a suspended failover IP.
 
     A suspended IP is recorded as started, but is not up. Call this function only after all other orderings and colocations
-    have been created.
+    have been created. Return the ids of the IPs that block another resource.
     """
+    blocking = []
     for address in dict.fromkeys(failure.rsc for failure in cluster.failures):
         if not _is_suspended_failover_ip(cluster, address):
             continue
@@ -40,6 +41,8 @@ def block_dependents_of_suspended_addresses(cluster: Cluster) -> None:
             cluster.orderings.append(twin)
         names = ", ".join(dict.fromkeys(ordering.then_rsc.id for ordering in orderings if ordering.then_rsc is not None))
         cluster.add_report(notice("scheduler.suspended", f"{names} cannot run while {address.id} is suspended"))
+        blocking.append(address.id)
+    return tuple(blocking)
 
 
 def _is_suspended_failover_ip(cluster: Cluster, rsc: Resource) -> bool:
