@@ -24,6 +24,7 @@ from tests.sim.runs.run_plan import RunPlan
 from tests.sim.runs.running_services import misplaced_service
 from tests.sim.runs.undisturbed_holder import UndisturbedHolder
 from tests.sim.world.checked_cluster import CheckedCluster
+from tests.sim.world.checked_host import CheckedHost
 from tests.sim.world.engine_invariants import InvariantViolated
 from tests.sim.world.faulty_agents import SwitchBehaviour
 from tests.sim.world.faulty_neutron import ApiFault, FaultyNeutron
@@ -92,6 +93,14 @@ class Outcome:
     takeovers: int = 0
     overlap_us: int = 0
     situations: dict[str, int] = field(default_factory=dict)
+
+
+def _is_at_work(machine: CheckedHost) -> bool:
+    if machine.agents.is_at_work(machine.life):
+        return True
+    if machine.node is None or not machine.node.controller.is_coordinator:
+        return False
+    return not machine.node.controller._role._coordinator.is_cluster_idle
 
 
 class ClusterRun:
@@ -260,6 +269,13 @@ class ClusterRun:
         while self.world.now_us < hangs_until_us and any(m.agents.is_at_work(m.life) for m in self.world.machines.values()):
             self.world.run(REPAIR_US)
 
+    def _until_cluster_rests(self) -> None:
+        """Wait until no agent runs and no plan is under way. No agent runs between two plans, although a move may follow."""
+        machines = self.world.machines.values()
+        limit_us = self.world.now_us + HUNG_US
+        while self.world.now_us < limit_us and any(map(_is_at_work, machines)):
+            self.world.run(REPAIR_US)
+
     def _until(self, within_us: int, wrong: object) -> None:
         assert callable(wrong)
         world, begun_us = self.world, self.world.now_us
@@ -407,7 +423,7 @@ class ClusterRun:
         world, chance = self.world, SeededRandom(self.world.seed, "crashed engines")
         if SERVICE in world.settings.resources and self._no_service():  # It has crashed, and no monitor has noticed yet.
             self._until(SERVED_US, self._no_service)
-        self._until_agents_rest()  # A busy host may still be starting some of its hundred resources.
+        self._until_cluster_rests()
         for node in dict.fromkeys((*world.invariants.counts.holders, chance.choice(self.plan.core))):
             before = self._what_runs()
             after_ms = chance.between(*BACK_MS)
