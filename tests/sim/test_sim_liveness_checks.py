@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_MS
+from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read
@@ -101,3 +102,41 @@ def test_with_fencing_a_deaf_holder_that_missed_the_end_of_maintenance_never_sha
     assert run.play().failure == ""
     assert 1 in run.world.switch.fenced
     assert run.world.invariants.counts.overlaps == 0
+
+
+COMMAND_IS_STILL_UNDER_WAY = """\
+> cluster seed=1 nodes=3 token_ms=3000
+> at 5000ms power 1
+> at 5100ms role 3 vip Stopped
+> core 2 3
+> broken power 1
+> safety 5200ms
+"""
+
+NEW_HOST_IS_CONFIGURED_ALONE = """\
+> cluster seed=1 nodes=3
+> at 1ms isolate 3 until 6000ms rejoin 3
+> at 2000ms restart-engine 1 300
+> at 2000ms restart-engine 3 300
+> at 4000ms mark 3
+> at 4100ms contest 3
+> core 1 2 3
+> safety 9000ms
+"""
+"""At the restarts, each side finds all nodes of its CIB present, and forgets the empty configuration as a base for a merge."""
+
+
+@pytest.mark.slow
+def test_administrator_undoes_a_command_only_after_it_has_been_answered() -> None:
+    assert ClusterRun(read(COMMAND_IS_STILL_UNDER_WAY)).play().failure == ""
+
+
+@pytest.mark.slow
+def test_changes_of_a_host_that_has_never_met_the_cluster_may_end_in_its_dropped_folder() -> None:
+    assert ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure == ""
+
+
+@pytest.mark.slow
+def test_changes_that_are_dropped_without_a_file_count_as_lost(monkeypatch) -> None:
+    monkeypatch.setattr(ReplicatedCib, "_back_up_cib_before_overwrite", lambda *_: ())
+    assert "S15" in ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure

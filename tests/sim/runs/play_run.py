@@ -230,6 +230,7 @@ class ClusterRun:
         if manager is not None and manager.controller.cib.root.find(f".//primitive[@id='{people.first_resource}']") is None:
             people.is_configured = False  # All disks were lost, so configure the cluster again.
             people.configure(self.plan.core)
+        self._until_commands_are_answered()
         self._undo_commands()
         self.world.run(REPAIR_US)
         self._until_agents_rest()  # Otherwise a hung stop could fail after the cleanup, and block forever.
@@ -263,6 +264,12 @@ class ClusterRun:
         """Return the nodes whose managers have reported to the first node of the core."""
         first = self.world.machines[self.plan.core[0]].node
         return set() if first is None else set(first.controller.managers.present_node_ids)
+
+    def _until_commands_are_answered(self) -> None:
+        """Wait for the commands that were typed during the faults. A later command on another node could overtake them."""
+        limit_us = self.world.now_us + CALM_US + 2 * self.plan.settings.token_ms * US_PER_MS
+        while self.world.now_us < limit_us and any(map(self.world.people.is_waiting_for, self.plan.core)):
+            self.world.run(REPAIR_US)
 
     def _until_agents_rest(self) -> None:
         hangs_until_us = self.world.now_us + HUNG_US

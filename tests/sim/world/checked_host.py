@@ -259,6 +259,8 @@ class CheckedHost(SimulatedHost):
         for effect in effects:
             if isinstance(effect, SetTimer):
                 invariants.armed(self, effect, self.host.to_host_time_us(self.world.now_us))
+            elif isinstance(effect, fx.SaveDroppedCib):
+                invariants.on_cib_dropped(self, effect.data)
         self.world.traced(self.id, event, effects)
         return effects
 

@@ -21,7 +21,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Refused
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
-from standfast.cib.cib_document import Cib, Version, compact_xml
+from standfast.cib.cib_document import Cib, Version, compact_xml, parse_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
 from standfast.controller.keeper_policy import address_keeper_settings
@@ -166,6 +166,7 @@ class ClusterInvariants:
         self._remaining_copies: dict[str, set[NodeId]] = {}
         self.by_hand: dict[NodeId, None] = {}
         self.is_forgiving_disks = False
+        self._nodes_that_met_peers: set[NodeId] = set()
         self._emptied: dict[NodeId, None] = {}
         self.false_confirmations: dict[NodeId, None] = {}
 
@@ -453,6 +454,8 @@ class ClusterInvariants:
         assert machine.node is not None
         self.counts.agreements += 1
         controller = machine.node.controller
+        if len(controller.managers.members) > 1:
+            self._nodes_that_met_peers.add(machine.id)
         quorum = controller.managers.quorum
         if quorum is None or not quorum.quorate or self._world.goes_on_alone:
             return  # Both sides of a partition may continue, and give their changes the same version numbers.
@@ -521,6 +524,14 @@ class ClusterInvariants:
         for name in self._acknowledged:
             self._remaining_copies[name] = {each for each, names in saved.items() if name in names}
         self._read = {known: text for known, text in self._read.items() if known[0] != node}
+
+    def on_cib_dropped(self, machine: CheckedHost, xml: bytes) -> None:
+        """Record that a node has saved its CIB to a file, because another one replaces it.
+
+        That satisfies S15 only if the node has never shared a configuration, so that no merge is possible (docs/operations.md).
+        """
+        if machine.id not in self._nodes_that_met_peers:
+            self._world.people.on_configuration_set_aside(parse_xml(xml, "dropped CIB"))
 
     def all_is_there(self, core: tuple[NodeId, ...], people: SimulatedPeople) -> None:
         """Check S15: no acknowledged change is silently lost, whatever was frozen, cut off or killed.

@@ -61,6 +61,8 @@ class SimulatedPeople:
     """For each node, the manager that was running when `mark` set the node's transient attribute."""
     maintained: dict[str, None] = field(default_factory=dict)
     """Everything that was ever put into maintenance."""
+    _unanswered: list[NodeId] = field(default_factory=list, init=False)
+    """The node of each change that awaits its answer."""
     is_configured: bool = False
     refused: int = 0
     scores: int = 0
@@ -96,7 +98,24 @@ class SimulatedPeople:
 
     def apply(self, node: NodeId, operations: list[Json], answered: Callable[[Json], None]) -> None:
         """Send a CIB change to the node's manager, and pass the answer to `answered`."""
-        self.world.machines[node].ask(answered, "cib.apply", {"operations": operations, "client": "people"})
+        self._unanswered.append(node)
+
+        def on_answer(answer: Json) -> None:
+            self._unanswered.remove(node)
+            answered(answer)
+
+        self.world.machines[node].ask(on_answer, "cib.apply", {"operations": operations, "client": "people"})
+
+    def is_waiting_for(self, node: NodeId) -> bool:
+        """Return True if the node's manager has yet to answer a change."""
+        return node in self._unanswered
+
+    def on_configuration_set_aside(self, root: etree._Element) -> None:
+        """Stop expecting the changes in `root`, which a node has saved to a file instead of merging them."""
+        saved = _change_names(root)
+        for mark in (*self.marks.values(), *self.contested.values()):
+            if mark.name in saved:
+                mark.saved_on = ()
 
     def add_resources(self, node: NodeId, count: int) -> None:
         """Add `count` Dummy services in one change, like `crm configure load update`."""
@@ -159,9 +178,7 @@ class SimulatedPeople:
 
     def lost(self, root: etree._Element, nodes: Collection[NodeId]) -> list[str]:
         """Return the changes acknowledged on `nodes` that are neither in the configuration nor recorded as a merge conflict."""
-        there = {str(pair.get("name")) for pair in root.iterfind(".//cluster_property_set[@id='marks']/nvpair")}
-        values = [value_contested(root), *(conflict.lost for conflict in merge_conflicts.read_conflict_records(root))]
-        there |= {f"#{number}" for value in values for number in value.split("#")}
+        there = _change_names(root)
         made = (*self.marks.values(), *self.contested.values())
         kept = [mark for mark in made if mark.is_acknowledged and any(node in nodes for node in mark.saved_on)]
         return [mark.name for mark in kept if mark.name not in there]
@@ -304,3 +321,11 @@ _SERVICE = (
     '<op id="svc-m" name="monitor" interval="5s" timeout="3s"/><op id="svc-start" name="start" interval="0" timeout="4s"/>'
     '<op id="svc-stop" name="stop" interval="0" timeout="4s"/></operations></primitive>'
 )
+
+
+def _change_names(root: etree._Element) -> set[str]:
+    """Return the names of the changes that are in a CIB, or are recorded there as merge conflicts."""
+    there = {str(pair.get("name")) for pair in root.iterfind(".//cluster_property_set[@id='marks']/nvpair")}
+    values = [value_contested(root), *(conflict.lost for conflict in merge_conflicts.read_conflict_records(root))]
+    there |= {f"#{number}" for value in values for number in value.split("#")}
+    return there
