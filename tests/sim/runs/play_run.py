@@ -6,6 +6,7 @@ checks safety, and fault_commands.py implements the faults.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 from itertools import product
@@ -267,20 +268,19 @@ class ClusterRun:
 
     def _until_commands_are_answered(self) -> None:
         """Wait for the commands that were typed during the faults. A later command on another node could overtake them."""
-        limit_us = self.world.now_us + CALM_US + 2 * self.plan.settings.token_ms * US_PER_MS
-        while self.world.now_us < limit_us and any(map(self.world.people.is_waiting_for, self.plan.core)):
-            self.world.run(REPAIR_US)
+        limit_us = CALM_US + 2 * self.plan.settings.token_ms * US_PER_MS
+        self._run_while(lambda: any(map(self.world.people.is_waiting_for, self.plan.core)), limit_us)
 
     def _until_agents_rest(self) -> None:
-        hangs_until_us = self.world.now_us + HUNG_US
-        while self.world.now_us < hangs_until_us and any(m.agents.is_at_work(m.life) for m in self.world.machines.values()):
-            self.world.run(REPAIR_US)
+        self._run_while(lambda: any(m.agents.is_at_work(m.life) for m in self.world.machines.values()), HUNG_US)
 
     def _until_cluster_rests(self) -> None:
         """Wait until no agent runs and no plan is under way. No agent runs between two plans, although a move may follow."""
-        machines = self.world.machines.values()
-        limit_us = self.world.now_us + HUNG_US
-        while self.world.now_us < limit_us and any(map(_is_at_work, machines)):
+        self._run_while(lambda: any(map(_is_at_work, self.world.machines.values())), HUNG_US)
+
+    def _run_while(self, is_busy: Callable[[], bool], limit_us: int) -> None:
+        deadline_us = self.world.now_us + limit_us
+        while self.world.now_us < deadline_us and is_busy():
             self.world.run(REPAIR_US)
 
     def _until(self, within_us: int, wrong: object) -> None:
