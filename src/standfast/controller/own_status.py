@@ -202,7 +202,10 @@ class OwnAttributeBackup:
         self._operations = operations
         self._saved: Mapping[str, str] = {}
         self._being_restored: Mapping[str, str] = {}
-        """The attributes that this node has sent again after a late join. A view change can discard that message."""
+        """Attributes that the coordinator has deleted and this node has sent again, until they are back in the CIB.
+
+        They stay in the backup, because a view change can discard the message that restores them.
+        """
         self._is_written = False
         self._reported: dict[str, str] | None = None
         """A backup of this node's attributes while its join message (ManagerPresent) is in transit, and otherwise None.

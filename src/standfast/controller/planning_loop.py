@@ -296,7 +296,8 @@ class Coordinator:
         # That is unnecessary while operations of an earlier transition are running, because their end triggers a plan.
         if plan.is_first_part and not under_way:
             self._replan_reason = "that was the first part"
-        # A new monitor may find that a suspended address is back. That is its expected result, so it would trigger no plan.
+        # A new monitor may find that a suspended address is back, so that its dependents can start.
+        # Ask for the next plan here, because a successful monitor triggers none.
         elif any(action.operation == "monitor" and action.resource in plan.blocking_addresses for action in graph.actions):
             self._replan_reason = "a suspended failover IP may be back"
         first = TransitionProgress(self._number, "running", len(graph.actions))
