@@ -120,6 +120,24 @@ def test_address_stays_up_and_is_leased_again_when_a_node_in_maintenance_restart
     assert (watch.lost_s(holder.name, since_s), watch.two_holders_s(since_s)) == (None, 0)
 
 
+def test_address_that_is_deleted_and_refreshed_in_maintenance_outlives_the_cluster(lab):
+    _, holder, standby = start(lab, ADDRESS)
+    holder.type("crm configure property maintenance-mode=true")
+    wait_until("the lease is off", lambda: "dynamic" not in holder.type(f"ip -o address show to {VIP}"), 30)
+    watch, since_s = lab.watch(), time.monotonic()
+
+    holder.type("crm configure delete vip")
+    holder.type("crm resource refresh vip")
+    holder.type("crm --wait configure property maintenance-mode=false")
+    for host in (standby, holder):
+        host.signal_all(signal.SIGTERM, "standfast")
+    wait_until("both have stopped", lambda: not (holder.named("standfast") or standby.named("standfast")), 60)
+
+    assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
+    assert watch.lost_s(holder.name, since_s) is None
+    assert ping(lab)
+
+
 @pytest.mark.parametrize("is_client_first", [True, False])
 def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_client_first):
     """The test first waits until the holder's initial announcements are over.

@@ -77,3 +77,62 @@ def test_address_stays_up_on_a_node_that_restarts_in_maintenance_without_quorum(
     assert holders(cluster) == [1]
     assert cluster.world.invariants.counts.takeovers == 1
     assert not is_leased(cluster, 1)
+
+
+def cluster_with_address_deleted_in_maintenance(*steps: str | int) -> Cluster:
+    """Return a cluster in maintenance in which `steps` have happened, and then the failover IP's resource was deleted."""
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+    cluster.play("maintenance 1 cluster true", 1000, *steps)
+    root = cluster.world.machines[NodeId(1)].node.controller.cib.root
+    deletions = [
+        {"kind": "delete", "scope": element.getparent().tag, "xml": f'<{element.tag} id="{element.get("id")}"/>'}
+        for element in (*root.iterfind("configuration/constraints/*"), *root.iterfind("configuration/resources/*"))
+    ]
+    cluster.world.people.apply(NodeId(1), deletions, lambda answer: None)
+    cluster.play(2000)
+    assert cluster.world.machines[NodeId(1)].node.controller.cib.root.find(".//primitive") is None
+    return cluster
+
+
+@pytest.mark.parametrize(
+    "before",
+    [(), ("stop 1", 2000, "start 1", 3000), ("kill-manager 1", 5000)],
+    ids=["started here", "found by a probe", "new manager"],
+)
+@pytest.mark.parametrize("after", ["stop 1", "isolate 1", "kill-keeper 1", "kill-manager 1"])
+def test_address_whose_resource_is_deleted_in_maintenance_stays_up(before: tuple[str | int, ...], after: str) -> None:
+    cluster = cluster_with_address_deleted_in_maintenance(*before)
+
+    cluster.play(after, 8000)
+
+    assert holders(cluster) == [1]
+    assert not is_leased(cluster, 1)
+
+
+def test_address_whose_resource_was_deleted_is_stopped_when_maintenance_ends() -> None:
+    cluster = cluster_with_address_deleted_in_maintenance()
+
+    cluster.play("maintenance 1 cluster false", 3000)
+
+    assert holders(cluster) == []
+
+
+def test_address_whose_resource_was_deleted_and_refreshed_outlives_the_cluster() -> None:
+    cluster = cluster_with_address_deleted_in_maintenance()
+    cluster.world.people.refresh(NodeId(1))
+
+    cluster.play(2000, "maintenance 1 cluster false", 3000, "stop 1", 5000)
+
+    assert holders(cluster) == [1]
+
+
+def test_address_whose_resource_is_configured_again_is_leased_when_maintenance_ends() -> None:
+    cluster = cluster_with_address_deleted_in_maintenance()
+    cluster.world.people.is_configured = False
+    cluster.world.people.configure()
+
+    cluster.play(2000, "maintenance 1 cluster false", 3000)
+
+    assert holders(cluster) == [1]
+    assert cluster.world.invariants.counts.takeovers == 1
+    assert is_leased(cluster, 1)

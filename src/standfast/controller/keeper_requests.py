@@ -77,6 +77,7 @@ class KeeperRequestTracker:
             case CancelNativeOperation(run):
                 self._waiting.pop(run, None)
             case KeeperClusterSettings():
+                yield from self._unwatch_deleted_addresses(request)
                 self._policy = request
             case AddressMoved(_, node):
                 if node != self._controller.identity.name:
@@ -171,10 +172,21 @@ class KeeperRequestTracker:
     def _watch_unmanaged_addresses(self) -> Iterator[ToKeeper]:
         if self._unwatched.is_empty:
             return
-        # The keeper learns of maintenance later than the CIB does, and would lease the address until then.
+        # Use the list that the keeper has, which can lag behind the CIB. The keeper leases every address that is not on it.
         unmanaged = self._policy.unmanaged or ()
         unmanaged += resources_in_node_maintenance_only(self._controller.cib.root, self._controller.identity.id)
         yield from map(ToKeeper, self._unwatched.take_watch_requests(unmanaged))
+
+    def _unwatch_deleted_addresses(self, new_policy: KeeperClusterSettings) -> Iterator[ToKeeper]:
+        root = self._controller.cib.root
+        no_longer_unmanaged = set(self._policy.unmanaged or ()).difference(new_policy.unmanaged or ())
+        if not no_longer_unmanaged:
+            return
+        deleted = no_longer_unmanaged.difference(each.get("id") for each in root.iterfind("configuration/resources//primitive"))
+        yield from map(ToKeeper, self._unwatched.take_unwatch_requests(deleted, self._is_address_configured))
+
+    def _is_address_configured(self, ip: str) -> bool:
+        return bool(self._resources_with_address(ip))
 
     def _on_address_added_externally(self, resource: str, address: str) -> Iterator[Effect]:
         """Handle the address of a failover IP that another program has added to an interface of this host.

@@ -1,20 +1,24 @@
 """Tells the address keeper about failover IPs that are up on this node in maintenance.
 
-The keeper takes charge of an address at its start, or at its first recurring monitor. Neither runs in maintenance. A keeper
+The keeper learns of an address from its start, or from its first recurring monitor. Neither runs in maintenance. A keeper
 that was started in maintenance would therefore not notice a second holder. If only the node is in maintenance, the address
 would also stay without a lease, although the other nodes take over when this one is lost.
+
+Conversely, the keeper must forget an unmanaged address whose resource is deleted. It would otherwise conclude that maintenance
+has ended, and lease the address.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from standfast.agents.ip.ip_effects import RunIpOperation
+from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
 from standfast.base.operations import Rc
 
 
 class UnwatchedAddresses:
-    """Tracks the failover IPs that are up on this node, and which of them the keeper has not taken charge of.
+    """Tracks the failover IPs that are up on this node, and which of them the keeper does not know of.
 
     Invariant: every unwatched resource is also recorded as up. There is at most one entry for each resource.
     """
@@ -48,4 +52,17 @@ class UnwatchedAddresses:
         """Return a request for each of the `unmanaged` resources that is unwatched, and count it as watched from now on."""
         resources = sorted(self._unwatched.intersection(unmanaged))
         self._unwatched.difference_update(resources)
-        return [RunIpOperation(0, resource, "watch", self._up[resource].parameters, 0) for resource in resources]
+        return [self._request("watch", resource) for resource in resources]
+
+    def take_unwatch_requests(self, resources: Iterable[str], is_configured: Callable[[str], bool]) -> list[RunIpOperation]:
+        """Return a request for each of `resources` whose IP is up but no longer configured, and count it as unwatched.
+
+        `is_configured` takes an IP. A renamed resource therefore stays watched, and the keeper passes its IP to the new name.
+        """
+        up = sorted(self._up.keys() & resources)
+        deleted = [resource for resource in up if not is_configured(str(parse_ip_only(self._up[resource].parameters)))]
+        self._unwatched.update(deleted)
+        return [self._request("unwatch", resource) for resource in deleted]
+
+    def _request(self, action: str, resource: str) -> RunIpOperation:
+        return RunIpOperation(0, resource, action, self._up[resource].parameters, 0)

@@ -117,10 +117,15 @@ class Recover:
 
 @dataclass(frozen=True, slots=True)
 class WatchUnmanagedAddress:
-    """A request to take charge of a failover IP that is up in maintenance, where no recurring monitor would do that."""
+    """Tells a stopped failover IP that its address is up. No recurring monitor runs in maintenance to discover that."""
 
     raw_parameters: RawParameters
     parameters: Parameters
+
+
+@dataclass(frozen=True, slots=True)
+class UnwatchDeletedAddress:
+    """Tells an unmanaged failover IP that its resource has been deleted. The address stays up until a stop removes it."""
 
 
 @dataclass(frozen=True, slots=True)

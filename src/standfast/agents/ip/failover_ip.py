@@ -5,6 +5,7 @@
     STOPPED -> ADDING                                                  a prepared takeover or direct handover, before its start
     HELD <-> UNMANAGED                                                 maintenance
     STOPPED -> UNMANAGED                                               the keeper was started in maintenance
+    UNMANAGED -> STOPPED                                               the resource was deleted; its address stays up
     UNMANAGED -> SUSPENDED                                             a split has left the address on two nodes
     STOPPED -> ADOPTING -> HELD                                        the keeper was restarted
 
@@ -33,6 +34,7 @@ from standfast.agents.ip.address_inputs import (
     Recover,
     StartOperation,
     Stop,
+    UnwatchDeletedAddress,
     ValidateAllOperation,
     WatchUnmanagedAddress,
 )
@@ -1077,13 +1079,16 @@ class FailoverIp:
         self._unrouted_since_us = None
 
     def _on_watch_request(self, context: AddressStepContext, watch: WatchUnmanagedAddress) -> None:
-        """Take charge of an address that is up, without changing it. After a split, look for a second holder."""
+        """Enter UNMANAGED if the address is up. After a split, announce the address so that a second holder notices."""
         found = places.interface_addresses_with_ip(str(watch.parameters.ip), context.network)
         if not found:
             return
         self._enter_phase_on_interface(UNMANAGED, watch.raw_parameters, watch.parameters, places.placement_of(found[0]))
         if context.is_split_recent:
             self._restart_announcements(context)
+
+    def _on_unwatch_request(self, _context: AddressStepContext, _event: UnwatchDeletedAddress) -> None:
+        self._reset_to_stopped()
 
     def _on_timer_unmanaged(self, context: AddressStepContext, event: TimerFired) -> None:
         if context.is_split_recent:
@@ -1097,7 +1102,7 @@ class FailoverIp:
             self._check_frame_for_conflict(context, frame)
 
     def _adopt_address_if_managed_again(self, context: AddressStepContext, _event: object) -> None:
-        """Begin to take charge of the failover IP again if its resource is no longer unmanaged.
+        """Begin to adopt the failover IP if its resource is no longer unmanaged.
 
         The address gets a limited lifetime once this node is confirmed as a cluster member. If no confirmation comes, the
         address is removed.
@@ -1466,6 +1471,7 @@ TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     (UNMANAGED,  RestartAddressAnnouncements,             _Ip._on_announce_again,                 PHASE_UNCHANGED),
     (UNMANAGED,  UnmanagedResourcesChanged, _Ip._adopt_address_if_managed_again, ADOPTING),
     (UNMANAGED,  MayHoldAddressesUntil,     _Ip._adopt_address_if_managed_again,    ADOPTING),
+    (UNMANAGED,  UnwatchDeletedAddress,     _Ip._on_unwatch_request,                STOPPED),
     (UNMANAGED,  LeaveAddressesUp,          _Ip._on_leave_addresses_up,             STOPPED),
 
     (ADOPTING,   MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),

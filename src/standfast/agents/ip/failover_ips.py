@@ -19,6 +19,7 @@ from standfast.agents.ip.address_inputs import (
     Recover,
     StartOperation,
     Stop,
+    UnwatchDeletedAddress,
     ValidateAllOperation,
     WatchUnmanagedAddress,
 )
@@ -519,6 +520,8 @@ class FailoverIps:
                 self._validate(operation, parameters)
             case "watch":
                 self._watch(operation, parameters)
+            case "unwatch":
+                self._deliver_to_resource(operation.resource, UnwatchDeletedAddress())
             case "remove-copy":
                 self._remove_stray_addresses(operation, str(parameters.ip))
             case _:
