@@ -5,7 +5,8 @@ FaultyNeutron owns the result of each call (when it takes effect, and its reply)
 - No write by Standfast changes what others wrote, or takes the address from the node that runs it (simulated_neutron.py).
 - Each node makes at most one call per second.
 - In mode exclusive, a node takes the address only after the cloud has shown it on that node's port.
-- In mode fenced, no node takes the address while a lost node has it and the cloud still allows it there.
+- In mode fenced, no node takes the address while a lost node has it and the cloud still allows it there. This cannot
+  hold while an administrator's expected votes make both partitions quorate, because each then unblocks its own ports.
 
 It does not own Neutron's own rules (simulated_neutron.py) or the requests (openstack/). It does not drop the datagrams that
 Neutron would drop.
@@ -292,9 +293,15 @@ class FaultyNeutron:
                 continue
             if theirs is not None and theirs.view is not None and theirs.view.id == mine.view.id:
                 continue
+            if self._world.is_overridden and self._is_quorate(machine.id) and self._is_quorate(node):
+                continue
             if self.lets_through(node, ADDRESS):
                 what = f"takes the address, which n{node} has, and its port lets it through"
                 raise InvariantViolated(f"n{machine.id} at {self._world.now_us} us: {what}")
+
+    def _is_quorate(self, node: NodeId) -> bool:
+        life = self._world.checks.lives.get(node)
+        return life is not None and life.quorum is not None and life.quorum.quorate
 
     # ---- queries -----------------------------------------------------------------------------------------------------
 
