@@ -459,6 +459,7 @@ class LocalNode:
         records = self._cib_operations_for_own_status(is_new_start=is_new_start, forgets_failures=is_back or is_first)
         if not is_first:
             records += self.attributes.operations_to_restore_attributes(cib.root, forgets_failures=is_back)
+            records += self._operations_to_drop_stale_shutdown()
         if not is_new_start:
             self.attributes.on_join_announcement_sent(cib.root)
         if self._has_rejoined:
@@ -574,6 +575,18 @@ class LocalNode:
 
     def _request_shutdown(self) -> None:
         self._out.propose((self._build_own_attribute_update("shutdown", str(self._asked_to_stop_s)),))
+
+    def _operations_to_drop_stale_shutdown(self) -> tuple[Operation, ...]:
+        """Return the operations that delete a shutdown request which this node made before its last start.
+
+        The other nodes still have that request if they have had no coordinator since this node left. A restarted manager
+        keeps the request, because its predecessor may have made it.
+        """
+        if self._is_stopping or self.identity.is_node_started:
+            return ()
+        if cib_queries.transient_attribute(self._replica.cib.root, self.identity.id, "shutdown") is None:
+            return ()
+        return (status_records.delete_transient_attribute(self.identity.id, "shutdown"),)
 
     def _leave_cluster(self) -> None:
         """Release the failover IPs, leave the cluster and stop the manager."""
