@@ -674,3 +674,20 @@ def test_member_that_announces_itself_late_is_not_treated_as_absent() -> None:
 def test_manager_tells_the_cluster_layer_whether_no_quorum_policy_is_ignore(policy: str) -> None:
     rig = served(policy=policy)
     assert [host.alive.ignores_quorum for host in rig.hosts.values()] == [policy == "ignore"] * 2
+
+
+def test_rejoining_node_ignores_a_shutdown_request_from_before_its_last_start() -> None:
+    rig = served(3, policy="stop")
+    rig.install(1, 2)
+    rig.install(3)
+    rig.run(1)
+    stale_request = (
+        '<node_state id="3"><transient_attributes id="3"><instance_attributes id="status-3">'
+        '<nvpair id="status-3-shutdown" name="shutdown" value="1"/></instance_attributes></transient_attributes></node_state>'
+    )
+    assert rig.configure("n1", "status", stale_request)["ok"]
+
+    rig.install(1, 2, 3)
+    rig.run(2)
+
+    assert rig.host("n3").stopped is None
