@@ -370,16 +370,22 @@ class ClusterInvariants:
         node = machine.node
         if node is None or node.controller.managers.quorum is None or not node.controller.managers.quorum.quorate:
             return False  # without quorum nothing is guaranteed (cib/replicated_cib.py)
-        if self._may_be_followed(machine):
+        if self._may_later_quorum_lack_all_members(machine):
             return False
         warned = [report["code"] for report in answer.get("reports", ())]
         self.counts.unconfirmed += "cib.unconfirmed" in warned
         return not warned
 
-    def _may_be_followed(self, machine: CheckedHost) -> bool:
-        """Return True if the node runs alone on a quorum device's vote. Its peer may later run alone, without its changes."""
+    def _may_later_quorum_lack_all_members(self, machine: CheckedHost) -> bool:
+        """Return True if the nodes outside this node's view have a majority, counting the vote of a quorum device.
+
+        They may later have quorum without the changes of this view. S15 still demands those changes once the node is back.
+        """
         life = self._world.checks.lives.get(machine.id)
-        return self._world.settings.qnetd and life is not None and life.view is not None and len(life.view.members) == 1
+        if life is None or life.view is None:
+            return False
+        all_votes = len(self._world.machines) + int(self._world.settings.qnetd)
+        return 2 * len(life.view.members) < all_votes
 
     def acknowledged(self, mark: Mark, version: str) -> None:
         """Record that a change was acknowledged to a user."""
