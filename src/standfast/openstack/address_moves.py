@@ -306,9 +306,14 @@ def may_lack_port_security(port: Port, node: DesiredNode) -> bool:
     """Return True if the cloud hides this port's port-security setting, and port security may be off.
 
     Allowed address pairs require port security, so a port with pairs has it. A port without pairs is suspect, with two
-    exceptions: Standfast removed the pairs to fence the port, or the port's node has never joined.
+    exceptions: the port's node has never joined, or nobody has changed the port since Standfast removed the pairs to fence it.
     """
-    return port.has_port_security is None and not port.pairs and fencing_mark_of(port) is None and bool(node.server or node.nics)
+    if port.has_port_security is not None or port.pairs:
+        return False
+    if not (node.server or node.nics):
+        return False
+    mark = fencing_mark_of(port)
+    return mark is None or (port.revision or 0) > mark.number
 
 
 def lost_nodes(desired: DesiredState) -> tuple[DesiredNode, ...]:

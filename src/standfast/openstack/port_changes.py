@@ -55,7 +55,8 @@ class FencingMark:
     """The note in a Neutron port's description that says that fencing has blocked the port (openstack-mode=fenced).
 
     `by` is the node that blocked the port, and `is_down` says whether the port was disabled. Neutron gives a port no new
-    revision for a write that changes nothing, so `number` changes with each write.
+    revision for a write that changes nothing, so `number` changes with each write. It is the revision that the write should
+    produce.
     """
 
     by: str

@@ -187,6 +187,7 @@ class Reconciler:
         if before is not None:
             self._remember_removed_nodes(before, desired)
             self._remember_obsolete_vip_ports(desired)
+            self._forget_blocked_ports_of_returned_nodes(desired)
 
         if (
             before is not None
@@ -255,6 +256,14 @@ class Reconciler:
             if node.name not in names:
                 for port in (*last.get(node.name, ()), *(nic.port for nic in node.nics if nic.port)):
                     self._memory.departed[port] = node.name
+
+    def _forget_blocked_ports_of_returned_nodes(self, desired: DesiredState) -> None:
+        """Make the next loss of a node block its ports afresh, even if no round runs while the node is back."""
+        if self.outcome is None:
+            return
+        for node in desired.nodes:
+            if not node.is_fenced:
+                self._memory.closed.difference_update(self.outcome.seen.of_node.get(node.name, ()))
 
     def _remember_obsolete_vip_ports(self, desired: DesiredState) -> None:
         """Mark for deletion the Neutron ports that reserve failover IPs which are no longer configured."""

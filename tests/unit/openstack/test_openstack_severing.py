@@ -109,6 +109,23 @@ def test_fencing_disables_a_port_with_unknown_port_security_and_no_address_pair(
     assert rig.is_up("b") == is_on
 
 
+@pytest.mark.parametrize("is_on", [True, False])
+def test_mark_of_an_earlier_fencing_proves_port_security_only_if_the_port_is_unchanged(*, is_on: bool) -> None:
+    rig = FencedRig()
+    rig.cloud.shows_port_security = False
+    rig.lose()
+    rig.run(30)
+    rig.back()
+    if not is_on:
+        rig.cloud.change(rig.nodes["b"], {"port_security_enabled": False})
+
+    rig.lose()
+    rig.run(30)
+
+    assert rig.closed[-1] == DONE
+    assert rig.is_up("b") == is_on
+
+
 def test_fencing_of_a_lost_nodes_port_is_not_reported_done_until_the_cloud_api_is_back() -> None:
     rig = FencedRig()
     works = rig.cloud.call
