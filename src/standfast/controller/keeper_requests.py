@@ -163,7 +163,7 @@ class KeeperRequestTracker:
             return
         if operation.action == "start":
             self._starts.on_start_result(now_us, operation, result)
-            yield from self._starts.next_check_timer()
+            yield from self._starts.next_check_timer(now_us)
         self._unwatched.on_result(operation, result.rc)
         if operation.probe:
             yield from self._watch_unmanaged_addresses()
@@ -213,7 +213,7 @@ class KeeperRequestTracker:
                 yield StartMayBeRetried(resource, "the cluster now manages its address")
         for question in self._starts.take_due_checks(now_us):
             yield from self.messages_for_keeper(question)
-        yield from self._starts.next_check_timer()
+        yield from self._starts.next_check_timer(now_us)
 
 
 class TransientStartFailure(Enum):
@@ -267,10 +267,10 @@ class FailedIpStartRechecker:
     def next_check_us(self) -> int | None:
         return min((one.due_us for one in self._waiting.values()), default=None)
 
-    def next_check_timer(self) -> tuple[SetTimer, ...]:
+    def next_check_timer(self, now_us: int) -> tuple[SetTimer, ...]:
         if self.next_check_us is None:
             return ()
-        return (SetTimer(self.next_check_us, "awaited-starts"),)
+        return (SetTimer(max(now_us, self.next_check_us), "awaited-starts"),)
 
     @property
     def resources(self) -> tuple[str, ...]:

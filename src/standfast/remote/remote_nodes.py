@@ -486,7 +486,7 @@ class RemoteConnectionResources:
         nearest_us = min(times, default=None)
         if nearest_us is not None and nearest_us != self._armed_us:
             self._armed_us = nearest_us
-            self._out.append(SetTimer(nearest_us, "remote"))
+            self._out.append(SetTimer(max(self._now_us, nearest_us), "remote"))
 
 
 PARALLEL_OPERATIONS_MAX = 16

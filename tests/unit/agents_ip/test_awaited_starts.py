@@ -66,3 +66,10 @@ def test_rechecks_of_a_failed_ip_start_stop_after_a_success_or_a_permanent_failu
     starts.on_start_result(0, START, done)
     assert starts.on_check_result(question, NativeOperationDone(question.run, 0, "")) is None
     assert starts.next_check_us is None
+
+
+def test_overdue_recheck_is_scheduled_for_now() -> None:
+    starts = FailedIpStartRechecker()
+    starts.on_start_result(0, START, TAKEN)
+    (timer,) = starts.next_check_timer(9 * US_PER_S)
+    assert timer.at_us == 9 * US_PER_S
