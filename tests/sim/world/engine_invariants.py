@@ -294,6 +294,8 @@ class EngineInvariants:
             other = self.lives.get(node)
             if other is None or other.view is None or other.view.id != view or other.seq is None:
                 continue  # That node has ended or left the view. The virtual synchrony check covers its messages.
+            if (view, members) in self._former and other.view.members != members:
+                continue  # The coordinator has lost its disk, and has given the same id to another view.
             self._must(other.seq >= seq, host, f"stable {seq} in {view}, but node {node} has {other.seq}")
 
     # ---- S4 and the confirmation -----------------------------------------------------------------------------------------
