@@ -426,7 +426,8 @@ def _ensure_address_reserved(
     unbound = [port for port in having if port.id not in observed.ports]
     user = next((port for port in unbound if _is_foreign_port(port, desired, observed)), None)
     if user is not None:
-        port_plan.troubles.append(AddressProblem(desired_address.address, "", _address_in_use_error(desired_address, user)))
+        report = _address_in_use_error(desired_address, user, desired.cluster)
+        port_plan.troubles.append(AddressProblem(desired_address.address, "", report))
         return False
 
     is_for_holder = needs_fixed_ip_on_node_port(desired_address, desired, observed)
@@ -460,7 +461,8 @@ def _ensure_address_reserved(
     if is_fixed and (
         user := next((port for port in observed.strangers or () if port.has_address_pair_for(desired_address.address)), None)
     ):
-        port_plan.troubles.append(AddressProblem(desired_address.address, "", _address_in_use_error(desired_address, user)))
+        report = _address_in_use_error(desired_address, user, desired.cluster)
+        port_plan.troubles.append(AddressProblem(desired_address.address, "", report))
         return False
     kept = tuple(
         port.id
@@ -740,7 +742,7 @@ def _fenced_by_other_partition_error(label: str, node: str, fenced_by: str) -> R
     return error("openstack.fenced-here", what, why, remedy)
 
 
-def _address_in_use_error(desired_address: DesiredAddress, port: Port) -> Report:
+def _address_in_use_error(desired_address: DesiredAddress, port: Port, own_cluster: str) -> Report:
     what = f"{desired_address.label} is in use elsewhere in OpenStack"
     if port.owner == VIP_DEVICE_OWNER:
         owner = f"cluster {port.device}"
@@ -749,6 +751,10 @@ def _address_in_use_error(desired_address: DesiredAddress, port: Port) -> Report
     verb = "may send from it, and belongs to" if port.has_address_pair_for(desired_address.address) else "has it, and belongs to"
     why = f"port {port.id} {verb} {owner}" + (f", in project {port.project}" if port.project else "")
     remedy = f"choose another address; or see whether that port is still needed: openstack port show {quoted(port.id)}"
+    if port.owner == VIP_DEVICE_OWNER and own_cluster not in ("", port.device):
+        # A reinstalled cluster has a new id. Deleting the old port would also detach its floating IP.
+        hand_over = f"openstack port set --device {quoted(own_cluster)} {quoted(port.id)}"
+        remedy = f"choose another address; or, only if that cluster no longer exists: {hand_over}"
     return error("openstack.used", what, why, remedy)
 
 

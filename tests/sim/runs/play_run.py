@@ -231,6 +231,8 @@ class ClusterRun:
         if manager is not None and manager.controller.cib.root.find(f".//primitive[@id='{people.first_resource}']") is None:
             people.is_configured = False  # All disks were lost, so configure the cluster again.
             people.configure(self.plan.core)
+            if self.world.cloud_users is not None:
+                self.world.heard.append(self.world.cloud_users.hand_over_port_if_advised)
         self._until_commands_are_answered()
         self._undo_commands()
         self.world.run(REPAIR_US)

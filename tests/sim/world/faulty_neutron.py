@@ -18,6 +18,7 @@ run `crm openstack allow` and `revoke` for addresses that are not resources. cho
 from __future__ import annotations
 
 import copy
+import re
 from collections.abc import Callable, Generator, Iterable
 from dataclasses import replace
 from enum import StrEnum
@@ -377,6 +378,12 @@ class CloudUsers:
         own = cloud.holder(self._network, address)
         if own and cloud.ports[own]["project_id"] == NEIGHBOURS:
             del cloud.ports[own]
+
+    def hand_over_port_if_advised(self, _now_us: int, _node: NodeId, log_line: str) -> None:
+        """Run the command in `log_line` that gives a former cluster's port to this cluster, if there is one."""
+        advice = re.search(r"openstack port set --device (?P<cluster>\S+) (?P<port>[\w-]+)", log_line)
+        if advice is not None and advice["port"] in self._api.cloud.ports:
+            self._api.cloud.change(advice["port"], {"device_id": advice["cluster"]})
 
     def end(self) -> None:
         """Switch port security back on everywhere, and remove the quota. Reserved addresses stay reserved."""
