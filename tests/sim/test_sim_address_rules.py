@@ -18,8 +18,10 @@ pytestmark = pytest.mark.slow
 class Cluster:
     """A cluster that serves two clients with an address, and with a service that is ordered after the address."""
 
-    def __init__(self, nodes: int = 2, *, has_early_takeover: bool = False) -> None:
-        settings = ClusterSettings(nodes=nodes, two_node=nodes == 2, resources="vip+svc", has_early_takeover=has_early_takeover)
+    def __init__(self, nodes: int = 2, *, has_early_takeover: bool = False, lan: str = "shared") -> None:
+        settings = ClusterSettings(
+            nodes=nodes, two_node=nodes == 2, resources="vip+svc", has_early_takeover=has_early_takeover, lan=lan
+        )
         self.world = world = CheckedCluster(1, settings)
         self.do = FaultCommands(world).do
         for node in world.hosts:
@@ -227,3 +229,23 @@ def test_deletion_just_before_a_renewal_is_logged_once(monkeypatch):
 
     assert sum("by another program" in line for line in log) == 1
     assert cluster.holders() == [cluster.holder]
+
+
+@pytest.mark.parametrize("port_blocks_ms", [20, 3_000])
+def test_unplugged_holder_that_missed_the_end_of_maintenance_shares_the_address_only_until_it_is_back(port_blocks_ms):
+    cluster = Cluster(nodes=3, lan="apart")
+    cluster.do(f"maintenance {cluster.standby} vip true")
+    cluster.run(1)
+    cluster.do(f"carrier {cluster.holder} off")
+    cluster.do(f"kill {cluster.holder}")
+    cluster.run(3)
+    cluster.do(f"maintenance {cluster.standby} vip false")
+    cluster.run(3)
+    assert len(cluster.holders()) == 2
+
+    cluster.do(f"maintenance {cluster.standby} n{cluster.holder} true")
+    cluster.do(f"carrier {cluster.holder} on {port_blocks_ms}")
+    cluster.run(2)
+    cluster.do(f"start {cluster.holder}")
+    cluster.run(4)
+    assert len(cluster.holders()) == 1

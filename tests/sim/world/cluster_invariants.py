@@ -153,6 +153,7 @@ class ClusterInvariants:
         self._lossy_us = -FOR_EVER_US
         self._permanent_since_us: dict[NodeId, int] = {}
         self._stopped_in_node_maintenance: set[NodeId] = set()
+        self._holders_left_by_maintenance: set[tuple[NodeId, NodeId]] = set()
         self._nodes_with_unmanaged_address: set[NodeId] = set()
         self._maintenance_ended_us: dict[NodeId, int] = {}
         self._known: dict[NodeId, AgreedDocument] = {}
@@ -185,7 +186,8 @@ class ClusterInvariants:
         if segment.loss:
             self._lossy_us = now_us
         for pair in self._pairs:
-            is_deaf = segment.is_cut_between(*pair)
+            self._record_holders_left_by_maintenance(*pair)
+            is_deaf = self._is_cut_between(*pair)
             if is_deaf or self._is_deaf.get(pair):
                 self._deaf_us[pair] = now_us  # The cut has lasted at least until now.
             self._is_deaf[pair] = is_deaf
@@ -238,12 +240,11 @@ class ClusterInvariants:
         """
         world, since_us = self._world, over.since_us
         until_us = since_us
-        # With fencing, no node takes over before the holder is fenced, unless the device has reported a false success.
-        may_be_unfenced = not world.settings.fencing or world.switch.has_confirmed_falsely
+        may_be_unfenced = self._may_take_over_unfenced
         alone = world.goes_on_alone and may_be_unfenced
         # A node that may act alone takes over whichever nodes it cannot see, and the last holder may be one of them.
         pairs = [pair for pair in self._pairs if (a in pair or b in pair if alone else pair == (a, b))]
-        is_deaf = any(world.segment.is_cut_between(*pair) for pair in pairs)
+        is_deaf = any(self._is_cut_between(*pair) for pair in pairs)
         deaf_us = world.now_us if is_deaf else max(self._deaf_us.get(pair, -FOR_EVER_US) for pair in pairs)
         for node in (a, b):
             machine = world.machines[node]
@@ -257,6 +258,7 @@ class ClusterInvariants:
         # The same holds for a node that was stopped in its own maintenance. It has left cleanly, so nobody fences it.
         over.was_left_in_node_maintenance |= was_deaf and not self._stopped_in_node_maintenance.isdisjoint((a, b))
         may_serve_apart = alone or over.was_left_in_node_maintenance or (over.has_missed_end_of_maintenance and may_be_unfenced)
+        may_serve_apart |= (a, b) in self._holders_left_by_maintenance
         if may_serve_apart and is_deaf:
             return FOR_EVER_US
         if may_serve_apart:
@@ -276,6 +278,34 @@ class ClusterInvariants:
         if until_us > since_us:  # The times above assume the default lease, and a long token lengthens the lease.
             until_us += world.extra_lease_us
         return until_us
+
+    @property
+    def _may_take_over_unfenced(self) -> bool:
+        """With fencing, no node takes over before the holder is fenced, unless the device has reported a false success."""
+        return not self._world.settings.fencing or self._world.switch.has_confirmed_falsely
+
+    def _is_cut_between(self, a: NodeId, b: NodeId) -> bool:
+        """Return True if two nodes cannot hear each other, in a way that may leave the address on both.
+
+        A pulled cable normally removes the address, so it counts only for a holder that had no lease.
+        """
+        if (a, b) in self._holders_left_by_maintenance:
+            return not self._world.segment.can_reach_each_other(a, b)
+        return self._world.segment.is_cut_between(a, b)
+
+    def _record_holders_left_by_maintenance(self, a: NodeId, b: NodeId) -> None:
+        """Record that both nodes have the address because one of them was cut off while it had no lease.
+
+        The cause must be recorded when it happens. That node may have its lease back before any client reaches both.
+        """
+        if any(ADDRESS not in self._world.machines[node].kernel.held for node in (a, b)):
+            self._holders_left_by_maintenance.discard((a, b))
+            return
+        if self._world.segment.can_reach_each_other(a, b):
+            return
+        has_missed_end = self._may_take_over_unfenced and self._has_missed_end_of_maintenance(a, b)
+        if has_missed_end or not self._stopped_in_node_maintenance.isdisjoint((a, b)):
+            self._holders_left_by_maintenance.add((a, b))
 
     def _has_missed_end_of_maintenance(self, a: NodeId, b: NodeId) -> bool:
         """Return True if one node's address is still permanent, although maintenance has since ended on the other node.
