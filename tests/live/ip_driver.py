@@ -3,6 +3,7 @@
 test_live_ip.py starts this program in a network namespace. It reads commands from stdin and writes events to stdout, as JSON
 lines. The commands are {"confirm": bool}, {"revoke": reason}, {"doubt": bool}, {"adopt": parameters} and {"operate": {...}}.
 {"renew_after": argv} runs a program, and renews the addresses before it reads the kernel's notifications.
+{"stall_after": argv} runs a program, and stalls for longer than a lease just before it next puts an address.
 Every event has `at`, in seconds of CLOCK_MONOTONIC, which all namespaces of a machine share.
 """
 
@@ -31,6 +32,7 @@ from standfast.agents.ip.ip_effects import (
     PutAddress,
     ReadNetworkState,
     ResetTcpConnections,
+    RestoreRoute,
     RunIpOperation,
     SendAddressProbe,
     SetArpAndNdpListening,
@@ -46,6 +48,7 @@ KERNEL = (
     PutAddress,
     DropAddress,
     ResetTcpConnections,
+    RestoreRoute,
     SendAddressProbe,
     SurveyReachability,
     AnnounceAddress,
@@ -66,6 +69,7 @@ class Driver:
         self.network = KernelNetworkIo(loop, self.give, lambda report: self.say("report", text=report.as_one_line()))
         self.timer: asyncio.TimerHandle | None = None
         self.confirming = True
+        self.is_stall_due = False
         self.without_carrier: set[str] = set()
 
     def say(self, kind: str, **more: Any) -> None:
@@ -85,6 +89,9 @@ class Driver:
             self.without_carrier = without_carrier
 
     def perform(self, effect: IpEffect) -> None:
+        if isinstance(effect, PutAddress) and self.is_stall_due:
+            self.is_stall_due = False
+            time.sleep(2.5)
         if isinstance(effect, KERNEL):
             self.network.perform(effect)
             if isinstance(effect, PutAddress | DropAddress | AnnounceAddress):
@@ -116,6 +123,9 @@ class Driver:
         if "renew_after" in said:
             subprocess.run(said["renew_after"], check=True)
             self.give(MayHoldAddressesUntil(now_us() + 1_500_000))
+        if "stall_after" in said:
+            subprocess.run(said["stall_after"], check=True)
+            self.is_stall_due = True
         if "adopt" in said:
             self.give(AdoptAddress("vip", tuple(sorted(said["adopt"].items()))))
         if "operate" in said:

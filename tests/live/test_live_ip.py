@@ -300,6 +300,22 @@ def test_deletion_just_before_a_renewal_is_reported_and_announced(lab: dict[str,
     assert len(a.addresses(ip)) == 1
 
 
+def test_host_that_stalls_while_restoring_the_address_gets_its_original_routes_back(lab: dict[str, Node]) -> None:
+    a = lab["a"].drive()
+    a.ip("route", "add", "default", "via", "172.16.77.200")
+    assert a.start()["rc"] == 0
+    # IPsrcaddr makes these two changes.
+    a.ip("route", "replace", "172.16.77.0/24", "dev", "eth0", "proto", "kernel", "src", VIP)
+    a.ip("route", "change", "default", "via", "172.16.77.200", "src", VIP)
+
+    a.tell(stall_after=["ip", "addr", "del", f"{VIP}/32", "dev", "eth0"])
+    a.wait("Changed")
+    a.stop()
+
+    sources = {route["dst"]: route.get("prefsrc") for route in json.loads(a.ip("-j", "route"))}
+    assert sources == {"172.16.77.0/24": "172.16.77.10", "default": None}
+
+
 def test_keepers_own_deletion_is_not_blamed_on_another_program(lab: dict[str, Node]) -> None:
     a = lab["a"].drive()
     parameters = {"ip": VIP, "cidr_netmask": "24"}

@@ -45,6 +45,15 @@ def test_restoring_a_deleted_address_also_restores_its_routes() -> None:
     assert kernel.routes == before
 
 
+@pytest.mark.parametrize("effects_before_pause", repeats(list(range(10)), quick=2))
+def test_host_that_stalls_while_restoring_the_address_gets_its_original_routes_back(effects_before_pause: int) -> None:
+    world = served()
+    play(world, "source-routes 1", f"pause-after 1 {effects_before_pause} 5000", "delete-address 1", 12)
+    kernel = world.machines[FIRST].kernel
+    assert world.invariants.counts.holders == [2]
+    assert kernel.routes == kernel.routes_after_boot()
+
+
 LOSSES = {
     "cable": ("carrier 1 off", 8, "carrier 1 on"),
     "isolated": ("isolate 1", 8, "rejoin 1"),

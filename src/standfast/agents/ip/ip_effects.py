@@ -410,6 +410,9 @@ class RestoreRoute:
     """Effect: add back a route that the kernel deleted along with its source address, unless an equivalent route exists.
 
     If the route's `source` is "", the route is added without a preferred source address.
+
+    If the source address is missing, for example because the host stalled before it could add the address, the next
+    NetworkChanged event reports the route as lost again.
     """
 
     route: RouteWithSourceAddress

@@ -459,7 +459,15 @@ class KernelNetworkIo:
                 # So cache the route now, with its `is_hosts_own` flag.
                 self._picture.sourced[found[0]] = route
             self._on_report(notice("net.route", f"{what}, and was restored"))
-        elif code != errno.EEXIST:
+            return
+        if code == errno.EEXIST:
+            return
+
+        self._drain_notifications()
+        self._schedule_network_change_event()
+        if route.source and all(address.ip != route.source for address in self._picture.addresses.values()):
+            self._picture.lost.append(route)
+        else:
             self._on_report(warning("net.route", f"{what}, and cannot be restored", os.strerror(code), "ip route shows the rest"))
 
     def _send_address_request(self, effect: PutAddress | DropAddress, request: bytes) -> bool:

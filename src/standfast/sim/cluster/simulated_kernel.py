@@ -110,9 +110,10 @@ class SimulatedKernel:
 
     def add_route(self, route: ip.RouteWithSourceAddress) -> None:
         """Add a route. Like Linux, reject it if the host lacks its source address or cannot reach its gateway."""
-        if route.source in ("", permanent_address_of(self.host.id), *self.held) and (
-            route.is_connected or NETWORK in self.routes
-        ):
+        if route.source not in ("", permanent_address_of(self.host.id), *self.held):
+            self.lost_routes += (route,)  # See RestoreRoute.
+            self.changed()
+        elif route.is_connected or NETWORK in self.routes:
             self.routes.setdefault(route.network, route)
             self.changed()
 
