@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from standfast.openstack.openstack_effects import HttpRequest, Json, Service
 from standfast.openstack.wanted_addresses import DesiredAddress, DesiredState
 from standfast.shell.hosts.openstack_commands import run_request_generator
 from tests.openstack.foreign_ports import HA, make_port
-from tests.openstack.os_lab import VIP, OpenStackLab, Session, go
+from tests.openstack.os_lab import VIP, OpenStackLab, Session, cli, go
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
 NEIGHBOURS = "0123456789abcdef" * 2
@@ -76,6 +77,21 @@ def test_address_in_another_servers_address_pairs_is_reported_and_not_added_to_t
         assert not any(port.has_address_pair_for(VIP) for port in cloud.ports().values())
     finally:
         cloud.owner.call(neutron_api.delete_port_request(other))
+
+
+def test_reinstalled_cluster_takes_over_its_old_port_with_the_advised_command(cloud: OpenStackLab) -> None:
+    go(cloud.owner, cloud.desired(HA, cluster="test-old"))
+    (old_port,) = cloud.vips()
+    for port in cloud.ports().values():
+        cloud.set_pairs(port)
+    reinstalled = cloud.desired(HA, cluster="test-new")
+    (trouble,) = go(cloud.owner, reinstalled).troubles
+
+    cli(*shlex.split(trouble.report.remedy.partition(": openstack ")[2]))
+
+    assert not go(cloud.owner, reinstalled).troubles
+    assert [port.id for port in cloud.vips()] == [old_port.id]
+    assert all(port.has_address_pair_for(VIP) for port in cloud.ports().values())
 
 
 def test_full_port_quota_is_reported_but_address_pairs_are_still_added(cloud: OpenStackLab, admin: Session) -> None:
