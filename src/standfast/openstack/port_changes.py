@@ -752,7 +752,8 @@ def _address_in_use_error(desired_address: DesiredAddress, port: Port, own_clust
     why = f"port {port.id} {verb} {owner}" + (f", in project {port.project}" if port.project else "")
     remedy = f"choose another address; or see whether that port is still needed: openstack port show {quoted(port.id)}"
     if port.owner == VIP_DEVICE_OWNER and own_cluster not in ("", port.device):
-        # A reinstalled cluster has a new id. Deleting the old port would also detach its floating IP.
+        # The port may be this cluster's own, from before a reinstallation gave the cluster a new openstack-id.
+        # Advise reassigning the port rather than deleting it, because a floating IP may be attached to it.
         hand_over = f"openstack port set --device {quoted(own_cluster)} {quoted(port.id)}"
         remedy = f"choose another address; or, only if that cluster no longer exists: {hand_over}"
     return error("openstack.used", what, why, remedy)

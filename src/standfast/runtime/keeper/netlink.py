@@ -463,6 +463,8 @@ class KernelNetworkIo:
         if code == errno.EEXIST:
             return
 
+        # The kernel refuses a route whose source address is missing. Report such a route as lost again, so that the
+        # address keeper can restore it with another source.
         self._drain_notifications()
         self._schedule_network_change_event()
         if route.source and all(address.ip != route.source for address in self._picture.addresses.values()):

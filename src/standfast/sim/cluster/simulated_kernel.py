@@ -111,7 +111,7 @@ class SimulatedKernel:
     def add_route(self, route: ip.RouteWithSourceAddress) -> None:
         """Add a route. Like Linux, reject it if the host lacks its source address or cannot reach its gateway."""
         if route.source not in ("", permanent_address_of(self.host.id), *self.held):
-            self.lost_routes += (route,)  # See RestoreRoute.
+            self.lost_routes += (route,)  # Report the route as lost again, as the real netlink code does.
             self.changed()
         elif route.is_connected or NETWORK in self.routes:
             self.routes.setdefault(route.network, route)
