@@ -105,7 +105,13 @@ class Playbook:
         }
         folder = PACKAGING / "ansible"
         command = ["ansible-playbook", "-v", "-i", f"{folder}/inventory.yml", "-e", json.dumps(variables), *words]
-        own = {"ANSIBLE_HOME": f"{self.lab.folder}/ansible", "ANSIBLE_PIPELINING": "1", "LC_ALL": "C.UTF-8"}
+        own = {
+            "ANSIBLE_HOME": f"{self.lab.folder}/ansible",
+            # All labs use the same addresses. With the default folder, two labs would share their SSH connections.
+            "ANSIBLE_SSH_CONTROL_PATH_DIR": f"{self.lab.folder}/ssh",
+            "ANSIBLE_PIPELINING": "1",
+            "LC_ALL": "C.UTF-8",
+        }
         done = subprocess.run(
             self.lab.client.command([*command, f"{folder}/cluster.yml"]),
             check=False,
