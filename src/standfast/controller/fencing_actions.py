@@ -52,6 +52,8 @@ Such a node may still be starting.
 """
 
 GRAPH, CLIENT = "graph", "client"
+PLANNED_FENCING_CLIENT = "pacemaker-controld"
+"""The client that the fencing history names if the scheduler asked for the fencing, as in Pacemaker."""
 DEFAULT_FENCING_ATTEMPTS_MAX = 10
 """The default value of the stonith-max-attempts cluster option."""
 BROADCAST_HISTORY_RECORDS_MAX = 200
@@ -236,7 +238,7 @@ class FencingActions:
             action.node,
             meta.get("CRM_meta_stonith_action", "reboot"),
             who,
-            "pacemaker-controld",
+            PLANNED_FENCING_CLIENT,
             self._managers.name(self._managers.local),
             delay_ms=int(delay) * 1000 if delay.isdecimal() else 0,
             may_lapse=meta.get("CRM_meta_stonith_action") != "on",
@@ -264,6 +266,22 @@ class FencingActions:
         return out
 
     # ---- Local fence agents ----
+
+    def lacks_quorum_for(self, job: fencing_effects.FencingJob) -> bool:
+        """Return True if this node must not attempt `job` now, because the job needs quorum and this node has none.
+
+        The scheduler fences a lost node only with quorum, but delays and retries can outlast that quorum. By then, the target
+        may belong to the partition that runs the services. An administrator may fence without quorum.
+        """
+        root = self._replica.cib.root
+        quorum = self._managers.quorum
+        if quorum is not None and quorum.quorate:
+            return False
+        if job.action == "on" or cib_queries.may_start_resources_without_quorum(root):
+            return False
+        lost_nodes = [name for node, name in cib_queries.configured_nodes(root) if node not in self._managers.members]
+        manual_operations = [record.id for record in self.history.records() if record.client != PLANNED_FENCING_CLIENT]
+        return job.target in lost_nodes and operation_id_of_job(job.id) not in manual_operations
 
     def on_local_job_finished(self, job_result: fencing_effects.FencingJobResult) -> None:
         """Broadcast the result of a fencing job that ran on this node.

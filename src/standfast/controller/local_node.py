@@ -159,6 +159,8 @@ class LocalNode:
                 self.orders.request_membership_confirmation()
             case RequestFencingApproval(job) if self.managers.view is None or job.id in self._stale_keys:
                 self._out.add(FencingDenied(job.id, "this node was cut off after it received the order"))
+            case RequestFencingApproval(job) if self._fencing.lacks_quorum_for(job):
+                self._out.add(FencingDenied(job.id, "this node has lost quorum", may_reassign=False))
             case RequestFencingApproval(job):
                 self.orders.submit(FencingApproved(job.id))
                 self.orders.request_membership_confirmation()

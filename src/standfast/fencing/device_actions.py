@@ -383,7 +383,8 @@ class FencingJobRunner:
         if active_job is None or active_job.stage is not FencingJobStage.ASK:
             return  # Ignore the reply, because the fencing job was cancelled or has timed out in the meantime.
         if isinstance(answer, FencingDenied):
-            self._finish_job(active_job, ok=False, reason=active_job.last_failure or answer.reason, recalled=not active_job.tries)
+            is_recalled = answer.may_reassign and not active_job.tries
+            self._finish_job(active_job, ok=False, reason=active_job.last_failure or answer.reason, recalled=is_recalled)
         else:
             self._run_fencing_action(active_job)
 
@@ -566,7 +567,9 @@ class FencingJobRunner:
             del self._done[next(iter(self._done))]
         if not ok and not unfit and not recalled:
             what = f"{job.device} did not {job.action} {job.target}"
-            self._out.append(LogReport(error("fencing.failed", what, reason, f"try the agent by hand: {job.agent} -o status")))
+            was_never_approved = active_job.stage is FencingJobStage.ASK and not active_job.tries
+            remedy = "" if was_never_approved else f"try the agent by hand: {job.agent} -o status"
+            self._out.append(LogReport(error("fencing.failed", what, reason, remedy)))
         self._out.append(FencingJobFinished(ran))
 
     def _total_fencing_delay_ms(self, job: FencingJob) -> int:

@@ -163,10 +163,14 @@ class FencingApproved:
 
 @dataclass(frozen=True, slots=True)
 class FencingDenied:
-    """The reply to RequestFencingApproval if the job must not proceed."""
+    """The reply to RequestFencingApproval if the job must not proceed.
+
+    If `may_reassign` is False, a new job for this node would be denied too. The job then fails instead of being cancelled.
+    """
 
     job: str
     reason: str
+    may_reassign: bool = True
 
 
 RequestInput = (

@@ -250,6 +250,8 @@ class Requests:
     def _on_executor_nodes_changed(self, present_nodes: tuple[str, ...]) -> None:
         self._present = present_nodes
         for request in list(self._requests.values()):
+            # A job for a node that has left would stay unanswered for the device's whole timeout.
+            request.nodes = [node for node in request.nodes if node in present_nodes]
             if request.job is not None and request.node in present_nodes:
                 self._out.append(AssignFencingJob(request.node, request.job))
             else:

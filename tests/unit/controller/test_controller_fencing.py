@@ -508,3 +508,48 @@ def test_member_with_a_stalled_disk_is_fenced_after_a_long_stall_but_not_a_short
     rig.disk_done("n2")
     rig.run(12)
     assert {line.split()[2] for line in rig.asked if "reboot" in line} == ({"n2", "n3"} if is_fenced else {"n3"})
+
+
+def lose_quorum_during_the_fencing_delay(policy: str) -> FencedRig:
+    """Return a cluster in which n1 was about to fence n3, and then lost n2 as well."""
+    rig = fenced(3, device(pcmk_host_list="n1 n2 n3", pcmk_delay_base="9s"))
+    rig.configure("n1", "crm_config", options(no_quorum_policy=policy))
+    rig.install(1, 2)
+    rig.run(1)
+    for name in ("n2", "n3"):
+        rig.host(name).is_up = False
+    rig.install(1)
+    rig.run(30)
+    return rig
+
+
+@pytest.mark.parametrize("policy", ["stop", "freeze", "demote"])
+def test_node_that_has_lost_quorum_gives_up_a_delayed_fencing(policy: str) -> None:
+    """n2 and n3 may have formed the quorate partition in the meantime."""
+    rig = lose_quorum_during_the_fencing_delay(policy)
+    assert [a for a in rig.asked if "reboot" in a] == []
+    assert rig.fencings("n1") == [("n3", "reboot", "failed", "")]
+    assert "has lost quorum" in rig.status("n1")["fencing"][0]["reason"]
+    assert "fence did not reboot n3: this node has lost quorum" in rig.host("n1").told
+    assert rig.node("n3", "n1")["unclean"]
+
+
+def test_delayed_fencing_proceeds_without_quorum_if_the_policy_ignores_quorum() -> None:
+    assert "n1 reboot n3" in lose_quorum_during_the_fencing_delay("ignore").asked
+
+
+def test_administrator_can_fence_without_quorum() -> None:
+    rig = lose_quorum_during_the_fencing_delay("stop")
+    rig.ask("n1", "fence", node="n3", wait=False)
+    rig.run(12)
+    assert [a for a in rig.asked if "reboot" in a] == ["n1 reboot n3"]
+
+
+def test_fencing_that_was_given_up_takes_place_when_quorum_returns() -> None:
+    rig = lose_quorum_during_the_fencing_delay("stop")
+    rig.hosts[NodeId(2)] = rig.boot(NodeId(2))
+    rig.begin(rig.host("n2"))
+    rig.install(1, 2)
+    rig.run(12)
+    assert [a.split()[-1] for a in rig.asked if "reboot" in a] == ["n3"]
+    assert not rig.node("n3", "n1")["unclean"]
