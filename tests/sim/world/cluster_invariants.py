@@ -60,6 +60,9 @@ HEAL_US = 6_000 * US_PER_MS
 REMEMBERED_US = 60 * US_PER_S
 """How long after its end a partition may still excuse two holders that do not share a view yet."""
 
+RESTORE_US = 10 * US_PER_MS
+"""A holder that restores a deleted address within this time continues an overlap, and does not begin a new one."""
+
 FOR_EVER_US = 10**15
 
 
@@ -72,6 +75,7 @@ class Overlap:
     apart_us: int = 0
     has_missed_end_of_maintenance: bool = False
     was_left_in_node_maintenance: bool = False
+    was_made_by_hand: bool = False
 
 
 @dataclass(slots=True)
@@ -148,6 +152,7 @@ class ClusterInvariants:
         self._world = world
         self.counts = Counts()
         self.overlaps: dict[tuple[int, NodeId, NodeId], Overlap] = {}
+        self._hand_made_overlap_ended_us: dict[tuple[int, NodeId, NodeId], int] = {}
         self._deaf_us: dict[tuple[NodeId, NodeId], int] = {}
         self._is_deaf: dict[tuple[NodeId, NodeId], bool] = {}
         self._lossy_us = -FOR_EVER_US
@@ -207,11 +212,14 @@ class ClusterInvariants:
         for key in [key for key in self.overlaps if key not in found]:
             over = self.overlaps.pop(key)
             self.counts.overlap_us = max(self.counts.overlap_us, now_us - over.since_us)
+            if over.was_made_by_hand:
+                self._hand_made_overlap_ended_us[key] = now_us
 
         for key in found:
             if key not in self.overlaps:
                 self.counts.overlaps += 1
-                self.overlaps[key] = Overlap(now_us, 0)
+                is_restored = now_us - self._hand_made_overlap_ended_us.get(key, -FOR_EVER_US) <= RESTORE_US
+                self.overlaps[key] = Overlap(now_us, 0, was_made_by_hand=is_restored)
                 world.say(NodeId(0), f"two answer client {key[0]}: n{key[1]} n{key[2]}")
             self._judge(key)
 
@@ -250,7 +258,15 @@ class ClusterInvariants:
             machine = world.machines[node]
             until_us = max(until_us, machine.thawed_us + STOOD_US if machine.thawed_us >= 0 else 0)
             if node in self.by_hand:
+                over.was_made_by_hand = True
                 return FOR_EVER_US
+
+        # An administrator has added a second copy, and the first has no lease. Nothing can remove that before its node rejoins.
+        if over.was_made_by_hand and self._permanent_since_us.keys() & {a, b} and not self._share_a_view(a, b):
+            over.apart_us = world.now_us
+            return world.now_us + US_PER_S
+        if over.was_made_by_hand and over.apart_us:
+            until_us = max(until_us, over.apart_us + HEAL_US)
 
         # A holder whose address has no lease keeps it while it is cut off. Its peers cannot tell it from a dead host.
         was_deaf = deaf_us > since_us - REMEMBERED_US
