@@ -227,6 +227,15 @@ def has_fail_count(root: Element, node: NodeId | str, resource: str, task: str, 
     return transient_attribute(root, node, f"fail-count-{resource}#{task}_{interval_ms}") is not None
 
 
+def history_entries(root: Element, node: NodeId | str, resource: str) -> Iterator[Element]:
+    """Yield the `lrm_rsc_op` elements of a resource on a node."""
+    state = element_lookup.node_state(root, str(node))
+    if state is None:
+        return
+    for history in element_lookup.children_with_id([state], "lrm/lrm_resources/lrm_resource", resource):
+        yield from history.iterchildren("lrm_rsc_op")
+
+
 def highest_call_id(root: Element, node: NodeId | str) -> int:
     """Return the highest call-id in the node's operation history, or 0 if the history is empty."""
     state = element_lookup.node_state(root, str(node))

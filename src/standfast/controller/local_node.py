@@ -185,7 +185,9 @@ class LocalNode:
             self._erase_history_to_force_probe(request)
             return
         result = node_commands.cancel_unanswered_probe_if_runs_elsewhere(self._replica.cib.root, own.id, result)
-        report = node_commands.build_operation_report(own.id, own.name, result, self._operations.record_result(result, own.name))
+        entries = self._operations.record_result(result, own.name)
+        abandoned_ids = self._operations.drop_abandoned_entries(result)
+        report = node_commands.build_operation_report(own.id, own.name, result, entries, abandoned_ids)
         if report is not None:
             may_wait = (
                 self._operations.pending_operation_count > BATCH_RESULTS_ABOVE_PENDING_PER_SLOT * own.at_a_time

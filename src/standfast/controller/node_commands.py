@@ -243,12 +243,17 @@ def _runs_elsewhere(root: Element, node: NodeKey, resource: str) -> bool:
 
 
 def build_operation_report(
-    node: NodeId, node_name: str, result: Result, entries: tuple[lrm_rsc_op.LrmRscOp, ...], remote: str = ""
+    node: NodeId,
+    node_name: str,
+    result: Result,
+    entries: tuple[lrm_rsc_op.LrmRscOp, ...],
+    abandoned_ids: tuple[str, ...],
+    remote: str = "",
 ) -> OperationReport | None:
     """Build the CIB changes and the event for an operation result. Return None if there is nothing to report.
 
-    `entries` are the history entries for the result. If the operation ran on a remote node, `remote` is its name and `node` is
-    the cluster node that is connected to it.
+    `entries` are the history entries for the result, and `abandoned_ids` name the entries to delete. If the operation ran on a
+    remote node, `remote` is its name and `node` is the cluster node that is connected to it.
     """
     request = result.request
     key = request.transition_key
@@ -261,6 +266,7 @@ def build_operation_report(
         changes: tuple[StatusChange, ...] = ()
         if entries:
             changes += (record,)
+        changes += tuple(status_records.delete_history_entry(place, request.resource, entry_id) for entry_id in abandoned_ids)
         if (over := lrm_rsc_op.failure_entry_id_to_delete(result)) is not None:
             changes += (status_records.delete_history_entry(place, request.resource, over),)
         return OperationReport(
@@ -359,7 +365,9 @@ class RemoteNodeRelay:
         node = event.node
         result = cancel_unanswered_probe_if_runs_elsewhere(self._replica.cib.root, node, event.result)
         entries = lrm_rsc_op.history_entries_for_result(result, node, result.metadata)
-        report = build_operation_report(self._managers.local, node, result, entries, node)
+        history = cib_queries.history_entries(self._replica.cib.root, node, result.request.resource)
+        abandoned_ids = lrm_rsc_op.abandoned_entry_ids(result, history)
+        report = build_operation_report(self._managers.local, node, result, entries, abandoned_ids, node)
         if report is not None:
             self._out.propose(report.operations, event=RemoteOperationEnded(node, report.operation_ended), expected=True)
 

@@ -68,6 +68,14 @@ class LocalOperationHistory:
             self._drop_degraded_entries(result.request)
         return made
 
+    def drop_abandoned_entries(self, result: Result) -> tuple[str, ...]:
+        """Delete the pending entries of the recurring operations that `result` has ended, and return their ids."""
+        entries = self._entries.get(result.request.resource, {})
+        abandoned = lrm_rsc_op.abandoned_entry_ids(result, entries.values())
+        for entry_id in abandoned:
+            del entries[entry_id]
+        return abandoned
+
     def _drop_degraded_entries(self, cancelled: OperationRequest) -> None:
         entries = self._entries.get(cancelled.resource, {})
         for entry in tuple(entries.values()):

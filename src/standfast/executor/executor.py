@@ -58,6 +58,7 @@ from standfast.executor.executor_effects import (
 )
 from standfast.executor.exit_status import Outcome
 from standfast.executor.load_throttling import NodeActionLimiter
+from standfast.executor.lrm_rsc_op import READ_ONLY_ACTIONS
 from standfast.executor.monitor_retries import MONITOR_ACTIONS, monitor_retry_time_us
 from standfast.executor.operation_queues import (
     ExecutionMethod,
@@ -85,9 +86,6 @@ QUEUED_OPERATIONS_PER_RESOURCE_MAX = 64
 
 RESOURCES_MAX = 8192
 """The maximum number of resources with queued or running operations."""
-
-READ_ONLY_ACTIONS = frozenset({"monitor", "status", "notify"})
-"""Operations that do not change the resource's state, and therefore do not cancel its recurring operations."""
 
 _ACTIONS_CANCELLED_BY_STOP = frozenset({"start", "promote", "monitor", "status", "reload", "reload-agent"})
 """Queued one-shot operations that a stop cancels. Others, such as demote, notify and migrations, stay in the queue."""

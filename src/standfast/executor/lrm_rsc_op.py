@@ -19,6 +19,9 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+
+from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
 from standfast.base.byte_reader import Malformed
@@ -34,6 +37,9 @@ from standfast.executor.exit_status import is_filesystem_write_test
 
 UNRECORDED_OPERATIONS = frozenset({"cancel", "delete", "notify", "meta-data", "validate-all"})
 """Operations that are not recorded in the history (Pacemaker's controld_action_is_recordable)."""
+
+READ_ONLY_ACTIONS = frozenset({"monitor", "status", "notify"})
+"""Operations that do not change the resource's state, and therefore do not cancel its recurring operations."""
 
 _MIGRATION_ACTIONS = ("migrate_to", "migrate_from")
 _RELOAD_ACTIONS = ("reload", "reload-agent")
@@ -155,6 +161,20 @@ def cancelled_entry_id(result: Result) -> str | None:
     if is_cancelled:
         return result.request.key
     return None
+
+
+def abandoned_entry_ids(result: Result, history: Iterable[LrmRscOp | Element]) -> tuple[str, ...]:
+    """Return the ids of the pending entries in a resource's `history` that can no longer complete, now that `result` has arrived.
+
+    A recurring operation's entry is pending until its first success, and a stop or any other state change ends that operation.
+    The entry must then be deleted. It has no call id, so after a change of coordinator it would look newer than the stop, and
+    could make the scheduler read the other entries in the wrong order.
+    """
+    request = result.request
+    if request.interval_ms or request.action in READ_ONLY_ACTIONS or result.status is OpStatus.CANCELLED:
+        return ()
+    pending = (entry for entry in history if entry.get("call-id") == str(PENDING_CALL_ID))
+    return tuple(str(entry.get("id")) for entry in pending if entry.get("interval") != "0")
 
 
 def entry_records_degraded_result(entry: LrmRscOp, request: OperationRequest) -> bool:

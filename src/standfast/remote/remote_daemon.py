@@ -26,8 +26,9 @@ from standfast.base.operations import Agent, AgentExited, CancelNativeOperation,
 from standfast.base.report import LogReport, Report, notice, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
-from standfast.executor.executor import READ_ONLY_ACTIONS, Executor
+from standfast.executor.executor import Executor
 from standfast.executor.executor_effects import InheritedOperation
+from standfast.executor.lrm_rsc_op import READ_ONLY_ACTIONS
 from standfast.remote import client_requests as requests
 from standfast.remote import command_requests
 from standfast.remote.client_requests import (

@@ -87,3 +87,19 @@ def test_remote_service_ends_up_running_exactly_once_after_random_faults(seed: i
     assert rig.far.running == {"web"}, events
     assert not [host for host, resource in rig.running if resource == "web"], events
     assert not rig.host("n1").node.controller.cib.root.findall(".//lrm_rsc_op[@op-status='-1']"), events
+
+
+def test_remote_monitor_that_never_succeeded_is_not_pending_after_its_resource_has_stopped() -> None:
+    rig = with_far()
+    threshold = '<meta_attributes id="once"><nvpair id="once-1" name="migration-threshold" value="1"/></meta_attributes>'
+    rig.configure("n1", "resources", f'<primitive id="web">{threshold}</primitive>')
+    rig.far.running.clear()
+
+    rig.configure("n1", "resources", '<op id="web-m" interval="7s"/>')
+    rig.run(2)
+
+    history = rig.host("n1").node.controller.cib.root.find("status/node_state[@id='far']//lrm_resource[@id='web']")
+    assert {entry.get("id"): entry.get("operation_key") for entry in history} == {
+        "web_last_failure_0": "web_monitor_7000",
+        "web_last_0": "web_stop_0",
+    }
