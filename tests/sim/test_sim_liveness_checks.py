@@ -140,3 +140,18 @@ def test_changes_of_a_host_that_has_never_met_the_cluster_may_end_in_its_dropped
 def test_changes_that_are_dropped_without_a_file_count_as_lost(monkeypatch) -> None:
     monkeypatch.setattr(ReplicatedCib, "_back_up_cib_before_overwrite", lambda *_: ())
     assert "S15" in ClusterRun(read(NEW_HOST_IS_CONFIGURED_ALONE)).play().failure
+
+
+@pytest.mark.slow
+def test_group_may_run_outside_the_view_only_on_a_host_that_a_member_hears() -> None:
+    run = ClusterRun(read("> cluster seed=1 nodes=3 policy=ignore resources=vip+group\n> safety 5000ms"))
+    run.safety()
+    assert GROUP_SERVICE in run.world.machines[2].agents.running
+
+    for member in (1, 3):
+        run.commands.do(f"cut {member} -> 2")
+    assert misplaced_service(run.world, (1, 3)) == ""
+
+    for member in (1, 3):
+        run.commands.do(f"cut 2 -> {member}")
+    assert misplaced_service(run.world, (1, 3)).startswith(f"L15: {GROUP_SERVICE} runs on []")

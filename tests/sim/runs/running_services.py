@@ -86,8 +86,12 @@ def _is_kept_by_outsider_in_maintenance(world: CheckedCluster, members: Members,
 
 
 def _audible_outside_holders(world: CheckedCluster, members: Members, address: str) -> Members:
-    """Return the hosts that keep `members` from taking `address`, because they hold it and answer the members' probes."""
+    """Return the hosts that keep `members` from taking `address`, because they hold it and a member hears them.
+
+    One direction is enough, because a holder announces its address unasked.
+    """
     holders = [node for node, machine in world.machines.items() if address in machine.kernel.held]
     if not set(holders).isdisjoint(members):
         return ()
-    return tuple(holder for holder in holders if not all(world.segment.is_cut_between(holder, member) for member in members))
+    running = [holder for holder in holders if world.machines[holder].kernel.is_running]
+    return tuple(holder for holder in running if any((holder, member) not in world.segment.cuts for member in members))
