@@ -150,6 +150,7 @@ class AddressKeeper:
         if membership.has_suspects != before.has_suspects:
             self._on_peer_suspicion_changed(now_us, out)
         if 0 < before.member_count < membership.member_count:
+            self._pass_event_to_failover_ips(now_us, ip.NodeJoined(), out)
             self._pass_event_to_failover_ips(now_us, ip.RestartAddressAnnouncements(), out)
         self._extend_address_lifetimes(now_us, out)
         is_left_alone = (before.member_count, membership.member_count) == (2, 1)

@@ -77,6 +77,7 @@ from standfast.agents.ip.ip_effects import (
     ManagerConnected,
     MayHoldAddressesUntil,
     NetworkChanged,
+    NodeJoined,
     PersistHeldAddress,
     PutAddress,
     ReachabilitySurveyDone,
@@ -236,6 +237,7 @@ class FailoverIp:
         # The following fields are used while this node acquires the address.
         self._probes: ProbeRound | None = None
         self._is_handover = False
+        self._does_start_predate_merge = False
         # True if the start operation found the failover IP already on this host, with an unlimited lifetime.
         # No other host should have the address then, so the start skips its ARP probes.
         self._was_configured = False
@@ -403,6 +405,7 @@ class FailoverIp:
         self._enter_phase_on_interface(PROBING, operation.parameters, start.parameters, place)
         self._is_handover = operation.handover and context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN
         self._probes = start.early_probes
+        self._does_start_predate_merge = False
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
         wait_us = max(START_TIMEOUT_MARGIN_US, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)
         self._deadline_us = context.now_us + min(MEMBERSHIP_WAIT_US_MAX, wait_us)
@@ -614,6 +617,8 @@ class FailoverIp:
             self._add_address(context)
         elif context.isolation.is_link_settling(interface):
             self._suspend_address(context, exit_reasons.link_settling_reason(interface))
+        elif self._may_holder_have_rejoined:
+            self._fail_because_address_in_use(context)
         elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
             self._add_address(context)
         elif verdict is ProbeVerdict.IN_USE:
@@ -646,6 +651,18 @@ class FailoverIp:
             "or that MAC in the switch's table)"
         )
         self._fail_operation(exit_reasons.address_in_use_reason(self.placement.ip, holder))
+
+    def _on_node_joined_while_probing(self, _context: AddressStepContext, _event: NodeJoined) -> None:
+        self._does_start_predate_merge = self._seniority is not HolderPrecedence.MAJORITY
+
+    @property
+    def _may_holder_have_rejoined(self) -> bool:
+        """Return True if a start from the time of a split is still waiting for a live holder, although a node has joined since.
+
+        The cluster must then decide again. If the start kept waiting, it would take the address during any short gap, such as
+        a deletion that the holder is about to undo.
+        """
+        return self._does_start_predate_merge and self._probes is not None and self._probes.has_echoed
 
     def _on_reachability_while_probing(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         self._restart_probes_after_isolation(context, survey)
@@ -1442,6 +1459,7 @@ TRANSITIONS: tuple[tuple[Phase, type, Handler, Phase], ...] = (
     (PROBING,    ArpOrNdpFrameReceived,            _Ip._on_frame_while_probing,            PHASE_UNCHANGED),
     (PROBING,    ReachabilitySurveyDone,    _Ip._on_reachability_while_probing,     SUSPENDED),
     (PROBING,    MajorityChanged,           _Ip._on_majority_changed,                  PHASE_UNCHANGED),
+    (PROBING,    NodeJoined,                _Ip._on_node_joined_while_probing,      PHASE_UNCHANGED),
     (PROBING,    KernelRequestRefused,             _Ip._on_kernel_refusal,                 STOPPED),
 
     (ADDING,     MonitorOperation,                   _Ip._on_monitor,                        PHASE_UNCHANGED),

@@ -323,6 +323,11 @@ class RestartAddressAnnouncements:
 
 
 @dataclass(frozen=True, slots=True)
+class NodeJoined:
+    """This node's partition has gained a member."""
+
+
+@dataclass(frozen=True, slots=True)
 class ManagerConnected:
     """Event: the cluster manager has connected to the address keeper.
 
@@ -616,6 +621,7 @@ IpInput = (
     | ColocatedAddressGroupsChanged
     | AddressesRevoked
     | RestartAddressAnnouncements
+    | NodeJoined
     | ManagerConnected
     | AdoptAddress
     | KernelRequestRefused
