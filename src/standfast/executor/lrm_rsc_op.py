@@ -164,11 +164,11 @@ def cancelled_entry_id(result: Result) -> str | None:
 
 
 def abandoned_entry_ids(result: Result, history: Iterable[LrmRscOp | Element]) -> tuple[str, ...]:
-    """Return the ids of the pending entries in a resource's `history` that can no longer complete, now that `result` has arrived.
+    """Return the ids of the pending monitor entries that must be deleted from a resource's `history` after `result`.
 
-    A recurring operation's entry is pending until its first success, and a stop or any other state change ends that operation.
-    The entry must then be deleted. It has no call id, so after a change of coordinator it would look newer than the stop, and
-    could make the scheduler read the other entries in the wrong order.
+    A recurring monitor's entry is pending until the monitor first succeeds. A stop, or any other state change, cancels the
+    monitor, so the entry would stay pending forever. Because it has no call id, a new coordinator would sort it after the stop,
+    and misjudge the resource's state.
     """
     request = result.request
     if request.interval_ms or request.action in READ_ONLY_ACTIONS or result.status is OpStatus.CANCELLED:

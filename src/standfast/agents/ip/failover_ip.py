@@ -657,10 +657,10 @@ class FailoverIp:
 
     @property
     def _may_holder_have_rejoined(self) -> bool:
-        """Return True if a start from the time of a split is still waiting for a live holder, although a node has joined since.
+        """Return True if the host that answers for the address may be a node that joined after this start was requested.
 
-        The cluster must then decide again. If the start kept waiting, it would take the address during any short gap, such as
-        a deletion that the holder is about to undo.
+        The start is then out of date, and the cluster must decide again. If it kept probing, it would take the address during
+        any short gap, such as a deletion that the holder is about to undo.
         """
         return self._does_start_predate_merge and self._probes is not None and self._probes.has_echoed
 
