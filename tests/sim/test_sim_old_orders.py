@@ -138,3 +138,20 @@ def test_resumed_host_may_fence_a_node_that_is_still_frozen() -> None:
         do("stall 3 20")
         world.run(500 * US_PER_MS)
     assert world.switch.fenced.get(NodeId(2)) == 1
+
+
+@pytest.mark.slow
+def test_resumed_host_may_fence_a_member_whose_manager_hangs() -> None:
+    """The target's engine stays in a quorate view, which the simulator must not take for its return."""
+    world = CheckedCluster(1, ClusterSettings(nodes=3, resources="svc", fencing=True))
+    do = FaultCommands(world).do
+    for node in world.hosts:
+        world.boot(node)
+    world.at(US_PER_S, world.people.configure)
+    world.run(4 * US_PER_S)
+    do("pause 2 manager")
+    for _ in range(70):
+        do("stall 1 20")
+        do("stall 3 20")
+        world.run(500 * US_PER_MS)
+    assert world.switch.fenced.get(NodeId(2)) == 1

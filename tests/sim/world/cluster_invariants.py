@@ -671,11 +671,12 @@ class ClusterInvariants:
     def fences(self, machine: CheckedHost, target: str) -> None:
         """Check S20: a host that has just resumed from a freeze does not fence a member.
 
-        Such a fencing request dates from before the freeze, when the target was lost. A target that is itself paused does not
-        count as a member, whatever its last view says.
+        Such a fencing request dates from before the freeze, when the target was lost. A target counts as a member only while
+        both its daemons run, whatever its last view says: a manager that hangs or stays down is itself a reason for fencing.
         """
         other = self._world.machines[NodeId(int(target.removeprefix("n")))]
-        theirs = None if other.is_frozen or other.host.is_paused else self._world.checks.lives.get(other.id)
+        do_both_daemons_run = other.has_run(0) and not other.host.is_paused
+        theirs = self._world.checks.lives.get(other.id) if do_both_daemons_run else None
         is_back = theirs is not None and theirs.view is not None and theirs.quorum is not None and theirs.quorum.quorate
         went_on_us = self._world.now_us - machine.host.resumed_us
         self._must(not is_back or went_on_us > US_PER_S or self._world.goes_on_alone, machine, f"S20: it fences {target}")
