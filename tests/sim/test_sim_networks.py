@@ -73,6 +73,22 @@ def test_host_gets_its_original_routes_back_after_losing_the_failover_ip(loss: s
     assert world.machines[FIRST].kernel.held
 
 
+DELETIONS_AROUND_A_RESTART = {
+    "no-processes": ("kill 1", "delete-address 1", 1, "start 1"),
+    "no-keeper": ("kill-keeper 1", "delete-address 1"),
+    "new-keeper": ("kill-keeper 1", 3, "delete-address 1"),
+    "no-manager-yet": ("kill 1", "start 1", "pause 1 manager", 1, "delete-address 1", 1, "resume 1"),
+}
+
+
+@pytest.mark.parametrize("deletion", repeats(list(DELETIONS_AROUND_A_RESTART), quick=1))
+def test_restarted_keeper_restores_the_routes_of_an_address_that_was_deleted_in_maintenance(deletion: str) -> None:
+    world = served()
+    play(world, "source-routes 1", "maintenance 1 cluster true", 1, *DELETIONS_AROUND_A_RESTART[deletion], 12)
+    kernel = world.machines[FIRST].kernel
+    assert kernel.routes == kernel.routes_after_boot()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("nodes", "typed"),

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from standfast.agents.ip.address_place import routes_to_restore
 from standfast.agents.ip.ip_effects import InterfaceAddress, NetworkState, RouteWithSourceAddress
+from standfast.agents.ip.lost_routes import WAIT_FOR_CONFIGURATION_US, LostRoutes, routes_to_restore
 from standfast.host.address_networks import ArpFrame, closed_port_warnings, network_type_reports, proxy_arp_reports
 
 VIP = "172.16.0.100"
@@ -31,6 +31,22 @@ def test_restored_ip_gets_all_its_routes_back_starting_with_the_connected_route(
 def test_routes_restored_after_removing_a_failover_ip_do_not_use_it_as_their_source() -> None:
     assert list(routes_to_restore(LOST, [], HOST)) == [replace(CONNECTED, source="172.16.0.10"), replace(DEFAULT, source="")]
     assert not list(routes_to_restore([CONNECTED], [], NetworkState())), "the host has no address in that network"
+
+
+def test_lost_routes_are_selected_once_when_a_new_keeper_learns_their_source() -> None:
+    routes = LostRoutes()
+    assert not routes.select(0, LOST, [])
+    assert not routes.select(1, (), ["172.16.0.101"])
+    assert routes.select(2, (), [VIP]) == list(LOST)
+    assert not routes.select(3, (), [VIP])
+
+
+@pytest.mark.parametrize("lost_us", [1, WAIT_FOR_CONFIGURATION_US])
+def test_old_routes_do_not_return_when_their_source_later_becomes_a_failover_ip(lost_us: int) -> None:
+    routes = LostRoutes()
+    routes.select(0, (), [])
+    routes.select(lost_us, LOST, [])
+    assert not routes.select(WAIT_FOR_CONFIGURATION_US + 1, (), [VIP])
 
 
 def link(name: str = "eth0", master: str = "", **info: object) -> dict[str, Any]:

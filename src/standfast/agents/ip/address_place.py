@@ -5,7 +5,7 @@ If no interface of this host fits the address, the operation fails with OCF_ERR_
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv4Interface, ip_network
 
@@ -17,7 +17,6 @@ from standfast.agents.ip.ip_effects import (
     NetworkChanged,
     NetworkState,
     PutAddress,
-    RouteWithSourceAddress,
 )
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
 from standfast.base.dataclass import dataclass
@@ -208,31 +207,6 @@ def effects_to_add_address(
         nodad=parameters.is_v6,
         before_us=before_us,
     )
-
-
-def routes_to_restore(
-    lost_routes: Iterable[RouteWithSourceAddress], held_ips: Collection[str], network: NetworkState
-) -> Iterator[RouteWithSourceAddress]:
-    """Yield the routes to add again, out of those that the kernel deleted along with their source address, a failover IP.
-
-    If the host holds that failover IP again (`held_ips`), all its routes are restored unchanged.
-
-    Otherwise only the host's original routes are restored, with the host's own address as their source. Without them the host
-    would stay off its network: IPsrcaddr's stop action does nothing once the failover IP is gone.
-
-    Directly connected routes come first, because a route through a gateway needs one.
-    """
-    for route in sorted(lost_routes, key=lambda route: not route.is_connected):
-        if route.source in held_ips:
-            yield route
-        elif route.is_hosts_own and not route.is_connected:
-            yield replace(route, source="")
-        elif route.is_hosts_own:
-            own = (
-                IPv4Interface(f"{a.ip}/{a.prefix}") for a in network.addresses if ":" not in a.ip and is_unleased_host_address(a)
-            )
-            if source := next((str(each.ip) for each in own if str(each.network) == route.network), ""):
-                yield replace(route, source=source)
 
 
 def _best_route(parameters: Parameters, network: NetworkState) -> tuple[str, int] | None:

@@ -66,6 +66,7 @@ from standfast.agents.ip.ip_effects import (
     ReadNetworkState,
     RestartAddressAnnouncements,
     RestoreRoute,
+    RouteWithSourceAddress,
     RunIpOperation,
     ShareWitnesses,
     SurveyReachability,
@@ -74,6 +75,7 @@ from standfast.agents.ip.ip_effects import (
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters, parse, parse_ip_only
 from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
+from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
 from standfast.base import exit_reasons
 from standfast.base.bounded_queue import BoundedQueue
 from standfast.base.effects import SetTimer, TimerFired
@@ -105,6 +107,7 @@ class FailoverIps:
         self._isolation = IsolationCheck(peers)
         self._early_probes = PreTakeoverArpProbes()
         self._handovers = DirectHandovers()
+        self._lost_routes = LostRoutes()
         self._network = NetworkState()
         self._is_network_known = False
         self._now_us = 0
@@ -190,6 +193,7 @@ class FailoverIps:
         match event:
             case RunIpOperation() | AdoptAddress() if self._is_network_known:
                 self._on_request(event)
+                self._restore_lost_routes()  # The request may be the first to name the source of a lost route.
             case RunIpOperation() | AdoptAddress():
                 self._defer_until_network_known(event)
             case MayHoldAddressesUntil():
@@ -318,10 +322,14 @@ class FailoverIps:
         while self._early_requests:
             self._on_request(self._early_requests.pop())
 
-        lost = (route for route in event.lost_routes if route.source in self._configured)
-        held_ips = [machine.ip for machine in self._addresses_in_phases(PHASES_WITH_ADDRESS_LEASE)]
-        self._effects += map(RestoreRoute, places.routes_to_restore(lost, held_ips, event.state))
+        self._restore_lost_routes(event.lost_routes)
         self._stray_ips = tuple(copy.ip for copy in self._externally_added_addresses())
+
+    def _restore_lost_routes(self, newly_lost: tuple[RouteWithSourceAddress, ...] = ()) -> None:
+        lost = self._lost_routes.select(self._now_us, newly_lost, self._configured)
+        if lost:
+            held_ips = [machine.ip for machine in self._addresses_in_phases(PHASES_WITH_ADDRESS_LEASE)]
+            self._effects += map(RestoreRoute, routes_to_restore(lost, held_ips, self._network))
 
     def _deliver_to_matching_state_machines(self, event: object, ip: str | None = None) -> None:
         """Deliver the event to every state machine or, if `ip` is given, to the one that has this address."""
