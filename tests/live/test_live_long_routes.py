@@ -65,6 +65,13 @@ def has_own_routes(host: Host) -> bool:
     return f"default via {CLIENT_IP}" in routes and "172.16.0.0/24" in routes and VIP not in routes
 
 
+def kill_all_processes(host: Host) -> None:
+    host.signal_all(signal.SIGSTOP)
+    host.signal_all(signal.SIGKILL, "sf-keeper")  # Kill it first, or the supervisor's exit wakes it and it cleans up.
+    host.signal_all(signal.SIGKILL, "sf-manager")
+    host.signal_all(signal.SIGKILL)
+
+
 def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pulled(stack: Standfast) -> None:
     holder, standby = grouped(stack, SOURCE, "default")
     for first, second in ((holder, standby), (standby, holder)):
@@ -81,11 +88,21 @@ def test_host_with_ipsrcaddr_keeps_its_routes_and_rejoins_after_its_cable_was_pu
 def test_routes_lost_when_the_address_lease_expired_are_restored_after_a_node_restart(stack: Standfast) -> None:
     holder, _ = grouped(stack, SOURCE, "default")
     time.sleep(1)
-    holder.signal_all(signal.SIGSTOP)
-    holder.signal_all(signal.SIGKILL, "sf-keeper")  # Kill it first, or the supervisor's exit wakes it and it cleans up.
-    holder.signal_all(signal.SIGKILL, "sf-manager")
-    holder.signal_all(signal.SIGKILL)
+    kill_all_processes(holder)
     wait_until("the lease ends", lambda: not holder.holds(), 10, 0.2)
+    assert not holder.type("ip route")
+    stack.boot_host(holder)
+    wait_until("both are online", stack.is_settled, 90, 0.5)
+    assert has_own_routes(holder)
+
+
+def test_routes_lost_with_an_address_in_maintenance_are_restored_after_a_node_restart(stack: Standfast) -> None:
+    holder, _ = grouped(stack, SOURCE, "default")
+    holder.type("crm configure property maintenance-mode=true")
+    wait_until("the address is permanent", lambda: "valid_lft forever" in holder.type(f"ip addr show to {VIP}"), 10, 0.2)
+    time.sleep(1)
+    kill_all_processes(holder)
+    holder.type(f"ip addr flush to {VIP}")
     assert not holder.type("ip route")
     stack.boot_host(holder)
     wait_until("both are online", stack.is_settled, 90, 0.5)
