@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-import time
+import sys
 import tomllib
 from pathlib import Path
 
@@ -68,14 +68,19 @@ def test_wheel_build_succeeds_while_pycache_folders_are_created_and_deleted(tmp_
         folder.mkdir(parents=True)
     (package / "version.py").write_text('RELEASE = "1"\n')
     (package / "large.py").write_bytes(bytes(20_000_000))
-    (tmp_path / ".venv/bin/python").write_text("#!/bin/sh\ntouch dist/standfast.whl\n")
+    (tmp_path / ".venv/bin/python").write_text(
+        f'#!/bin/sh\n[ "$2" = pip ] || exec "{sys.executable}" "$@"\ntouch dist/standfast.whl\n'
+    )
     (tmp_path / ".venv/bin/python").chmod(0o755)
+    # With many such folders, one is likely to vanish just after the build has listed it.
+    caches = [package / "__pycache__", *(package / f"{number}.egg-info" for number in range(100))]
 
     with subprocess.Popen([tmp_path / "packaging/build", "--wheel"], env={"PATH": os.environ["PATH"]}) as build:
         while build.poll() is None:
-            (package / "__pycache__").mkdir()
-            (package / "__pycache__").rmdir()
-            time.sleep(0.001)
+            for cache in caches:
+                cache.mkdir()
+            for cache in caches:
+                cache.rmdir()
     assert build.returncode == 0
     assert sorted(os.listdir(tmp_path / "build/package/standfast/src/standfast")) == ["large.py", "version.py"]
 
