@@ -67,8 +67,6 @@ def has_own_routes(host: Host) -> bool:
 
 def kill_all_processes(host: Host) -> None:
     host.signal_all(signal.SIGSTOP)
-    host.signal_all(signal.SIGKILL, "sf-keeper")  # Kill it first, or the supervisor's exit wakes it and it cleans up.
-    host.signal_all(signal.SIGKILL, "sf-manager")
     host.signal_all(signal.SIGKILL)
 
 

@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 START_S = 10.0
 END_S = 5.0
@@ -25,6 +26,33 @@ while True:
     try: os.wait()
     except ChildProcessError: time.sleep(0.2)
 """
+
+
+class _ProcessStatus(NamedTuple):
+    """The first fields of proc_pid_stat(5). The state is "T" for a stopped process, and "Z" for a zombie."""
+
+    name: str
+    state: str
+    parent_pid: int
+
+
+def _read_process_status(pid: int) -> _ProcessStatus:
+    """Return the status of a process. Raise OSError if it has ended."""
+    # The name is in parentheses and may contain any character.
+    name, _, rest = Path(f"/proc/{pid}/stat").read_text(errors="replace").partition("(")[2].rpartition(")")
+    state, parent_pid, *_ = rest.split()
+    return _ProcessStatus(name, state, int(parent_pid))
+
+
+def _count_stopped_ancestors(pid: int) -> int:
+    """Return how many ancestors of a process are stopped, from its parent up to the first one that is not."""
+    count = 0
+    with contextlib.suppress(OSError):
+        ancestor = _read_process_status(_read_process_status(pid).parent_pid)
+        while ancestor.state == "T":
+            count += 1
+            ancestor = _read_process_status(ancestor.parent_pid)
+    return count
 
 
 class Space:
@@ -96,15 +124,22 @@ class Space:
         found = []
         for pid in self.processes():
             with contextlib.suppress(OSError):
-                # The process name is in parentheses and may contain any character (proc_pid_stat(5)).
-                name, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(")")
-                if name == comm[:15] and rest.split()[0] != "Z":
+                status = _read_process_status(pid)
+                if status.name == comm[:15] and status.state != "Z":
                     found.append(pid)
         return found
 
     def signal_all(self, sign: int, comm: str = "") -> None:
-        """Send a signal to every process inside or, if `comm` is given, to those with that name."""
-        for pid in self.named(comm) if comm else self.processes():
+        """Send a signal to every process inside or, if `comm` is given, to those with that name.
+
+        A process that was frozen by SIGSTOP and then gets SIGKILL runs no more code, as in a power failure.
+        """
+        pids = self.named(comm) if comm else self.processes()
+        if sign == signal.SIGKILL:
+            # Kill frozen children before their parents. The kernel resumes a stopped process group that loses its parent
+            # (setpgid(2)), and a daemon would use that moment to announce a clean shutdown.
+            pids.sort(key=_count_stopped_ancestors, reverse=True)
+        for pid in pids:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, sign)
 
