@@ -15,6 +15,7 @@ import pytest
 
 from standfast.lab import engine_clusters, lab_network
 from standfast.lab.lab_network import Host, wait_until
+from standfast.runtime.other_engines.etcd_connection import RETRY_INTERVAL_S
 from tests.live.engine_hosts import ETCD, EngineHosts
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(300)]
@@ -278,9 +279,12 @@ def test_config_change_on_a_full_etcd_completes_once_space_is_freed(hosts: Engin
     hosts.etcdctl("del /app/ --prefix")
     revision = json.loads(hosts.etcdctl("endpoint status -w json"))[0]["Status"]["header"]["revision"]
     hosts.etcdctl(f"compact {revision}")
-    for name in hosts.stores:
-        hosts.etcdctl("defrag", at=name)
+    hosts.etcdctl("defrag --cluster")
     hosts.etcdctl("alarm disarm")
+    # If etcd had already refused one of n2's own messages, n2 rejected the change instead of queueing it.
+    if "then repeat the change" in said:
+        time.sleep(4 * RETRY_INTERVAL_S)  # n2 learns that etcd works again when it resends that message.
+        hosts.lab.hosts["n2"].type("crm configure property batch-limit=9")
     wait_until("the change is made", lambda: "batch-limit=9" in hosts.lab.hosts["n3"].type("crm configure show"), 30, 0.5)
     assert hosts.settle() == before
 

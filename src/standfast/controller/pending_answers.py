@@ -310,7 +310,7 @@ class PendingAnswers:
         """Return failure replies for the CIB changes that are not applied yet, because the cluster layer is congested. The
         changes may still be applied later.
         """
-        refusal = Refused(congestion_report(congestion), exit_code=EXIT_DISCONNECTED)
+        refusal = Refused(_queued_change_report(congestion), exit_code=EXIT_DISCONNECTED)
         out = [c.asker.failure_reply(refusal) for c in self._changes.values() if c.stable_at is None]
         self._changes = {number: change for number, change in self._changes.items() if change.stable_at is not None}
         return out
@@ -364,7 +364,13 @@ def _membership_lost_refusal(why: str) -> Refused:
     return Refused(error("controller.view-lost", what, why, remedy), exit_code=EXIT_DISCONNECTED)
 
 
-def congestion_report(congestion: CongestionChanged) -> Report:
+def rejected_change_report(congestion: CongestionChanged) -> Report:
+    """Return the error for a change that was never sent, because the cluster layer already refuses messages."""
+    remedy = f"{congestion.remedy}; then repeat the change"
+    return error("controller.not-taken", "the change was not made", congestion.why, remedy)
+
+
+def _queued_change_report(congestion: CongestionChanged) -> Report:
     return error(
         "controller.not-taken",
         "the change has not been applied yet, but may still be applied later",

@@ -35,7 +35,7 @@ from standfast.controller.local_node import LocalNode
 from standfast.controller.manager_messages import ForgetResourceHistory, RelayRemoteNodeCommand
 from standfast.controller.node_effects import AskPlan, ClientRequested, FailureProofUpdated
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import Json, Requester, congestion_report
+from standfast.controller.pending_answers import Json, Requester, rejected_change_report
 from standfast.controller.status_records import NodeKey
 from standfast.engine.engine_contract import CongestionChanged
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
@@ -188,7 +188,7 @@ class ApiRequest:
         self.require_synced_cib()
         if (congestion := self._tools.congestion) is not None:
             if congestion.why:
-                raise Refused(congestion_report(congestion), exit_code=EXIT_DISCONNECTED)
+                raise Refused(rejected_change_report(congestion), exit_code=EXIT_DISCONNECTED)
             raise Refused(error("api.congested", "too many requests are in flight", "", "try again in a moment"))
 
         own = tuple((node, resource) for node, resource in forgotten if not isinstance(node, str))

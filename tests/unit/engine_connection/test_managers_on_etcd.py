@@ -213,6 +213,29 @@ def test_etcd_watch_that_goes_silent_is_detected(tmp_path: Path) -> None:
     play(story)
 
 
+def test_change_on_a_full_etcd_is_said_to_be_pending_only_if_it_was_queued(tmp_path: Path) -> None:
+    async def story() -> None:
+        cluster = EtcdCluster(tmp_path)
+        await cluster.serve()
+        host = cluster.hosts["n1"]
+        cluster.etcd.call(0, "/v3/kv/put", {"key": encode_base64("/registry/pods"), "value": ""})
+        cluster.etcd.fill()
+
+        first = await host.configure("rsc_defaults", '<meta_attributes id="first"/>')
+        second = await host.configure("rsc_defaults", '<meta_attributes id="second"/>')
+        cluster.etcd.is_full, cluster.etcd.file_bytes = False, USED_BYTES
+        await asyncio.sleep(10)
+
+        stored = host.node.controller.cib.xml().decode()
+        assert 'id="first"' in stored
+        assert "may still be applied later" in first["reports"][0]["what"]
+        assert 'id="second"' not in stored
+        assert second["reports"][0]["what"] == "the change was not made"
+        assert second["reports"][0]["remedy"].endswith("then repeat the change")
+
+    play(story)
+
+
 def test_full_etcd_is_reported_and_stops_no_service(tmp_path: Path) -> None:
     async def story() -> None:
         cluster = EtcdCluster(tmp_path)
@@ -224,7 +247,7 @@ def test_full_etcd_is_reported_and_stops_no_service(tmp_path: Path) -> None:
         cluster.etcd.fill()
         answer = await cluster.hosts["n1"].configure("rsc_defaults", '<meta_attributes id="later"/>')
         assert not answer["ok"]
-        assert "etcdctl defrag" in answer["reports"][0]["remedy"]
+        assert "etcdctl defrag --cluster" in answer["reports"][0]["remedy"]
         await asyncio.sleep(40)
         assert all(any("etcd is full" in line for line in host.told) for host in cluster.hosts.values())
         assert cluster.where() == served

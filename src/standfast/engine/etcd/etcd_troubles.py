@@ -26,7 +26,10 @@ _KNOWN_ETCD_ERRORS = (
     (
         DATABASE_FULL_ERROR_TEXT,
         "etcd is full and rejects writes: changes and failover do not work",
-        "free space there: etcdctl compact REVISION; etcdctl defrag; etcdctl alarm disarm; or raise --quota-backend-bytes",
+        (
+            "free space there: etcdctl compact REVISION; etcdctl defrag --cluster; etcdctl alarm disarm; "
+            "or raise --quota-backend-bytes"
+        ),
     ),
     (
         "too many operations in txn request",
