@@ -59,7 +59,8 @@ while True:
     at = time.monotonic()
     try:
         link = psycopg2.connect(host=sys.argv[1], user="postgres", dbname="postgres", connect_timeout=2,
-                                options="-c statement_timeout=1000", tcp_user_timeout=1000)
+                                options="-c statement_timeout=1000", tcp_user_timeout=1000,
+                                keepalives_idle=1, keepalives_interval=1)
         link.autocommit = True
         cursor = link.cursor()
         cursor.execute("insert into written default values returning pg_read_file('/proc/sys/kernel/hostname')")
@@ -82,7 +83,11 @@ def missing() -> str:
 
 
 class Writer:
-    """A client that inserts a row every 50 ms, each over a new connection."""
+    """A client that inserts a row every 50 ms, each over a new connection.
+
+    It sends TCP keepalives, because a frozen server's kernel acknowledges a query that the server never answers. No timeout
+    covers that case, and the connection is too young for the new holder to know of it.
+    """
 
     def __init__(self, lab: Lab) -> None:
         python = Path(PATRONI).read_text().splitlines()[0].removeprefix("#!").split()
