@@ -1,4 +1,4 @@
-"""Check that the faults of the lab have the effects that other tests rely on."""
+"""Check that the hosts of the lab behave as other tests expect."""
 
 import os
 import signal
@@ -40,3 +40,14 @@ def test_frozen_host_runs_no_more_code_while_its_processes_are_killed(monkeypatc
             host.signal_all(signal.SIGKILL)
 
         assert log.read_text() == "ready\n"
+
+
+def test_writing_a_file_on_a_host_does_not_follow_a_link_to_the_real_machine() -> None:
+    with Lab(["one"]) as lab:
+        host, real_file = lab.hosts["one"], lab.folder / "kmod"
+        real_file.write_text("real")
+        host.type(f"ln -s {real_file} /etc/modprobe")
+
+        host.write("/etc/modprobe", b"stand-in")
+
+        assert (host.read("/etc/modprobe"), real_file.read_text()) == ("stand-in", "real")

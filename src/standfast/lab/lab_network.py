@@ -76,9 +76,10 @@ class Host(Space):
     def write(self, path: str, content: bytes, mode: int = 0o644) -> None:
         """Write a file on this host. An existing file that is not writable is deleted first.
 
-        In a user namespace, that applies to the files of the real machine's root user.
+        In a user namespace, that applies to the files of the real machine's root user. A symbolic link is deleted too,
+        because it may lead out of the host's overlays to a file of the real machine.
         """
-        script = 'umask 077; mkdir -p "$(dirname "$0")"; [ -w "$0" ] || rm -f "$0"; cat > "$0"; chmod "$1" "$0"'
+        script = 'umask 077; mkdir -p "$(dirname "$0")"; [ -w "$0" ] && [ ! -L "$0" ] || rm -f "$0"; cat > "$0"; chmod "$1" "$0"'
         command = self.command(["sh", "-c", script, path, f"{mode:o}"])
         subprocess.run(command, input=content, check=True, timeout=30)
 
