@@ -90,7 +90,25 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
     async def serve(self, said: EventCallback, lost: DisconnectCallback) -> None:
         self._said = said
         await self._tools.start(self)
-        loop = asyncio.get_running_loop()
+        connection = await self._connect()
+        while True:
+            self._ended = asyncio.get_running_loop().create_future()
+            reason = self._start_using_connection(connection) or await self._ended
+            self._stop_using_connection()
+            lost(reason)
+            if self._leaving is not None:
+                return
+            # Closing and connecting may each take seconds, and the other nodes do not wait that long for a stopped Corosync.
+            watching = asyncio.create_task(self._report_if_stopped_on_purpose(lost))
+            try:
+                await self._close_connection(connection)
+                await asyncio.sleep(CPG_REJOIN_DELAY_MS / 1000)
+                connection = await self._connect()
+            finally:
+                watching.cancel()
+
+    async def _connect(self) -> Connection:
+        """Wait until Corosync accepts a connection, and return it."""
         while True:
             connection = Connection(self._libraries)
             try:
@@ -104,31 +122,24 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
                 if report != self._outage:
                     self._outage = report
                     self._tell(report)
-                self._report_if_stopped_on_purpose(lost)
                 await asyncio.sleep(RECONNECT_INTERVAL_S)
-                continue
-            self._outage = None
-            self._ended = loop.create_future()
-            reason = self._start_using_connection(connection) or await self._ended
-            self._close_connection()
-            lost(reason)
-            if self._leaving is not None:
-                return
-            for _ in range(CPG_REJOIN_DELAY_MS // PID_FILE_POLL_INTERVAL_MS):
-                await asyncio.sleep(PID_FILE_POLL_INTERVAL_MS / 1000)
-                self._report_if_stopped_on_purpose(lost)
+            else:
+                self._outage = None
+                return connection
 
-    def _report_if_stopped_on_purpose(self, on_disconnect: DisconnectCallback) -> None:
-        """Call `on_disconnect` if what looked like a crash of Corosync turns out to be a deliberate stop.
+    async def _report_if_stopped_on_purpose(self, on_disconnect: DisconnectCallback) -> None:
+        """Call `on_disconnect` as soon as what looked like a crash of Corosync turns out to be a deliberate stop.
 
         When a signal stops Corosync, its clients get no notice. But Corosync then deletes its PID file, which a crash leaves
         behind. A stopped Corosync has also told the other nodes, which take over at once. So this node must stop counting
         itself as a member.
         """
-        if self._has_seen_pid_file and not PID_FILE.exists():
-            self._has_seen_pid_file = False
-            self.was_stopped = True
-            on_disconnect("Corosync was stopped")
+        while self._has_seen_pid_file:
+            await asyncio.sleep(PID_FILE_POLL_INTERVAL_MS / 1000)
+            if not PID_FILE.exists():  # noqa: ASYNC240  # /run is in memory.
+                self._has_seen_pid_file = False
+                self.was_stopped = True
+                on_disconnect("Corosync was stopped")
 
     def say(self, request: ClientRequest) -> None:
         if self._connection is not None:
@@ -142,8 +153,9 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         if self._leaving is not None:
             with contextlib.suppress(CallTimedOut, DaemonCallFailed, asyncio.CancelledError):
                 await self._leaving
-        elif self._connection is not None:
-            self._release_connection(self._connection)
+        elif (connection := self._connection) is not None:
+            self._stop_using_connection()
+            await self._close_connection(connection)
         await self._tools.stop()
 
     # ---- the connection ---------------------------------------------------------------------------------------------
@@ -154,7 +166,6 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             what = f"Corosync says that this is node {connection.node}, corosync.conf says {self._nodes.local}"
             why = "the daemon runs with another file, or with an older one"
             self._tell(error("corosync.another-node", what, why, "make the nodelist the same on all nodes and restart corosync"))
-            connection.close()
             return "another node id"
 
         times = derive_corosync_engine_timeouts(
@@ -186,7 +197,7 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
             loop.add_reader(fd, self._on_readable, ready)
         return ""
 
-    def _close_connection(self) -> None:
+    def _stop_using_connection(self) -> None:
         connection, self._connection, self._engine = self._connection, None, None
         self._timer.disarm()
         if self._cast_timer is not None:
@@ -195,16 +206,14 @@ class CorosyncConnection(ExternalEngineConnection[CorosyncInput, CorosyncEffect]
         self._pending_multicasts.clear()
         self._quorum_wanted = None
         if connection is not None:
-            self._release_connection(connection)
+            with contextlib.suppress(DaemonCallFailed):
+                for fd in connection.event_file_descriptors():
+                    asyncio.get_running_loop().remove_reader(fd)
 
-    def _release_connection(self, connection: Connection) -> None:
-        loop = asyncio.get_running_loop()
-        with contextlib.suppress(DaemonCallFailed, KeyError):
-            for fd in connection.event_file_descriptors():
-                loop.remove_reader(fd)
-        # Close the connection only if no blocked library call is still using it in another thread.
-        if not self._blocking_calls.is_busy:
-            connection.close()
+    async def _close_connection(self, connection: Connection) -> None:
+        """Close the connection, unless a blocked library call is still using it."""
+        with contextlib.suppress(CallTimedOut):
+            await self._blocking_calls.call(connection.close, LIBRARY_CALL_TIMEOUT_S)
 
     def _mark_session_lost(self, reason: str | Exception, *, keeps_place: bool = True) -> None:
         """End the connection to Corosync, and record how long the other nodes will still count this node as a member.

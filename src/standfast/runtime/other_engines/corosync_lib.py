@@ -145,6 +145,13 @@ class CorosyncLibraries:
         self.cpg, self.quorum, self.votequorum, self.cmap, self.cfg = self._opened
 
 
+class _OpenHandles(dict[str, int]):
+    """The library handle for each of Corosync's services. A call that waited for its turn may find them all closed."""
+
+    def __missing__(self, service: str) -> int:
+        raise DaemonCallFailed(f"the connection to Corosync's {service} service is closed")
+
+
 class Connection:
     """One connection to the Corosync daemon. Library callbacks queue events, which the dispatch methods return."""
 
@@ -157,7 +164,7 @@ class Connection:
         self._events: list[CorosyncInput] = []
         self._quorate: list[tuple[tuple[int, int], bool]] = []
         self._shutdowns = 0
-        self._handles: dict[str, int] = {}
+        self._handles = _OpenHandles()
         self._c_references: list[Any] = []  # Keeps callbacks and their tables alive while C code points to them.
         self.node = NodeId(0)
         self.has_provider = False
@@ -317,6 +324,23 @@ class Connection:
         """Allow or veto Corosync's request to shut down."""
         self._lib.cfg.corosync_cfg_replyto_shutdown(self._handles["cfg"], int(may))
 
+    def close(self) -> None:
+        """Release all library handles. This is safe even if the daemon has gone.
+
+        cpg_finalize(3) waits for a reply. If Corosync exits without sending one, the library needs 2 s to notice.
+        """
+        ends = {
+            "cpg": self._lib.cpg.cpg_finalize,
+            "quorum": self._lib.quorum.quorum_finalize,
+            "votequorum": self._lib.votequorum.votequorum_finalize,
+            "cmap": self._lib.cmap.cmap_finalize,
+            "stats": self._lib.cmap.cmap_finalize,
+            "cfg": self._lib.cfg.corosync_cfg_finalize,
+        }
+        handles, self._handles = self._handles, _OpenHandles()
+        for name, handle in handles.items():
+            ends[name](handle)
+
     # ---- never block ------------------------------------------------------------------------------------------------
 
     def event_file_descriptors(self) -> tuple[int, int, int]:
@@ -357,20 +381,6 @@ class Connection:
         code = self._lib.cpg.cpg_mcast_joined(self._handles["cpg"], _CPG_TYPE_AGREED, vector, 1)
         _raise_on_corosync_error("cpg_mcast_joined", code, TRY_AGAIN)
         return bool(code == OK)
-
-    def close(self) -> None:
-        """Release all library handles. This is safe even if the daemon has gone."""
-        ends = {
-            "cpg": self._lib.cpg.cpg_finalize,
-            "quorum": self._lib.quorum.quorum_finalize,
-            "votequorum": self._lib.votequorum.votequorum_finalize,
-            "cmap": self._lib.cmap.cmap_finalize,
-            "stats": self._lib.cmap.cmap_finalize,
-            "cfg": self._lib.cfg.corosync_cfg_finalize,
-        }
-        handles, self._handles = self._handles, {}
-        for name, handle in handles.items():
-            ends[name](handle)
 
     # ---- parts ------------------------------------------------------------------------------------------------------
 
