@@ -146,7 +146,10 @@ class CorosyncLibraries:
 
 
 class _OpenHandles(dict[str, int]):
-    """The library handle for each of Corosync's services. A call that waited for its turn may find them all closed."""
+    """The library handle for each of Corosync's services.
+
+    A missing handle raises DaemonCallFailed, because the connection may be closed while a library call is still queued.
+    """
 
     def __missing__(self, service: str) -> int:
         raise DaemonCallFailed(f"the connection to Corosync's {service} service is closed")
