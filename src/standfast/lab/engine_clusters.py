@@ -138,16 +138,20 @@ def start_store(engine: str, host: Host, log: Path) -> None:
     wait_until("etcd is up", lambda: not host.run([sys.executable, "-c", probe], check=False).returncode, 20, 0.2)
 
 
-def conf(engine: str, lab: Lab, nodes: list[str]) -> str:
-    """Return corosync.conf for a cluster of these hosts. Corosync runs unencrypted, because the lab's network is private."""
+def conf(engine: str, lab: Lab, nodes: list[str], *, token_ms: int | None = COROSYNC_TOKEN_MS) -> str:
+    """Return corosync.conf for a cluster of these hosts. If `token_ms` is None, the engine keeps its default timeouts.
+
+    Corosync runs unencrypted, because the lab's network is private.
+    """
     entries = "".join(
         f"  node {{\n{_ring_address_lines(lab.hosts[name])}    nodeid: {n}\n    name: {name}\n  }}\n"
         for n, name in enumerate(nodes, 1)
     )
     etcd_address = lab.hosts[STORE].address if STORE in lab.hosts else ""
     transport = "transport: udpu" if engine == "corosync" else "transport: knet"
+    timeouts = "" if token_ms is None else f"  token: {token_ms}\n  token_coefficient: 0\n"
     return (
-        f"totem {{\n  version: 2\n  cluster_name: lab\n  {transport}\n  token: {COROSYNC_TOKEN_MS}\n  token_coefficient: 0\n}}\n"
+        f"totem {{\n  version: 2\n  cluster_name: lab\n  {transport}\n{timeouts}}}\n"
         f"nodelist {{\n{entries}}}\nquorum {{\n  provider: corosync_votequorum\n}}\n"
         f"logging {{\n  to_stderr: yes\n  to_syslog: no\n}}\n" + own_section(engine, etcd_address)
     )
@@ -286,10 +290,20 @@ class EngineCluster:
     """A lab cluster with an engine and a test client on each node. Use it as a context manager.
 
     Whenever a test client connects to its engine, `begin` creates the object that records that connection's events.
+    `token_ms` is the `token` setting of corosync.conf. If it is None, the engine keeps its default timeouts.
     """
 
-    def __init__(self, engine: str, count: int = 3, links: int = 1, begin: Callable[[NodeId], Life] = Life) -> None:
+    def __init__(
+        self,
+        engine: str,
+        count: int = 3,
+        links: int = 1,
+        begin: Callable[[NodeId], Life] = Life,
+        *,
+        token_ms: int | None = COROSYNC_TOKEN_MS,
+    ) -> None:
         self.engine, self._begin = engine, begin
+        self._token_ms = token_ms
         self.names = [f"n{n}" for n in range(1, count + 1)]
         self.lab = Lab([*self.names, *([STORE] if engine == "etcd" else [])], links=links)
         self.clients: dict[str, Client] = {}
@@ -306,7 +320,8 @@ class EngineCluster:
         self.close()
 
     def _start(self) -> None:
-        key, text = os.urandom(KEY_BYTES), conf(self.engine, self.lab, self.names)
+        key = os.urandom(KEY_BYTES)
+        text = conf(self.engine, self.lab, self.names, token_ms=self._token_ms)
         if self.engine == "etcd":
             start_store(self.engine, self.lab.hosts[STORE], self.log(STORE))
         for name in self.names:

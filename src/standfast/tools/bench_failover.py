@@ -12,8 +12,8 @@ to keepalived's outages.
 The latency runs from sending a message until it is delivered to its sender, with one message in flight. The rate is measured
 with MESSAGES_IN_FLIGHT messages in flight.
 
-`membership` kills one of many hosts, and measures the time until the last survivor's client learns the new membership. All
-hosts share this machine's cores, so with many hosts the result includes the machine's load.
+`membership` kills one of many hosts, and measures the time until the last survivor's client learns the new membership. The
+timeouts are the defaults. All hosts share this machine's cores, so with many hosts the result includes the machine's load.
 """
 
 from __future__ import annotations
@@ -152,7 +152,7 @@ def _corosync_detection_s(nodes: int) -> float:
 def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     """Measure and print how long the survivors take to notice a lost node. Return 1 if a median misses the goal, otherwise 0."""
     rows: list[Row] = []
-    with EngineCluster("embedded", nodes) as cluster:
+    with EngineCluster("embedded", nodes, token_ms=None) as cluster:
         started_s = cluster.agree(*cluster.names, timeout_s=START_S)
         _log(f"{nodes} nodes have one view {started_s:.1f} s after the last was started")
         for run in range(runs):
@@ -293,7 +293,7 @@ def run_failover_benchmark(
     """Run the failover tests named in `faults`, and return the measured values and a description of each failed run.
 
     The HA products (stacks) take turns, so that noise affects them equally. If `runs` is None, the tests of a planned move and
-    of a network cut are run RUNS times. The other tests take much longer and are run once.
+    of a network cut are run DEFAULT_RUN_COUNT times. The other tests take much longer and are run once.
     """
     values: MeasuredOutages = {}
     failures: list[str] = []
@@ -309,9 +309,8 @@ def run_failover_benchmark(
             for kind in _stacks_with_default_settings(stack_classes):
                 _measure_stack_once(kind, faults, load, f"run {run} of {runs or 1}: {kind.title}", values, failures)
     if "idle" in faults and stack_classes:
-        for name, results in idle_run(stack_classes, _log).items():
-            for key, value in results.items():
-                values.setdefault((name, key), []).append(value)
+        for _ in range(runs or 1):
+            _measure_idle_costs_once(stack_classes, values)
     return values, failures
 
 
@@ -374,6 +373,12 @@ def _measure_stack_once(
         failures.append(f"{label}: {fault}")
         _log(failures[-1])
     _log(f"{label}: done in {time.monotonic() - start_s:.0f} s")
+
+
+def _measure_idle_costs_once(stack_classes: list[type[Stack]], values: MeasuredOutages) -> None:
+    for name, results in idle_run(stack_classes, _log).items():
+        for key, value in results.items():
+            values.setdefault((name, key), []).append(value)
 
 
 def _print_results(values: MeasuredOutages, stack_classes: list[type[Stack]], failures: list[str]) -> None:
@@ -481,7 +486,7 @@ def _parse_options(words: Sequence[str]) -> argparse.Namespace:
         "--runs",
         type=_parse_count,
         metavar="N",
-        help=f"how often each fault is injected (default: {DEFAULT_RUN_COUNT}, and 1 for start, ipdel, busy, kill and freeze)",
+        help=f"how often to measure (default: {DEFAULT_RUN_COUNT}, and 1 for start, ipdel, busy, kill, freeze and idle)",
     )
     parser.add_argument(
         "--stack",

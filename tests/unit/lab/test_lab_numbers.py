@@ -9,13 +9,16 @@ import sys
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
 from standfast.config.parse_corosync_conf import parse_config
+from standfast.engine.embedded.engine_settings import EngineTimeouts, timeouts_from_config
 from standfast.lab import engine_clusters
+from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Answered, HolderChange, HolderWatch, Probe
-from standfast.lab.outage_measurements import MEASURES, Measure, cpu_s
+from standfast.lab.outage_measurements import MEASURES, BusyHost, Measure, cpu_s
 from standfast.lab.side_by_side import FalseFailovers
 from standfast.lab.tuned_stacks import KeepalivedAt36, KeepalivedAt375
 from standfast.tools import bench_comparison, bench_failover
@@ -190,3 +193,30 @@ def test_cpu_time_of_a_host_includes_a_child_that_has_ended() -> None:
     before_s = cpu_s(host)
     subprocess.run([sys.executable, "-c", "import time\nwhile time.process_time() < 0.2: pass"], check=True)
     assert cpu_s(host) - before_s >= 0.15
+
+
+def test_membership_benchmark_uses_the_default_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its result stands beside Corosync's default. A `token` in the file would make the engine wait at least that long."""
+    files: dict[str, bytes] = {}
+
+    def lab_that_starts_nothing(names: list[str], **_: object) -> MagicMock:
+        hosts = {name: MagicMock(address=f"172.16.0.{number}", further=()) for number, name in enumerate(names, 1)}
+        for host in hosts.values():
+            host.write = lambda path, data, *_: files.update({path: data})
+            host.start.side_effect = InterruptedError
+        return MagicMock(hosts=hosts)
+
+    monkeypatch.setattr(engine_clusters, "Lab", lab_that_starts_nothing)
+    with pytest.raises(InterruptedError):
+        bench_failover._bench_membership(nodes=16, runs=1, is_json=False)
+    assert timeouts_from_config(parse_config(files[engine_clusters.CONF_PATH])) == EngineTimeouts()
+
+
+@pytest.mark.parametrize(("runs", "expected"), [(None, [80.0]), (3, [80.0, 82.0, 81.0])])
+def test_idle_costs_are_measured_once_in_each_run(
+    runs: int | None, expected: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    memory_mib = iter([80.0, 82.0, 81.0])
+    monkeypatch.setattr(bench_failover, "idle_run", lambda *_: {"standfast": {"memory": next(memory_mib)}})
+    values, _ = bench_failover.run_failover_benchmark([Standfast], frozenset({"idle"}), BusyHost(), runs)
+    assert values == {("standfast", "memory"): expected}
