@@ -309,6 +309,7 @@ _ACK_STRUCT = struct.Struct("!QIQB")
 _SEQ_RANGE_STRUCT = struct.Struct("!QQ")
 _VIEW_ID_STRUCT = struct.Struct("!QI")
 _INCARNATION_STRUCT = struct.Struct("!IQ")
+_GOSSIP_ROW_STRUCT = struct.Struct("!HIH")
 
 LINK_OVERHEAD_BYTES = 64
 """The bytes that encryption and its header add to a packet, rounded up.
@@ -462,13 +463,16 @@ def _write_gossip(record: Gossip) -> bytes:
     w.u16(len(record.rows))
     for row in record.rows:
         bits = sum(map(bit, row.hears))
-        w.u16(index[row.incarnation]).u32(row.version).u16(places[row.view, row.members]).raw(bits.to_bytes(width, "big"))
+        w.raw(_GOSSIP_ROW_STRUCT.pack(index[row.incarnation], row.version, places[row.view, row.members]))
+        w.raw(bits.to_bytes(width, "big"))
 
     return w.done()
 
 
 def _read_gossip(reader: Reader) -> Gossip:
-    lives = [_read_incarnation(reader) for _ in range(reader.u16("gossip.lives", REACHABILITY_ROWS_MAX))]
+    """Decode the table of which node hears which. Speed matters, because a view change brings several tables from each peer."""
+    packed_lives = reader.take("life", reader.u16("gossip.lives", REACHABILITY_ROWS_MAX) * _INCARNATION_STRUCT.size)
+    lives = list(map(Incarnation._make, _INCARNATION_STRUCT.iter_unpack(packed_lives)))
     _require_ascending("gossip.lives", lives)
     width = (len(lives) + 7) // 8
     views = [
@@ -477,9 +481,9 @@ def _read_gossip(reader: Reader) -> Gossip:
     ]
     rows = []
     for _ in range(reader.u16("gossip.rows", len(lives))):
-        at = reader.u16("gossip.row", len(lives) - 1)
-        version = reader.u32("gossip.version")
-        view = reader.u16("gossip.view", len(views) - 1)
+        at, version, view = _GOSSIP_ROW_STRUCT.unpack(reader.take("gossip.row", _GOSSIP_ROW_STRUCT.size))
+        if at >= len(lives) or view >= len(views):
+            raise Malformed("gossip.row", "names an incarnation or a view that is not in the table")
         rows.append(ReachabilityRow(lives[at], version, _read_incarnation_bitmap(lives, width, reader), *views[view]))
     _require_ascending("gossip.rows", [row.incarnation for row in rows])
     return Gossip(tuple(rows))
@@ -490,7 +494,7 @@ def _read_incarnation_bitmap(incarnations: Sequence[Incarnation], width: int, re
     bits = int.from_bytes(reader.take("gossip.bits", width), "big")
     if bits >> len(incarnations):
         raise Malformed("gossip.bits", "names a life that is not in the table")
-    return tuple(life for i, life in enumerate(incarnations) if bits >> i & 1)
+    return tuple([life for i, life in enumerate(incarnations) if bits >> i & 1])
 
 
 def _require_ascending(field: str, items: Sequence[Incarnation] | Sequence[NodeId]) -> None:

@@ -104,7 +104,7 @@ class ReachabilityTable:
             is_own = row.incarnation == sender
             is_settled = row.incarnation in self._first_hand
             is_newer = known is None or row.version > known.version
-            if not is_own and not is_newer:
+            if not is_newer and (is_settled or not is_own):
                 continue  # Skip table rows that are already known before validating them, which saves much time with 64 nodes.
             if row.incarnation == self.me or any(
                 life.node not in self._votes for life in (row.incarnation, *row.hears, *row.members)
@@ -146,10 +146,11 @@ class ReachabilityTable:
         for life in sorted(hears):
             if life == self.me or life in mine or life.node not in chosen:
                 chosen[life.node] = life
-        by_node = {
-            node: frozenset(other.node for other in hears[life] if chosen.get(other.node) == other)
-            for node, life in chosen.items()
-        }
+        candidates = frozenset(chosen.values())
+        if all(candidates - hears[life] <= {life} for life in candidates):
+            # All nodes hear each other. This is the usual case, and after a view change it is checked once for each member.
+            return tuple(sorted(candidates))
+        by_node = {node: frozenset([other.node for other in hears[life] & candidates]) for node, life in chosen.items()}
         clique = clique_containing_node(self.me.node, by_node, self._votes, self._latest_view_by_node(chosen))
         return tuple(chosen[node] for node in clique)
 
@@ -179,7 +180,7 @@ class ReachabilityTable:
         reached = {self.me: mine}
         named = {self.me, *mine.hears, *mine.members}
         frontier = deque([self.me])
-        while frontier:
+        while frontier and len(reached) < len(self._table):
             for life in self._table[frontier.popleft()].hears:
                 row = self._table.get(life)
                 if row is None or life in reached:
