@@ -91,8 +91,10 @@ class Machines:
 
     def load(self) -> None:
         """Restore all hosts to their state after the last step of `prepare`."""
+        # Stop all hosts first. A restored host would otherwise receive heartbeats from its future, and leave the cluster.
         for machine in self.all():
             machine.power_off()
+        for machine in self.all():
             machine.power_on(self._state / f"{machine.number}.disk", self._state / f"{machine.number}.memory")
         for machine in self.all():
             while machine.qmp("query-status")["status"] == "inmigrate":
