@@ -106,3 +106,11 @@ def test_packet_with_a_changed_byte_is_malformed_or_decodes_to_a_valid_record(re
 def test_view_number_above_the_limit_is_malformed() -> None:
     with pytest.raises(Malformed, match=r"view\.seq"):
         read_packet(write_packet(1, [write_record(RecoveryCompleted(ViewId(1 << 63, NodeId(1))))]))
+
+
+@pytest.mark.parametrize("from_end", [8, 2], ids=["incarnation", "view"])
+def test_gossip_row_with_an_index_beyond_its_table_is_malformed(from_end: int) -> None:
+    record = bytearray(write_record(Gossip((ReachabilityRow(Incarnation(NodeId(1), 7), 0, ()),))))
+    record[-from_end] = 1
+    with pytest.raises(Malformed, match=r"gossip\.row"):
+        read_packet(write_packet(1, [bytes(record)]))
