@@ -209,6 +209,7 @@ class Controller:
                 self._on_view_installed(event)
             case QuorumChanged(quorum):
                 self.managers.set_quorum(quorum)
+                self._node.on_quorum_changed(quorate=quorum.quorate)
                 self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.members_required_to_save_change))
                 self._role.claim_role()
             case ClientAbsent(_, _, node):

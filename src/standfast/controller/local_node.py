@@ -40,6 +40,7 @@ from standfast.controller.manager_messages import (
     RunFencing,
     StopNode,
 )
+from standfast.controller.missed_views import MissedViewDetector
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
@@ -119,7 +120,7 @@ class LocalNode:
         self._has_announced = False
         self._last_view: View | None = None
         self._was_out_of_contact = False
-        self._was_stalled = False
+        self._missed_views = MissedViewDetector()
         self._has_rejoined = False
         self._previous_partition_size = 1
         self._was_cut_off_before_merge = False
@@ -385,7 +386,7 @@ class LocalNode:
         is_next = last is not None and view.came_from == (last.id,) and set(view.members) <= set(last.members)
         if len(view.members) > 1 and view.transitional == (self.identity.id,) and not is_next:
             self.on_excluded_from_cluster(coordinated=coordinated)
-        elif self._was_stalled or not quorate:
+        elif self._missed_views.is_alone_after_freeze or not quorate:
             self._mark_pending_work_as_stale()
 
         # After partitions merge, services move back to a rejoining node only after a delay.
@@ -394,17 +395,21 @@ class LocalNode:
             is_minority = 2 * len(view.transitional) <= len(view.members)
             self._has_rejoined |= is_minority and any(former != last.id for former in view.came_from)
 
-        stood_still = self._was_stalled or (last is not None and _was_excluded_while_frozen(last, view))
+        has_missed_view = self._missed_views.on_view_installed(last, view)
+        self.on_quorum_changed(quorate=quorate)
         # If a node leaves before the duplicates of a merge are stopped, the state before that merge still chooses among them.
         continues_merge = self.managers.is_merging and not self.managers.has_view_merged_partitions
         if not continues_merge:
             self._was_cut_off_before_merge = False
-        if stood_still or not self._has_announced:
+        if has_missed_view or not self._has_announced:
             self._previous_partition_size = 0
         elif not continues_merge:
             self._previous_partition_size = len(view.transitional or view.members)
-        # If this node was frozen and now finds itself alone, remember the freeze until other nodes join it.
-        self._was_stalled = stood_still and len(view.members) == 1
+
+    def on_quorum_changed(self, *, quorate: bool) -> None:
+        """Record whether this node may start services in its current view. That decides between duplicates after a merge."""
+        if self._last_view is not None and (quorate or self.ignores_quorum):
+            self._missed_views.record_active_view(self._last_view)
 
     def on_manager_absent(self, node: NodeId) -> None:
         """Handle the exclusion of `node`'s manager from the cluster. If `node` is this node, its manager has stalled."""
@@ -629,18 +634,3 @@ class LocalNode:
         self._out.add(node_effects.ExitManager(code, report))
         self._is_stopping = False
         self.is_stopped = True
-
-
-def _was_excluded_while_frozen(previous_view: View, view: View) -> bool:
-    """Return True if the new membership `view` shows that this node was frozen while the other nodes went on without it.
-
-    Its services may then be running elsewhere. `previous_view` is the last membership that this node saw.
-
-    The local clock cannot reveal the freeze, because a hypervisor pauses the clock too. The list of departed nodes
-    (`view.left`) may not reveal it either, because the cluster engine may have restarted.
-    """
-    parted = set(view.left)
-    if view.came_from:
-        parted |= set(previous_view.members) - set(view.transitional or previous_view.members)
-    had_later_view = view.came_from is None or any(former > previous_view.id for former in view.came_from)
-    return had_later_view and not parted.isdisjoint(view.joined)

@@ -111,8 +111,10 @@ def plan_to_stop_duplicates(
 ) -> Plan | None:
     """Return the plan that stops the duplicate resources on one node, or None if there are none.
 
-    `partition_sizes` maps each node to the size of its partition before the merge. It is 0 for a node that was stalled or just
-    started. `clock_offsets_s` maps a node to the number of seconds by which its wall clock is ahead of `now_s`.
+    `partition_sizes` maps each node to the size of its partition before the merge. It is 0 for a node that has just started,
+    or that was stalled, without quorum or without an engine while the others continued.
+
+    `clock_offsets_s` maps a node to the number of seconds by which its wall clock is ahead of `now_s`.
     `cut_off_nodes` names the nodes that no client could reach during the split.
     """
     cluster = unpack(cib, now_s, connects=connects, utc_offset_s=utc_offset_s, tells=False)
