@@ -1,4 +1,4 @@
-"""A primary that returns after its replica was promoted never displaces that replica, which has the newer rows.
+"""A primary that returns after its replica was promoted yields to that replica, which has the newer rows.
 
 The old primary's agent is slow, so both are still promoted when they meet. It has the lower node id, which would win a tie.
 """
@@ -85,4 +85,17 @@ def test_old_primary_yields_even_if_the_new_one_has_lost_quorum_since(leave: str
     database.do(f"{leave} {OLD}", wait_s=7)
     database.do("power 3", wait_s=3)
     database.do(f"{come_back} {OLD}")
+    database.assert_that_the_new_primary_wins()
+
+
+@pytest.mark.parametrize(
+    ("leave", "come_back"),
+    [(f"isolate {OLD}", f"mend {OLD} {NEW}"), (f"freeze {OLD}", f"thaw {OLD}"), (f"pause {OLD} manager", f"resume {OLD}")],
+)
+def test_old_primary_yields_if_another_node_joins_before_its_demotion(leave: str, come_back: str) -> None:
+    database = Database(ClusterSettings(nodes=3, policy="freeze"))
+    database.do(leave, wait_s=40)
+    database.do("isolate 3", wait_s=3)
+    database.do(come_back, wait_s=2)
+    database.do("rejoin 3")
     database.assert_that_the_new_primary_wins()

@@ -229,6 +229,7 @@ class Controller:
         managers = self.managers
         self._out.flush()  # Send the changes, commands and events that were queued before the membership changed.
         coordinated = self.is_coordinator
+        was_merging = managers.is_merging
 
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
@@ -255,7 +256,7 @@ class Controller:
         left = [managers.name(node) for node in view.left]
         self._out.publish_event("view", members=members, joined=joined, left=left, quorate=quorum.quorate, reason=reason)
 
-        self._node.on_view_installed(view, quorate=quorum.quorate, coordinated=coordinated)
+        self._node.on_view_installed(view, quorate=quorum.quorate, coordinated=coordinated, was_merging=was_merging)
         self._step_cib_replica(
             cib_effects.ViewInstalled(view.id.seq, view.members, quorum.quorate, managers.members_required_to_save_change)
         )

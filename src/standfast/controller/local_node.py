@@ -121,6 +121,7 @@ class LocalNode:
         self._last_view: View | None = None
         self._was_out_of_contact = False
         self._missed_views = MissedViewDetector()
+        self._may_run_outdated_copies = False
         self._has_rejoined = False
         self._previous_partition_size = 1
         self._was_cut_off_before_merge = False
@@ -372,10 +373,11 @@ class LocalNode:
 
     # ---- Losing contact and rejoining ----
 
-    def on_view_installed(self, view: View, *, quorate: bool, coordinated: bool) -> None:
+    def on_view_installed(self, view: View, *, quorate: bool, coordinated: bool, was_merging: bool) -> None:
         """Record whether a new membership, `view`, shows that this node was out of contact with the other members.
 
-        `coordinated` is True if this node was the coordinator before the membership changed.
+        `coordinated` is True if this node was the coordinator before the membership changed. `was_merging` is True if the
+        duplicates of an earlier merge may not have been stopped yet.
         """
         last = self._last_view
         self._last_view = view
@@ -397,6 +399,17 @@ class LocalNode:
 
         has_missed_view = self._missed_views.on_view_installed(last, view)
         self.on_quorum_changed(quorate=quorate)
+        self._rank_for_merge(view, has_missed_view=has_missed_view, was_merging=was_merging)
+
+    def _rank_for_merge(self, view: View, *, has_missed_view: bool, was_merging: bool) -> None:
+        """Set the partition size that this node announces in `view`. Of two duplicates, the one with the larger size is kept."""
+        partition_size = len(view.transitional or view.members)
+        is_still_outdated = self._may_run_outdated_copies and was_merging and partition_size > 1
+        self._may_run_outdated_copies = has_missed_view or is_still_outdated
+        if is_still_outdated:
+            # By now this node shares a partition with the node that took over from it, but it must still rank below that node.
+            partition_size -= 1
+
         # If a node leaves before the duplicates of a merge are stopped, the state before that merge still chooses among them.
         continues_merge = self.managers.is_merging and not self.managers.has_view_merged_partitions
         if not continues_merge:
@@ -404,7 +417,7 @@ class LocalNode:
         if has_missed_view or not self._has_announced:
             self._previous_partition_size = 0
         elif not continues_merge:
-            self._previous_partition_size = len(view.transitional or view.members)
+            self._previous_partition_size = partition_size
 
     def on_quorum_changed(self, *, quorate: bool) -> None:
         """Record whether this node may start services in its current view. That decides between duplicates after a merge."""
@@ -415,6 +428,7 @@ class LocalNode:
         """Handle the exclusion of `node`'s manager from the cluster. If `node` is this node, its manager has stalled."""
         if node == self.identity.id:
             self._previous_partition_size = 0
+            self._may_run_outdated_copies = True
             self.drop_unconfirmed_commands()
             self.on_excluded_from_cluster()
         else:
