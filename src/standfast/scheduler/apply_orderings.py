@@ -464,13 +464,21 @@ def update_action_for_orderings(cluster: Cluster, then: Op) -> None:
             update_action_for_orderings(cluster, relation.op)
 
 
+def _node_for_ordering(op: Op, other: Op, relation: OrderingEdge) -> Node | None:
+    """Return the node of `op` as its ordering with `other` sees it. A group's start is on the node of its members."""
+    if op.rsc is None or op.rsc.variant != Variant.GROUP or op.task != "start":
+        return op.node
+    # Finding that node visits every member, and each member has an ordering with its group. So skip it where it has no effect.
+    is_with_clone = other.rsc is not None and other.rsc.variant == Variant.CLONE
+    if is_with_clone or relation.flags & Order.IF_ON_SAME_NODE:
+        return assigned_node(op.rsc)
+    return None
+
+
 def _update_ordered_action_pair(cluster: Cluster, relation: OrderingEdge, then: Op, changed: int) -> int:
     first = relation.op
-    first_node, then_node = first.node, then.node
-    if first.rsc is not None and first.rsc.variant == Variant.GROUP and first.task == "start":
-        first_node = assigned_node(first.rsc)
-    if then.rsc is not None and then.rsc.variant == Variant.GROUP and then.task == "start":
-        then_node = assigned_node(then.rsc)
+    first_node = _node_for_ordering(first, then, relation)
+    then_node = _node_for_ordering(then, first, relation)
     if relation.flags & Order.IF_ON_SAME_NODE and None not in (first_node, then_node) and first_node is not then_node:
         relation.flags = Order.NONE
         return changed
