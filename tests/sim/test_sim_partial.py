@@ -44,6 +44,22 @@ def test_lossy_links_cause_at_most_three_membership_changes_a_minute(kind: Kind,
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("seed", repeats(range(1, 7), quick=1))
+@pytest.mark.parametrize(("loss_there", "loss_back"), [(700, 700), (800, 800), (900, 0), (0, 900)])
+def test_pair_on_a_very_lossy_link_stays_apart_until_the_link_recovers(loss_there: int, loss_back: int, seed: int) -> None:
+    """At these rates, enough heartbeats arrive to rejoin, but too few to stay a member."""
+    one, other = NodeId(1), NodeId(2)
+    play = PartialCutRun(seed, 2, Kind.LOSS)
+    lossy = play.world.network.lossy
+    play._break = lambda *_: lossy.update({(one, other, 0): loss_there, (other, one, 0): loss_back})
+    assert 0 < play.run(90 * US_PER_S).worst_in_a_minute <= CHANGES_A_MINUTE
+
+    lossy.clear()
+    play.world.run(3 * US_PER_S)
+    assert [host.engine.members() for host in play.world.hosts.values()] == [(one, other)] * 2
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("every_s", repeats([12, 45, 2, 5, 29, 31], quick=2))
 def test_two_nodes_on_a_flapping_link_rejoin_within_ten_seconds(every_s: int) -> None:
     """The first five rejoins take at most three seconds. Later, the nodes rejoin at most once every ten seconds."""

@@ -45,6 +45,7 @@ from standfast.base.durations import format_duration
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, node_name_or_id, notice, warning
 from standfast.engine.embedded.engine_settings import HEALTHY_ACK_AGE_HEARTBEATS_MAX, EngineTimeouts
+from standfast.engine.embedded.lossy_link import LossyLinkDetector
 from standfast.engine.packet_format import Heartbeat, Incarnation
 
 DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR = 2
@@ -195,6 +196,8 @@ class FailureDetector:
         if silence is not None and silence.update_stall_estimate(now_us, heartbeat):
             p.ended_silence = None
             self._log_silence_cause(now_us, node, silence)
+        if p.link.is_under_test:
+            p.link.on_heartbeat(heartbeat)
         if heartbeat.sent_us > p.echo_us:
             p.echo_us = heartbeat.sent_us
             p.echo_at_us = now_us
@@ -300,14 +303,20 @@ class FailureDetector:
                     p.state = PeerState.SUSPECT
         self._next_beat_us = now_us
 
-    def declare_suspects_down(self, now_us: int) -> None:
-        """Declare all silent peers down without waiting for their timeouts.
+    def declare_suspects_down(self, now_us: int, unresponsive: Sequence[NodeId]) -> None:
+        """Declare all silent peers and the `unresponsive` ones down, without waiting for their timeouts.
 
         This is called when this node leaves the membership because too few peers have acknowledged its heartbeats. The node
-        would otherwise propose a new membership that includes the silent peers.
+        would otherwise propose a new membership that includes those peers.
         """
         for p in self.peers.values():
-            if p.state is PeerState.SUSPECT:
+            if p.state is PeerState.ALIVE and p.node in unresponsive:
+                # The peer is heard, so the packets are lost on their way to it.
+                p.expired_timeout_us = 0
+                p.on_event(now_us, PeerEvent.LATE)
+                p.on_event(now_us, PeerEvent.SILENT)
+                p.link.begin_test()
+            elif p.state is PeerState.SUSPECT:
                 p.expired_timeout_us = now_us - p.heard_us
                 p.on_event(now_us, PeerEvent.SILENT)
         self._update_reachable_peers()
@@ -367,6 +376,9 @@ class FailureDetector:
             if p.probe_us is not None and now_us >= p.probe_us:
                 out.append((p.node, True))
                 if p.state is PeerState.SUSPECT:
+                    p.probe_us = now_us + self._times.probe_us
+                elif p.link.is_under_test:
+                    p.link.on_probe_sent()
                     p.probe_us = now_us + self._times.probe_us
                 else:
                     p.probe_us = None
@@ -557,6 +569,7 @@ class Peer:
     echo_us: int = 0
     echo_at_us: int = 0
     hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
+    link: LossyLinkDetector = field(default_factory=LossyLinkDetector)
     pinged_us: int = 0
     ping_answered_us: int = 0
     refused_us: int | None = None
@@ -633,10 +646,11 @@ class Peer:
                 if self.state is PeerState.SUSPECT:
                     self.state = PeerState.ALIVE
                     self.probe_us = None
+                    self.link.on_heartbeat_gap(now_us)
             case PeerState.HELD, PeerEvent.HEARD:
                 self._record_packet(now_us)
                 self.hold_down.count_heartbeat(now_us, self.times.heartbeat_us)
-                if self.hold_down.is_over(now_us, self.times.heartbeat_us):
+                if not self.link.is_under_test and self.hold_down.is_over(now_us, self.times.heartbeat_us):
                     self._mark_alive(now_us)
             case PeerState.ABSENT, PeerEvent.HEARD:
                 self._on_first_packet_after_absence(now_us)
@@ -650,6 +664,8 @@ class Peer:
                         self.losses += 1
                     else:
                         self.losses = 1
+                    if self.link.is_lossy(self.heard_us):
+                        self.link.begin_test()
                     self.hold_down.returned_us = None
                 self.state = PeerState.ABSENT
                 self.lost_us = now_us
@@ -659,6 +675,7 @@ class Peer:
             case _, PeerEvent.GONE:
                 self.state = PeerState.ABSENT
                 self.hold_down.needed_us = 0
+                self.link = LossyLinkDetector()
                 self.losses = 0
                 self.boot = 0
                 self.lost_us = None
@@ -669,7 +686,7 @@ class Peer:
     def _on_first_packet_after_absence(self, now_us: int) -> None:
         """Handle the first packet from a peer that was down.
 
-        The peer counts as reachable at once, unless it is flapping. In that case it must first prove stable for a while.
+        The peer counts as reachable at once, unless it is flapping or its link was lossy. Then it must first prove stable.
         """
         silent_us = now_us - self.heard_us
         was_heard = self.lost_us is not None
@@ -691,6 +708,9 @@ class Peer:
             self.hold_down.needed_us = BRIEF_HOLD_DOWN_US
         else:
             self.hold_down.needed_us = 0
+        if self.link.is_under_test:
+            self.hold_down.needed_us = max(self.hold_down.needed_us, BRIEF_HOLD_DOWN_US)
+            self.probe_us = now_us
         if not self.hold_down.needed_us:
             self._mark_alive(now_us)
             return
@@ -787,6 +807,8 @@ class Peer:
         assert self.timeout_us <= max(times.bound_us_min, times.lease_us - HEALTHY_ACK_AGE_HEARTBEATS_MAX * times.heartbeat_us)
         assert self.peak_us >= 0
         self.hold_down.check()
+        self.link.check()
+        assert not (self.is_reachable and self.link.is_under_test)
         assert self.state is not PeerState.HELD or (self.hold_down.needed_us and self.hold_down.returned_us is not None)
         assert not self.is_reachable or self.hold_down.returned_us is None
         assert self.rtt_us >= 0
