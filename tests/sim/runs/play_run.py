@@ -162,7 +162,8 @@ class ClusterRun:
         world.run(REPAIR_US)
         for node in core:
             self._repair(node)  # Restart a node that was still leaving when the faults ended.
-        if world.switch.has_confirmed_falsely:  # A node falsely reported as fenced leaves when it meets the others.
+        # A node survives its fencing if the device lies, or only cuts it off from the disks. It leaves when it meets the others.
+        if world.switch.has_confirmed_falsely or world.switch.disks:
             world.run(CALM_US)
             for node in core:
                 self._repair(node)
