@@ -442,3 +442,14 @@ def test_silent_peer_is_probed_at_most_24_times_before_it_is_declared_down(floor
         now_us = max(now_us, d.next_deadline_us)
         probes += sum(is_probe for _, is_probe in d.run_timers(now_us))
     assert 7 <= probes <= 24
+
+
+@pytest.mark.parametrize(("echo_age_ms", "stays_reachable"), [(100, True), (1_100, False)])
+def test_stepping_down_drops_a_heard_peer_only_if_it_does_not_hear_this_node(echo_age_ms: int, stays_reachable: bool) -> None:
+    """A node that resumes from a pause steps down too. Its peers hear it well, so nothing should delay its return."""
+    d = detector()
+    now_us = alive_until(d, 2_000)
+    d.on_heartbeat(now_us, P, Heartbeat(False, 1, now_us - echo_age_ms * MS, echo_age_ms * MS, NO_VIEW, NO_VIEW, 0))
+    d.declare_suspects_down(now_us)
+    d.check()
+    assert bool(d.hears) is stays_reachable

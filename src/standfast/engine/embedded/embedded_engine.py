@@ -363,9 +363,8 @@ class Engine:
             return
         why = f"too few members have acknowledged its heartbeats for {self._times.step_down_us // US_PER_MS} ms"
         self._output.log(warning("engine.stepped-down", "this node leaves its view", why, "check the network to the other nodes"))
-        unresponsive = self._step_down.unresponsive_members(now_us, self._detector.peers)
         self._membership.step_down(now_us, self._output)
-        self._detector.declare_suspects_down(now_us, unresponsive)
+        self._detector.declare_suspects_down(now_us)
         self._sync_reachable_peers(now_us)
 
     def _send_heartbeat(self, now_us: int, node: NodeId, *, wants_answer: bool) -> None:

@@ -202,6 +202,7 @@ class FailureDetector:
             p.echo_us = heartbeat.sent_us
             p.echo_at_us = now_us
         if heartbeat.echo_us:
+            p.acknowledged_us = heartbeat.echo_us
             rtt_us = now_us - heartbeat.echo_us - heartbeat.held_us
             if 0 <= rtt_us <= self._times.bound_us_max:
                 p.record_rtt(rtt_us)
@@ -303,14 +304,14 @@ class FailureDetector:
                     p.state = PeerState.SUSPECT
         self._next_beat_us = now_us
 
-    def declare_suspects_down(self, now_us: int, unresponsive: Sequence[NodeId]) -> None:
-        """Declare all silent peers and the `unresponsive` ones down, without waiting for their timeouts.
+    def declare_suspects_down(self, now_us: int) -> None:
+        """Declare down the peers that are silent or do not hear this node, without waiting for their timeouts.
 
         This is called when this node leaves the membership because too few peers have acknowledged its heartbeats. The node
         would otherwise propose a new membership that includes those peers.
         """
         for p in self.peers.values():
-            if p.state is PeerState.ALIVE and p.node in unresponsive:
+            if p.state is PeerState.ALIVE and now_us - p.acknowledged_us >= self._times.step_down_us:
                 # The peer is heard, so the packets are lost on their way to it.
                 p.expired_timeout_us = 0
                 p.on_event(now_us, PeerEvent.LATE)
@@ -568,6 +569,8 @@ class Peer:
     probe_us: int | None = None
     echo_us: int = 0
     echo_at_us: int = 0
+    acknowledged_us: int = 0
+    """When this node sent the heartbeat that the peer has echoed last."""
     hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
     link: LossyLinkDetector = field(default_factory=LossyLinkDetector)
     pinged_us: int = 0

@@ -93,10 +93,6 @@ class StepDownTimer:
             self.next_us = min(self.next_us, now_us + peer.times.probe_us)
         return False
 
-    def unresponsive_members(self, now_us: int, peers: Mapping[NodeId, Peer]) -> list[NodeId]:
-        """Return the members that have not acknowledged a heartbeat of this node in time."""
-        return [node for node in self._members if node in peers and now_us >= self._deadline_us(peers[node])]
-
     def terms_for_manager(
         self, now_us: int, times: EngineTimeouts, votes: Mapping[NodeId, int], votes_needed: int
     ) -> StepDownTerms:
