@@ -47,6 +47,7 @@ from standfast.host.process_priority import raise_process_priority
 from standfast.runtime import local_host, supervisor
 from standfast.runtime.cluster_stamp import ClusterIdentityFile
 from standfast.runtime.journal_file import make_folder
+from standfast.runtime.late_signals import run_then_disarm_signals
 from standfast.runtime.local_host import (
     add_missing_environment_variables,
     read_environment_files,
@@ -251,7 +252,8 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
     keys = None if startup.config.totem.key else AuthkeyFiles(Path(startup.config.totem.keyfile))
     make_folder(folder)
     with asyncio.Runner(loop_factory=HeartbeatLoop) as runner:
-        end = runner.run(_run_engine_until_halt(_build_engine_host(startup, source, keys, folder, log), startup, log))
+        engine_host = _build_engine_host(startup, source, keys, folder, log)
+        end = runner.run(run_then_disarm_signals(_run_engine_until_halt(engine_host, startup, log)))
 
     if end.newer_file is not None:
         store_newer_config(source, end.newer_file, folder)
@@ -343,7 +345,7 @@ def _run_keeper(startup: StartupConfig) -> int:
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, log.reopen)
             return await host.run()
 
-        is_idle = asyncio.run(serve())
+        is_idle = asyncio.run(run_then_disarm_signals(serve()))
         log.close()
     return KEEPER_IDLE_EXIT_CODE if is_idle else 0
 
@@ -406,7 +408,7 @@ def _run_manager(startup: StartupConfig) -> int:
         local_host.notify_systemd_ready()
         return await manager.run()
 
-    last = asyncio.run(serve())
+    last = asyncio.run(run_then_disarm_signals(serve()))
     if last.exit_code == 0:
         local_host.remove_node_started_marker(startup.paths.run_dir)
     if isinstance(cluster_layer, EngineConnection):

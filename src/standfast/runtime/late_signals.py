@@ -1,0 +1,20 @@
+"""Keeps a signal that arrives while a daemon's event loop closes from printing a traceback."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Awaitable
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+async def run_then_disarm_signals(daemon: Awaitable[Result]) -> Result:
+    """Await a daemon's main coroutine, and then stop signals from waking the event loop.
+
+    asyncio closes its wakeup socket before it removes its signal handlers. A signal in between would write to the closed socket.
+    """
+    try:
+        return await daemon
+    finally:
+        signal.set_wakeup_fd(-1)
