@@ -402,7 +402,10 @@ class LocalNode:
         self._rank_for_merge(view, has_missed_view=has_missed_view, was_merging=was_merging)
 
     def _rank_for_merge(self, view: View, *, has_missed_view: bool, was_merging: bool) -> None:
-        """Set the partition size that this node announces in `view`. Of two duplicates, the one with the larger size is kept."""
+        """Choose the partition size that this node reports to the other members of `view`.
+
+        If a resource runs on two nodes after a merge, it keeps running on the node that reports the larger size.
+        """
         partition_size = len(view.transitional or view.members)
         is_still_outdated = self._may_run_outdated_copies and was_merging and partition_size > 1
         self._may_run_outdated_copies = has_missed_view or is_still_outdated

@@ -23,8 +23,8 @@ class MissedViewDetector:
 
     def record_active_view(self, view: View) -> None:
         """Record that this node has quorum in its current `view`, or needs none."""
-        # A new engine that has not found its peers yet does not know what they did meanwhile, whatever the quorum policy says.
-        # The view that stands in for a missing engine looks the same.
+        # While its engine is down or has just restarted, a node is alone in its view, although its peers may have taken over.
+        # Such a view must not count as active, even with no-quorum-policy=ignore.
         is_new_and_alone = len(view.members) == 1 and view.joined == view.members
         if not is_new_and_alone:
             self._last_active_view = view

@@ -1,4 +1,4 @@
-"""Keeps a signal that arrives while a daemon's event loop closes from printing a traceback."""
+"""Prevents the traceback that Python prints if a daemon receives a signal while its event loop is closing."""
 
 from __future__ import annotations
 

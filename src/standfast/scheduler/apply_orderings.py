@@ -465,7 +465,10 @@ def update_action_for_orderings(cluster: Cluster, then: Op) -> None:
 
 
 def _node_for_ordering(op: Op, other: Op, relation: OrderingEdge) -> Node | None:
-    """Return the node of `op` as its ordering with `other` sees it. A group's start is on the node of its members."""
+    """Return the node on which `op` runs, for evaluating the ordering between `op` and `other`.
+
+    A group's start has no node of its own. Return its members' node if the ordering depends on it, and None otherwise.
+    """
     if op.rsc is None or op.rsc.variant != Variant.GROUP or op.task != "start":
         return op.node
     # Finding that node visits every member, and each member has an ordering with its group. So skip it where it has no effect.

@@ -312,7 +312,7 @@ class FailureDetector:
         """
         for p in self.peers.values():
             if p.state is PeerState.ALIVE and now_us - p.acknowledged_us >= self._times.step_down_us:
-                # The peer is heard, so the packets are lost on their way to it.
+                # The peer's packets arrive, but it has not acknowledged ours, so the link drops packets in one direction.
                 p.expired_timeout_us = 0
                 p.on_event(now_us, PeerEvent.LATE)
                 p.on_event(now_us, PeerEvent.SILENT)
@@ -570,7 +570,7 @@ class Peer:
     echo_us: int = 0
     echo_at_us: int = 0
     acknowledged_us: int = 0
-    """When this node sent the heartbeat that the peer has echoed last."""
+    """The send time of this node's heartbeat that the peer acknowledged most recently."""
     hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
     link: LossyLinkDetector = field(default_factory=LossyLinkDetector)
     pinged_us: int = 0

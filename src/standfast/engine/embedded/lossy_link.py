@@ -31,7 +31,7 @@ class LossyLinkDetector:
     """
 
     is_under_test: bool = False
-    """True from the loss of the peer over a lossy link until it has answered enough probes."""
+    """True while the peer may not rejoin, because its link was lossy and it has not answered enough probes yet."""
     _gaps: int = 0
     _last_gap_us: int = 0
     _probes: int = 0
