@@ -223,7 +223,8 @@ async def _with_user_and_group_names(caller: Caller, gids: tuple[int, ...]) -> C
     names: tuple[str, tuple[str, ...]] = (str(caller.uid), ())
     # Go on without the names if the lookup times out or no thread can be started.
     with contextlib.suppress(TimeoutError, RuntimeError):
-        names = await asyncio.wait_for(asyncio.to_thread(_user_and_group_names, caller.uid, gids), NAME_LOOKUP_TIMEOUT_S)
+        async with asyncio.timeout(NAME_LOOKUP_TIMEOUT_S):
+            names = await asyncio.to_thread(_user_and_group_names, caller.uid, gids)
     return replace(caller, user=names[0], groups=names[1])
 
 

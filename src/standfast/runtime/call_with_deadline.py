@@ -44,7 +44,7 @@ class BlockingCallRunner:
         future: asyncio.Future[T] = loop.create_future()
 
         def settle(setter: Callable[[Any], None], value: object) -> None:
-            if not future.done():  # The future is already cancelled if the caller has timed out.
+            if not future.done():  # The future is already cancelled if the caller has stopped waiting.
                 setter(value)
 
         def run() -> None:
@@ -60,9 +60,13 @@ class BlockingCallRunner:
         self._thread = threading.Thread(target=run, name=self._name, daemon=True)
         self._thread.start()
         try:
-            return await asyncio.wait_for(future, max(0.0, end_s - loop.time()))
-        except TimeoutError:
-            raise CallTimedOut(f"{self._name}: no answer within {deadline_s:g} s") from None
+            # Unlike asyncio.timeout, this prefers the result if a stall of the process makes it arrive with the deadline.
+            await asyncio.wait([future], timeout=end_s - loop.time())
+            if not future.done():
+                raise CallTimedOut(f"{self._name}: no answer within {deadline_s:g} s")
+            return future.result()
+        finally:
+            future.cancel()
 
     @property
     def is_busy(self) -> bool:

@@ -119,7 +119,8 @@ async def serve_web_interface(
     while not stop_event.is_set():
         logins.drop_expired(time.monotonic())
         with suppress(TimeoutError):
-            await asyncio.wait_for(stop_event.wait(), LOGIN_EXPIRY_CHECK_INTERVAL_S)
+            async with asyncio.timeout(LOGIN_EXPIRY_CHECK_INTERVAL_S):
+                await stop_event.wait()
 
     door.close()
     logins.close()
@@ -190,7 +191,8 @@ class _LoginSocket:
         with user_socket:
             user_socket.settimeout(0)
             try:
-                await asyncio.wait_for(_wait_until_readable(user_socket), LOGIN_TIMEOUT_S)
+                async with asyncio.timeout(LOGIN_TIMEOUT_S):
+                    await _wait_until_readable(user_socket)
                 wanted, connections = receive_daemon_sockets(user_socket)
                 access = await LoggedInUser.from_sockets(await asyncio.to_thread(_peer_user_name, user_socket), connections)
                 answer: dict[str, object] = {**self._answer}

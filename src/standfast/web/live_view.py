@@ -90,7 +90,8 @@ class UserConnection:
         """Send a request and return its reply. Raise Refused with the daemon's errors, or on a timeout."""
         number, answered = self._send_request(verb, arguments)
         try:
-            return await asyncio.wait_for(answered, CALL_TIMEOUT_S)
+            async with asyncio.timeout(CALL_TIMEOUT_S):
+                return await answered
         except TimeoutError:
             what = f"no answer to {verb} within {CALL_TIMEOUT_S:g} s"
             why = "the daemon is busy or hung; whether the request took effect is unknown"
@@ -364,7 +365,8 @@ class OverviewUpdateStreamer:
                 sent |= changed
                 yield f"data: {json.dumps(changed)}\n\n".encode()
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(news.wait(), EVENT_STREAM_KEEPALIVE_S)
+                    async with asyncio.timeout(EVENT_STREAM_KEEPALIVE_S):
+                        await news.wait()
                 news.clear()
             if self._reader.manager.ended.is_set():
                 yield b"event: ended\ndata:\n\n"
@@ -412,7 +414,8 @@ class OverviewUpdateStreamer:
 
     async def _wait_for_event(self, pause_s: float) -> bool:
         try:
-            await asyncio.wait_for(self._changed.wait(), pause_s)
+            async with asyncio.timeout(pause_s):
+                await self._changed.wait()
         except TimeoutError:
             return False
         await asyncio.sleep(refresh_delay_s(self._last_refresh_s, self._previous_refresh_s))

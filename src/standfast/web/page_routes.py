@@ -313,7 +313,8 @@ class HttpServer:
         try:
             while True:
                 try:
-                    request = await asyncio.wait_for(_read_request(connection, reader), REQUEST_TIMEOUT_S)
+                    async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                        request = await _read_request(connection, reader)
                 except h11.RemoteProtocolError as bad:
                     if connection.our_state in (h11.IDLE, h11.SEND_RESPONSE):
                         refusal = Response(bad.error_status_hint, f"{_rejected_request_text(bad)}\n", PLAIN_TEXT_CONTENT_TYPE)
@@ -432,4 +433,5 @@ async def _send_streamed_body(
 
 async def _write_and_drain(writer: asyncio.StreamWriter, data: bytes | None) -> None:
     writer.write(data or b"")
-    await asyncio.wait_for(writer.drain(), WRITE_TIMEOUT_S)
+    async with asyncio.timeout(WRITE_TIMEOUT_S):
+        await writer.drain()

@@ -43,6 +43,32 @@ def test_hung_blocking_call_times_out_and_holds_back_later_calls_until_it_return
     asyncio.run(story())
 
 
+def test_cancellation_ends_a_blocking_call_that_returns_at_the_same_moment() -> None:
+    """A task that misses its cancellation keeps running, and asyncio.run then never returns."""
+
+    async def story() -> None:
+        runner = BlockingCallRunner("test")
+        calling = asyncio.create_task(runner.call(lambda: 7, 5))
+        await asyncio.sleep(0)
+        runner._thread.join()  # The loop is blocked meanwhile, so the result and the cancellation arrive in one iteration.
+        calling.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await calling
+
+    asyncio.run(story())
+
+
+def test_blocking_call_that_returned_while_the_process_was_stalled_does_not_time_out() -> None:
+    async def story() -> None:
+        runner = BlockingCallRunner("test")
+        calling = asyncio.create_task(runner.call(lambda: 7, 0))
+        await asyncio.sleep(0)
+        runner._thread.join()
+        assert await calling == 7
+
+    asyncio.run(story())
+
+
 def talk(serve: Serve, story: Callable[[EtcdClient], Awaitable[None]], access: EtcdCredentials | None = None) -> None:
     """Run the coroutine `story` with an etcd client that talks to a loopback server. `serve` handles the server's connections."""
 
