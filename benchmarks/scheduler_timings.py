@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import resource
+import select
 import shutil
 import subprocess
 import sys
@@ -57,9 +58,25 @@ def command(program: str, cib: Path, compiled: Path) -> Took:
     # Any exit code is accepted, because rejecting an input also takes time.
     words = [program, "-R", "-x", str(cib)]
     nothing = subprocess.DEVNULL
-    subprocess.run(words, env=environment, stdout=nothing, stderr=nothing, check=False, timeout=ANSWER_S_MAX)
+    with subprocess.Popen(words, env=environment, stdout=nothing, stderr=nothing) as process:
+        _wait_for_exit(process)
     wall_s, after = time.monotonic() - start_s, resource.getrusage(resource.RUSAGE_CHILDREN)
     return Took(wall_s, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime)
+
+
+def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
+    """Return the moment that `process` exits. After ANSWER_S_MAX, kill it and raise TimeoutExpired.
+
+    Popen.wait polls if it has a timeout, which would add up to 50 ms. A pidfd becomes readable at once (pidfd_open(2)).
+    """
+    pidfd = os.pidfd_open(process.pid)
+    try:
+        has_exited, _, _ = select.select([pidfd], [], [], ANSWER_S_MAX)
+    finally:
+        os.close(pidfd)
+    if not has_exited:
+        process.kill()
+        raise subprocess.TimeoutExpired(process.args, ANSWER_S_MAX)
 
 
 class Manager:

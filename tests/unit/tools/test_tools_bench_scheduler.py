@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from benchmarks import scheduler_timings
 from benchmarks.chart import Line, chart
 from benchmarks.scheduler import Row, as_json, main, picture
 from benchmarks.scheduler_timings import Took
@@ -27,6 +30,30 @@ def test_scheduler_benchmark_produces_timings_for_a_small_cluster(capsys: pytest
     assert {"event", "ready", "whole", "ours"} <= set(kinds)
     assert all(0 < value < 60 for value in kinds.values())
     assert etree.parse(tmp_path / "cost.svg").getroot().findall("{*}polyline")
+
+
+def program_that_takes(seconds: float, folder: Path) -> str:
+    program = folder / "crm_simulate"
+    program.write_text(f"#!/bin/sh\nexec sleep {seconds}\n")
+    program.chmod(0o755)
+    return str(program)
+
+
+def test_exit_of_a_timed_process_is_noticed_without_polling(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Polling rounds each time up to the next poll, so a process of 33 ms would count as 64 ms."""
+    monkeypatch.setattr(subprocess, "time", Mock())
+
+    took = scheduler_timings.command(program_that_takes(0.05, tmp_path), tmp_path / "cib.xml", tmp_path)
+
+    assert took.wall_s >= 0.05
+    assert subprocess.time.sleep.call_count == 0
+
+
+def test_timed_process_that_hangs_is_killed_and_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduler_timings, "ANSWER_S_MAX", 0.01)
+
+    with pytest.raises(subprocess.TimeoutExpired):
+        scheduler_timings.command(program_that_takes(3600, tmp_path), tmp_path / "cib.xml", tmp_path)
 
 
 def test_benchmark_goal_is_missed_if_the_median_time_exceeds_it() -> None:
