@@ -240,7 +240,9 @@ class Rig:
                 else:
                     self.remembered[effect.resource] = effect.parameters
             case ResetTcpConnections():
-                assert any(ip == effect.ip for _, ip, _ in self.up), "a reset needs the address"
+                # Until the keeper reads the kernel's refusal, it cannot know that the address was not added.
+                is_refusal_unread = any(isinstance(event, KernelRequestRefused) for _, _, event in self.queue)
+                assert is_refusal_unread or any(ip == effect.ip for _, ip, _ in self.up), "a reset needs the address"
                 self.connections.discard(effect.ip)
             case SetAddressLabel(ip, label, True):
                 self.labels[ip] = label

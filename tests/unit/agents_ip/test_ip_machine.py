@@ -9,6 +9,7 @@ from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     ArpOrNdpFrameReceived,
     LeaveAddressesUp,
+    MajorityChanged,
     MayHoldAddressesUntil,
     Neighbour,
     NetworkChanged,
@@ -117,6 +118,27 @@ def test_stop_of_an_absent_ip_succeeds_without_resetting_connections() -> None:
     rig.run(5 * MS)
     assert rig.done[run] == NativeOperationDone(run, 0, f"{VIP} was not on this node")
     assert rig.connections
+
+
+@pytest.mark.parametrize("removal", ["stop", "revocation", "suspension"])
+def test_stop_resets_no_connections_once_the_address_is_being_removed(removal: str) -> None:
+    """The stop arrives before the kernel has reported the removal, so the last known network state still has the address."""
+    rig = Rig().started()
+    if removal == "stop":
+        rig.operate("stop")
+    elif removal == "revocation":
+        rig.give(AddressesRevoked("out of quorum"))
+    else:
+        rig.give(MajorityChanged(is_alone=True))
+        rig.set_link(carrier=False)
+    assert not rig.is_up
+    rig.connections.add(VIP)
+
+    run = rig.operate("stop")
+    rig.run(5 * MS)
+
+    assert rig.done[run] == NativeOperationDone(run, 0, "")
+    assert rig.connections == {VIP}
 
 
 def test_stop_fails_if_another_program_keeps_adding_the_address() -> None:

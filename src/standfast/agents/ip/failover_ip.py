@@ -452,7 +452,9 @@ class FailoverIp:
         self._begin_operation(stop.operation.run, "the resource was stopped")
         ips = sorted({self.ip, stop.ip} - {""})
         was_up = self._lease is not None or any(places.interface_addresses_with_ip(ip, context.network) for ip in ips)
-        if was_up and not stop.operation.is_restart:
+        # The network state lists a removed address until netlink reports the removal, but no reset can be sent from it.
+        is_already_removed = self._phase in REMOVING | SUSPENDED
+        if was_up and not is_already_removed and not stop.operation.is_restart:
             self._emit(*map(ResetTcpConnections, ips))
         self._stop_remark = "" if was_up else f"{stop.ip or 'the address'} was not on this node"
         self._down_reason = NO_EXIT_REASON
