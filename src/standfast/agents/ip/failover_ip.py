@@ -910,7 +910,7 @@ class FailoverIp:
             )
             return
         if count <= LOGGED_ADDRESS_RESTORES_MAX:
-            what = f"{ip} was deleted from {interface} by another program; restored at once ({count} in {window_s} s)"
+            what = f"{ip} was deleted from {interface} by another program; adding it again ({count} in {window_s} s)"
             remedy = "ip monitor address shows it happen; look for a network manager that does not know the address"
             self._log(warning("ip.deleted", what, "", remedy, self._resource))
         self._renew_address_lifetime(context)
