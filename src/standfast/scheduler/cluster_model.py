@@ -222,9 +222,10 @@ class Resource:
     this_with: list[Colocation] = field(default_factory=list)
     actions: list[Op] = field(default_factory=list)
     actions_by_key: dict[str, list[Op]] = field(default_factory=dict)
-    # A cache for groups and clones: maps a task, such as "start", to each member's newest action for that task.
-    # The cache is cleared when a member gets a new action.
+    # Two caches of the children's newest actions for a task, such as "start": one for groups, and one for clones and bundles.
+    # They are cleared when a child gets a new action, or when a child's action gets a node.
     newest: dict[str, list[tuple[Resource, Op | None]]] = field(default_factory=dict)
+    newest_of_instances: dict[tuple[str, Node | None], list[tuple[Resource, Op]]] = field(default_factory=dict)
     notifications: dict[str, CloneNotification] = field(default_factory=dict)
 
     def variant_methods(self) -> VariantMethods:

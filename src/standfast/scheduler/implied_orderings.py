@@ -233,31 +233,41 @@ def _instance_task_of_pseudo_action(op: Op) -> str:
 def clone_action_flags(op: Op, node: Node | None) -> int:
     """Return the flags of a clone's pseudo-action, derived from the actions of its instances."""
     assert op.rsc is not None
-    return _pseudo_action_flags_from_instances(op, op.rsc.children, node)
+    return _pseudo_action_flags_from_instances(op, op.rsc, node)
 
 
-def _pseudo_action_flags_from_instances(op: Op, instances: list[Resource], node: Node | None) -> int:
-    """Return the flags of a clone's or bundle's pseudo-action, derived from the matching actions of its instances.
+def _pseudo_action_flags_from_instances(op: Op, collective: Resource, node: Node | None) -> int:
+    """Return the flags of a clone's or bundle's pseudo-action, derived from the instances of `collective`.
 
     The pseudo-action is required if any instance's action is required, and runnable if any instance's action is runnable.
     """
-    task = _instance_task_of_pseudo_action(op)
-    flags = OPTIONAL | RUNNABLE | PSEUDO
-    runnable = False
-    for instance in instances:
-        found = find_newest_action(instance, task, node if instance.variant == Variant.PRIMITIVE else None)
-        if found is None:
-            continue
-        instance_flags = instance.variant_methods().action_flags(found, node)
-        if flags & OPTIONAL and not instance_flags & OPTIONAL:
-            flags &= ~OPTIONAL
-            op.flags &= ~OPTIONAL
-        runnable = runnable or bool(instance_flags & RUNNABLE)
-    if not runnable:
-        flags &= ~RUNNABLE
-        if node is None:
-            op.flags &= ~RUNNABLE
-    return flags
+    flags_of_all = OPTIONAL
+    flags_of_any = 0
+    for instance, found in _newest_instance_actions(collective, _instance_task_of_pseudo_action(op), node):
+        is_primitive = instance.variant == Variant.PRIMITIVE
+        instance_flags = found.flags if is_primitive else instance.variant_methods().action_flags(found, node)
+        flags_of_all &= instance_flags
+        flags_of_any |= instance_flags
+    if not flags_of_all & OPTIONAL:
+        op.flags &= ~OPTIONAL
+    if not flags_of_any & RUNNABLE and node is None:
+        op.flags &= ~RUNNABLE
+    return PSEUDO | (flags_of_all & OPTIONAL) | (flags_of_any & RUNNABLE)
+
+
+def _newest_instance_actions(collective: Resource, task: str, node: Node | None) -> list[tuple[Resource, Op]]:
+    """Return the instances of a clone or bundle that have an action for `task`, each with its newest such action.
+
+    If `node` is given, a primitive's action counts only on that node. The list is cached, because the scheduler needs it for
+    every ordering between an instance and its clone, and again whenever any instance's action changes.
+    """
+    if (task, node) not in collective.newest_of_instances:
+        collective.newest_of_instances[task, node] = [
+            (instance, op)
+            for instance in instances_of(collective)
+            if (op := find_newest_action(instance, task, node if instance.variant == Variant.PRIMITIVE else None))
+        ]
+    return collective.newest_of_instances[task, node]
 
 
 def _is_ordering_interleaved(first: Op, then: Op) -> bool:
@@ -282,7 +292,10 @@ def apply_ordering_to_clone_action(
     if _is_ordering_interleaved(first, then):
         return _update_interleaved_orderings(cluster, first, then, node, flag_mask, kind)
     changed = update_ordered_actions(cluster, first, then, node, flags, flag_mask, kind)
-    for instance in list(instances_of(then.rsc)):
+    instances = list(instances_of(then.rsc))
+    if kind == Order.ORDERED and instances and instances[0].variant == Variant.PRIMITIVE:
+        return changed  # A plain ordering changes no flag of a primitive's action, so visiting each instance would be wasted.
+    for instance in instances:
         op = find_newest_action(instance, then.task, node)
         if op is None or not instance.variant_methods().action_flags(op, node) & RUNNABLE:
             continue
@@ -388,8 +401,8 @@ def bundle_action_flags(op: Op, node: Node | None) -> int:
     assert op.rsc is not None
     data = op.rsc.bundle_data()
     if data.clone is not None and op.task not in _BUNDLE_TASKS_RUN_BY_CONTAINERS:
-        return _pseudo_action_flags_from_instances(op, data.clone.children, node)
-    return _pseudo_action_flags_from_instances(op, data.containers, node)
+        return _pseudo_action_flags_from_instances(op, data.clone, node)
+    return _pseudo_action_flags_from_instances(op, op.rsc, node)
 
 
 # The operations that Pacemaker's scheduler knows by name, in its enum of tasks.

@@ -143,6 +143,26 @@ def test_scheduler_work_for_interleaved_clones_is_at_most_quadratic_in_nodes(kin
     assert large < 4.6 * small, f"{small} calls for 16 nodes, {large} for 32"
 
 
+def isolated_member_with_remote_nodes(count: int) -> etree._Element:
+    """Return the CIB of a member that has lost quorum. A clone runs on `count` remote nodes, and it connects half of them."""
+    remote = 'class="ocf" provider="pacemaker" type="remote"'
+    connections = "".join(f'<primitive id="far{i}" {remote}/>' for i in range(count))
+    clone = f'<clone id="c">{META.format("c", "")}{primitive("service")}</clone>'
+    connected = "".join(row(f"far{i}").replace(DUMMY, remote) for i in range(0, count, 2))
+    root = cib(connections + clone, "", nodes=1, rows={1: connected})
+    root.set("have-quorum", "0")
+    for i in range(count):
+        history = f'<lrm id="far{i}"><lrm_resources>{row("service")}</lrm_resources></lrm>'
+        state = f'<node_state id="far{i}" uname="far{i}" remote_node="true" in_ccm="true">{history}</node_state>'
+        root.find("status").append(etree.fromstring(state))
+    return root
+
+
+def test_scheduler_work_for_a_clone_after_a_loss_of_quorum_is_at_most_quadratic_in_remote_nodes() -> None:
+    small, large = calls(isolated_member_with_remote_nodes(32)), calls(isolated_member_with_remote_nodes(64))
+    assert large < 4.6 * small, f"{small} calls for 32 remote nodes, {large} for 64"
+
+
 SCORES = ("INFINITY", "INFINITY", "INFINITY", "-INFINITY", "1000", "-1000", "7", "-7", "500000", "-500000", "999999")
 
 

@@ -60,10 +60,15 @@ def new_action(
     else:
         rsc.actions.append(op)
         rsc.actions_by_key.setdefault(key, []).append(op)
-        if rsc.parent is not None:
-            rsc.parent.newest.clear()
+        _clear_cached_actions_of_parent(rsc)
 
     return op
+
+
+def _clear_cached_actions_of_parent(rsc: Resource) -> None:
+    if rsc.parent is not None:
+        rsc.parent.newest.clear()
+        rsc.parent.newest_of_instances.clear()
 
 
 def find_actions_by_key(rsc: Resource, key: str, node: Node | None) -> list[Op]:
@@ -77,6 +82,7 @@ def find_actions_by_key(rsc: Resource, key: str, node: Node | None) -> list[Op]:
         if node is not None:
             if op.node is None:
                 op.node = node
+                _clear_cached_actions_of_parent(rsc)
             elif op.node is not node:
                 continue
         found.append(op)
