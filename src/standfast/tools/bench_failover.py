@@ -104,7 +104,12 @@ def _measure_engine(engine: str, members: int) -> list[Row]:
 def _measure_message_burst(cluster: EngineCluster, sender: Client, burst_arguments: str) -> dict[str, Any]:
     done = len(sender.filled)
     sender.send(f"fill {burst_arguments}")
-    cluster.wait(f"fill {burst_arguments}", lambda: len(sender.filled) > done, MESSAGE_BURST_TIMEOUT_S)
+    try:
+        cluster.wait(f"fill {burst_arguments}", lambda: len(sender.filled) > done, MESSAGE_BURST_TIMEOUT_S)
+    except TimeoutError:
+        cluster.lab.keeps_folder = True
+        _log(f"not all messages were delivered: the nodes' logs stay in {cluster.lab.folder}")
+        raise
     return sender.filled[-1]
 
 
