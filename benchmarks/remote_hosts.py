@@ -32,7 +32,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.namespaces import enter_user_namespace
-from standfast.lab.outage_measurements import cpu_s, pss_mib
+from standfast.lab.outage_measurements import cpu_s, pss_mib, wait_until_idle
 
 COUNT, LOSSES = 200, 5
 NAMES = ("test-node-1", "test-node-2", "test-node-3")
@@ -42,7 +42,7 @@ GOAL_NOTICED_S = 3.0
 GOAL_TIMES = 2.0
 """With remote hosts, a member must use less than this multiple of the CPU time and memory that it uses without them."""
 START_S = 600.0
-SETTLE_S, WATCHED_S = 30.0, 60.0
+WATCHED_S = 60.0
 KEY_PATH = "/etc/pacemaker/authkey"
 
 CONNECTION = "primitive far{} ocf:pacemaker:remote params server={} op start timeout=60s op monitor interval=30s timeout=30s\n"
@@ -98,8 +98,8 @@ def measure(count: int, losses: int, *, is_real: bool) -> tuple[list[Member], li
         plain = ends.enter_context(_started(()))
         rich = ends.enter_context(_started(tuple(f"far{place}" for place in range(count)) if is_real else (FARM,)))
         _configure(rich, _start_real(rich) if is_real else _start_stand_ins(rich, count))
-        _tell(f"{SETTLE_S:g} s to settle, {WATCHED_S:g} s watched")
-        time.sleep(SETTLE_S)
+        _settle(plain, rich)
+        _tell(f"{WATCHED_S:g} s watched")
         clusters = (plain, rich)
         before = [[cpu_s(host) for host in lab.hosts.values()] for lab in clusters]
         start_s = time.monotonic()
@@ -114,6 +114,15 @@ def measure(count: int, losses: int, *, is_real: bool) -> tuple[list[Member], li
         ]
         noticed_s = [_lose(rich, place) for place in range(losses)]
         return members[0], members[1], noticed_s
+
+
+def _settle(plain: Lab, rich: Lab) -> None:
+    """Wait for the verdict and the readiness tests that follow the configuration, and log what they cost a member of `rich`."""
+    start_s = time.monotonic()
+    cpu_before_s = cpu_s(_first(rich))
+    wait_until_idle([*plain.hosts.values(), *rich.hosts.values()])
+    used_s = cpu_s(_first(rich)) - cpu_before_s
+    _tell(f"idle after {time.monotonic() - start_s:.0f} s, in which a member with remote hosts used {used_s:.0f} s of CPU time")
 
 
 @contextlib.contextmanager

@@ -374,9 +374,8 @@ def idle_run(kinds: list[type[Stack]], tell: Callable[[str], None]) -> dict[str,
             wait_until(f"{stack.title}: address up", stack.lab.holders, BACK_S, 0.2)
 
         tell(f"idle: {IDLE_SETTLE_S:g} s to settle")
-        time.sleep(IDLE_SETTLE_S)
         hosts = [next(iter(stack.lab.hosts.values())) for stack in stacks]
-        wait_until("the background jobs have ended", lambda: not any(map(_runs_background_job, hosts)), BUSY_S, 1)
+        wait_until_idle(hosts)
         before = [cpu_s(host) for host in hosts]
         start_s = time.monotonic()
         tell(f"idle: {IDLE_S:g} s watched")
@@ -392,6 +391,12 @@ def idle_run(kinds: list[type[Stack]], tell: Callable[[str], None]) -> dict[str,
                 results[stack.name]["tool"] = times[len(times) // 2]
 
         return results
+
+
+def wait_until_idle(hosts: list[Host]) -> None:
+    """Wait until the hosts of a newly configured cluster have finished the background jobs that follow every change."""
+    time.sleep(IDLE_SETTLE_S)
+    wait_until("the background jobs have ended", lambda: not any(map(_runs_background_job, hosts)), BUSY_S, 1)
 
 
 def _runs_background_job(host: Host) -> bool:
