@@ -60,7 +60,7 @@ class BlockingCallRunner:
         self._thread = threading.Thread(target=run, name=self._name, daemon=True)
         self._thread.start()
         try:
-            # Unlike asyncio.timeout, this prefers the result if a stall of the process makes it arrive with the deadline.
+            # After a stall, the result and the deadline can arrive together. asyncio.timeout would then discard the result.
             await asyncio.wait([future], timeout=end_s - loop.time())
             if not future.done():
                 raise CallTimedOut(f"{self._name}: no answer within {deadline_s:g} s")

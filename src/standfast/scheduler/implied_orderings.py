@@ -237,7 +237,9 @@ def clone_action_flags(op: Op, node: Node | None) -> int:
 
 
 def _pseudo_action_flags_from_instances(op: Op, collective: Resource, node: Node | None) -> int:
-    """Return the flags of a clone's or bundle's pseudo-action, derived from the instances of `collective`.
+    """Return the flags of a clone's or bundle's pseudo-action, derived from the matching actions of its instances.
+
+    `collective` is the clone or bundle that has those instances. For a bundle's pseudo-action, it may be the inner clone.
 
     The pseudo-action is required if any instance's action is required, and runnable if any instance's action is runnable.
     """

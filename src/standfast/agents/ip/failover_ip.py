@@ -452,7 +452,7 @@ class FailoverIp:
         self._begin_operation(stop.operation.run, "the resource was stopped")
         ips = sorted({self.ip, stop.ip} - {""})
         was_up = self._lease is not None or any(places.interface_addresses_with_ip(ip, context.network) for ip in ips)
-        # The network state lists a removed address until netlink reports the removal, but no reset can be sent from it.
+        # A TCP reset needs the address. `was_up` stays True after a removal, until netlink has reported that removal.
         is_already_removed = self._phase in REMOVING | SUSPENDED
         if was_up and not is_already_removed and not stop.operation.is_restart:
             self._emit(*map(ResetTcpConnections, ips))
