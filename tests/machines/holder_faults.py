@@ -21,6 +21,13 @@ BOTH_AFTER_A_CUT_S = 0.5
 
 Each of two hosts may start the address during the partition. An emulated holder may miss the other host's 80 ms of probes.
 """
+PAST_THE_LEASE_S = 15
+"""How long the daemons stay frozen or dead, so that the kernel has removed the address before they return.
+
+With conftest.PATIENT, the kernel keeps the address for up to 12.25 s: 8 s of lease, 3 s of grace, and 1.25 s for its own timer.
+An emulated host answers no ARP probe for almost a second while its real-time daemons resume. If it still had the address then,
+the other host would take it too.
+"""
 Step = Callable[[Machine, Machine], object]
 """An action on the holder of the address. The second argument is the other host."""
 
@@ -96,7 +103,7 @@ def upgrade(holder: Machine, other: Machine) -> None:
 
 
 _UNITS = "standfast-engine standfast standfast-keeper"
-_FROZEN = f"systemctl kill -s STOP {_UNITS}; sleep 10; systemctl kill -s CONT {_UNITS}"
+_FROZEN = f"systemctl kill -s STOP {_UNITS}; sleep {PAST_THE_LEASE_S}; systemctl kill -s CONT {_UNITS}"
 _KILLED = f"systemctl kill -s STOP {_UNITS}; systemctl kill -s KILL {_UNITS}; systemctl stop {_UNITS}"
 _BUSY = "for each in 1 2 3 4; do timeout 15 sh -c 'while :; do :; done' & done; wait"
 _READ_ONLY = "echo u > /proc/sysrq-trigger; until grep -q ' / ext4 ro' /proc/mounts; do sleep 0.2; done"
@@ -139,7 +146,7 @@ OF_STANDFAST = (
     Fault("disk read-only", typed(_READ_ONLY, "sleep 15; mount -o remount,rw /dev/vda /"), moves=False),
     Fault("busy", typed(_BUSY), moves=False),
     Fault("stalled for 1 s", pause(1), moves=False),
-    Fault("all processes killed", typed(_KILLED, "sleep 10; crm cluster start"), moves=True),
+    Fault("all processes killed", typed(_KILLED, f"sleep {PAST_THE_LEASE_S}; crm cluster start"), moves=True),
     Fault("own address lost", typed(_WITHOUT_ADDRESS), moves=None, both_s=BOTH_AFTER_A_CUT_S),
     Fault("cable pulled", pull_the_cable, moves=True, both_s=BOTH_AFTER_A_CUT_S),
 )  # fmt: skip
