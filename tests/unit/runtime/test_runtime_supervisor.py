@@ -25,22 +25,22 @@ from standfast.runtime.supervisor import Child, Supervisor
 def say(*words):
     os.write(1, (" ".join(map(str, words)) + "\\n").encode())  # in one piece: two processes share the pipe
 
+def run_until_sigterm(name):
+    # A Python handler runs only between bytecodes. If the signal came just before a sleep, it would wait for the whole sleep.
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    say("started", name, os.getpid())
+    signal.sigwait({signal.SIGTERM})
+    return 0
+
 def steady(name):
-    def run():
-        signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-        say("started", name, os.getpid())
-        while True: time.sleep(60)
-    return run
+    return lambda: run_until_sigterm(name)
 
 def slow():
-    def stop(*_):
-        say("stops manager")
-        time.sleep(0.5)
-        say("ended manager")
-        os._exit(0)
-    signal.signal(signal.SIGTERM, stop)
-    say("started manager", os.getpid())
-    while True: time.sleep(60)
+    run_until_sigterm("manager")
+    say("stops manager")
+    time.sleep(0.5)
+    say("ended manager")
+    return 0
 
 def wrong():
     say("started wrong", os.getpid())
