@@ -14,7 +14,7 @@ numbers have at most DIGITS_MAX digits.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from functools import cache
 from typing import Final, NamedTuple
@@ -143,6 +143,8 @@ class Pattern:
     """
 
     __slots__ = (
+        "_attributes",
+        "_children",
         "after_attribute",
         "after_child",
         "child",
@@ -176,6 +178,9 @@ class Pattern:
         self.after_attribute: dict[tuple[str, tuple[bool, ...]], Pattern] = {}
         self.after_child: dict[str, tuple[Pattern, str]] = {}
         self.closed: Pattern | None = None
+        # Every wrong attribute or child asks for these, and a walk is slow.
+        self._attributes: dict[str, list[Datatype | None]] | None = None
+        self._children: dict[str, str] | None = None
 
     def walk(self) -> Iterator[Pattern]:
         """Yield this pattern and all its subpatterns, including repeats."""
@@ -183,8 +188,19 @@ class Pattern:
         for part in self.parts:
             yield from part.walk()
 
-    def attributes(self) -> dict[str, list[Datatype | None]]:
+    def attributes(self) -> Mapping[str, Sequence[Datatype | None]]:
         """Return each attribute that the pattern allows, with its possible types. None stands for any text."""
+        if self._attributes is None:
+            self._attributes = self._collect_attributes()
+        return self._attributes
+
+    def children(self) -> Mapping[str, str]:
+        """Return the tag of each child that the pattern allows, with the name of its definition."""
+        if self._children is None:
+            self._children = {p.child.tag: p.child.definition for p in self.walk() if p.child is not None}
+        return self._children
+
+    def _collect_attributes(self) -> dict[str, list[Datatype | None]]:
         found: dict[str, list[Datatype | None]] = {}
         for pattern in self.walk():
             if pattern.kind is PatternKind.ATTRIBUTE:
@@ -192,10 +208,6 @@ class Pattern:
                 if pattern.type not in types:
                     types.append(pattern.type)
         return found
-
-    def children(self) -> dict[str, str]:
-        """Return the tag of each child that the pattern allows, with the name of its definition."""
-        return {p.child.tag: p.child.definition for p in self.walk() if p.child is not None}
 
 
 def _matches_empty_content(kind: PatternKind, parts: tuple[Pattern, ...]) -> bool:

@@ -6,6 +6,7 @@ Ids must also be unique, and references must resolve. As in Pacemaker, <status> 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
@@ -239,7 +240,7 @@ def _missing_attribute_alternatives(pattern: Pattern, schema: Grammar) -> list[t
     return ways
 
 
-def _required_children(pattern: Pattern) -> dict[str, str]:
+def _required_children(pattern: Pattern) -> Mapping[str, str]:
     """Return the child elements that the schema pattern requires next, so that an error message can list them."""
     if pattern.is_complete:
         return {}
