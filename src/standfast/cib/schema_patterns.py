@@ -178,7 +178,7 @@ class Pattern:
         self.after_attribute: dict[tuple[str, tuple[bool, ...]], Pattern] = {}
         self.after_child: dict[str, tuple[Pattern, str]] = {}
         self.closed: Pattern | None = None
-        # Every wrong attribute or child asks for these, and a walk is slow.
+        # The results of attributes() and children() are cached, because validation calls them for each error in a document.
         self._attributes: dict[str, list[Datatype | None]] | None = None
         self._children: dict[str, str] | None = None
 
@@ -195,7 +195,7 @@ class Pattern:
         return self._attributes
 
     def children(self) -> Mapping[str, str]:
-        """Return the tag of each child that the pattern allows, with the name of its definition."""
+        """Return the child elements that the pattern allows, as a map from each tag to its entry's name in the schema table."""
         if self._children is None:
             self._children = {p.child.tag: p.child.definition for p in self.walk() if p.child is not None}
         return self._children

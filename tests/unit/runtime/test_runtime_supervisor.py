@@ -26,7 +26,7 @@ def say(*words):
     os.write(1, (" ".join(map(str, words)) + "\\n").encode())  # in one piece: two processes share the pipe
 
 def run_until_sigterm(name):
-    # A Python handler runs only between bytecodes. If the signal came just before a sleep, it would wait for the whole sleep.
+    # Use sigwait, not a handler and time.sleep. If the signal came just before the sleep, the handler would run only after it.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     say("started", name, os.getpid())
     signal.sigwait({signal.SIGTERM})
