@@ -45,6 +45,7 @@ class DrbdCluster:
             "disk": "UpToDate",
             "connected": False,
             "wrote_alone": False,
+            "was_resynced": False,
             "split_brain": False,
         }
         kernels = {name: kernel | {"name": name, "id": number} for number, name in enumerate(NAMES[:2])}

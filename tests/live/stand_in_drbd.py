@@ -53,14 +53,26 @@ def meet(mine: Kernel, other: Kernel) -> None:
     if could and mine["wrote_alone"] and other["wrote_alone"]:
         mine["split_brain"] = other["split_brain"] = True
         could = False
-    if could and other["wrote_alone"]:
-        begin("after-resync-target")
     if could:
-        mine["wrote_alone"] = other["wrote_alone"] = False
-        mine["disk"] = other["disk"] = "UpToDate"
+        resync(source=mine, target=other)
+        resync(source=other, target=mine)
     elif mine["connected"] and mine["role"] == "Primary":
         begin("fence-peer")
     mine["connected"] = could
+    if could and mine["was_resynced"]:
+        mine["was_resynced"] = False
+        begin("after-resync-target")
+
+
+def resync(source: Kernel, target: Kernel) -> None:
+    """Give `target` the writes that it has missed.
+
+    Either host may be the first to notice the connection, but only the target can start its handler. So the resync is recorded.
+    """
+    if source["wrote_alone"]:
+        source["wrote_alone"] = False
+        target["was_resynced"] = True
+    target["disk"] = "UpToDate"
 
 
 def hears(name: str) -> bool:

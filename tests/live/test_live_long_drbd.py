@@ -41,6 +41,8 @@ def test_address_follows_the_drbd_primary_and_the_disks_resync() -> None:
         assert f"{now}: crm-fence-peer: 5" in handlers, "nobody has fenced the lost host, so the handler must not believe it (7)"
 
         lab.heal(before)
+        # Either host may notice the connection first. Asking the Primary all the time makes it likely that the Primary does.
+        wait_until("the Primary is connected", lambda: "connection:Connected" in lab.hosts[now].type("drbdsetup events2"), BACK_S)
         wait_until("both disks are the same", cluster.replicates, BACK_S, 0.2)
         assert cluster.serves() == now
         assert not any(kernel["split_brain"] for kernel in cluster.kernels().values())
