@@ -17,6 +17,7 @@ from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.lab_network import VIP, Lab, wait_until
 from standfast.lab.outage_measurements import NAMES
+from tests.live.clean_stop import stop_nodes
 from tests.live.idle_connections import ServingPair
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
@@ -110,8 +111,7 @@ def test_address_stays_up_and_is_leased_again_when_a_node_in_maintenance_restart
     wait_until("the standby knows", lambda: "maintenance" in status(standby), 30)
     watch, since_s = lab.watch(), time.monotonic()
 
-    holder.signal_all(signal.SIGTERM, "standfast")
-    wait_until("the holder has stopped", lambda: not holder.named("standfast"), 60)
+    stop_nodes(holder)
     assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
     stack.boot_host(holder)
 
@@ -129,9 +129,7 @@ def test_address_that_is_deleted_and_refreshed_in_maintenance_outlives_the_clust
     holder.type("crm configure delete vip")
     holder.type("crm resource refresh vip")
     holder.type("crm --wait configure property maintenance-mode=false")
-    for host in (standby, holder):
-        host.signal_all(signal.SIGTERM, "standfast")
-    wait_until("both have stopped", lambda: not (holder.named("standfast") or standby.named("standfast")), 60)
+    stop_nodes(standby, holder)
 
     assert "dynamic" not in holder.type(f"ip -o address show to {VIP}")
     assert watch.lost_s(holder.name, since_s) is None

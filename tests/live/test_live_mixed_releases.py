@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +13,7 @@ from standfast.lab.cluster_stacks import online
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
 from tests.live import earlier_release
+from tests.live.clean_stop import stop_nodes
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(400)]
 
@@ -39,8 +38,7 @@ class Pair:
         self.one.type(SERVICE)
 
     def install(self, host: Host, release: str) -> None:
-        os.kill(host.named("standfast")[0], signal.SIGTERM)
-        wait_until(f"{host.name} has left", lambda: not host.named("sf-engine") and not host.named("standfast"), 60)
+        stop_nodes(host)
         host.path = release
         self.stack.boot_host(host)
 

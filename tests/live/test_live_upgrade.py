@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import signal
 import threading
 import time
@@ -18,6 +17,7 @@ from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
 from tests.live import earlier_release
+from tests.live.clean_stop import stop_nodes
 
 pytestmark = [pytest.mark.live, pytest.mark.thorough, pytest.mark.timeout(600)]
 
@@ -75,10 +75,6 @@ class Upgrade:
             is_alone = host is self.refused or "which has no quorum" in said  # A host may lack quorum just after it boots.
             if "confirmed" in said and not is_alone:
                 self.confirmed[name] = f"{host.name} at {time.strftime('%H:%M:%S')}"
-
-    def stop(self, host: Host) -> None:
-        os.kill(host.named("standfast")[0], signal.SIGTERM)
-        wait_until(f"{host.name} has left", lambda: not host.named("sf-engine") and not host.named("standfast"), 60)
 
     def install(self, host: Host) -> None:
         """Start the release of this checkout on `host`."""
@@ -140,7 +136,7 @@ def cluster(release: str) -> Iterator[Upgrade]:
 def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_holder(cluster: Upgrade) -> None:
     for turn in range(3):
         host = cluster.holder()
-        cluster.stop(host)
+        stop_nodes(host)
         cluster.install(host)
         cluster.settle()
         assert cluster.level(host) == (LOWEST_PROTOCOL_LEVEL if turn < 2 else NEWEST_PROTOCOL_LEVEL)
@@ -153,7 +149,7 @@ def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_hol
 def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) -> None:
     serving = cluster.holder().name
     first, second = (host for name, host in cluster.lab.hosts.items() if name != serving)
-    cluster.stop(first)
+    stop_nodes(first)
     cluster.install(first)
     cluster.settle()
     second.signal_all(signal.SIGKILL)  # This host still runs the old release.
@@ -161,14 +157,14 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     assert cluster.level(first) == LOWEST_PROTOCOL_LEVEL
     cluster.stack.boot_host(second)  # The host returns with the old release.
     cluster.settle()
-    cluster.stop(second)
+    stop_nodes(second)
     cluster.install(second)
     wait_until("its new engine runs", lambda: second.named("sf-engine"), 30)
     second.signal_all(signal.SIGKILL)
     cluster.stack.boot_host(second)
     cluster.settle()
     last = cluster.holder()
-    cluster.stop(last)
+    stop_nodes(last)
     cluster.install(last)
     cluster.settle()
     assert {cluster.level(host) for host in cluster.lab.hosts.values()} == {NEWEST_PROTOCOL_LEVEL}
@@ -179,17 +175,17 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
 def test_cluster_refuses_a_node_that_runs_release_0_1_0(cluster: Upgrade, tmp_path: Path) -> None:
     release = earlier_release.install(earlier_release.FIRST, tmp_path)
     for host in cluster.lab.hosts.values():
-        cluster.stop(host)
+        stop_nodes(host)
         cluster.install(host)
         cluster.settle()
     serving = cluster.probe.wait_steady(30)
     away, stays = next(host for name, host in cluster.lab.hosts.items() if name != serving), cluster.lab.hosts[serving]
-    cluster.stop(away)
+    stop_nodes(away)
     away.path, cluster.refused = release, away
     cluster.stack.boot_host(away)
     wait_until("it does not start", lambda: "view-seq" in cluster.stack.log(away).read_text(), 30, 0.2)
 
-    cluster.stop(away)
+    stop_nodes(away)
     away.type("rm /var/lib/standfast/engine/view-seq")  # Imitate a fresh installation of that release.
     cluster.stack.boot_host(away)
     wait_until("it is refused", lambda: "refused" in stays.type("crm cluster upgrade", check=False), 30, 0.2)
@@ -198,7 +194,7 @@ def test_cluster_refuses_a_node_that_runs_release_0_1_0(cluster: Upgrade, tmp_pa
     assert "code 1" in said
     assert "it runs 0.1.0, which is compatible only with releases up to 0.3.0" in cluster.stack.log(stays).read_text()
     assert "the peer runs another release" in cluster.stack.log(away).read_text()
-    cluster.stop(away)
+    stop_nodes(away)
     cluster.install(away)
     cluster.settle()
     cluster.check()
