@@ -33,18 +33,21 @@ busybox poweroff -f
 
 @pytest.mark.parametrize("name", [name for name, network in plays.NETWORKS.items() if network.needs])
 def test_bond_vlan_and_vrf_network_tests_pass_in_a_user_mode_linux_kernel(name: str, tmp_path: Path) -> None:
-    if os.geteuid() or not all(map(shutil.which, ("linux.uml", "modprobe", "busybox", "keepalived"))):
-        pytest.skip("needs root, and: apt-get install user-mode-linux kmod busybox keepalived")
+    if os.geteuid() or not all(map(shutil.which, ("linux.uml", "modprobe", "busybox", "keepalived", "cc"))):
+        pytest.skip("needs root, and: apt-get install user-mode-linux kmod busybox keepalived gcc libc6-dev")
     if plays.kernel_has(plays.NETWORKS[name].needs):
         pytest.skip("this kernel runs the play itself")
     words = {"checkout": Path(__file__).parents[2], "python": sys.executable, "plays": plays.__file__, "name": name}
     init = tmp_path / "init"
     init.write_text(INIT.format(**{key: shlex.quote(str(word)) for key, word in words.items()}))
     init.chmod(0o755)
+    padding = tmp_path / "uml_xsave_padding.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", padding, Path(__file__).with_name("uml_xsave_padding.c"), "-ldl"], check=True)
 
     boot = ["linux.uml", "mem=1G", "rootfstype=hostfs", "ro", "quiet", "con=null", "con0=null,fd:1"]
     with subprocess.Popen(
         [*boot, f"uml_dir={tmp_path}", f"init={init}"],
+        env={**os.environ, "LD_PRELOAD": str(padding)},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
