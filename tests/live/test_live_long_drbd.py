@@ -40,10 +40,10 @@ def test_address_follows_the_drbd_primary_and_the_disks_resync() -> None:
         handlers = (lab.folder / "drbd.log").read_text().splitlines()
         assert f"{now}: crm-fence-peer: 5" in handlers, "nobody has fenced the lost host, so the handler must not believe it (7)"
 
-        # A host that reconnects while it stops runs its unfence handler in vain, and DRBD's constraint would stay.
+        # If the link returns while the host is stopping DRBD, its handler cannot remove the fence constraint.
         wait_until("the host without quorum has stopped DRBD", lambda: not cluster.kernels()[before]["up"], BACK_S, 0.2)
         lab.heal(before)
-        # Either host may notice the connection first. Asking the Primary all the time makes it likely that the Primary does.
+        # Poll the Primary, so that it usually notices the connection first. The peer must still remove the constraint.
         wait_until("the Primary is connected", lambda: "connection:Connected" in lab.hosts[now].type("drbdsetup events2"), BACK_S)
         wait_until("both disks are the same", cluster.replicates, BACK_S, 0.2)
         assert cluster.serves() == now

@@ -1,6 +1,6 @@
-/* Let User-mode Linux run on processors with AMX, such as recent Xeons. Load this into it with LD_PRELOAD.
+/* Let User-mode Linux run on processors with AMX, such as recent Xeons. Load this library with LD_PRELOAD.
  *
- * It restores the registers of its processes with PTRACE_SETREGSET (ptrace(2)), from an XSAVE area of a fixed size.
+ * User-mode Linux restores the registers of its processes with PTRACE_SETREGSET (ptrace(2)), from an XSAVE area of a fixed size.
  * With AMX the processor's area is larger, and the host's kernel refuses a partial one. User-mode Linux then panics with
  * "ptrace set fp regs failed, errno = 14". So pad the area with zeros. The host's kernel ignores what it does not need.
  */

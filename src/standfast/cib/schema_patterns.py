@@ -149,7 +149,6 @@ class Pattern:
         "after_child",
         "child",
         "closed",
-        "datatypes",
         "is_complete",
         "kind",
         "name",
@@ -174,11 +173,10 @@ class Pattern:
         self.type = datatype
         self.child = child
         self.is_complete = _matches_empty_content(kind, parts)
-        self.datatypes: dict[str, tuple[Datatype | None, ...]] = {}
         self.after_attribute: dict[tuple[str, tuple[bool, ...]], Pattern] = {}
         self.after_child: dict[str, tuple[Pattern, str]] = {}
         self.closed: Pattern | None = None
-        # The results of attributes() and children() are cached, because validation calls them for each error in a document.
+        # The results of attributes() and children() are cached, because validation calls them for each attribute and each error.
         self._attributes: dict[str, list[Datatype | None]] | None = None
         self._children: dict[str, str] | None = None
 
@@ -195,7 +193,7 @@ class Pattern:
         return self._attributes
 
     def children(self) -> Mapping[str, str]:
-        """Return the child elements that the pattern allows, as a map from each tag to its entry's name in the schema table."""
+        """Return the child elements that the pattern allows. Each tag maps to the name under which the schema defines it."""
         if self._children is None:
             self._children = {p.child.tag: p.child.definition for p in self.walk() if p.child is not None}
         return self._children
@@ -305,9 +303,7 @@ class PatternFactory:
 
         If the attribute is not allowed, return `self.none`, the pattern that matches nothing.
         """
-        types = pattern.datatypes.get(name)
-        if types is None:
-            types = pattern.datatypes[name] = tuple(pattern.attributes().get(name, ()))
+        types = pattern.attributes().get(name, ())
         fits = tuple(datatype is None or datatype.accepts(value) for datatype in types)
         after = pattern.after_attribute.get((name, fits))
         if after is None:
