@@ -39,6 +39,7 @@ from standfast.cib.journal import (
     recover_newest_record,
 )
 from standfast.runtime.cluster_stamp import ClusterIdentityFile
+from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.journal_file import read_file, write_file
 
 FILE_OWNER = "hacluster"
@@ -153,9 +154,10 @@ class CibFileCopy:
 
     async def keep_file_up_to_date(self) -> None:
         """Keep cib.xml up to date until this task is cancelled. The caller must then call `refresh` for the last changes."""
+        thread = DedicatedThread("cib-copy")
         while True:
             self._has_changed.clear()
-            await asyncio.to_thread(self.refresh)
+            await thread.call(self.refresh)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CIB_FILE_CHECK_INTERVAL_S):
                     await self._has_changed.wait()

@@ -18,7 +18,6 @@ import sys
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -65,10 +64,10 @@ from standfast.runtime.agents.operation_processes import OperationProcesses
 from standfast.runtime.agents.service_checks import ServiceHealthChecker
 from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
 from standfast.runtime.cloud_worker_connection import CloudWorkerConnection
+from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.journal_file import JournalFile, read_file, write_file
 from standfast.runtime.keeper.address_keeper_connection import Answer as KeeperAnswer
 from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
-from standfast.runtime.local_host import inherit_main_thread_priority
 from standfast.runtime.manager import scheduler_process as planning
 from standfast.runtime.manager.cib_file_copy import CibFileCopy
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
@@ -223,6 +222,7 @@ class ManagerProcessRunner:
             self._resource_logs.close()
             await self._history.stop()
             self._journal.close()
+            self._secrets.close()
             if self._cib_copy is not None:
                 self._cib_copy.refresh()
 
@@ -354,10 +354,11 @@ class ManagerProcessRunner:
 
         The check runs in a thread, because a disk can hang.
         """
+        thread = DedicatedThread("disk-space")
         folder, was_full = str(self._state_dir), None
         while True:
             await asyncio.sleep(DISK_SPACE_POLL_INTERVAL_S)
-            if (is_now := await asyncio.to_thread(is_disk_full, folder)) != was_full:
+            if (is_now := await thread.call(is_disk_full, folder)) != was_full:
                 self._handle_manager_event(SetNodeAttribute(DISK_FULL_ATTRIBUTE, folder if is_now else ""))
             was_full = is_now
 
@@ -546,7 +547,7 @@ class JournalWriter:
         self._retry: asyncio.TimerHandle | None = None
         self._tell = on_report
         self._was_disk_full = False
-        self._disk = ThreadPoolExecutor(1, "journal", initializer=inherit_main_thread_priority)
+        self._disk = DedicatedThread("journal")
         self._waiting: deque[fx.WriteJournalData | tuple[OutgoingEffect, Callable[[], object]]] = deque()
         self._is_busy = False
         self._write_ended = asyncio.Event()
@@ -589,13 +590,13 @@ class JournalWriter:
         self._waiting.clear()
         if self._retry is not None:
             self._retry.cancel()
-        self._disk.shutdown()
+        self._disk.close(wait=True)
         self._journal.close()
 
     def _write(self) -> None:
         self._is_busy = True
         stores = [entry for entry in self._waiting if isinstance(entry, fx.WriteJournalData)]
-        done = asyncio.get_running_loop().run_in_executor(self._disk, _write_batch, self._journal, stores)
+        done = self._disk.call(_write_batch, self._journal, stores)
         count = len(self._waiting)
         done.add_done_callback(lambda written: self._on_write_done(written, count))
 
@@ -630,7 +631,7 @@ class JournalWriter:
         self._changed(fx.DiskFailed(reason, held))
 
     def _try_reopening_journal(self) -> None:
-        asyncio.get_running_loop().run_in_executor(self._disk, self._journal.reopen).add_done_callback(self._on_reopen_done)
+        self._disk.call(self._journal.reopen).add_done_callback(self._on_reopen_done)
 
     def _on_reopen_done(self, reopened: asyncio.Future[None]) -> None:
         if reopened.cancelled():

@@ -13,7 +13,6 @@ import pwd
 import sys
 import time
 from collections.abc import Callable, Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -46,7 +45,7 @@ from standfast.history.history_entries import (
 from standfast.history.history_observer import HistoryObserver, PendingHistoryEntry, ResourceFacts, resource_facts_of
 from standfast.processes.manager import ManagerEventRouter
 from standfast.runtime.api_server import Caller, Json, failure, success
-from standfast.runtime.local_host import inherit_main_thread_priority
+from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.manager.alert_delivery import AlertAgentRunner
 
 if TYPE_CHECKING:
@@ -102,7 +101,7 @@ class HistoryRecorder:
         self._alerts = AlertAgentRunner(node.controller.identity.name, environment, on_report)
         self._exchange: entry_exchange.HistoryReplicator | None = None
         self._store: Any = None
-        self._thread = ThreadPoolExecutor(1, "history", initializer=inherit_main_thread_priority)
+        self._thread = DedicatedThread("history")
         self._waiting: list[tuple[int, PendingHistoryEntry]] = []
         self._runs: dict[int, tuple[str, str]] = {}
         self._asked_for: dict[tuple[int, Any], tuple[str, Json, str]] = {}
@@ -120,7 +119,7 @@ class HistoryRecorder:
         Return the API request that subscribes this recorder to the manager's events.
         """
         self._write("begun", {"release": __version__, "id": str(self._controller.identity.id)})
-        self._run_in_store_thread(self._open_store).add_done_callback(self._on_store_opened)
+        self._thread.call(self._open_store).add_done_callback(self._on_store_opened)
         return ClientRequested(RECORDER_API_CONNECTION_ID, 0, 0, {"id": RECORDER_API_CONNECTION_ID, "verb": "events"})
 
     def on_step(self, event: NodeInput, effects: Iterable[NodeEffect]) -> None:
@@ -188,8 +187,8 @@ class HistoryRecorder:
             timer.cancel()
         self._flush_queued_entries()
         if self._store is not None:
-            await self._run_in_store_thread(self._store.close)
-        self._thread.shutdown()
+            await self._thread.call(self._store.close)
+        self._thread.close(wait=True)
         self._alerts.close()
 
     # ---- entries -------------------------------------------------------------------------------------------------
@@ -254,7 +253,7 @@ class HistoryRecorder:
         # Entries stay queued until the history database is open.
         if self._waiting and self._store is not None:
             waiting, self._waiting = self._waiting, []
-            done = self._run_in_store_thread(self._store_entries, self._store, waiting, self._node_names())
+            done = self._thread.call(self._store_entries, self._store, waiting, self._node_names())
             done.add_done_callback(self._on_entries_stored)
 
     def _did_write_succeed(self, future: asyncio.Future[None]) -> bool:
@@ -272,10 +271,10 @@ class HistoryRecorder:
         from standfast.runtime.manager.history_store import is_corruption_error
 
         if is_corruption_error(fault) and self._store is not None and not self._is_stopping:
-            self._run_in_store_thread(self._store.close)
+            self._thread.call(self._store.close)
             self._store = None
             self._exchange = None
-            self._run_in_store_thread(self._open_store).add_done_callback(self._on_store_opened)
+            self._thread.call(self._open_store).add_done_callback(self._on_store_opened)
         return is_corruption_error(fault)
 
     def _on_store_read_done(self, future: asyncio.Future[Any]) -> None:
@@ -292,9 +291,6 @@ class HistoryRecorder:
             self._timers[name] = asyncio.get_running_loop().call_later(after_s, function)
 
     # ---- in the thread -------------------------------------------------------------------------------------------
-
-    def _run_in_store_thread(self, function: Callable[..., Any], *arguments: object) -> asyncio.Future[Any]:
-        return asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def _open_store(self) -> tuple[Any, dict[str, int], int]:
         from standfast.runtime.manager.history_store import HistoryStore
@@ -352,12 +348,12 @@ class HistoryRecorder:
         had_gap = self._exchange.is_missing_own_entries
         said = self._exchange.step(_now_us())
         if had_gap and not self._exchange.is_missing_own_entries:
-            self._run_in_store_thread(self._store.mark_own_entries_recovered).add_done_callback(self._did_write_succeed)
+            self._thread.call(self._store.mark_own_entries_recovered).add_done_callback(self._did_write_succeed)
         if isinstance(said, entry_exchange.HighestEntryNumbers):
             self._broadcast_message(said)
         elif said is not None:
             node, after = said
-            reading = self._run_in_store_thread(self._read_entry_batch, node, after)
+            reading = self._thread.call(self._read_entry_batch, node, after)
             reading.add_done_callback(self._on_store_read_done)
             reading.add_done_callback(
                 lambda done: None if done.cancelled() or done.exception() else self._broadcast_message(done.result())
@@ -384,7 +380,7 @@ class HistoryRecorder:
         except Malformed:
             return
         if rows:
-            adding = self._run_in_store_thread(self._store.add, rows, time.time_ns() // 1000)
+            adding = self._thread.call(self._store.add, rows, time.time_ns() // 1000)
             adding.add_done_callback(self._did_write_succeed)
         self._set_timer("exchange", ENTRY_EXCHANGE_INTERVAL_S, self._sync_entries_with_peers)
 
@@ -419,7 +415,7 @@ class HistoryRecorder:
 
         self._flush_queued_entries()
         since_us, until_us, limit = numbers
-        reading = self._run_in_store_thread(self._store.rows_between, since_us, until_us, min(limit, ENTRIES_MAX))
+        reading = self._thread.call(self._store.rows_between, since_us, until_us, min(limit, ENTRIES_MAX))
         reading.add_done_callback(self._on_store_read_done)
         missing = self._nodes_with_missing_entries()
         reading.add_done_callback(lambda done: send(caller.connection, _history_query_reply(request, done, missing)))

@@ -24,6 +24,7 @@ from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, Clie
 from standfast.host import secret_files
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing
 from standfast.runtime.api_server import Json
+from standfast.runtime.dedicated_thread import DedicatedThread
 
 SECRET_SCAN_INTERVAL_S = 10.0
 """How often the secret files are read, so that a deleted or damaged one is fetched again from another node."""
@@ -63,6 +64,7 @@ class SecretSynchronizer:
         self._clients: list[tuple[int, Callable[[Json], None]]] = []
         self._must_ask = False
         self._wake = asyncio.Event()
+        self._thread = DedicatedThread("secrets")
 
     def on_engine_event(self, event: ClientEvent) -> None:
         match event:
@@ -132,6 +134,10 @@ class SecretSynchronizer:
                 ):
                     await self._wake.wait()
 
+    def close(self) -> None:
+        """Wait until a secret that is being written is on disk. Call this after `sync_secrets_forever` was cancelled."""
+        self._thread.close(wait=True)
+
     async def _sync_secrets_once(self) -> None:
         if self._must_ask:
             self._must_ask = False
@@ -142,16 +148,16 @@ class SecretSynchronizer:
             if not isinstance(message, SecretBatch):
                 self._exchange.on_announcement(_now_us(), sender, message)
             elif values := self._exchange.values_to_store(message):
-                for report in await asyncio.to_thread(self._store_received_secrets, self._name_of(sender), values):
+                for report in await self._thread.call(self._store_received_secrets, self._name_of(sender), values):
                     self._tell(report)
                 await self._scan_secret_files()
         if announcement := self._exchange.take_due_version_announcement(_now_us()):
             self._send(announcement)
         if keys := self._exchange.secrets_to_broadcast(_now_us()):
-            self._send(SecretBatch(await asyncio.to_thread(self._read_secret_values, keys)))
+            self._send(SecretBatch(await self._thread.call(self._read_secret_values, keys)))
 
     async def _scan_secret_files(self) -> None:
-        versions = await asyncio.to_thread(secret_files.stored_secret_versions, self._folder)
+        versions = await self._thread.call(secret_files.stored_secret_versions, self._folder)
         self._exchange.on_secret_files_read(_now_us(), versions)
 
     def _send(self, message: secret_exchange.Message) -> None:

@@ -31,6 +31,7 @@ from standfast.controller.connection_exchange import (
 )
 from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
+from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.local_host import inherit_main_thread_priority
 from standfast.runtime.tickle.open_connections import connection_counters, list_open_connections
 from standfast.runtime.tickle.tickle_sender import send_tickles
@@ -82,7 +83,7 @@ class ClientTickler:
         self._view_seq = 0
         self._send_timer: asyncio.TimerHandle | None = None
         self._tickling: dict[str, asyncio.Task[None]] = {}
-        self._scan_thread = ThreadPoolExecutor(1, "connections", initializer=inherit_main_thread_priority)
+        self._scan_thread = DedicatedThread("connections")
         self._last_scan: tuple[object, dict[str, set[bytes]]] = (None, {})
         """The cached result of the last scan for open TCP connections, as (cache key, connections by failover IP).
 
@@ -122,7 +123,7 @@ class ClientTickler:
                 used_s = await self._scan_tcp_connections() if self._exchange.ips_to_scan else 0.0
                 self._broadcast_connections_if_due()
         finally:
-            self._scan_thread.shutdown(wait=False)
+            self._scan_thread.close(wait=False)
             for task in self._tickling.values():
                 task.cancel()
 
@@ -130,14 +131,13 @@ class ClientTickler:
 
     async def _scan_tcp_connections(self) -> float:
         """List the open TCP connections to this node's failover IPs, and return the CPU seconds that this took."""
-        loop = asyncio.get_running_loop()
         ips, counters = frozenset(self._exchange.ips_to_scan), connection_counters()
         last_state, found = self._last_scan
         if counters is not None and (ips, counters) == last_state:
             self._exchange.on_connections_scanned(found)
             return 0.0
         try:
-            found, used_s = await loop.run_in_executor(self._scan_thread, _list_connections_and_measure_cpu, tuple(ips))
+            found, used_s = await self._scan_thread.call(_list_connections_and_measure_cpu, tuple(ips))
         except Exception as fault:
             what = "the TCP connections of the failover IPs cannot be listed"
             why = f"{fault}; after a crash of this node, idle clients will wait for their own timeouts"
