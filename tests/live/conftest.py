@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -10,10 +10,28 @@ from standfast.lab import lab_network
 from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.outage_measurements import Rig
 
+REPORTED_LOG_LINES = 40
+
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("live") and not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the end of each daemon's log to the report of a failed test, because a lab deletes its logs when it closes.
+
+    This covers the labs of the test's fixtures. A lab that the test opens itself has already been closed.
+    """
+    report = yield
+    if report.failed:
+        labs = [getattr(fixture, "lab", fixture) for fixture in getattr(item, "funcargs", {}).values()]
+        logs = {log for lab in labs if isinstance(lab, lab_network.Lab) for log in lab.folder.glob("*.out")}
+        for log in sorted(logs):
+            lines = log.read_text(errors="replace").splitlines()
+            report.sections.append((f"end of {log.name}", "\n".join(lines[-REPORTED_LOG_LINES:])))
+    return report
 
 
 @pytest.fixture
