@@ -75,7 +75,7 @@ esac
 mode=$(cat "$folder/{name}.mode" 2>/dev/null)
 case $mode in down) echo "Unable to connect to fencing device" >&2; exit 1;; esac
 if test $action = status; then test "$mode" = lies -o -e "$folder/{name}.$plug.off" && exit 2; exit 0; fi
-case $mode in lies) exit 0;; slow*) sleep "${{mode#slow }}";; esac
+case $mode in lies) exit 0;; slow*) touch "$folder/{name}.$(hostname).waits"; sleep "${{mode#slow }}";; esac
 order="$folder/$(hostname).$$"
 echo "{name} $action $plug $(hostname)" > "$order.new"; mv "$order.new" "$order.order"
 for _ in $(seq 200); do test -e "$order.done" && exit 0; sleep 0.05; done
@@ -202,6 +202,13 @@ class SharedDisk:
     def mode(self, agent: str, mode: str = "") -> None:
         """Set how a fence device misbehaves: "down", "slow SECONDS" or "lies". With "" it works normally."""
         (self.folder / f"{agent}.mode").write_text(mode)
+
+    def delayed_hosts(self) -> list[str]:
+        """Return the hosts whose fencing request the "slow" device has delayed.
+
+        A process with the agent's name does not identify them, because the agent also runs for `monitor` and `status`.
+        """
+        return [name for name in self.lab.hosts if (self.folder / f"{self.agent}.{name}.waits").exists()]
 
     # ---- the hardware ----------------------------------------------------------------------------------------------
 

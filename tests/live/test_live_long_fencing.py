@@ -75,13 +75,10 @@ def helper_dies(disk: SharedDisk, holder: str) -> None:
     """
     disk.mode(disk.agent, "slow 4")
     killed(disk, holder)
-
-    def at_work() -> list[str]:
-        return [name for name, host in disk.lab.hosts.items() if name != holder and host.named(disk.agent)]
-
-    wait_until("the agent is at work", at_work, 30)
-    helper = at_work()[0]
+    wait_until("a host has asked the device to fence", disk.delayed_hosts, 30)
+    (helper,) = disk.delayed_hosts()
     time.sleep(1)
+    assert disk.lab.hosts[helper].named(disk.agent), "the agent has ended too early"
     disk.may_be_shot.add(helper)
     disk.power_off(helper)
     disk.mode(disk.agent)
