@@ -210,6 +210,9 @@ def vlans_made_anew(play: Play, holder: Host) -> None:
 
 def vrf(play: Play) -> None:
     second_cards(play)
+    # Without arp_ignore, the card in the VRF also answers ARP requests for the address of eth0 (ip-sysctl.rst in Linux's manual).
+    # If the peer uses that answer, its heartbeats arrive in the VRF, where no engine listens. Its pings are still answered.
+    play.each("sysctl -qw net.ipv4.conf.all.arp_ignore=1")
     play.each("ip link add red up type vrf table 10; ip link set eth1 master red; ip addr add 172.16.91.{n}/24 dev eth1")
     play.client("ip addr add 172.16.91.200/24 dev eth0")
 
