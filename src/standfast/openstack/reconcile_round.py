@@ -68,6 +68,16 @@ class _CloudApiOutageError(Exception):
     """Aborts a reconciliation pass when the cloud gives no usable answer."""
 
 
+def _port_listing_requests(values_by_filter: dict[str, list[str]]) -> list[HttpRequest]:
+    """Return the requests that list every port which matches one of the filter values."""
+    step = neutron_api.FILTERS_PER_REQUEST_MAX
+    return [
+        neutron_api.list_ports_request(name, values[at : at + step])
+        for name, values in values_by_filter.items()
+        for at in range(0, len(values), step)
+    ]
+
+
 class ReconcileRound:
     """One reconciliation pass: reads the Neutron ports, and changes them to match the `desired` state.
 
@@ -122,7 +132,8 @@ class ReconcileRound:
             memory.ports_of_server.clear()
             memory.unguarded = {own: revision for own, revision in memory.unguarded.items() if revision is not None}
         yield from self._look_up_server_ids()
-        known = yield from self._send_reads(self._port_listing_requests())
+        port_filters = self._port_filters()
+        known = yield from self._send_reads(_port_listing_requests(port_filters))
         ports = {port.id: port for body in known for port in neutron_api.parse_ports(body)}
         self._assign_ports_to_nodes(ports)
         if may_write:
@@ -136,7 +147,9 @@ class ReconcileRound:
 
         unknown = [network for network in seen.networks if network not in memory.subnets]
         more = [neutron_api.list_subnets_request(unknown)] if unknown else []
-        having = {ip for port in ports.values() for ip in port.addresses}
+        # A port of ours that was found only by the cluster's id does not rule out that another port has the same address.
+        expected = [port for port in ports.values() if port.id in port_filters["id"] or port.id in seen.ports]
+        having = {ip for port in expected for ip in port.addresses}
         missing = [
             item.address for item in self.desired.addresses if is_single_address(item.address) and item.address not in having
         ]
@@ -144,7 +157,8 @@ class ReconcileRound:
             more.append(neutron_api.list_ports_by_fixed_ip_request(missing))
         # Also list all ports that this cluster created to reserve its failover IPs.
         # A search by IP address misses some of those ports, because they have the address only in their description.
-        if self._is_thorough or missing:
+        has_listed_our_ports = self.desired.cluster in port_filters["device_id"]
+        if (self._is_thorough or missing) and not has_listed_our_ports:
             more.append(neutron_api.list_ports_request("device_id", [self.desired.cluster], ("device_owner", VIP_DEVICE_OWNER)))
         answers = yield from self._send_reads(more)
         if unknown:
@@ -186,7 +200,8 @@ class ReconcileRound:
             for own, name in neutron_api.parse_servers(reply.body):
                 self.memory.server_of_name[name] = own
 
-    def _port_listing_requests(self) -> list[HttpRequest]:
+    def _port_filters(self) -> dict[str, list[str]]:
+        """Return the values by which to look up the ports of the nodes and addresses, keyed by Neutron's filter name."""
         ids: list[str] = []
         macs: list[str] = []
         servers: list[str] = []
@@ -202,13 +217,11 @@ class ReconcileRound:
 
         ids += [own for item in self.desired.addresses for own in self.memory.vips.get(item.address, ())]
         ids += [*self.memory.departed, *self.memory.leftovers]
-        asked = [("id", ids), ("mac_address", macs), ("device_id", servers)]
-        step = neutron_api.FILTERS_PER_REQUEST_MAX
-        return [
-            neutron_api.list_ports_request(name, values[at : at + step])
-            for name, values in asked
-            for at in range(0, len(values), step)
-        ]
+        devices = servers
+        if servers and self.desired.cluster:
+            # The ports that this cluster created have its id as their device id, so the same request can list them, too.
+            devices = [*servers, self.desired.cluster]
+        return {"id": ids, "mac_address": macs, "device_id": devices}
 
     def _assign_ports_to_nodes(self, ports: dict[str, Port]) -> None:
         """Work out which of the Neutron `ports` belong to each cluster node, by port id, MAC address or server id."""

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import pairwise
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from standfast.base.ids import US_PER_S
+from standfast.openstack.cloud_survey import ReconcileResult, reconcile_until_stable
 from standfast.openstack.openstack_effects import HttpFault, HttpReply, HttpRequest
 from standfast.openstack.port_reconciler import DesiredStateChanged, ReconcileNow
-from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress, DesiredNode
+from standfast.openstack.wanted_addresses import AddressAllowMode, DesiredAddress, DesiredNode, DesiredState
+from standfast.shell.hosts.openstack_commands import run_request_generator
 from tests.unit.openstack.cloud_rig import NET, VIP, Rig
 
 HTML = HttpReply(200, None, HttpFault.NOT_JSON, "not JSON but text/html")
@@ -704,3 +707,45 @@ def test_reconcile_request_starts_a_reconciliation_at_once() -> None:
     rig.say(ReconcileNow())
     rig.run(1.2)
     assert len(rig.made) == before + 1
+
+
+def run_command(rig: Rig, desired: DesiredState, *, is_thorough: bool = False) -> tuple[ReconcileResult, list[HttpRequest]]:
+    """Reconcile the fake cloud as `crm openstack` does, and return the result and all requests."""
+    sent: list[HttpRequest] = []
+
+    def ask(batch: tuple[HttpRequest, ...]) -> tuple[HttpReply, ...]:
+        sent.extend(batch)
+        return tuple(map(rig.cloud.call, batch))
+
+    worker = SimpleNamespace(ask=ask, calls=0)
+    return run_request_generator(worker, reconcile_until_stable(desired, is_thorough=is_thorough)), sent
+
+
+NODES_KNOWN_BY_NAME = (DesiredNode("a"), DesiredNode("b"))
+
+
+def test_allowing_an_address_for_nodes_known_only_by_name_takes_nine_requests() -> None:
+    rig = Rig()
+    done, sent = run_command(rig, rig.desired(VIP, nodes=NODES_KNOWN_BY_NAME, is_whole=False))
+    assert done.is_successful
+    assert rig.pairs("a") == rig.pairs("b") == (VIP,)
+    assert len(sent) == 9, "the benchmark's goal is ten, including the token"
+
+
+def test_revoking_an_address_for_nodes_known_only_by_name_deletes_its_port() -> None:
+    rig = Rig()
+    run_command(rig, rig.desired(VIP, nodes=NODES_KNOWN_BY_NAME, is_whole=False))
+    assert rig.own_port() is not None
+    done, _ = run_command(rig, rig.desired(nodes=NODES_KNOWN_BY_NAME, revoked=(VIP,), is_whole=False), is_thorough=True)
+    assert done.is_successful
+    assert rig.own_port() is None
+
+
+def test_our_port_in_another_network_does_not_hide_a_server_that_has_the_address() -> None:
+    rig = Rig()
+    rig.cloud.add_subnet("net-2", "172.16.0.0/24")
+    rig.cloud.add_port("net-2", VIP, "demo", "standfast:vip")
+    rig.cloud.add_node("stranger", NET, VIP)
+    done, sent = run_command(rig, rig.desired(VIP, nodes=NODES_KNOWN_BY_NAME, is_whole=False))
+    assert not done.is_successful
+    assert {request.method for request in sent} == {"GET"}
