@@ -64,6 +64,7 @@ def rows() -> dict[str, Row]:
     found = (
         Row("cold", "two nodes allowed from cold (crm openstack allow)", "s", 1.0),
         Row("cold_cpu", "  of that, the command's own CPU", "s"),
+        Row("cold_wait", "  of that, waiting for the cloud's replies", "s"),
         Row("cold_calls", "  HTTP requests, token included", "", 10),
         Row("manual", "the manual way: four calls of `openstack`", "s"),
         Row("manual_cpu", "  of that, the commands' own CPU", "s"),
@@ -122,10 +123,11 @@ class Bench:
 
     def _cold(self) -> None:
         self._forget()
-        sent = len(self._project.relay.requests)
+        sent, waited_s = len(self._project.relay.requests), self._project.relay.waited_s
         seconds, cpu_s = timed(lambda: self._hosts[0].type(f"crm openstack allow ha-vip --cloud {CLOUD}"))
         self._note("cold", seconds)
         self._note("cold_cpu", cpu_s)
+        self._note("cold_wait", self._project.relay.waited_s - waited_s)
         self._note("cold_calls", len(self._project.relay.requests) - sent)
         if not all(port.has_address_pair_for(VIP) for port in self._project.ports().values()):
             raise RuntimeError("crm openstack allow has not done it")

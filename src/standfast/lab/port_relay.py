@@ -11,6 +11,7 @@ import contextlib
 import re
 import sys
 import threading
+import time
 from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 
@@ -33,7 +34,8 @@ Seen = Callable[[bytes], None]
 class Relay:
     """Lets lab hosts reach ports on the real machine's 127.0.0.1.
 
-    `requests` lists the HTTP requests that have passed through, as (port, request line).
+    `requests` lists the HTTP requests that have passed through, as (port, request line). `waited_s` is the total time
+    during which at least one of them was waiting for the start of its reply.
     """
 
     def __init__(self, folder: Path, ports: tuple[int, ...], through: Mapping[int, int] | None = None) -> None:
@@ -42,6 +44,9 @@ class Relay:
         `through` maps a port to another local port that gets its connections instead, such as the port of a proxy.
         """
         self.requests: list[tuple[int, str]] = []
+        self.waited_s = 0.0
+        self._waiting_clients: set[asyncio.StreamReader] = set()
+        self._counted_until_s = 0.0
         self._folder = folder
         self._ports = ports
         self._through = dict(through or {})
@@ -89,10 +94,11 @@ class Relay:
                 writer.close()
                 return
             await asyncio.gather(
-                pump(reader, there[1], lambda data: self._record_request_lines(port, data)),
-                pump(there[0], writer),
+                pump(reader, there[1], lambda data: self._on_client_data(port, reader, data)),
+                pump(there[0], writer, lambda _data: self._end_wait(reader)),
                 return_exceptions=True,
             )
+            self._end_wait(reader)
 
         async def until_closed(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             # Python 3.11's asyncio would log a cancelled connection handler as an error.
@@ -101,8 +107,21 @@ class Relay:
 
         return until_closed
 
-    def _record_request_lines(self, port: int, data: bytes) -> None:
-        self.requests += [(port, found[1].decode()) for found in REQUEST.finditer(data)]
+    def _on_client_data(self, port: int, client: asyncio.StreamReader, data: bytes) -> None:
+        for found in REQUEST.finditer(data):
+            self.requests.append((port, found[1].decode()))
+            self._update_waited_time()
+            self._waiting_clients.add(client)
+
+    def _end_wait(self, client: asyncio.StreamReader) -> None:
+        self._update_waited_time()
+        self._waiting_clients.discard(client)
+
+    def _update_waited_time(self) -> None:
+        now_s = time.monotonic()
+        if self._waiting_clients:
+            self.waited_s += now_s - self._counted_until_s
+        self._counted_until_s = now_s
 
 
 async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, seen: Seen = lambda _data: None) -> None:

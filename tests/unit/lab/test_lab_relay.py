@@ -5,11 +5,13 @@ from __future__ import annotations
 import logging
 import socket
 import sys
+from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from standfast.lab import lab_network
+from standfast.lab import lab_network, port_relay
 from standfast.lab.port_relay import Relay
 
 pytestmark = pytest.mark.live
@@ -34,6 +36,36 @@ def test_relay_records_requests_and_closes_an_open_connection_without_warnings(
                 assert guest.recv(100) == b"", "the connection has an end"
         assert relay.requests == [(port, "GET /v2.0/ports HTTP/1.1")]
     assert caplog.records == []
+
+
+def test_relay_counts_overlapping_waits_once_and_ignores_idle_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now_s=100.0)
+    monkeypatch.setattr(port_relay, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
+    with socket.create_server(("127.0.0.1", 0)) as service, ExitStack() as cleanup:
+        port = service.getsockname()[1]
+        relay = Relay(tmp_path, (port,))
+        cleanup.callback(relay.close)
+
+        def request(at_s: float) -> tuple[socket.socket, socket.socket]:
+            clock.now_s = at_s
+            guest = cleanup.enter_context(socket.socket(socket.AF_UNIX))
+            guest.settimeout(10)
+            guest.connect(str(tmp_path / f"{port}.sock"))
+            guest.sendall(b"GET / HTTP/1.1\r\n\r\n")
+            served = cleanup.enter_context(service.accept()[0])
+            assert served.recv(100)
+            return guest, served
+
+        def reply(at_s: float, guest: socket.socket, served: socket.socket) -> None:
+            clock.now_s = at_s
+            served.sendall(b"HTTP/1.1 200 OK")
+            assert guest.recv(100)
+
+        first, second = request(101), request(102)
+        reply(103, *first)
+        reply(104, *second)
+        reply(111, *request(110))
+        assert relay.waited_s == 4
 
 
 @pytest.mark.slow
