@@ -331,8 +331,11 @@ def _find_targets_or_refuse(cib: Cib, edit: CibTransaction, operation: Operation
 
 def _find_by_same_tag_and_id(section: Element, input_xml: Element) -> Element | None:
     """Return the first element in `section` (or `section` itself) with the same tag and id as `input_xml`, or None."""
-    own = input_xml.get("id")
-    return next((element for element in section.iter(tag_name(input_xml)) if element.get("id") == own), None)
+    tag, own = tag_name(input_xml), input_xml.get("id")
+    # A node_state is always a child of the status section. A deep search would read the operation histories of other nodes.
+    is_node_state = (section.tag, tag) == ("status", "node_state")
+    candidates = section.iterchildren(tag) if is_node_state else section.iter(tag)
+    return next((element for element in candidates if element.get("id") == own), None)
 
 
 def _describe_element(element: Element) -> str:

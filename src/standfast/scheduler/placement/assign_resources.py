@@ -56,14 +56,17 @@ def _assign_resource_and_record_effects(cluster: Cluster, rsc: Resource) -> None
     """
     notes = cluster.notes
     notes.current_subject, notes.tied = rsc, False
+    if rsc.settled is not None:  # The resource is unchanged, so its assignment only replays an earlier record.
+        rsc.variant_methods().assign(cluster, rsc, None, stop_if_fail=True)
+        return
+
     before = [node.assigned_count for node in cluster.nodes]
     rsc.variant_methods().assign(cluster, rsc, None, stop_if_fail=True)
-    if rsc.settled is None:
-        grown = ((index, node.assigned_count - before[index]) for index, node in enumerate(cluster.nodes))
-        notes.assignment_effects[rsc] = (
-            tuple((index, more) for index, more in grown if more),
-            tuple(before) if notes.tied else None,
-        )
+    grown = ((index, node.assigned_count - before[index]) for index, node in enumerate(cluster.nodes))
+    notes.assignment_effects[rsc] = (
+        tuple((index, more) for index, more in grown if more),
+        tuple(before) if notes.tied else None,
+    )
 
 
 def record_scores_for_display(cluster: Cluster, rsc: Resource, function: str) -> None:

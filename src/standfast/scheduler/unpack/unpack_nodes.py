@@ -159,13 +159,17 @@ def unpack_remote_nodes(cluster: Cluster, section: etree._Element | None) -> lis
 
     Return the generated <primitive> elements of the guest nodes' connection resources, which the caller must unpack.
     """
+    if section is None:
+        return []
+    # Most clusters have no guest nodes, and one search in libxml2 is much faster than reading each resource's meta-attributes.
+    has_guests = bool(section.xpath("(primitive | group/*)/meta_attributes/nvpair[@name='remote-node']"))
     implied: list[etree._Element] = []
-    for element in () if section is None else section.iterchildren():
+    for element in section.iterchildren():
         if is_remote_connection(element):
             _add_remote_node_if_missing(cluster, element.get("id"))
-        elif element.tag == "primitive":
+        elif has_guests and element.tag == "primitive":
             _unpack_guest_node(cluster, element, implied)
-        elif element.tag == "group":
+        elif has_guests and element.tag == "group":
             for member in element.iterchildren():
                 _unpack_guest_node(cluster, member, implied)
     return implied
