@@ -38,6 +38,8 @@ _ORDERING_OPERATORS = {"__lt__": "<", "__le__": "<=", "__gt__": ">", "__ge__": "
 
 def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     own = vars(cls)
+    # The standard library derives a missing docstring from the signature, which is slow and is not known yet.
+    cls.__doc__ = cls.__doc__ or cls.__name__
     cls = dataclasses.dataclass(init=False, repr=False, eq=False, slots=True)(cls)
     fields = dataclasses.fields(cls)
     compared = "".join(f"{{0}}.{field.name}, " for field in fields if field.compare)
