@@ -11,7 +11,9 @@ from tests.openstack.os_lab import VIP, Session
 HA = DesiredAddress(VIP, "ha-vip")
 
 
-def make_port(session: Session, **fields: object) -> Port:
+def make_port(session: Session, address: str, **fields: object) -> Port:
+    """Create a port with the fixed IP `address`. Neutron would otherwise pick one at random, which may be the failover IP."""
+    fields["fixed_ips"] = [{"ip_address": address}]
     return neutron_api.parse_port_from_write_response(
         session.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body={"port": fields}))
     )

@@ -33,7 +33,10 @@ PATHS = {"plain": ("", "/v2.1"), "prefix": ("/networking", "/compute/v2.1/{proje
 def test_server_that_already_uses_the_failover_ip_is_found_on_the_last_page_of_the_port_list(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
     with contextlib.ExitStack() as ends:
-        others = [make_port(cloud.owner, network_id=network, device_id=f"server-{number}") for number in range(PAGE + 1)]
+        others = [
+            make_port(cloud.owner, f"172.16.0.{200 + number}", network_id=network, device_id=f"server-{number}")
+            for number in range(PAGE + 1)
+        ]
         for port in others:
             ends.callback(cloud.owner.call, HttpRequest(Service.NETWORK, "DELETE", f"{neutron_api.PORTS_PATH}/{port.id}"))
         last = max(others, key=lambda port: port.id)

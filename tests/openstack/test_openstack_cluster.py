@@ -15,8 +15,8 @@ from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.outage_measurements import Rig
 from standfast.lab.port_relay import Relay
 from standfast.openstack import neutron_api
-from standfast.openstack.openstack_effects import HttpRequest, Service
 from tests.openstack.cloud_hosts import prepare
+from tests.openstack.foreign_ports import make_port
 from tests.openstack.os_lab import VIP, OpenStackLab, until
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(900), pytest.mark.filterwarnings("ignore")]
@@ -97,10 +97,7 @@ def test_neutron_ports_are_updated_when_nodes_or_resources_change(cloud: OpenSta
     base = int(os.environ["OPENSTACK_BASE_PORT"])
     relay = Relay(tmp_path, (base, base + 1, base + 2))
     network = next(iter(cloud.ports().values())).network
-    body = {"port": {"network_id": network, "name": "node-c"}}
-    third = neutron_api.parse_port_from_write_response(
-        cloud.owner.call(HttpRequest(Service.NETWORK, "POST", "/v2.0/ports", body=body))
-    )
+    third = make_port(cloud.owner, "172.16.0.200", network_id=network, name="node-c")
     try:
         with Rig(OneMore) as rig:
             changes(cloud, rig, relay, third.id)

@@ -53,7 +53,7 @@ def test_address_pairs_are_restored_when_port_security_is_enabled_again(cloud: O
 def reserved(cloud: OpenStackLab, admin: Session) -> Iterator[Port]:
     """Yield a port with which another project reserves the failover IP on our network."""
     network = next(iter(cloud.ports().values())).network
-    made = make_port(admin, network_id=network, fixed_ips=[{"ip_address": VIP}], project_id=NEIGHBOURS)
+    made = make_port(admin, VIP, network_id=network, project_id=NEIGHBOURS)
     yield made
     admin.call(neutron_api.delete_port_request(made))
 
@@ -69,7 +69,8 @@ def test_address_of_another_projects_port_is_reported_and_gets_no_address_pair(c
 
 def test_address_in_another_servers_address_pairs_is_reported_and_not_added_to_the_nodes(cloud: OpenStackLab) -> None:
     network = next(iter(cloud.ports().values())).network
-    other = make_port(cloud.owner, network_id=network, device_id="somebodys", allowed_address_pairs=[{"ip_address": VIP}])
+    pairs = [{"ip_address": VIP}]
+    other = make_port(cloud.owner, "172.16.0.200", network_id=network, device_id="somebodys", allowed_address_pairs=pairs)
     try:
         (trouble,) = go(cloud.owner, cloud.desired(HA)).troubles
         assert trouble.report.code == "openstack.used"
