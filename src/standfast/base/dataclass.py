@@ -38,7 +38,7 @@ _ORDERING_OPERATORS = {"__lt__": "<", "__le__": "<=", "__gt__": ">", "__ge__": "
 
 def _build_class(cls: type, *, frozen: bool, eq: bool, order: bool) -> type:
     own = vars(cls)
-    # The standard library derives a missing docstring from the signature, which is slow and is not known yet.
+    # For a class without a docstring, `dataclasses.dataclass` would build one with `inspect.signature`, which is slow.
     cls.__doc__ = cls.__doc__ or cls.__name__
     cls = dataclasses.dataclass(init=False, repr=False, eq=False, slots=True)(cls)
     fields = dataclasses.fields(cls)

@@ -147,7 +147,8 @@ class ReconcileRound:
 
         unknown = [network for network in seen.networks if network not in memory.subnets]
         more = [neutron_api.list_subnets_request(unknown)] if unknown else []
-        # A port of ours that was found only by the cluster's id does not rule out that another port has the same address.
+        # Count only the nodes' ports and the ports known from an earlier round. Even if this cluster has a port for an
+        # address, somebody else's port may have the same address, and only the search by address below finds that port.
         expected = [port for port in ports.values() if port.id in port_filters["id"] or port.id in seen.ports]
         having = {ip for port in expected for ip in port.addresses}
         missing = [
@@ -219,7 +220,8 @@ class ReconcileRound:
         ids += [*self.memory.departed, *self.memory.leftovers]
         devices = servers
         if servers and self.desired.cluster:
-            # The ports that this cluster created have its id as their device id, so the same request can list them, too.
+            # The ports that this cluster created have the cluster's id as their device_id. List them in the same request as
+            # the servers' ports, which saves a request.
             devices = [*servers, self.desired.cluster]
         return {"id": ids, "mac_address": macs, "device_id": devices}
 
