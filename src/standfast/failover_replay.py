@@ -19,7 +19,6 @@ from standfast.config.parse_corosync_conf import parse_config
 from standfast.history.failover_list import Failover
 from standfast.history.history_entries import Entry
 from standfast.host.host_interfaces import resolve_host_name
-from standfast.processes.main import quorum_settings
 from standfast.sim import rehearsal
 from standfast.sim.rehearsed_cluster import (
     RehearsedCluster,
@@ -28,6 +27,7 @@ from standfast.sim.rehearsed_cluster import (
     with_fencing,
     with_quorum_device,
 )
+from standfast.startup.main import quorum_settings
 
 DEFAULT_FENCING_DURATION_MS = 5000
 """The assumed duration of a fencing operation if the history has no measurement."""

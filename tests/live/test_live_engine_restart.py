@@ -29,7 +29,7 @@ AFTER_S = 3.0
 
 LOADED_ENGINE = """
 import pathlib, sys, time
-import standfast.processes.main, standfast.runtime.engine.engine_process
+import standfast.startup.main, standfast.runtime.engine.engine_process
 from standfast.tools.standfast import main
 (loaded := pathlib.Path("/run/engine-loaded")).touch()
 while loaded.exists():

@@ -43,7 +43,7 @@ def test_lab_hosts_resolve_each_others_names_and_have_separate_file_systems() ->
 
 def test_lab_precompiles_python_modules_so_that_its_hosts_need_not() -> None:
     """Otherwise, in a checkout under /tmp, each host compiles 300 files while the demo is timing `init` or `join`."""
-    compiled = Path(importlib.util.cache_from_source(str(Path(standfast.__file__).parent / "processes/remote.py")))
+    compiled = Path(importlib.util.cache_from_source(str(Path(standfast.__file__).parent / "startup/remote.py")))
     compiled.unlink(missing_ok=True)
     with Lab(["test-node-1"]) as lab:
         assert lab.hosts["test-node-1"].type(f"ls {compiled}") == f"{compiled}\n"

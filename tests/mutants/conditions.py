@@ -19,9 +19,9 @@ SAFETY_CORE = {
     "lease": (
         "engine/embedded/membership_lease.py",
         "engine/embedded/lost_nodes.py",
-        "controller/late_member_start_delay.py",
-        "controller/lost_host_start_delay.py",
-        "controller/openstack_start_gate.py",
+        "controller/coordinator/late_member_start_delay.py",
+        "controller/coordinator/lost_host_start_delay.py",
+        "controller/coordinator/openstack_start_gate.py",
     ),
     "quorum": ("engine/quorum/votequorum.py", "engine/quorum/third_vote.py"),
     "journal": ("cib/journal.py", "runtime/journal_file.py"),

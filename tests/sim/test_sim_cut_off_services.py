@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.engine.engine_effects import PingAnswered
 from standfast.sim.simulated_engine import EngineHost, NetworkConditions
 from tests.repeats import repeats

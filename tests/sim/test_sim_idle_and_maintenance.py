@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.controller.local_node import LocalNode
+from standfast.controller.node.local_node import LocalNode
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.runs.play_run import ClusterRun
 from tests.sim.runs.run_plan import read

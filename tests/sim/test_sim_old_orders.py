@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
-from standfast.controller import node_commands
-from standfast.controller.fencing_actions import FencingActions
+from standfast.controller.coordinator.fencing_actions import FencingActions
+from standfast.controller.node import node_commands
 from standfast.fencing.device_actions import FencingJobRunner
 from tests.repeats import repeats
 from tests.sim.runs.fault_commands import FaultCommands

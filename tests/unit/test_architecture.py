@@ -24,8 +24,8 @@ SOURCE = Path(__file__).parents[2] / "src" / "standfast"
 IO_ROOMS = ("runtime", "client", "host", "cli", "tools", "shell", "lab")
 IO_FILES = (
     "version.py",
-    "processes/main.py",
-    "processes/remote.py",
+    "startup/main.py",
+    "startup/remote.py",
     "web/live_view.py",
     "web/crm_commands.py",
     "web/page_routes.py",
@@ -165,7 +165,7 @@ def test_no_code_branches_on_the_wording_of_an_error_message() -> None:
 READERS_OF_RELEASED_EXIT_REASONS = {
     # These modules read `exit-reason` from the CIB.
     "base/node_attributes.py",
-    "controller/own_status.py",
+    "controller/node/own_status.py",
     "scheduler/unpack/history_entries.py",
     # These modules read the status or the events of the local API.
     "api/monitoring_view.py",

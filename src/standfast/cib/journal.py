@@ -87,7 +87,7 @@ class LastSharedConfigurations:
 
     Two diverged CIBs normally find their common ancestor in their lists of earlier states. Journals written before 0.3.0 have
     no such list. Without a known common ancestor, one CIB wins as a whole. The losing node then reapplies the changes that it
-    made since the shared configuration (controller/overwritten_changes.py).
+    made since the shared configuration (controller/rejoin/overwritten_changes.py).
 
     The node may restart before it has done so. The shared configurations are therefore stored in the journal too, and are
     passed back in as `saved`. For a record written before 0.3.0, `saved` is None. The configuration in such a record is

@@ -28,16 +28,16 @@ from standfast.cib.apply_change import ChangeOutcome
 from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
-from standfast.controller.api_verbs import VERBS
-from standfast.controller.coordinator_election import CoordinatorRole
-from standfast.controller.local_node import LocalNode
+from standfast.controller.coordinator.coordinator_election import CoordinatorRole
+from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
-from standfast.controller.openstack_start_gate import DesiredCloudStateTracker
+from standfast.controller.node.local_node import LocalNode
 from standfast.controller.outgoing_messages import Effect, OutgoingMessages
-from standfast.controller.overwritten_changes import OverwrittenChangeReplay
-from standfast.controller.pending_answers import concurrent_change_refusal
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
-from standfast.controller.tool_requests import ToolRequestDispatcher
+from standfast.controller.rejoin.overwritten_changes import OverwrittenChangeReplay
+from standfast.controller.requests.api_verbs import VERBS
+from standfast.controller.requests.pending_answers import concurrent_change_refusal
+from standfast.controller.requests.tool_requests import ToolRequestDispatcher
 from standfast.engine.engine_contract import (
     Alive,
     BroadcastDelivered,

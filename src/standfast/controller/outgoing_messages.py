@@ -20,8 +20,8 @@ from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import manager_messages
 from standfast.controller.manager_messages import MINIMUM_LEVEL, Attachment, ManagerMessage, RemoteOperationEnded
 from standfast.controller.node_effects import NodeEffect, Now, ReplyToClient, ToEngine
-from standfast.controller.pending_answers import ClientReply, JournalConfirmations, PendingAnswers
 from standfast.controller.present_managers import PresentManagers
+from standfast.controller.requests.pending_answers import ClientReply, JournalConfirmations, PendingAnswers
 from standfast.controller.status_records import StatusChange, status_changes_to_operations
 from standfast.engine.engine_contract import Broadcast
 from standfast.executor.executor_effects import ExecutorInput

@@ -15,7 +15,7 @@
 * A monitor that gets no answer is retried (monitor_retries.py).
 * On a cluster node, a start that had to wait in the queue is not run, because the host may have been frozen meanwhile without
   its clock showing it. The start is returned (DelayedStartsDropped) and resubmitted once the cluster has confirmed it
-  (controller/node_commands.py).
+  (controller/node/node_commands.py).
 * Every one-shot request is answered exactly once, and every recurring one at least once.
 """
 

@@ -12,7 +12,7 @@ healthy on another node. Standfast retries the monitor instead, and reports noth
 
 A recurring monitor that times out has found a hanging service. The same holds if a systemd unit is stuck between two states.
 The daemon on a remote host cannot distinguish probes from monitors that the cluster repeats, so it reports the timeouts of
-both. controller/node_commands.py handles a probe that is never answered.
+both. controller/node/node_commands.py handles a probe that is never answered.
 """
 
 from __future__ import annotations

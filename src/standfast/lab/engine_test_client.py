@@ -33,9 +33,9 @@ from standfast.engine.engine_contract import (
     ViewInstalled,
 )
 from standfast.engine.engine_protocols import encode_event
-from standfast.processes.main import connect_to_cluster_layer, parse_daemon_arguments
 from standfast.runtime.manager.cluster_layer_connection import ClusterLayerConnection
 from standfast.runtime.node_start import load_startup_config
+from standfast.startup.main import connect_to_cluster_layer, parse_daemon_arguments
 
 _FILL_MESSAGE_HEADER = struct.Struct("!4sQQ")
 _FILL_MESSAGE_MARKER = b"fill"

@@ -1,5 +1,5 @@
-"""Assembles each daemon from its parts, with one module per process.
+"""Assembles the decision logic of each daemon from its parts, with one module per process.
 
-Owns: which parts a process has, and how the process starts.
-Does not own: the decisions of those parts, or their I/O (runtime/).
+Owns: which parts a process has, and which part receives an event.
+Does not own: the decisions of those parts, their I/O (runtime/), or how the process starts (startup/).
 """

@@ -14,7 +14,8 @@ manager never delays the renewal of an address. An address is renewed only while
   take over its resources. The engine alone decides how long a manager may be unresponsive (manager_silence_ms
   and manager_restart_ms in engine/embedded/engine_settings.py).
 
-In a pair, the manager may name the addresses to add as soon as a suspect peer is declared down (controller/prepared_takeover.py).
+In a pair, the manager may name the addresses to add as soon as a suspect peer is declared down
+(controller/coordinator/prepared_takeover.py).
 
 An unmanaged address has no lease, and stays up whatever happens to these conditions.
 """

@@ -31,7 +31,7 @@ from standfast.base.operations import (
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.controller import Controller
-from standfast.controller.keeper_requests import KeeperRequestTracker
+from standfast.controller.node.keeper_requests import KeeperRequestTracker
 from standfast.controller.node_effects import EngineEvent, EngineLost, KeeperConnected, NodeEffect, NodeInput, Now, ToEngine
 from standfast.controller.present_managers import LocalNodeIdentity
 from standfast.engine.engine_contract import LeaveCluster, ViewInstalled

@@ -4,7 +4,7 @@ Full, failed and read-only disks are all handled alike. After a failed write, th
 because a failed fsync can mark pages as clean that never reached the disk ("Can Applications Recover from fsync
 Failures?", USENIX ATC 2020). All later writes fail until `reopen` can create a file again. The journal is then
 rewritten, starting with the whole CIB. Meanwhile the node keeps running without its journal, because all nodes may share
-the failed storage (see controller/pending_answers.py).
+the failed storage (see controller/requests/pending_answers.py).
 
 Logs can fill a disk. The journal therefore reserves space in advance, and a small file is overwritten in place if there is no
 space for a temporary copy.

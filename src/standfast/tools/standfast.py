@@ -12,8 +12,8 @@ from standfast.base.exit_codes import EXIT_CONFIG, EXIT_USAGE
 from standfast.host.process_priority import raise_session_priority
 
 COMMANDS = {
-    **dict.fromkeys(("node", "engine", "keeper", "manager"), "processes.main"),
-    "remote": "processes.remote",
+    **dict.fromkeys(("node", "engine", "keeper", "manager"), "startup.main"),
+    "remote": "startup.remote",
     "demo": "tools.demo",
     "play": "tools.play",
     "bench": "tools.bench_failover",
@@ -76,7 +76,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"standfast: {sys.executable} lacks {' and '.join(missing)}: use your distribution's Python\n")
         return EXIT_CONFIG
 
-    is_daemon = COMMANDS[name] == "processes.main"
+    is_daemon = COMMANDS[name] == "startup.main"
     if is_daemon:
         raise_session_priority()  # raise the priority before the slow imports
     run = import_module(f"standfast.{COMMANDS[name]}").main

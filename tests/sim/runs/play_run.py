@@ -15,7 +15,7 @@ from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Refused
-from standfast.controller.keeper_policy import address_keeper_settings
+from standfast.controller.node.keeper_policy import address_keeper_settings
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault
 from standfast.sim.cluster.simulated_processes import FULL_CPU_PER_MILLE
 from standfast.sim.seeded_random import SeededRandom

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.ids import NodeId
-from standfast.controller.keeper_policy import address_keeper_settings
+from standfast.controller.node.keeper_policy import address_keeper_settings
 from standfast.sim.cluster.simulated_kernel import ADDRESS
 from tests.sim.world.checked_cluster import CheckedCluster
 from tests.sim.world.faulty_agents import DATABASE

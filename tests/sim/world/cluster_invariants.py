@@ -24,7 +24,7 @@ from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Cib, Version, compact_xml, parse_xml
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import cib_queries, manager_messages
-from standfast.controller.keeper_policy import address_keeper_settings
+from standfast.controller.node.keeper_policy import address_keeper_settings
 from standfast.engine.embedded.engine_settings import FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
 from standfast.engine.engine_contract import BroadcastDelivered, ClientAbsent, ClientEvent, ViewId, ViewInstalled
 from standfast.sim.cluster.simulated_kernel import ADDRESS, DiskFault

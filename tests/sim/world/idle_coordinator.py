@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.cib.cib_document import Cib, Version
-from standfast.controller.overlapping_transitions import FENCING_OPERATION
+from standfast.controller.coordinator.overlapping_transitions import FENCING_OPERATION
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 from tests.sim.world.engine_invariants import InvariantViolated
 

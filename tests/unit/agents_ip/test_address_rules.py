@@ -33,7 +33,7 @@ from standfast.agents.ip.ip_effects import (
     WitnessesShared,
 )
 from standfast.agents.ip.isolation_check import IsolationCheck
-from standfast.controller.keeper_policy import address_keeper_settings
+from standfast.controller.node.keeper_policy import address_keeper_settings
 from standfast.runtime.keeper import arp_ndp, netlink_messages, witness_frames
 from standfast.runtime.keeper.client_requests import REQUESTS_PER_LISTENING_MAX, ClientRequestListener
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, SEED, STATICS, VIP, VIP6, Rig, S

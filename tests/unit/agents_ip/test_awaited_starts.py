@@ -10,7 +10,7 @@ from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_S
 from standfast.base.operations import NativeOperationDone, Rc
-from standfast.controller.keeper_requests import FailedIpStartRechecker, TransientStartFailure
+from standfast.controller.node.keeper_requests import FailedIpStartRechecker, TransientStartFailure
 
 START = RunIpOperation(7, "vip", "start", (("ip", "172.16.0.100"),), 20_000)
 NO_NETWORK = NativeOperationDone(7, Rc.NOT_INSTALLED, "no interface")

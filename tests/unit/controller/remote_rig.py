@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from standfast.controller import node_effects as fx
-from standfast.controller.node_commands import remote_tool_request_to_api_request
+from standfast.controller.node.node_commands import remote_tool_request_to_api_request
 from standfast.remote.remote_effects import (
     CloseConnection,
     ConnectionClosed,

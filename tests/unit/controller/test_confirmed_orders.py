@@ -10,7 +10,7 @@ import pytest
 from standfast.base.ids import NodeId
 from standfast.base.operations import Agent, AgentClass, OperationRequest
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.node_commands import StaleCommandGuard
+from standfast.controller.node.node_commands import StaleCommandGuard
 from standfast.controller.node_effects import ToEngine
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers

@@ -12,15 +12,16 @@ from standfast.agents.ip.ip_effects import RunIpOperation
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged, Rc
-from standfast.controller import connection_exchange, manager_messages
-from standfast.controller.connection_exchange import (
+from standfast.controller import manager_messages
+from standfast.controller.exchange import connection_exchange
+from standfast.controller.exchange.connection_exchange import (
     CONNECTIONS_SENT_TO_PEERS_MAX,
     STORED_CONNECTIONS_MAX,
     ListsRequest,
     ListUpdate,
     TcpConnectionListExchange,
 )
-from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
+from standfast.controller.exchange.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import View, ViewId
 
 IP, IP6 = "172.16.0.100", "fd00::100"

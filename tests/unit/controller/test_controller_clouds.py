@@ -6,7 +6,7 @@ from standfast.base.ids import NodeId
 from standfast.cib.apply_change import apply
 from standfast.cib.change_format import Change, Operation, OpKind, Origin
 from standfast.cib.cib_document import Cib
-from standfast.controller.openstack_start_gate import DesiredCloudStateTracker
+from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.controller.status_records import set_cluster_properties
 

@@ -11,8 +11,8 @@ from standfast.api.api_protocol import FIELDS_BY_EVENT_KIND, STATUS_FIELDS
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.ids import NodeId
 from standfast.cib.journal import recover_newest_record
-from standfast.controller.api_verbs import VERBS
 from standfast.controller.node_effects import EngineLost, FailureProofUpdated
+from standfast.controller.requests.api_verbs import VERBS
 from standfast.diagnosis.cluster_findings import cluster_status_headline, find_cluster_problems
 from standfast.engine.engine_contract import Quorum, View, ViewId, ViewInstalled
 from standfast.scheduler.plan import schedule

@@ -12,7 +12,7 @@ from standfast.cib.cib_document import Version
 from standfast.cib.journal import recover_newest_record
 from standfast.controller import manager_messages
 from standfast.controller import node_effects as fx
-from standfast.controller.pending_answers import SAVE_CONFIRMATION_TIMEOUT_US, PendingAnswers, Requester
+from standfast.controller.requests.pending_answers import SAVE_CONFIRMATION_TIMEOUT_US, PendingAnswers, Requester
 from standfast.sim.cluster.simulated_kernel import DiskFault
 from tests.unit.controller.node_rig import SECOND, Rig, options
 

@@ -8,7 +8,7 @@ import pytest
 
 from standfast.base.ids import US_PER_S
 from standfast.controller.node_effects import ClientDisconnected
-from standfast.controller.tool_requests import CIB_SYNC_TIMEOUT_US, DEFERRED_REQUESTS_MAX
+from standfast.controller.requests.tool_requests import CIB_SYNC_TIMEOUT_US, DEFERRED_REQUESTS_MAX
 from tests.unit.controller.node_rig import DUMMY, Rig, served
 
 CREATE = [{"kind": "create", "scope": "resources", "xml": DUMMY}]

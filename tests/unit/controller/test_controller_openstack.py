@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
-from standfast.controller import coordinator_election
+from standfast.controller.coordinator import coordinator_election
 from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.unit.controller.node_rig import VIP, options
 from tests.unit.controller.openstack_rig import IP, CloudRig

@@ -8,8 +8,7 @@ from standfast.base.cib_values import INFINITY
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.effects import SetTimer
 from standfast.base.report import LogReport
-from standfast.controller.manager_messages import OperationEnded
-from standfast.controller.planning_loop import (
+from standfast.controller.coordinator.planning_loop import (
     Coordinator,
     CoordinatorState,
     Effect,
@@ -17,6 +16,7 @@ from standfast.controller.planning_loop import (
     RequestPlan,
     TransitionProgress,
 )
+from standfast.controller.manager_messages import OperationEnded
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan
 
 SECOND = 1_000_000

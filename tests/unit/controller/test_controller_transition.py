@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.cib_values import INFINITY
-from standfast.controller.batch_and_migration_limits import TransitionLimits
-from standfast.controller.running_transition import RunningTransition, TransitionState, target_rc
+from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
+from standfast.controller.coordinator.running_transition import RunningTransition, TransitionState, target_rc
 from standfast.executor.lrm_rsc_op import TransitionKey, parse_transition_key
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 

@@ -9,7 +9,7 @@ import pytest
 from standfast.base import exit_reasons
 from standfast.base.exit_reasons import NO_EXIT_REASON, ExitReason
 from standfast.base.operations import Rc
-from standfast.controller.cut_off_addresses import CutOffAddresses
+from standfast.controller.rejoin.cut_off_addresses import CutOffAddresses
 
 NO_CARRIER = exit_reasons.no_carrier_reason("eth0")
 

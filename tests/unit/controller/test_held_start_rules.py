@@ -9,14 +9,14 @@ from lxml import etree
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.base.ids import US_PER_S
 from standfast.cib.cib_document import Cib
-from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
-from standfast.controller.openstack_start_gate import (
+from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.openstack_start_gate import (
     CLUSTER_ID_WRITE_RETRY_INTERVAL_US,
     START_DELAY_US_MAX,
     CloudStartGate,
     DesiredCloudStateTracker,
 )
-from standfast.controller.planning_loop import DelayedStartCancelled
+from standfast.controller.coordinator.planning_loop import DelayedStartCancelled
 from standfast.openstack.openstack_effects import ReportBlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 

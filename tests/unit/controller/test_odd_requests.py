@@ -8,7 +8,7 @@ import pytest
 
 from standfast.api import permissions
 from standfast.api.request_fields import FIELDS
-from standfast.controller.api_verbs import VERBS
+from standfast.controller.requests.api_verbs import VERBS
 from tests.odd_requests import odd_requests
 from tests.unit.controller.node_rig import DUMMY, Rig, options
 

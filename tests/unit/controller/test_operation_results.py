@@ -7,7 +7,7 @@ from lxml import etree
 
 from standfast.base.ids import NodeId
 from standfast.base.operations import OpStatus, Rc
-from standfast.controller.node_commands import cancel_unanswered_probe_if_runs_elsewhere
+from standfast.controller.node.node_commands import cancel_unanswered_probe_if_runs_elsewhere
 from standfast.executor.executor_effects import Result
 from tests.unit.executor.executor_lab import request
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from lxml import etree
 
 from standfast.base.ids import NodeId
-from standfast.controller.own_status import LocalOperationHistory, OwnAttributeBackup
+from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.status_records import set_transient_attribute
 
 NODE = NodeId(1)

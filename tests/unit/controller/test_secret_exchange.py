@@ -13,7 +13,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.base.secret_versions import SECRET_FILE_NAME_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
 from standfast.controller import manager_messages
-from standfast.controller.secret_exchange import (
+from standfast.controller.exchange.secret_exchange import (
     SECRET_SEND_ATTEMPTS_MAX,
     SecretBatch,
     SecretExchange,

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from standfast.controller.overlapping_transitions import independent_actions_graph
+from standfast.controller.coordinator.overlapping_transitions import independent_actions_graph
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 from tests.unit.controller.node_rig import DUMMY, Rig, options
 from tests.unit.controller.remote_rig import with_far

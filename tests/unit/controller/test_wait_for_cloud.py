@@ -8,8 +8,8 @@ from typing import Any
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.controller.openstack_start_gate import CloudStartGate
-from standfast.controller.planning_loop import DelayedStartReleased
+from standfast.controller.coordinator.openstack_start_gate import CloudStartGate
+from standfast.controller.coordinator.planning_loop import DelayedStartReleased
 from standfast.openstack.openstack_effects import AddressesInUseElsewhere
 
 VIP = "172.16.0.100"

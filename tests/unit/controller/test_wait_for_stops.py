@@ -9,8 +9,8 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
-from standfast.controller.planning_loop import DelayedStartCancelled, DelayedStartReleased
+from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.planning_loop import DelayedStartCancelled, DelayedStartReleased
 from standfast.scheduler.plan_result import Action, ActionKind
 
 CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id="o-p" name="no-quorum-policy" value="{policy}"/>

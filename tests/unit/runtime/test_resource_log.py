@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from standfast.controller import resource_log
-from standfast.controller.resource_log import LogReply, LogRequest, last_lines_mentioning
+from standfast.controller.exchange import resource_log
+from standfast.controller.exchange.resource_log import LogReply, LogRequest, last_lines_mentioning
 from standfast.engine.engine_contract import BroadcastDelivered
 from standfast.host.secret_files import write_secret
 from standfast.runtime.api_server import Caller

@@ -24,13 +24,13 @@ from standfast.engine.engine_effects import (
 )
 from standfast.engine.packet_format import FileChange, FileTransfer, FileVersion
 from standfast.engine.quorum_settings import QuorumSettings
-from standfast.processes.main import engine_nodes_from_config
 from standfast.runtime.engine.corosync_conf_reload import (
     ConfigReloader,
     CorosyncConfFile,
     recover_interrupted_change,
     store_newer_config,
 )
+from standfast.startup.main import engine_nodes_from_config
 
 OLD = """totem {
   version: 2

@@ -21,6 +21,6 @@ UNUSED = ("http.client", "email", "urllib.request", "tempfile", "lzma", "xml.sax
     ],
 )
 def test_daemons_do_not_import_modules_they_do_not_need(loads: str, unused: tuple[str, ...]) -> None:
-    script = f"import sys; from standfast.processes import main as daemon; daemon.{loads}(); print(*sys.modules)"
+    script = f"import sys; from standfast.startup import main as daemon; daemon.{loads}(); print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True).stdout.split()
     assert [name for name in unused if name in loaded] == []

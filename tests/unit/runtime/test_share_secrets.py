@@ -6,7 +6,7 @@ import asyncio
 
 from standfast.base.ids import NodeId
 from standfast.base.operations import KillAgent, RunAgent
-from standfast.controller.secret_exchange import SecretExchange
+from standfast.controller.exchange.secret_exchange import SecretExchange
 from standfast.engine.engine_contract import BroadcastDelivered, View, ViewId, ViewInstalled
 from standfast.host.secret_files import read_secret, write_secret
 from standfast.runtime.manager.share_secrets import SecretSynchronizer

@@ -66,7 +66,7 @@ class StartOperation:
 class AddAddressAheadOfStart:
     """Tells a failover IP to add its address early, because the cluster's start operation is about to follow.
 
-    There are two cases. After the previous holder has failed (controller/prepared_takeover.py), the ARP probes in
+    There are two cases. After the previous holder has failed (controller/coordinator/prepared_takeover.py), the ARP probes in
     `early_probes` must show that the address is free. In a planned move (direct_handover.py), the previous holder has already
     released the address, so `early_probes` is None.
     """

@@ -399,7 +399,7 @@ class FailoverIp:
         if fault and not context.isolation.is_split_possible:
             self._fail_operation(
                 fault, Rc.NOT_INSTALLED
-            )  # The failure bans the failover IP from this node until the link is back (controller/keeper_requests.py).
+            )  # The failure bans the failover IP from this node until the link is back (controller/node/keeper_requests.py).
             return
 
         self._enter_phase_on_interface(PROBING, operation.parameters, start.parameters, place)
@@ -632,7 +632,7 @@ class FailoverIp:
         """End a start that is still waiting for the old holder's lease, because the lease is longer than the start's timeout.
 
         A start that times out bans the address from this node until an administrator cleans up. The failures that are reported
-        here are cleared automatically (controller/keeper_requests.py).
+        here are cleared automatically (controller/node/keeper_requests.py).
         """
         assert self._probes is not None
         interface = self.placement.interface

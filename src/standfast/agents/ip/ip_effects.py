@@ -110,7 +110,7 @@ class RunIpOperation:
 
     `action` is start, stop, monitor, validate-all, remove-copy, watch, unwatch or expect-handover. The manager sends
     remove-copy in response to `ReasonCode.COPY_FOUND`, if the address runs on another node. It sends watch and unwatch for an
-    address that is up in maintenance (controller/unwatched_addresses.py).
+    address that is up in maintenance (controller/node/unwatched_addresses.py).
 
     * `handover`: the previous holder has confirmed its stop, so a start need not check that the address is free.
     * `probe`: the monitor only finds out whether the resource is running, and changes nothing.

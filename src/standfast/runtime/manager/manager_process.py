@@ -38,9 +38,9 @@ from standfast.cib import access_control_lists
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.client.local_files import is_disk_full
-from standfast.controller import node_commands
 from standfast.controller import node_effects as fx
-from standfast.controller.secret_exchange import SecretExchange
+from standfast.controller.exchange.secret_exchange import SecretExchange
+from standfast.controller.node import node_commands
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
 from standfast.engine.engine_contract import ClientEvent, EngineReportLogged, LeaveCluster
 from standfast.engine.engine_effects import MembershipSummaryTracker

@@ -17,9 +17,10 @@ from standfast.base.ids import NodeId
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_resource
 from standfast.cib import access_control_lists
-from standfast.controller import cib_queries, resource_log
+from standfast.controller import cib_queries
 from standfast.controller.controller import Controller
-from standfast.controller.resource_log import LogReply, LogRequest
+from standfast.controller.exchange import resource_log
+from standfast.controller.exchange.resource_log import LogReply, LogRequest
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent
 from standfast.host import secret_files
 from standfast.runtime.api_server import Caller, Json, failure, success

@@ -1,7 +1,7 @@
 """Shares secret resource parameters between nodes: reads and writes their files, and sends the messages.
 
-controller/secret_exchange.py decides what to send and store. One asyncio task does all the work in order, and its file access
-runs in a thread. The secret values exist only in that task and in the broadcast message.
+controller/exchange/secret_exchange.py decides what to send and store. One asyncio task does all the work in order, and its file
+access runs in a thread. The secret values exist only in that task and in the broadcast message.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.operations import KillAgent, RunAgent
 from standfast.base.report import Report, notice, warning
 from standfast.base.secret_versions import SecretParameterId
-from standfast.controller import secret_exchange
-from standfast.controller.secret_exchange import SecretBatch, SecretExchange, SecretInTransit
+from standfast.controller.exchange import secret_exchange
+from standfast.controller.exchange.secret_exchange import SecretBatch, SecretExchange, SecretInTransit
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
 from standfast.host import secret_files
 from standfast.host.secret_files import CIB_PLACEHOLDER, FOLDER, SecretMissing

@@ -23,13 +23,13 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
 from standfast.base.report import Report, notice, warning
-from standfast.controller import connection_exchange
-from standfast.controller.connection_exchange import (
+from standfast.controller.exchange import connection_exchange
+from standfast.controller.exchange.connection_exchange import (
     CONNECTIONS_SENT_TO_PEERS_MAX,
     LIST_UPDATE_INTERVAL_US_MIN,
     TcpConnectionListExchange,
 )
-from standfast.controller.served_addresses import ServedAddress, ServedAddressTracker
+from standfast.controller.exchange.served_addresses import ServedAddress, ServedAddressTracker
 from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
 from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.local_host import inherit_main_thread_priority

@@ -21,7 +21,7 @@ import threading
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from standfast.controller.connection_exchange import ENCODED_TCP_PORT_PAIR_BYTES
+from standfast.controller.exchange.connection_exchange import ENCODED_TCP_PORT_PAIR_BYTES
 from standfast.runtime.tickle.netlink_dumps import netlink_socket, packed_ip
 from standfast.runtime.tickle.next_hops import LOCAL_NEXT_HOP, NextHop, neighbour_macs, next_hop, resolve_neighbours
 from standfast.runtime.tickle.tickle_packets import build_tickle_packets_for_clients

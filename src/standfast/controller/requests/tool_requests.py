@@ -30,12 +30,12 @@ from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.cib.restricted_change import permitted_operations
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator_election import CoordinatorRole
-from standfast.controller.local_node import LocalNode
+from standfast.controller.coordinator.coordinator_election import CoordinatorRole
 from standfast.controller.manager_messages import ForgetResourceHistory, RelayRemoteNodeCommand
+from standfast.controller.node.local_node import LocalNode
 from standfast.controller.node_effects import AskPlan, ClientRequested, FailureProofUpdated
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import Json, Requester, rejected_change_report
+from standfast.controller.requests.pending_answers import Json, Requester, rejected_change_report
 from standfast.controller.status_records import NodeKey
 from standfast.engine.engine_contract import CongestionChanged
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG

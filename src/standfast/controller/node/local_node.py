@@ -24,11 +24,10 @@ from standfast.base.report import Report, error, notice, warning
 from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import action_requests, cib_queries, node_commands, node_effects, status_records
-from standfast.controller.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
-from standfast.controller.cut_off_addresses import CutOffAddresses
-from standfast.controller.fencing_actions import FencingActions
-from standfast.controller.keeper_policy import MaintenanceConfirmation, address_keeper_settings
+from standfast.controller import cib_queries, node_effects, status_records
+from standfast.controller.coordinator import action_requests
+from standfast.controller.coordinator.batch_and_migration_limits import OUTSTANDING_ACTIONS_PER_SLOT_MAX
+from standfast.controller.coordinator.fencing_actions import FencingActions
 from standfast.controller.manager_messages import (
     CancelFencing,
     CancelRecurringOperation,
@@ -40,10 +39,13 @@ from standfast.controller.manager_messages import (
     RunFencing,
     StopNode,
 )
-from standfast.controller.missed_views import MissedViewDetector
+from standfast.controller.node import node_commands
+from standfast.controller.node.keeper_policy import MaintenanceConfirmation, address_keeper_settings
+from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
+from standfast.controller.rejoin.cut_off_addresses import CutOffAddresses
+from standfast.controller.rejoin.missed_views import MissedViewDetector
 from standfast.controller.status_records import HOLD_DOWN_S, HOLD_DOWN_S_MAX
 from standfast.engine.engine_contract import LeaveCluster, View
 from standfast.executor import lrm_rsc_op

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
-from standfast.controller.batch_and_migration_limits import TransitionLimits
+from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
 from standfast.controller.manager_messages import OperationEnded
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.scheduler.plan_result import Action, ActionKind, Graph

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from standfast.base.effects import SetTimer
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller.lost_host_start_delay import is_service_start_or_promote
-from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import (
+from standfast.controller.coordinator.lost_host_start_delay import is_service_start_or_promote
+from standfast.controller.coordinator.planning_loop import (
     Coordinator,
     CoordinatorFeedback,
     DelayedStartCancelled,
     DelayedStartReleased,
     ExecuteAction,
 )
+from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 
 

@@ -19,8 +19,7 @@ from standfast.base.report import error, notice
 from standfast.cib.change_format import Operation
 from standfast.cib.cib_document import Cib
 from standfast.controller import cib_queries, status_records
-from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import (
+from standfast.controller.coordinator.planning_loop import (
     Coordinator,
     CoordinatorFeedback,
     DelayedStartCancelled,
@@ -28,6 +27,7 @@ from standfast.controller.planning_loop import (
     ExecuteAction,
     PlanAgain,
 )
+from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
 from standfast.openstack import wanted_addresses
 from standfast.openstack.neutron_api import canonical_address

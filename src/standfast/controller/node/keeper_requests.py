@@ -35,9 +35,9 @@ from standfast.cib import element_lookup
 from standfast.cib.document_choice import Configuration, configuration_epochs
 from standfast.controller.cib_queries import unmanaged_resources
 from standfast.controller.controller import Controller
-from standfast.controller.keeper_policy import resources_in_node_maintenance_only
+from standfast.controller.node.keeper_policy import resources_in_node_maintenance_only
+from standfast.controller.node.unwatched_addresses import UnwatchedAddresses
 from standfast.controller.node_effects import KeeperConnected, ToKeeper
-from standfast.controller.unwatched_addresses import UnwatchedAddresses
 from standfast.openstack import wanted_addresses
 from standfast.openstack.openstack_effects import AddressMoved
 

@@ -11,15 +11,14 @@ from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport, Report, notice, warning
-from standfast.controller.batch_and_migration_limits import TransitionLimits
-from standfast.controller.manager_messages import OperationEnded
-from standfast.controller.overlapping_transitions import (
+from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
+from standfast.controller.coordinator.overlapping_transitions import (
     FENCING_OPERATION,
     PromotedInstance,
     independent_actions_graph,
     instances_demoted_and_repromoted,
 )
-from standfast.controller.running_transition import (
+from standfast.controller.coordinator.running_transition import (
     AbandonedTransitions,
     RunningTransition,
     TransitionState,
@@ -28,6 +27,7 @@ from standfast.controller.running_transition import (
     resource_operations_of,
     result_deadline_us,
 )
+from standfast.controller.manager_messages import OperationEnded
 from standfast.executor.lrm_rsc_op import TransitionKey, parse_transition_key
 from standfast.scheduler.plan_result import Action, Graph, Plan
 

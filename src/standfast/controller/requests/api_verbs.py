@@ -19,12 +19,14 @@ from standfast.cib.change_format import OPERATIONS_PER_CHANGE_MAX, Operation, op
 from standfast.cib.cib_document import Cib
 from standfast.cib.element_lookup import is_history_entry_of_any_resource, resource_ids_affected_by_cleanup
 from standfast.cib.schema_upgrade import upgrade_cib_in_replace_operation
-from standfast.controller import action_requests, cib_queries, status_records, tool_calls
-from standfast.controller.fencing_actions import effective_fencing_config
+from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator import action_requests
+from standfast.controller.coordinator.fencing_actions import effective_fencing_config
 from standfast.controller.manager_messages import AwaitSettled, ClearFencingHistory, FencingRequested
-from standfast.controller.pending_answers import Json
 from standfast.controller.present_managers import ABSENT_MANAGER_SOFTWARE_VERSION
-from standfast.controller.tool_requests import ApiRequest, HandlersByVerb, usage_error
+from standfast.controller.requests import tool_calls
+from standfast.controller.requests.pending_answers import Json
+from standfast.controller.requests.tool_requests import ApiRequest, HandlersByVerb, usage_error
 from standfast.fencing.fencing_devices import usable_devices
 from standfast.fencing.fencing_topology import fencing_levels_for_target
 from standfast.scheduler.plan_result import Plan

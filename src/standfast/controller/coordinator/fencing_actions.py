@@ -24,6 +24,7 @@ from standfast.base.unknown_names import no_such_node
 from standfast.cib.change_format import Operation
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, status_records
+from standfast.controller.coordinator.planning_loop import CoordinatorFeedback, FencingFailed, PlanAgain
 from standfast.controller.manager_messages import (
     CancelFencing,
     ClearFencingHistory,
@@ -35,9 +36,8 @@ from standfast.controller.manager_messages import (
     RunFencing,
 )
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.pending_answers import Requester
-from standfast.controller.planning_loop import CoordinatorFeedback, FencingFailed, PlanAgain
 from standfast.controller.present_managers import MEMBER_ANNOUNCE_TIMEOUT_US, FencingGracePeriod, PresentManagers
+from standfast.controller.requests.pending_answers import Requester
 from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing

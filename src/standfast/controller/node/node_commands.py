@@ -20,9 +20,9 @@ from standfast.controller.manager_messages import (
     OperationEnded,
     RemoteOperationEnded,
 )
+from standfast.controller.node.own_status import RemoteAttributeBackup
 from standfast.controller.node_effects import ClientRequested
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.own_status import RemoteAttributeBackup
 from standfast.controller.present_managers import PresentManagers
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op

@@ -26,27 +26,21 @@ from standfast.cib.apply_change import ChangeOutcome
 from standfast.cib.change_format import Change, Origin, encode_change
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
-from standfast.controller import (
-    action_requests,
-    cib_queries,
-    fail_counts,
-    keeper_policy,
-    manager_messages,
-    planning_loop,
-    status_records,
-)
-from standfast.controller.duplicate_search import ResourcesUnmanagedAtMerge, large_clock_offsets_s
-from standfast.controller.fencing_actions import FencingActions
-from standfast.controller.late_member_start_delay import LateMemberStartGate
-from standfast.controller.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller import cib_queries, manager_messages, status_records
+from standfast.controller.coordinator import action_requests, planning_loop
+from standfast.controller.coordinator.fencing_actions import FencingActions
+from standfast.controller.coordinator.late_member_start_delay import LateMemberStartGate
+from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
+from standfast.controller.coordinator.openstack_start_gate import CloudStartGate
+from standfast.controller.coordinator.overlapping_transitions import FENCING_OPERATION, delays_only_ordered_resources
+from standfast.controller.coordinator.pending_clone_starts import with_waits_for_starting_clones
+from standfast.controller.coordinator.planning_loop import Coordinator, CoordinatorState
+from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
+from standfast.controller.node import fail_counts, keeper_policy
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
-from standfast.controller.openstack_start_gate import CloudStartGate
 from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.overlapping_transitions import FENCING_OPERATION, delays_only_ordered_resources
-from standfast.controller.pending_clone_starts import with_waits_for_starting_clones
-from standfast.controller.planning_loop import Coordinator, CoordinatorState
-from standfast.controller.prepared_takeover import PreparedTakeover
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
+from standfast.controller.rejoin.duplicate_search import ResourcesUnmanagedAtMerge, large_clock_offsets_s
 from standfast.engine.engine_contract import NodesDeclaredLost, Quorum
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 

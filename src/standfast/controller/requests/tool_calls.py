@@ -41,8 +41,8 @@ from standfast.compat.xml_text import (
     unclean_node_state_xpath,
 )
 from standfast.controller import status_records
-from standfast.controller.pending_answers import Json
-from standfast.controller.tool_requests import ApiRequest
+from standfast.controller.requests.pending_answers import Json
+from standfast.controller.requests.tool_requests import ApiRequest
 
 TOOL_CALL_ARGUMENTS_MAX = 32
 RESOURCE_LOCATE_STATUS_BYTES_MAX = 1 << 18

@@ -11,14 +11,14 @@ from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
-from standfast.controller.outgoing_messages import OutgoingMessages
-from standfast.controller.planning_loop import (
+from standfast.controller.coordinator.planning_loop import (
     Coordinator,
     CoordinatorFeedback,
     DelayedStartCancelled,
     DelayedStartReleased,
     ExecuteAction,
 )
+from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.scheduler.plan_result import Action, ActionKind
 

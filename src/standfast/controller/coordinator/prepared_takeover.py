@@ -17,7 +17,7 @@ from standfast.base.dataclass import dataclass
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries
-from standfast.controller.action_requests import resource_parameters
+from standfast.controller.coordinator.action_requests import resource_parameters
 from standfast.controller.node_effects import AskPlan
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers

@@ -1,0 +1,1 @@
+"""The work of every node: running commands, reporting its own status, and instructing its address keeper."""

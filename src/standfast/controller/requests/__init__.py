@@ -1,0 +1,1 @@
+"""Answers the requests that tools send to the manager's local API."""
