@@ -14,6 +14,9 @@ import pytest
 FIRST, SECOND, THIRD, FOURTH, FIFTH = "a252706", "67d3463", "982d6828", "b78e9378", "916e0bc6"
 """The commits of the releases 0.1.0 to 0.5.0. Release 0.4.0 reports itself as 0.3.0."""
 
+ROLLING_UPGRADE_LEVELS = {FOURTH: 3, FIFTH: 4}
+"""The protocol level of each release from which a rolling upgrade must work."""
+
 ROOT = Path(__file__).parents[2]
 _COMMAND = "#!{python}\nimport sys\nfrom {module} import {function}\nsys.exit({function}())\n"
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
+from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.lab import lab_network
 from standfast.lab.lab_network import Host, Lab, wait_until
 from standfast.lab.play_cluster import PlayStack
@@ -30,7 +30,8 @@ MIXED_S = 60
 class Upgrade:
     """A cluster to upgrade, with a probing client and a thread that changes the configuration continuously."""
 
-    def __init__(self, release: str) -> None:
+    def __init__(self, release: str, old_level: int) -> None:
+        self.old_level = old_level
         self._ends = contextlib.ExitStack()
         self.lab = Lab(list(NAMES))
         self._ends.callback(self.lab.close)
@@ -119,16 +120,21 @@ class Upgrade:
         print(f"longest gap {outage_s * 1000:.0f} ms, {len(self.confirmed)} changes, {self.probe.served_by(self.since_s)}")
 
 
-@pytest.fixture(scope="module", params=[earlier_release.THIRD, earlier_release.FOURTH])
-def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
-    return earlier_release.install(request.param, tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=list(earlier_release.ROLLING_UPGRADE_LEVELS))
+def commit(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
+
+
+@pytest.fixture(scope="module")
+def release(commit: str, tmp_path_factory: pytest.TempPathFactory) -> str:
+    return earlier_release.install(commit, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture
-def cluster(release: str) -> Iterator[Upgrade]:
+def cluster(commit: str, release: str) -> Iterator[Upgrade]:
     if not lab_network.is_possible():
         pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
-    with Upgrade(release) as made:
+    with Upgrade(release, earlier_release.ROLLING_UPGRADE_LEVELS[commit]) as made:
         yield made
 
 
@@ -139,7 +145,7 @@ def test_address_stays_served_if_each_rolling_upgrade_step_stops_the_address_hol
         stop_nodes(host)
         cluster.install(host)
         cluster.settle()
-        assert cluster.level(host) == (LOWEST_PROTOCOL_LEVEL if turn < 2 else NEWEST_PROTOCOL_LEVEL)
+        assert cluster.level(host) == (cluster.old_level if turn < 2 else NEWEST_PROTOCOL_LEVEL)
         if turn == 1:
             time.sleep(MIXED_S)
     cluster.check()
@@ -154,7 +160,7 @@ def test_rolling_upgrade_completes_when_a_host_dies_halfway(cluster: Upgrade) ->
     cluster.settle()
     second.signal_all(signal.SIGKILL)  # This host still runs the old release.
     wait_until("it is seen to be gone", lambda: "OFFLINE" in first.type("crm status", check=False), 30, 0.2)
-    assert cluster.level(first) == LOWEST_PROTOCOL_LEVEL
+    assert cluster.level(first) == cluster.old_level
     cluster.stack.boot_host(second)  # The host returns with the old release.
     cluster.settle()
     stop_nodes(second)

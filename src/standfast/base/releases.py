@@ -6,10 +6,10 @@ its members support, and never returns to a lower one. docs/adr/0024 names the r
 A new message type belongs to the first level that has not been released yet. Register it in the matching table:
 
     a record between engines     SINCE_LEVEL in engine/packet_format.py
-    an event between managers    SINCE_LEVEL in controller/manager_messages.py
+    an event between managers    MINIMUM_LEVEL in controller/manager_messages.py
 
 Messages that are newer than the cluster's level are not sent. Code that must explain this to a user checks the level first,
-with `ClusterLevel.require_level` (engine/embedded/cluster_level.py) or `PresentManagers.level`.
+with `ClusterProtocolLevel.require_level` (engine/embedded/cluster_level.py) or `PresentManagers.level`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ UNSUPPORTED_RELEASES = {1: "0.1.0", 2: "0.2.0"}
 The message that refuses a peer with such a level uses this to name the peer's release.
 """
 
-NEWEST_PROTOCOL_LEVEL = 4
+NEWEST_PROTOCOL_LEVEL = 5
 """The highest protocol level that this release supports."""
 
 
