@@ -26,6 +26,7 @@ MENU = {
         "docs/failover-ip.md",
         "docs/protocol.md",
         "docs/reliability.md",
+        "docs/limits.md",
         "docs/figures.md",
         "SECURITY.md",
         "THREAT_MODEL.md",
