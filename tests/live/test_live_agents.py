@@ -30,6 +30,8 @@ from standfast.base.operations import (
     OperationRequest,
     OpStatus,
     RunAgent,
+    RunId,
+    RunOwner,
 )
 from standfast.base.report import Refused
 from standfast.executor import agent_environment
@@ -347,8 +349,8 @@ def manager_that_dies(left: Path, script: str) -> None:
 
     async def start() -> None:
         serving = asyncio.create_task(runner.receive_agent_exits(lambda _: None))
-        runner.run(RunAgent(1, (script, "start"), (("PATH", "/usr/bin:/bin"),), b"", "web", 10**15))
-        runner.run(RunAgent(2, ("/bin/sleep", "2"), (), b"", "", 0))
+        runner.run(RunAgent(RunId(RunOwner.EXECUTOR, 1), (script, "start"), (("PATH", "/usr/bin:/bin"),), b"", "web", 10**15))
+        runner.run(RunAgent(RunId(RunOwner.EXECUTOR, 2), ("/bin/sleep", "2"), (), b"", "", 0))
         await asyncio.wait_for(serving, 30)
 
     asyncio.run(start())
@@ -390,14 +392,16 @@ async def test_agent_runner_process_starts_ends_and_reports_agents(tmp_path: Pat
     answers: asyncio.Queue[AgentExited] = asyncio.Queue()
     runner = fork_agent_runner(tmp_path / "left")
     serving = asyncio.create_task(runner.receive_agent_exits(answers.put_nowait))
-    runner.run(RunAgent(1, ("/bin/sh", "-c", 'cat; echo "$MARK" >&2; nice; exit 3'), (("MARK", "m"),), b"in"))
+    runner.run(
+        RunAgent(RunId(RunOwner.EXECUTOR, 1), ("/bin/sh", "-c", 'cat; echo "$MARK" >&2; nice; exit 3'), (("MARK", "m"),), b"in")
+    )
     ended = await asyncio.wait_for(answers.get(), 10)
-    assert (ended.run, ended.rc, ended.stdout, ended.stderr) == (1, 3, b"in0\n", b"m\n")
-    runner.run(RunAgent(2, ("/bin/sleep", "60"), ()))
-    assert runner.end(KillAgent(2, force=False))
+    assert (ended.run.number, ended.rc, ended.stdout, ended.stderr) == (1, 3, b"in0\n", b"m\n")
+    runner.run(RunAgent(RunId(RunOwner.EXECUTOR, 2), ("/bin/sleep", "60"), ()))
+    assert runner.end(KillAgent(RunId(RunOwner.EXECUTOR, 2), force=False))
     assert (await asyncio.wait_for(answers.get(), 10)).rc == -signal.SIGTERM
-    assert not runner.end(KillAgent(2, force=True))
-    runner.run(RunAgent(3, (str(tmp_path / "none"),), ()))
+    assert not runner.end(KillAgent(RunId(RunOwner.EXECUTOR, 2), force=True))
+    runner.run(RunAgent(RunId(RunOwner.EXECUTOR, 3), (str(tmp_path / "none"),), ()))
     assert (await asyncio.wait_for(answers.get(), 10)).fault is NoExitCodeReason.MISSING
     runner.close()
     await asyncio.wait_for(serving, 10)

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from standfast.base.report import Refused
-from standfast.failover_replay import replay_failover
 from standfast.history.failover_list import failovers
 from standfast.history.history_entries import Entry
 from standfast.lab.engine_clusters import COROSYNC_CONF, CRM
+from standfast.shell.failover_replay import replay_failover
 from standfast.sim.rehearsal import reconstruct_failover
 from standfast.tools.rehearse import _parse_cib
 

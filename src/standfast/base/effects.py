@@ -5,7 +5,22 @@ The effect `LogReport` is in report.py instead, because the command-line tools i
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from standfast.base.dataclass import dataclass
+
+
+class Timer(StrEnum):
+    """The name of a timer. The manager has many, and processes/manager.py delivers each to the part that owns it."""
+
+    ONLY = ""  # The timer of a state machine that has no other.
+
+    ADDRESS_RECHECK = "awaited-starts"
+    CLOUD = "cloud"
+    ENGINE_GRACE = "engine-grace"
+    EXECUTOR = "executor"
+    FENCING = "fencing"
+    REMOTE = "remote"
 
 
 @dataclass(frozen=True, slots=True)

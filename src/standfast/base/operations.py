@@ -11,12 +11,10 @@ the manager and the address keeper.
 from __future__ import annotations
 
 from enum import IntEnum, StrEnum
+from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
-
-FIRST_HEALTH_CHECK_RUN_ID = 1 << 40
-"""The lowest id that a health check process can have. Lower ids identify runs of resource agents and fence agents."""
 
 STARTING_ACTIONS = ("start", "promote", "migrate_to", "migrate_from")
 """Operations that make a service run on a new node or in a new role."""
@@ -126,6 +124,21 @@ class OperationRequest:
         return self.action == "monitor" and not self.interval_ms
 
 
+class RunOwner(StrEnum):
+    """A part of the manager that starts processes."""
+
+    EXECUTOR = "executor"
+    FENCING = "fencing"
+    HEALTH_CHECKS = "health-checks"
+
+
+class RunId(NamedTuple):
+    """Identifies one process or systemd job. Its `owner` chooses the `number`, and receives the AgentExited."""
+
+    owner: RunOwner
+    number: int
+
+
 @dataclass(frozen=True, slots=True)
 class RunAgent:
     """A request to start an agent's process, in its own process group and with exactly this environment and standard input.
@@ -133,11 +146,9 @@ class RunAgent:
     - `argv[0]` is the absolute path of the program.
     - `resource` and `deadline_us` are recorded, so that a restarted manager can adopt the running process.
     - `secrets_of` names the resource whose secret parameters (`lrm://`) are filled in. If it is empty, `resource` is used.
-    - `run` identifies this execution. Resource operations count up from 1, fencing counts down from -1, and health checks
-      start at FIRST_HEALTH_CHECK_RUN_ID.
     """
 
-    run: int
+    run: RunId
     argv: tuple[str, ...]
     environment: tuple[tuple[str, str], ...]
     stdin: bytes = b""
@@ -150,7 +161,7 @@ class RunAgent:
 class KillAgent:
     """Send SIGTERM to an agent's process group, or SIGKILL if `force` is set. AgentExited reports when the group has exited."""
 
-    run: int
+    run: RunId
     force: bool
 
 
@@ -165,7 +176,7 @@ class AgentExited:
     the reason as text and `fault` has it as a code.
     """
 
-    run: int
+    run: RunId
     rc: int | None
     stdout: bytes
     stderr: bytes

@@ -25,7 +25,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import ClassVar
 
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_MS
 from standfast.base.operations import (
     STARTING_ACTIONS,
@@ -185,7 +185,7 @@ class Executor:
             case OperationRequest() | InheritedOperation() | CancelRecurring() | NativeResourceStateChanged():
                 return event.resource
             case AgentExited() | NativeOperationDone():
-                run = self._runs.get(event.run)
+                run = self._runs.get(event.run.number if isinstance(event, AgentExited) else event.run)
                 if run is not None:
                     return run.queue.resource
                 return ""
@@ -256,7 +256,7 @@ class Executor:
         self._next_run += 1
         self._runs[run.run] = run
         queue.active = run
-        self._out.append(WatchInheritedProcess(run.run, event.pid))
+        self._out.append(WatchInheritedProcess(run.id, event.pid))
 
     def _on_cancel_recurring(self, event: CancelRecurring) -> None:
         queue = self._queues.get(event.resource)
@@ -271,7 +271,7 @@ class Executor:
         self._report_result(found, Outcome(OpStatus.CANCELLED, Rc.OK), self._wall_s)
 
     def _on_agent_exited(self, event: AgentExited) -> None:
-        run = self._runs.get(event.run)
+        run = self._runs.get(event.run.number)
         if run is None:
             return  # Ignore the result, because its operation is unknown or the executor no longer waits for it.
         if run.state is RunState.RUNNING and run.lacks_init_script(event):
@@ -349,7 +349,7 @@ class Executor:
         self._assign_new_run_id(run)
         argv = (agent_environment.agent_path(job.request.agent, self._settings), METADATA_ACTION)
         environment = agent_environment.ocf_environment(job.request, self._settings)
-        self._out.append(RunAgent(run.run, argv, environment, b"", run.queue.resource, run.deadline_us))
+        self._out.append(RunAgent(run.id, argv, environment, b"", run.queue.resource, run.deadline_us))
 
     def _on_run_timeout(self, run: JobExecution) -> None:
         job = run.pending_job
@@ -358,7 +358,7 @@ class Executor:
             # To find out which, send KillAgent: our D-Bus client then reports the cause at once.
             run.has_queried_systemd = True
             run.deadline_us = self._now_us + EXECUTOR_STALL_THRESHOLD_MS * US_PER_MS
-            self._out.append(KillAgent(run.run, force=False))
+            self._out.append(KillAgent(run.id, force=False))
             return
         # If the operation itself has finished and only the following meta-data query timed out, keep its outcome.
         outcome = run.outcome
@@ -403,7 +403,7 @@ class Executor:
             self._out.append(CancelNativeOperation(run.run))
             self._release_finished_run(run)
             return
-        self._out.append(KillAgent(run.run, force))
+        self._out.append(KillAgent(run.id, force))
         run.state = RunState.KILLED if force else RunState.TERMINATING
         run.deadline_us = next_kill_time_us(self._now_us, is_killed=force)
 
@@ -505,9 +505,9 @@ class Executor:
         if effect is None:
             self._out.append(RunNativeOperation(run.run, request))
         elif isinstance(effect, agent_environment.SystemdUnitInvocation):
-            self._out.append(RunSystemdJob(run.run, effect.name, effect.verb))
+            self._out.append(RunSystemdJob(run.id, effect.name, effect.verb))
         else:
-            self._out.append(RunAgent(run.run, effect.argv, effect.environment, effect.stdin, request.resource, run.deadline_us))
+            self._out.append(RunAgent(run.id, effect.argv, effect.environment, effect.stdin, request.resource, run.deadline_us))
 
         return True
 
@@ -527,7 +527,7 @@ class Executor:
             return
         self._assign_new_run_id(run)
         run.kind = ExecutionMethod.UNIT
-        self._out.append(RunSystemdJob(run.run, unit.name, unit.verb))
+        self._out.append(RunSystemdJob(run.id, unit.name, unit.verb))
 
     # ---- leaving the queue ------------------------------------------------------------------------------------------
 
@@ -648,7 +648,7 @@ class Executor:
         nearest = self._agenda.next_wakeup_us
         if nearest is not None and nearest != self._armed_us:
             self._armed_us = nearest
-            self._out.append(SetTimer(max(nearest, self._now_us), "executor"))
+            self._out.append(SetTimer(max(nearest, self._now_us), Timer.EXECUTOR))
 
     def check(self) -> None:
         """Assert the invariants, in time linear in the number of open operations."""

@@ -16,6 +16,7 @@ from standfast.base.operations import (
     OperationRequest,
     OpStatus,
     RunAgent,
+    RunId,
     RunNativeOperation,
 )
 from standfast.base.report import LogReport
@@ -102,7 +103,7 @@ ExecutorInput = (
 class WatchInheritedProcess:
     """Asks the runtime to report AgentExited when the agent process `pid` exits. A previous manager started that process."""
 
-    run: int
+    run: RunId
     pid: int
 
 
@@ -113,7 +114,7 @@ class RunSystemdJob:
     The runtime reports the result as AgentExited, with an OCF-like exit code.
     """
 
-    run: int
+    run: RunId
     unit: str
     verb: str
 

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc
+from standfast.base.operations import AgentClass, AgentExited, NoExitCodeReason, OperationRequest, OpStatus, Rc, RunId, RunOwner
 from standfast.executor.exit_status import Outcome
 
 
@@ -96,6 +96,11 @@ class JobExecution:
     `asked_us` is when that meta-data query began.
     """
     asked_us: int = 0
+
+    @property
+    def id(self) -> RunId:
+        """The id of the current process or systemd job. Built-in agents use the plain number `run`, as keeper.sock does."""
+        return RunId(RunOwner.EXECUTOR, self.run)
 
     @property
     def pending_job(self) -> QueuedOperation:

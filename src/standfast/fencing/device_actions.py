@@ -22,9 +22,9 @@ from lxml import etree
 
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer
+from standfast.base.effects import SetTimer, Timer
 from standfast.base.fencing_configuration import ParameterPairs, last_error_line
-from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner
 from standfast.base.report import LogReport, Refused, error, notice, warning
 from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, watchdog_fencing
 from standfast.fencing.fencing_effects import (
@@ -178,7 +178,7 @@ CANCELLABLE_STAGES = frozenset({FencingJobStage.QUEUED, FencingJobStage.ABILITIE
 class _ActiveJob:
     """The state of a fencing job in progress.
 
-    - `run` is the id of the job's current agent process, or 0, and `limit_us` is that process's deadline.
+    - `run` is the id of the job's current agent process, if any, and `limit_us` is that process's deadline.
     - `wake_us` is when the current delay or other wait ends.
     - `check_action` is the agent action that checks whether the device can fence the target: `list`, `status`, or "" if none.
     - `listed` is the target's port as the device spells it, because some agents are case-sensitive.
@@ -189,7 +189,7 @@ class _ActiveJob:
     job: FencingJob
     deadline_us: int
     stage: FencingJobStage = FencingJobStage.QUEUED
-    run: int = 0
+    run: RunId | None = None
     limit_us: int = 0
     wake_us: int = 0
     tries: int = 0
@@ -233,11 +233,11 @@ class FencingJobRunner:
         self._sbin = sbin
         self._own = own
         self._works: dict[str, _ActiveJob] = {}
-        self._kill_us: dict[int, int] = {}
+        self._kill_us: dict[RunId, int] = {}
         """The time at which to send SIGKILL to each agent process that has not exited after SIGTERM, by run id."""
         self._abilities: dict[str, AgentCapabilities] = {}
         self._done: dict[str, FencingJobResult] = {}
-        self._next_run = -1
+        self._next_run = 1
         self._now_us = 0
         self._armed_us: int | None = None
         self._out: list[RunnerEffect] = []
@@ -417,8 +417,8 @@ class FencingJobRunner:
             self._finish_job(active_job, ok=False, reason=refusal.reports[0].as_one_line())
             return
         active_job.stage = stage
-        active_job.run = self._next_run
-        self._next_run -= 1
+        active_job.run = RunId(RunOwner.FENCING, self._next_run)
+        self._next_run += 1
         limit_ms = active_job.job.timeout_ms
         if stage is not FencingJobStage.ACT:
             limit_ms = fencing_devices.action_timeout_ms(active_job.job.parameters, action, 20_000)
@@ -430,7 +430,7 @@ class FencingJobRunner:
         work = next((work for work in self._works.values() if work.run == event.run), None)
         if work is None:
             return
-        work.run = 0
+        work.run = None
         match work.stage:
             case FencingJobStage.ABILITIES:
                 self._on_metadata(work, event)
@@ -553,7 +553,7 @@ class FencingJobRunner:
         if active_job.run:
             self._out.append(KillAgent(active_job.run, force=False))
             self._kill_us[active_job.run] = self._now_us + SIGTERM_GRACE_US
-            active_job.run = 0
+            active_job.run = None
 
     def _finish_job(
         self, active_job: _ActiveJob, *, ok: bool, reason: str = "", unfit: bool = False, recalled: bool = False
@@ -592,7 +592,7 @@ class FencingJobRunner:
         nearest = min(times, default=None)
         if nearest is not None and nearest != self._armed_us:
             self._armed_us = nearest
-            self._out.append(SetTimer(nearest, "fencing"))
+            self._out.append(SetTimer(nearest, Timer.FENCING))
 
     def check(self) -> None:
         for name, work in self._works.items():

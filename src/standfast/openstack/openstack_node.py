@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport
 from standfast.openstack.openstack_effects import (
@@ -119,7 +119,7 @@ class OpenStackNodeMachine:
             self._refresh_identity(now_us, out)
         times = [at_us for at_us in (self._inner_at_us, self._ask_at_us if self._desired else None) if at_us is not None]
         if times:
-            out.append(SetTimer(max(now_us, min(times)), "cloud"))
+            out.append(SetTimer(max(now_us, min(times)), Timer.CLOUD))
         return tuple(out)
 
     def check(self) -> None:

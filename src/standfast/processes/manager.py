@@ -11,21 +11,22 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import Iterable
+from enum import Enum, auto
 from typing import Any, cast
 
 from standfast.agents.check.health_checks import CheckInput, HealthChecks, SetNodeAttribute
 from standfast.agents.ip.ip_effects import KeeperRequest
 from standfast.base.agent_names import HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import TimerFired
+from standfast.base.effects import Timer, TimerFired
 from standfast.base.ids import NodeId
 from standfast.base.operations import (
-    FIRST_HEALTH_CHECK_RUN_ID,
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
     NativeResourceStateChanged,
     RunNativeOperation,
+    RunOwner,
     StartMayBeRetried,
 )
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
@@ -36,7 +37,7 @@ from standfast.controller.node_effects import EngineEvent, EngineLost, KeeperCon
 from standfast.controller.present_managers import LocalNodeIdentity
 from standfast.engine.engine_contract import LeaveCluster, ViewInstalled
 from standfast.engine.engine_effects import ToClient
-from standfast.engine.engine_outage import ENGINE_OUTAGE_GRACE_TIMER, EngineOutageHandler
+from standfast.engine.engine_outage import EngineOutageHandler
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings, base_environment
 from standfast.executor.executor import Executor
@@ -50,13 +51,38 @@ from standfast.remote.remote_nodes import RemoteConnectionResources
 INTERNAL_EVENTS_PER_INPUT_MAX = 10_000
 """The maximum number of internal events that one input may cause. Exceeding it means an endless loop, which is a bug."""
 
-_INPUT_TYPES_BY_COMPONENT = (
-    ("executor", ex.ExecutorInput),
-    ("fencing", fence.RunnerInput),
-    ("checks", CheckInput),
-    ("remote", remote.RemoteInput),
-    ("cloud", openstack.CloudInput),
-)
+
+class Part(Enum):
+    """A state machine inside the manager."""
+
+    CONTROLLER = auto()
+    EXECUTOR = auto()
+    FENCING = auto()
+    HEALTH_CHECKS = auto()
+    REMOTE = auto()
+    CLOUD = auto()
+
+
+_PART_BY_TIMER: dict[str, Part] = {
+    Timer.EXECUTOR: Part.EXECUTOR,
+    Timer.FENCING: Part.FENCING,
+    Timer.REMOTE: Part.REMOTE,
+    Timer.CLOUD: Part.CLOUD,
+}
+_PART_BY_RUN_OWNER = {
+    RunOwner.EXECUTOR: Part.EXECUTOR,
+    RunOwner.FENCING: Part.FENCING,
+    RunOwner.HEALTH_CHECKS: Part.HEALTH_CHECKS,
+}
+_PART_BY_NATIVE_AGENT = {HEALTH_CHECK_AGENT: Part.HEALTH_CHECKS, REMOTE_CONNECTION_AGENT: Part.REMOTE}
+"""The built-in agents that run inside the manager. The failover IP runs in the address keeper."""
+_INPUT_TYPES_BY_PART = {
+    Part.EXECUTOR: ex.ExecutorInput,
+    Part.FENCING: fence.RunnerInput,
+    Part.HEALTH_CHECKS: CheckInput,
+    Part.REMOTE: remote.RemoteInput,
+    Part.CLOUD: openstack.CloudInput,
+}
 
 _INTERNAL_EFFECTS = (
     ex.Result
@@ -155,7 +181,7 @@ class ManagerEventRouter:
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Handle one event and all internal events that it causes. Return the effects for the runtime."""
         match event:
-            case NativeOperationDone() | NativeResourceStateChanged() | KeeperConnected() | TimerFired("awaited-starts"):
+            case NativeOperationDone() | NativeResourceStateChanged() | KeeperConnected() | TimerFired(Timer.ADDRESS_RECHECK):
                 return self._process_internal_events(now, self._keeper.step(now.us, event))
             case EngineLost() if self._outage.has_single_node_view:
                 return self._outage.on_engine_lost(now.us)
@@ -163,7 +189,7 @@ class ManagerEventRouter:
                 return self._process_internal_events(now, self._outage.on_engine_lost(now.us), event)
             case EngineEvent():
                 return self._on_engine_event(now, event)
-            case TimerFired(name) if name == ENGINE_OUTAGE_GRACE_TIMER:
+            case TimerFired(Timer.ENGINE_GRACE):
                 return self._process_internal_events(now, self._outage.on_timer(now.us))
             case _:
                 return self._process_internal_events(now, (), event)
@@ -206,40 +232,34 @@ class ManagerEventRouter:
         raise AssertionError(f"more than {INTERNAL_EVENTS_PER_INPUT_MAX} events out of one")
 
     def _dispatch_to_component(self, now: Now, event: Any) -> tuple[object, ...]:
-        match self._component_name_for_event(event):
-            case "executor":
+        match self._part_for_event(event):
+            case Part.EXECUTOR:
                 return self.executor.step(now.us, now.wall_s, event)
-            case "fencing":
+            case Part.FENCING:
                 return self.fencing.step(now.us, event)
-            case "checks":
+            case Part.HEALTH_CHECKS:
                 return self._checks.step(event)
-            case "remote":
+            case Part.REMOTE:
                 return self.remote.step(now.us, now.wall_s, event)
-            case "cloud":
+            case Part.CLOUD:
                 return self.openstack.step(now.us, event)
-            case _:
+            case Part.CONTROLLER:
                 return self.controller.step(now, event)
 
-    def _component_name_for_event(self, event: object) -> str:
-        """Return the name of the manager's component that handles `event`, such as "controller", "executor" or "fencing".
-
-        A timer event goes to the component with the timer's name. Timers with any other name belong to the controller.
-        """
+    def _part_for_event(self, event: object) -> Part:
+        """Return the part that handles `event`. The controller gets every event that no other part has asked for."""
         match event:
             case EngineEvent():  # Nearly all events are of this type, so it is tested first.
-                return "controller"
+                return Part.CONTROLLER
             case TimerFired(name):
-                return name
+                return _PART_BY_TIMER.get(name, Part.CONTROLLER)
             case AgentExited(run):
-                return "fencing" if run < 0 else "checks" if run >= FIRST_HEALTH_CHECK_RUN_ID else "executor"
+                return _PART_BY_RUN_OWNER[run.owner]
             case RunNativeOperation(_, request):
-                return {HEALTH_CHECK_AGENT: "checks", REMOTE_CONNECTION_AGENT: "remote"}.get(request.agent.parts, "keeper")
-            case CancelNativeOperation(run):
-                return "checks" if self._checks.is_run_in_progress(run) else "remote"
-        for part, inputs in _INPUT_TYPES_BY_COMPONENT:
-            if isinstance(event, inputs):
-                return part
-        return "controller"
+                return _PART_BY_NATIVE_AGENT[request.agent.parts]
+            case CancelNativeOperation(number):
+                return Part.HEALTH_CHECKS if self._checks.is_run_in_progress(number) else Part.REMOTE
+        return next((part for part, inputs in _INPUT_TYPES_BY_PART.items() if isinstance(event, inputs)), Part.CONTROLLER)
 
     def _route_effect(self, effect: object, events: deque[object], out: list[NodeEffect]) -> None:
         match effect:
@@ -247,7 +267,7 @@ class ManagerEventRouter:
                 events.extend(EngineEvent(answer.event) for answer in self._outage.on_request(request))
             case ToClient(event):
                 events.append(EngineEvent(event))
-            case RunNativeOperation() if self._component_name_for_event(effect) != "keeper":
+            case RunNativeOperation(_, operation) if operation.agent.parts in _PART_BY_NATIVE_AGENT:
                 events.append(effect)
             case CancelNativeOperation(run) if self._checks.is_run_in_progress(run) or self.remote.is_operation_pending(run):
                 events.append(effect)

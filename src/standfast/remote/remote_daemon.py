@@ -22,7 +22,16 @@ from lxml.etree import _Element as Element
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import Agent, AgentExited, CancelNativeOperation, KillAgent, OpStatus, RunAgent, RunNativeOperation
+from standfast.base.operations import (
+    Agent,
+    AgentExited,
+    CancelNativeOperation,
+    KillAgent,
+    OpStatus,
+    RunAgent,
+    RunId,
+    RunNativeOperation,
+)
 from standfast.base.report import LogReport, Report, notice, warning
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
@@ -407,7 +416,7 @@ class ClientOperationRunner:
         self._executor = Executor(settings, PARALLEL_OPERATIONS_MAX, own_action_limit=PARALLEL_OPERATIONS_MAX)
         self._orders: dict[int, ClientOperation] = {}
         self._repeated: dict[RecurringOperationKey, int] = {}
-        self._resources: dict[int, str] = {}
+        self._resources: dict[RunId, str] = {}
         """Maps each running agent process to its resource."""
 
     def submit_operation(self, now_us: int, wall_s: int, operation: ClientOperation) -> _Effects:

@@ -15,7 +15,7 @@ from dataclasses import field, replace
 
 from standfast.base import exit_reasons
 from standfast.base.dataclass import dataclass
-from standfast.base.effects import SetTimer, TimerFired
+from standfast.base.effects import SetTimer, Timer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.base.operations import (
     CancelNativeOperation,
@@ -486,7 +486,7 @@ class RemoteConnectionResources:
         nearest_us = min(times, default=None)
         if nearest_us is not None and nearest_us != self._armed_us:
             self._armed_us = nearest_us
-            self._out.append(SetTimer(max(self._now_us, nearest_us), "remote"))
+            self._out.append(SetTimer(max(self._now_us, nearest_us), Timer.REMOTE))
 
 
 PARALLEL_OPERATIONS_MAX = 16

@@ -18,7 +18,9 @@ from standfast.base.operations import (
     OperationRequest,
     OpStatus,
     RunAgent,
+    RunId,
     RunNativeOperation,
+    RunOwner,
 )
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
@@ -36,6 +38,10 @@ from standfast.executor.exit_status import describe_exit_code
 
 DUMMY = Agent(AgentClass.OCF, "heartbeat", "Dummy")
 WALL_S = 1_700_000_000
+
+
+def run_id(number: int) -> RunId:
+    return RunId(RunOwner.EXECUTOR, number)
 
 
 def request(
@@ -91,17 +97,17 @@ def explain(status: OpStatus, rc: int) -> str:
 def show(effect: ExecutorEffect) -> str:
     match effect:
         case RunAgent(run, argv):
-            return f"agent {run}: {' '.join(argv).removeprefix('/usr/lib/ocf/resource.d/heartbeat/')}"
+            return f"agent {run.number}: {' '.join(argv).removeprefix('/usr/lib/ocf/resource.d/heartbeat/')}"
         case RunSystemdJob(run, unit, verb):
-            return f"unit {run}: {verb} {unit}"
+            return f"unit {run.number}: {verb} {unit}"
         case RunNativeOperation(run, asked):
             return f"native {run}: {asked.key}"
         case KillAgent(run, force):
-            return f"{'kill' if force else 'term'} {run}"
+            return f"{'kill' if force else 'term'} {run.number}"
         case CancelNativeOperation(run):
             return f"forget {run}"
         case WatchInheritedProcess(run, pid):
-            return f"watch {run} pid {pid}"
+            return f"watch {run.number} pid {pid}"
         case Result() as result:
             reason = f" ({result.reason})" if result.reason else ""
             timing = f" {result.exec_ms}+{result.queue_ms}ms" if result.exec_ms or result.queue_ms else ""
@@ -140,9 +146,9 @@ def _event(words: list[str]) -> ExecutorInput:
         return InheritedOperation(plain[0], int(options["pid"]), int(options["until"]) * 1000)
     if verb == "exited":
         stderr = f"ocf-exit-reason:{options['reason']}\n" if "reason" in options else ""
-        return AgentExited(int(plain[0]), int(options["rc"]), b"", stderr.encode())
+        return AgentExited(run_id(int(plain[0])), int(options["rc"]), b"", stderr.encode())
     if verb == "broken":
-        return AgentExited(int(plain[0]), None, b"", b"", options["text"], NoExitCodeReason(options["fault"]))
+        return AgentExited(run_id(int(plain[0])), None, b"", b"", options["text"], NoExitCodeReason(options["fault"]))
     if verb == "answered":
         return NativeOperationDone(int(plain[0]), int(options["rc"]), options.get("reason", ""))
     if verb == "changed":

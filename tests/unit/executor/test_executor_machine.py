@@ -22,7 +22,7 @@ from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import QUEUED_OPERATIONS_PER_RESOURCE_MAX, Executor
 from standfast.executor.executor_effects import CancelRecurring, Result
 from standfast.executor.operation_queues import RunState, RunStateEvent
-from tests.unit.executor.executor_lab import WALL_S, Lab, request, trimmed
+from tests.unit.executor.executor_lab import WALL_S, Lab, request, run_id, trimmed
 
 LEFT_BY_AN_EARLIER_MANAGER = """
     > 0 left d pid=77 until=5000
@@ -520,7 +520,7 @@ def test_executor_becomes_idle_no_matter_at_which_step_a_scenario_is_interrupted
         for _ in range(8):
             lab.now_ms += 100_000
             for run in range(1, 40):
-                lab.step(AgentExited(run, -9, b"", b""))
+                lab.step(AgentExited(run_id(run), -9, b"", b""))
                 lab.step(NativeOperationDone(run, 0, ""))
             lab.step(TimerFired())
         assert lab.executor.is_idle, (name, cut)
@@ -538,9 +538,9 @@ def test_one_shot_and_recurring_operations_have_separate_concurrency_limits() ->
     assert [any(isinstance(e, RunAgent) for e in effects) for effects in ran] == [True, True, False]
     assert lab.executor.throttled_resource_count == 2  # c and z are waiting. A later stop overtakes them.
     lab.step(request("w", "stop"))
-    runs = [e for e in lab.step(AgentExited(3, 0, b"", b"")) if isinstance(e, RunAgent)]
+    runs = [e for e in lab.step(AgentExited(run_id(3), 0, b"", b"")) if isinstance(e, RunAgent)]
     assert [run.argv[1] for run in runs] == ["stop"]
-    runs = [e for e in lab.step(AgentExited(1, 0, b"", b"")) if isinstance(e, RunAgent)]
+    runs = [e for e in lab.step(AgentExited(run_id(1), 0, b"", b"")) if isinstance(e, RunAgent)]
     assert [dict(run.environment)["OCF_RESOURCE_INSTANCE"] for run in runs] == ["c"]
 
 
@@ -573,7 +573,7 @@ def test_full_queue_refuses_a_start_but_accepts_a_stop() -> None:
 def test_operation_result_carries_its_call_id_and_its_start_and_end_times() -> None:
     executor = Executor(Settings("n1"), 1, first_call_id=41)
     executor.step(0, WALL_S, request("d", "monitor", 10_000))
-    (first,) = [e for e in executor.step(5_000_000, WALL_S + 5, AgentExited(1, 0, b"", b"")) if isinstance(e, Result)]
+    (first,) = [e for e in executor.step(5_000_000, WALL_S + 5, AgentExited(run_id(1), 0, b"", b"")) if isinstance(e, Result)]
     assert (first.call_id, first.last_run_s, first.last_rc_change_s, first.exec_ms) == (41, WALL_S, WALL_S + 5, 5_000)
 
 
@@ -597,7 +597,7 @@ def test_operation_gets_a_grace_period_after_the_host_was_frozen() -> None:
     effects = lab.step(TimerFired(), 60_000)
     assert not any(isinstance(e, Result) for e in effects)
     assert [e.at_us for e in effects if isinstance(e, SetTimer)] == [61_000_000]
-    (done,) = [e for e in lab.step(AgentExited(1, 0, b"", b""), 60_010) if isinstance(e, Result)]
+    (done,) = [e for e in lab.step(AgentExited(run_id(1), 0, b"", b""), 60_010) if isinstance(e, Result)]
     assert (done.status, done.rc) == (OpStatus.DONE, 0)
 
 
@@ -613,7 +613,7 @@ def test_executor_is_idle_between_runs_of_a_recurring_monitor() -> None:
     assert lab.executor.is_idle
     lab.step(request("d", "monitor", 1_000))
     assert not lab.executor.is_idle
-    lab.step(AgentExited(1, 0, b"", b""))
+    lab.step(AgentExited(run_id(1), 0, b"", b""))
     assert lab.executor.is_idle
 
 
@@ -654,7 +654,7 @@ def test_overdue_timer_is_set_to_the_current_time_instead_of_the_past() -> None:
     lab = Lab()
     lab.step(request("a", "start", timeout_ms=20_000))
     lab.step(request("b", "start", timeout_ms=21_000))
-    effects = lab.step(AgentExited(1, 0, b"", b""), 30_000)
+    effects = lab.step(AgentExited(run_id(1), 0, b"", b""), 30_000)
     assert [e.at_us for e in effects if isinstance(e, SetTimer)] == [30_000_000]
     effects = lab.step(TimerFired(), 30_001)
     assert not any(isinstance(e, Result) for e in effects), "the answer of b may be here already, behind this timer"
@@ -665,12 +665,12 @@ def test_first_monitor_to_find_a_resource_demoted_after_a_pre_demote_notify_is_i
     lab = Lab()
     told = (("notify_operation", "demote"), ("notify_type", "pre"))
     lab.step(request(action="monitor", interval_ms=5_000), 0)
-    lab.step(AgentExited(1, int(Rc.RUNNING_PROMOTED), b"", b""), 10)
+    lab.step(AgentExited(run_id(1), int(Rc.RUNNING_PROMOTED), b"", b""), 10)
     lab.step(replace(request(action="notify"), meta=told), 1_000)
-    lab.step(AgentExited(2, 0, b"", b""), 1_010)
+    lab.step(AgentExited(run_id(2), 0, b"", b""), 1_010)
     seen = []
     for run, at_ms in ((3, 5_100), (4, 10_200)):
         lab.step(TimerFired(), at_ms)
-        effects = lab.step(AgentExited(run, 0, b"", b""), at_ms + 10)
+        effects = lab.step(AgentExited(run_id(run), 0, b"", b""), at_ms + 10)
         seen.append([effect.rc for effect in effects if isinstance(effect, Result)])
     assert seen == [[], [0]]

@@ -23,11 +23,12 @@ from standfast.base.operations import (
     NoExitCodeReason,
     OpStatus,
     RunAgent,
+    RunId,
     RunNativeOperation,
 )
 from standfast.executor.executor_effects import CancelRecurring, ExecutorInput, Result, RunSystemdJob
 from tests.repeats import examples
-from tests.unit.executor.executor_lab import DUMMY, Lab, request
+from tests.unit.executor.executor_lab import DUMMY, Lab, request, run_id
 
 RESOURCES = st.sampled_from(["a", "b", "c"])
 ACTIONS = st.sampled_from(["start", "stop", "monitor", "notify", "promote"])
@@ -52,13 +53,13 @@ class Host(RuleBasedStateMachine):
     def step(self, event: ExecutorInput) -> None:
         for effect in self.lab.step(event):
             match effect:
-                case RunAgent(run) | RunSystemdJob(run) | RunNativeOperation(run):
+                case RunAgent(RunId(_, run)) | RunSystemdJob(RunId(_, run)) | RunNativeOperation(run):
                     resource = self.lab.executor._runs[run].queue.resource
                     assert resource not in self.living.values(), f"two operations of {resource} at once"
                     self.living[run] = resource
                 case CancelNativeOperation(run):
                     assert self.living.pop(run)
-                case KillAgent(run):
+                case KillAgent(RunId(_, run)):
                     assert run in self.living
                 case SetTimer(at_us):
                     self.timer_ms = at_us // 1000
@@ -109,12 +110,12 @@ class Host(RuleBasedStateMachine):
         if self.living:
             run = sorted(self.living)[which % len(self.living)]
             self.living.pop(run)
-            self.step(AgentExited(run, None, b"", b"", "not there", NoExitCodeReason.MISSING))
+            self.step(AgentExited(run_id(run), None, b"", b"", "not there", NoExitCodeReason.MISSING))
             self.step(NativeOperationDone(run, 5, ""))
 
     def end(self, run: int, rc: int) -> None:
         self.living.pop(run)
-        self.step(AgentExited(run, rc, b"", b""))
+        self.step(AgentExited(run_id(run), rc, b"", b""))
         self.step(NativeOperationDone(run, abs(rc), ""))
 
     @rule(ms=st.sampled_from([1, 100, 600, 1_500]))

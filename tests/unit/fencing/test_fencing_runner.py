@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner
 from standfast.fencing.device_actions import FencingJobRunner
 from standfast.fencing.fencing_effects import (
     FENCING_RECORDS_MAX,
@@ -136,7 +136,7 @@ def test_device_runs_one_action_at_a_time_by_default() -> None:
     bench.feed(RunFencingJob(job(number=1)))
     bench.feed(RunFencingJob(job(number=2)))
     assert bench.asked == ["metadata", "off"]
-    bench.feed(AgentExited(-2, 0, b"", b""))
+    bench.feed(AgentExited(RunId(RunOwner.FENCING, 2), 0, b"", b""))
     assert bench.asked == ["metadata", "off", "off"]
 
 
@@ -167,7 +167,7 @@ def test_job_fails_if_status_still_says_on_after_five_checks() -> None:
 def test_missing_fence_agent_fails_the_job() -> None:
     bench = Bench("off", metadata=None)
     bench.feed(RunFencingJob(job()))
-    bench.feed(AgentExited(-1, None, b"", b"", "no such file"))
+    bench.feed(AgentExited(RunId(RunOwner.FENCING, 1), None, b"", b"", "no such file"))
     assert bench.ran == [FencingJobResult("j1", ok=False, reason="no such file")]
 
 

@@ -19,14 +19,15 @@ from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.operations import (
-    FIRST_HEALTH_CHECK_RUN_ID,
     AgentExited,
     CancelNativeOperation,
     NativeOperationDone,
     OperationRequest,
     Rc,
     RunAgent,
+    RunId,
     RunNativeOperation,
+    RunOwner,
 )
 from standfast.base.report import Refused, error
 from standfast.base.secret_values import masked_text
@@ -226,7 +227,7 @@ class HealthChecks:
             return (ProbeTcpService(run_id, asked.target, asked.timeout_ms),)
         # Run the command under timeout(1), so that a hung command is killed even if the cluster manager has exited.
         argv = ("/usr/bin/timeout", "--kill-after=1", f"{asked.timeout_ms / 1000:g}", "/bin/sh", "-c", asked.target)
-        return (RunAgent(FIRST_HEALTH_CHECK_RUN_ID + run_id, argv, self._environment),)
+        return (RunAgent(RunId(RunOwner.HEALTH_CHECKS, run_id), argv, self._environment),)
 
     def _on_result(self, check_result: CheckResult) -> tuple[CheckEffect, ...]:
         resource, action = self._runs.pop(check_result.run, ("", ""))
@@ -269,4 +270,4 @@ class HealthChecks:
 def _check_result_from_command_exit(exited: AgentExited) -> CheckResult:
     said = exited.failure or " ".join((exited.stderr or exited.stdout).decode(errors="replace").split())
     detail = "no answer in time" if exited.rc == EXIT_TIMEOUT else f"exit code {exited.rc}" + (f" ({said})" if said else "")
-    return CheckResult(exited.run - FIRST_HEALTH_CHECK_RUN_ID, exited.rc == 0, detail)
+    return CheckResult(exited.run.number, exited.rc == 0, detail)

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from standfast.base.agent_names import SBD_AGENT, SBD_DISKS_PARAMETER
 from standfast.base.dataclass import dataclass
-from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunAgent, RunId
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.base.secret_values import masked_text, secret_values_in
@@ -114,7 +114,7 @@ class AgentProcesses:
     def __init__(self, loop: asyncio.AbstractEventLoop, on_exit: Callable[[AgentExited], None]) -> None:
         self._loop = loop
         self._exited = on_exit
-        self._children: dict[int, _AgentProcess] = {}
+        self._children: dict[RunId, _AgentProcess] = {}
 
     @property
     def running(self) -> tuple[tuple[RunAgent, int], ...]:
@@ -195,7 +195,7 @@ class AgentProcesses:
             self._loop.add_reader((out_read, err_read)[which], self._read_pipe, child, which)
         return child
 
-    def _report_start_failure(self, run: int, text: str, fault: NoExitCodeReason) -> None:
+    def _report_start_failure(self, run: RunId, text: str, fault: NoExitCodeReason) -> None:
         self._loop.call_soon(self._exited, AgentExited(run, None, b"", b"", text, fault))
 
     # ---- output -----------------------------------------------------------------------------------------------------

@@ -23,7 +23,7 @@ from pathlib import Path
 import msgspec
 
 from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId
 from standfast.executor.executor_effects import InheritedOperation
 from standfast.host.process_priority import raise_process_priority
 from standfast.runtime.agents.agent_processes import AgentProcesses, is_session_alive, reset_process_priority, signal_session
@@ -51,7 +51,7 @@ class AgentRunner:
         self._connection = connection
         self._writer: asyncio.StreamWriter | None = None
         self._unsent_frames: list[bytes] = []
-        self._running: set[int] = set()
+        self._running: set[RunId] = set()
 
     async def receive_agent_exits(self, on_exit: Callable[[AgentExited], None]) -> None:
         """Call `on_exit` for each agent that finishes. Return when the helper process has gone."""
@@ -168,7 +168,7 @@ class OrphanedOperationFiles:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._files: dict[int, Path] = {}
+        self._files: dict[RunId, Path] = {}
 
     def write(self, running: Sequence[tuple[RunAgent, int]]) -> None:
         """Write a file for each running resource operation, so that a restarted manager waits for that operation to end."""
@@ -184,7 +184,7 @@ class OrphanedOperationFiles:
                 file.write_bytes(msgspec.json.encode(left))
                 self._files[effect.run] = file
 
-    def remove_file_of_run(self, run: int) -> None:
+    def remove_file_of_run(self, run: RunId) -> None:
         file = self._files.pop(run, None)
         if file is not None:
             file.unlink(missing_ok=True)
@@ -212,9 +212,9 @@ class OrphanedProcessWatcher:
     def __init__(self, loop: asyncio.AbstractEventLoop, on_exit: Callable[[AgentExited], None]) -> None:
         self._loop = loop
         self._exited = on_exit
-        self._watched: dict[int, tuple[int, int]] = {}
+        self._watched: dict[RunId, tuple[int, int]] = {}
 
-    def watch(self, run: int, pid: int) -> None:
+    def watch(self, run: RunId, pid: int) -> None:
         """Watch the process `pid`, and report AgentExited for the operation `run` when it exits.
 
         The process is not our child, so its exit code is not available and 0 is reported.
@@ -238,11 +238,11 @@ class OrphanedProcessWatcher:
         for run in tuple(self._watched):
             self._stop_watching(run)
 
-    def _on_exit(self, run: int) -> None:
+    def _on_exit(self, run: RunId) -> None:
         self._stop_watching(run)
         self._exited(AgentExited(run, 0, b"", b""))
 
-    def _stop_watching(self, run: int) -> None:
+    def _stop_watching(self, run: RunId) -> None:
         _, pidfd = self._watched.pop(run)
         self._loop.remove_reader(pidfd)
         os.close(pidfd)

@@ -23,7 +23,7 @@ from jeepney.auth import BEGIN, AuthenticationError, Authenticator
 from jeepney.bus_messages import message_bus
 from jeepney.low_level import HeaderFields
 
-from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc
+from standfast.base.operations import AgentExited, KillAgent, NoExitCodeReason, Rc, RunId
 from standfast.executor.executor_effects import RunSystemdJob
 from standfast.host.unit_overrides import RUNTIME_DROP_IN_DIR, cluster_controlled_units, remove_drop_ins, write_drop_in
 
@@ -174,11 +174,11 @@ class SystemdUnitRunner:
         self._override_dir = Path(override_dir)
         self._bus: Bus | None = None
         self._connecting = asyncio.Lock()
-        self._runs: dict[int, asyncio.Task[AgentExited]] = {}
+        self._runs: dict[RunId, asyncio.Task[AgentExited]] = {}
         self._jobs: dict[str, str] = {}
         self._waiters: list[asyncio.Future[None]] = []
-        self._transitional_states: dict[int, str] = {}
-        self._no_answer_reasons: dict[int, str] = {}
+        self._transitional_states: dict[RunId, str] = {}
+        self._no_answer_reasons: dict[RunId, str] = {}
         self._has_to_reload = False
 
     def run(self, effect: RunSystemdJob) -> None:

@@ -22,7 +22,7 @@ from standfast import __version__
 from standfast.api import permissions
 from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
-from standfast.base.operations import AgentExited, RunAgent
+from standfast.base.operations import AgentExited, RunAgent, RunId
 from standfast.base.report import LogReport, Refused, Report, error, warning
 from standfast.base.secret_values import masked_text
 from standfast.cib import access_control_lists
@@ -103,7 +103,7 @@ class HistoryRecorder:
         self._store: Any = None
         self._thread = DedicatedThread("history")
         self._waiting: list[tuple[int, PendingHistoryEntry]] = []
-        self._runs: dict[int, tuple[str, str]] = {}
+        self._runs: dict[RunId, tuple[str, str]] = {}
         self._asked_for: dict[tuple[int, Any], tuple[str, Json, str]] = {}
         self._last_number = 0
         self._is_failing = False

@@ -153,7 +153,7 @@ class HistoryLevel(Level):
 
         The replay uses the current corosync.conf, and the CIB from the time of the failover if this node saved it.
         """
-        from standfast.failover_replay import replay_failover
+        from standfast.shell.failover_replay import replay_failover
         from standfast.shell.levels.corosync import read_corosync_conf
 
         words, form = split_output_option(call.words)

@@ -14,7 +14,7 @@ from lxml import etree
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import TimerFired
 from standfast.base.ids import US_PER_MS
-from standfast.base.operations import AgentExited, KillAgent, RunAgent
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import BroadcastDelivered
 from standfast.executor.executor_effects import InheritedOperation, WatchInheritedProcess
@@ -92,7 +92,7 @@ class AgentProcess:
     inherits the agent. `record` is what that manager finds, or None if the process is not a resource operation.
     """
 
-    run: int
+    run: RunId
     life: int
     resource: str
     action: str
@@ -113,7 +113,7 @@ class SimulatedAgents:
         self.agent_ms = 1000
         self.running: dict[str, bool] = {}
         self.promoted: dict[str, bool] = {}
-        self.processes: dict[tuple[int, int], AgentProcess] = {}
+        self.processes: dict[tuple[int, RunId], AgentProcess] = {}
         self.failing: set[tuple[str, str]] = set()
         self.changed: Callable[[], None] = lambda: None
         self.fencing_ms = 0
@@ -209,7 +209,7 @@ class SimulatedAgents:
             self.changed()
         return 0, output
 
-    def _exit(self, incarnation: int, run_id: int, rc: int, output: bytes) -> None:
+    def _exit(self, incarnation: int, run_id: RunId, rc: int, output: bytes) -> None:
         if self.processes.pop((incarnation, run_id), None) is not None:
             self._exited(incarnation, AgentExited(run_id, rc, output, output))
 

@@ -1,7 +1,4 @@
-"""Replays a recorded failover in the simulator for `crm history replay`, optionally with one setting changed.
-
-This module is at the top level because it needs several packages: the history, the simulator and host name resolution.
-"""
+"""Replays a recorded failover in the simulator for `crm history replay`, optionally with one setting changed."""
 
 from __future__ import annotations
 
