@@ -16,10 +16,17 @@ import pytest
 from hypothesis import settings
 
 from tests import skips
+from tests.parallel_run import QUICK
 
 settings.register_profile("same", deadline=None, derandomize=True, max_examples=40)
 settings.register_profile("other", deadline=None, max_examples=100)
 settings.load_profile("same")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Make a plain `pytest` run the quick tests. Naming files or marks selects the slow ones, too."""
+    if config.args_source is pytest.Config.ArgsSource.TESTPATHS and not config.option.markexpr:
+        config.option.markexpr = QUICK
 
 
 @pytest.hookimpl(trylast=True)

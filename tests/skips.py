@@ -21,21 +21,27 @@ class Lack:
     """Matches the reasons that tests give for this lack."""
     remedy: str
     is_installed_by_ci: bool = False
-    """If true, `.ci/run` accepts the skip only on the bare system."""
+    """If true, `.ci/run` accepts the skip only on the bare system and in the container."""
 
 
 def package(what: str, pattern: str, packages: str) -> Lack:
     return Lack(f"{what} is not installed", pattern, f"apt-get install {packages}", is_installed_by_ci=True)
 
 
+NAMESPACES = Lack(
+    "hosts cannot be built from namespaces here",
+    r"(out of|network) namespaces",
+    "sudo ./run test (in a container: docker run --privileged)",
+)
 LACKS = (
     Lack("Pacemaker's scheduler cases are missing", r"scheduler cases|Pacemaker's suite", "./run cases PACEMAKER_CHECKOUT"),
     Lack("the earlier releases are not in this clone", r"is not in this clone", "git fetch --unshallow"),
     Lack("these tests need OVN", r"needs OVN", "./run test --openstack --ovn"),
     Lack("these tests need OpenStack", r"--openstack brings up", "./run test --openstack"),
     Lack("these tests need virtual machines", r"--machines builds", "./run test --machines"),
-    Lack("these tests need root", r"(only|needs?) root|network namespaces|no raw socket|cannot be mounted", "sudo ./run test"),
-    Lack("real-time priority is not allowed", r"real-time priority", "sudo ./run test, outside a container"),
+    NAMESPACES,
+    Lack("these tests need root", r"(only|needs?) root|no raw socket|cannot be mounted", "sudo ./run test"),
+    Lack("raising a priority is not allowed", r"(real-time|idle) priority", "sudo ./run test, outside a container"),
     Lack("user namespaces are not allowed", r"no user namespaces", "sysctl kernel.unprivileged_userns_clone=1"),
     Lack("there is only one processor", r"two processors", "./run test, on a machine with two"),
     Lack("there is no loop device", r"loop device|wants a block device", "modprobe loop && sudo ./run test"),
@@ -48,6 +54,8 @@ LACKS = (
     Lack("this etcd never revokes leases early", r"revokes no leases early", "./run test --all, with Debian 12's etcd-server"),
     Lack("the fault does not exist on this engine", r"has nothing of that kind", "./run test --all -k embedded"),
     package("a C compiler", r"no C compiler", "gcc libc6-dev"),
+    package("setpriv", r"setpriv is missing", "util-linux"),
+    package("a tool for live hosts", r"live hosts need", "nftables iputils-ping e2fsprogs resource-agents"),
     package("etcd", r"etcd", "etcd-server etcd-client"),
     package("promtool", r"promtool", "prometheus"),
     package("fence-agents", r"fence-agents", "fence-agents"),
@@ -76,13 +84,15 @@ def lack_of(reason: str) -> Lack | None:
 
 
 def is_accepted(reason: str, machine: str) -> bool:
-    """Return True if a skip is acceptable on this kind of machine: "bare" or "complete" in `.ci/run`, and "" anywhere else."""
+    """Return True if a skip is acceptable on this kind of machine: "container", "bare" or "complete" in CI, otherwise ""."""
     if not machine:
         return True
     lack = lack_of(reason)
     if lack is None:
         return False
-    return machine == "bare" or not lack.is_installed_by_ci
+    if lack is NAMESPACES:
+        return machine == "container"
+    return machine != "complete" or not lack.is_installed_by_ci
 
 
 def summary(reasons: Iterable[str]) -> list[str]:

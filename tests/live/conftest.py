@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -11,11 +12,18 @@ from standfast.lab.cluster_stacks import Standfast
 from standfast.lab.outage_measurements import Rig
 
 REPORTED_LOG_LINES = 40
+NEEDED_PROGRAMS = ("nft", "ping", "mkfs.ext4", "/usr/lib/ocf/resource.d/heartbeat/Dummy")
+"""`./run test` installs these, but a plain `pytest` does not."""
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if item.get_closest_marker("live") and not lab_network.is_possible():
-        pytest.skip("hosts are built out of namespaces: that needs root, unshare and setpriv (package util-linux)")
+    if not item.get_closest_marker("live"):
+        return
+    if not lab_network.is_possible():
+        pytest.skip(f"hosts are built out of namespaces: {lab_network.try_building_a_host()}")
+    for program in NEEDED_PROGRAMS:
+        if not shutil.which(program):
+            pytest.skip(f"live hosts need {program}")
 
 
 @pytest.hookimpl(wrapper=True)

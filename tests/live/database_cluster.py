@@ -51,7 +51,7 @@ class DatabaseCluster:
         if isinstance(self.stack, Standfast):
             self.host().type(f"crm script run {self.database.script}")
             return
-        ours = f"export PATH={path_of_commands()} CIB_file=/run/made.xml; cibadmin --empty > $CIB_file"
+        ours = f"export PATH='{path_of_commands()}' CIB_file=/run/made.xml; cibadmin --empty > $CIB_file"
         self.host().type(f"{ours}; crm -F script run {self.database.script}; crm configure show > /run/made.crm")
         self.host().type("grep -vE '^(node|property)' /run/made.crm > /run/load.crm; crm -F configure load update /run/load.crm")
 

@@ -16,8 +16,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from standfast.base.exit_codes import EXIT_INTERRUPTED, EXIT_USAGE
-from standfast.lab.lab_network import is_possible
-from standfast.lab.namespaces import enter_user_namespace
+from standfast.lab.machine_rights import acquire_lab_rights
 from tests.live import clock_jumps
 from tests.live.live_faults import KINDS, Outcome, Storm
 
@@ -29,9 +28,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Inject the faults and print each outcome. Return EXIT_BROKEN if any fault broke a rule."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _options(words)
-    enter_user_namespace([sys.executable, "-m", "tests.live.faults_command", *words])
-    if not is_possible():
-        sys.stderr.write("faults: unshare and setpriv (package util-linux) are needed to build hosts out of namespaces\n")
+    if obstacle := acquire_lab_rights([sys.executable, "-m", "tests.live.faults_command", *words], "./run faults"):
+        sys.stderr.write(f"faults: {obstacle.as_one_line()}\n")
         return EXIT_USAGE
     if reason := clock_jumps.missing():
         sys.stderr.write(f"faults: clocks do not jump: {reason}\n")

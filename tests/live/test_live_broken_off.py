@@ -59,7 +59,7 @@ RENAME = (
 
 
 def dies(host: Host, step: tuple[str, int], words: str, stdin: str = "") -> None:
-    said = host.type(f"{sys.executable} /tmp/dies {step[0]} {step[1]} {words}; echo $?", stdin=stdin)
+    said = host.type(f"'{sys.executable}' /tmp/dies {step[0]} {step[1]} {words}; echo $?", stdin=stdin)
     assert said.endswith("9\n"), f"{step}: {said}"
 
 

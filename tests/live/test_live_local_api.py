@@ -58,7 +58,7 @@ def host() -> Iterator[Host]:
 
 def send(host: Host, user: str, lines: list[str], wait_s: float) -> list[dict | None]:
     host.write("/run/api-client.py", CLIENT.encode())
-    printed = host.type(f"{sys.executable} /run/api-client.py {user} {wait_s}", stdin="".join(f"{line}\n" for line in lines))
+    printed = host.type(f"'{sys.executable}' /run/api-client.py {user} {wait_s}", stdin="".join(f"{line}\n" for line in lines))
     return [json.loads(line) for line in printed.split("\n") if line]
 
 

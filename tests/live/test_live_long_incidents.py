@@ -150,7 +150,7 @@ def assert_on_page(host: Host, words: str) -> None:
     """
     start = "setsid setpriv --bounding-set=-all standfast-web --listen 127.0.0.1:0 </dev/null &"
     host.type(f"exec >/dev/null 2>&1; crm web status || {start}")
-    read = f"{sys.executable} -c {shlex.quote(READ_PAGE)} $(crm web open 2>/dev/null)"
+    read = f"'{sys.executable}' -c {shlex.quote(READ_PAGE)} $(crm web open 2>/dev/null)"
     wait_until(f"the page of {host.name} says {words!r}", lambda: words in host.type(read, check=False), WITHIN_S, 1.0)
 
 

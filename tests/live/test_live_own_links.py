@@ -13,7 +13,7 @@ pytestmark = pytest.mark.live
 
 # The kernel queues carrier changes and reports them later, one interface at a time. `flagged` waits for such a report.
 SCRIPT = """
-say() {{ {python} -c 'from standfast.runtime.engine.reachable_hosts import isolation_reason
+say() {{ "{python}" -c 'from standfast.runtime.engine.reachable_hosts import isolation_reason
 print(isolation_reason() or "reaches others")'; }}
 flagged() {{ for name in "${{@:2}}"; do until ip link show $name | grep -q "$1"; do sleep 0.02; done; done; }}
 say

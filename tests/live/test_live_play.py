@@ -103,7 +103,7 @@ def test_practice_prompt_regains_the_terminal_after_running_a_shell(tmp_path: Pa
             said += os.read(terminal, 65536)
 
     try:
-        typed(f"{sys.executable} -m standfast.tools.play", b"play> ", 60.0)
+        typed(f"'{sys.executable}' -m standfast.tools.play", b"play> ", 60.0)
         for _ in range(2):
             typed("on 1", b"test-node-1# ")
             typed("exit", b"play> ")

@@ -16,7 +16,7 @@ from standfast.lab.lab_network import VIP, Host, Lab, wait_until
 
 pytestmark = [pytest.mark.live, pytest.mark.slow]
 
-SERVE_FILES = f"cd /run/www && exec {sys.executable} -m http.server --bind 127.0.0.1 8080"
+SERVE_FILES = f"cd /run/www && exec '{sys.executable}' -m http.server --bind 127.0.0.1 8080"
 
 
 def new_lab(*names: str) -> Lab:
@@ -189,7 +189,7 @@ def test_cloud_worker_queries_the_url_in_standfast_metadata_url() -> None:
         serve_files(lab, host)
         host.write("/run/www/openstack/latest/meta_data.json", json.dumps({"uuid": server_id}).encode())
         host.write("/run/www/openstack/latest/network_data.json", b'{"links": []}')
-        worker = f"STANDFAST_METADATA_URL=http://127.0.0.1:8080 {sys.executable} -m standfast.runtime.cloud_worker"
+        worker = f"STANDFAST_METADATA_URL=http://127.0.0.1:8080 '{sys.executable}' -m standfast.runtime.cloud_worker"
 
         ask = """echo '{"id": 1, "identify": true}'; until [ -s /run/answer ]; do sleep 0.1; done"""
 

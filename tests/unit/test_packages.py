@@ -166,6 +166,18 @@ def test_commands_that_resource_agents_call_are_installed_with_a_faster_python_l
     assert {"crm_attribute", "crm_master", "attrd_updater", "crm_resource"} < fast
 
 
+@pytest.mark.parametrize("name", ["Ann's projects", "long" * 60], ids=["space", "long"])
+def test_fast_launcher_works_in_a_folder_that_a_shebang_line_cannot_name(tmp_path: Path, name: str) -> None:
+    folder = tmp_path / name
+    (folder / "standfast/shell").mkdir(parents=True)
+    (folder / "standfast/shell/main.py").write_text("import sys\ndef main(): print(sys.argv[1:], sys.flags.no_site)")
+    (folder / "python").symlink_to(sys.executable)
+    (folder / "crm").write_text("from standfast.shell.main import main\n")
+    (folder / "crm").chmod(0o755)
+    subprocess.run([PACKAGING / "fast_start", folder, folder / "python", folder], check=True)
+    assert subprocess.check_output([folder / "crm", "a b"], text=True) == "['a b'] 1\n"
+
+
 @pytest.mark.slow
 @pytest.mark.skipif(not all(map(shutil.which, ("gpg", "dpkg-scanpackages", "apt-get"))), reason="no gpg, dpkg-dev or apt here")
 def test_apt_installs_from_the_signed_repository_unless_it_was_tampered_with(tmp_path: Path) -> None:

@@ -17,6 +17,8 @@ HIGH_PRIORITY_NICE = -15
 
 Each nice level is a factor of 1.25 (sched(7)).
 """
+LOW_PRIORITY_NICE = 5
+"""The nice value of a background job that cannot use idle priority. Beside a busy loop, it gets a quarter of the CPU."""
 AUTOGROUP_FILE = "/proc/self/autogroup"
 REAL_TIME_CPU_BUDGET_S = 0.5
 """The CPU time that a command may use at real-time priority. It is several times what a typical query needs."""
@@ -67,15 +69,36 @@ def use_idle_priority(process_name: str, processor_s_max: int) -> None:
     """Make this process a background job that runs only on an idle CPU, for at most `processor_s_max` of CPU time.
 
     It is also the first process to be killed when memory runs out (SCHED_IDLE in sched(7), oom_score_adj in proc(5)).
+    If idle priority could never be left, the job would starve on a busy host, so it only gets a low priority.
     """
+    import contextlib
     import resource
 
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    resource.setrlimit(resource.RLIMIT_CPU, (processor_s_max, processor_s_max))
+    with contextlib.suppress(OSError):
+        if can_leave_idle_priority():
+            os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+        else:
+            os.setpriority(os.PRIO_PROCESS, 0, LOW_PRIORITY_NICE)
+    with contextlib.suppress(ValueError):  # A lower limit is already in force.
+        resource.setrlimit(resource.RLIMIT_CPU, (processor_s_max, processor_s_max))
     _try_write_kernel_setting("/proc/self/oom_score_adj", "1000")
     _try_write_kernel_setting("/proc/self/comm", process_name)
     if os.getsid(0) == os.getpid():
         _try_write_kernel_setting(AUTOGROUP_FILE, "19")
+
+
+def can_leave_idle_priority() -> bool:
+    """Return True if this process could return from idle priority, which root of a container usually cannot.
+
+    Leaving SCHED_IDLE takes the same right as lowering the nice value (sched(7)), and only the latter is safe to try.
+    """
+    nice = os.getpriority(os.PRIO_PROCESS, 0)
+    try:
+        os.setpriority(os.PRIO_PROCESS, 0, nice - 1)
+    except OSError:
+        return False
+    os.setpriority(os.PRIO_PROCESS, 0, nice)
+    return True
 
 
 def raise_session_priority() -> None:

@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import signal
 import time
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
 from dataclasses import field
 
 from standfast.base.dataclass import dataclass
@@ -52,24 +53,18 @@ class Listener:
     def ended(self, step: DemoStep) -> None: ...
 
 
-class Demonstration:
-    """One run of the failover demo.
-
-    `rig` is a newly created test cluster that runs Standfast. `pause_s` is the time that the viewer gets to read each step.
-    """
+class DemoRun(ABC):
+    """One run of a demo, on live or simulated hosts. `pause_s` is the time that the viewer gets to read each step."""
 
     name = "failover"
 
-    def __init__(self, rig: Rig, listener: Listener, pause_s: float = PAUSE_S) -> None:
-        self.rig = rig
+    def __init__(self, hosts: Iterable[str], listener: Listener, pause_s: float) -> None:
         self.steps: list[DemoStep] = []
         self.saw_two_holders = False
         """True if two hosts served the failover IP at once: within one step, replies came from host A, then B, then A again."""
-        self.states = dict.fromkeys(rig.lab.hosts, "off")
-        self._is_bare = isinstance(rig.stack, FromBareHosts)
+        self.states = dict.fromkeys(hosts, "off")
         self._listener = listener
         self._pause_s = pause_s
-        self._token = ""
 
     def play(self) -> bool:
         """Run the steps until one fails. Return True if all of them succeeded."""
@@ -81,13 +76,37 @@ class Demonstration:
                 tell(step)
             except (TimeoutError, RuntimeError) as fault:
                 step.is_ok, step.detail = False, str(fault)
-            step.holder = self.rig.probe.holder()
+            step.holder = self._serving_host()
             step.is_done = True
             self._listener.ended(step)
             if not step.is_ok:
                 break
             time.sleep(self._pause_s)
         return all(step.is_ok for step in self.steps)
+
+    @abstractmethod
+    def _demo_steps(self) -> list[Chapter]: ...
+
+    @abstractmethod
+    def _serving_host(self) -> str:
+        """Return the name of the host that answers the client, or "" if none does."""
+
+    def _show_line(self, step: DemoStep, host: str, line: str) -> None:
+        step.typed.append((host, line))
+        self._listener.typed(host, line)
+
+
+class Demonstration(DemoRun):
+    """One run of the failover demo on live hosts. `rig` is a newly created test cluster that runs Standfast."""
+
+    def __init__(self, rig: Rig, listener: Listener, pause_s: float = PAUSE_S) -> None:
+        super().__init__(rig.lab.hosts, listener, pause_s)
+        self.rig = rig
+        self._is_bare = isinstance(rig.stack, FromBareHosts)
+        self._token = ""
+
+    def _serving_host(self) -> str:
+        return self.rig.probe.holder()
 
     def _demo_steps(self) -> list[Chapter]:
         by_token = [
@@ -249,8 +268,7 @@ class Demonstration:
             step.detail += f"; the client saw two hosts: {', '.join(order)}"
 
     def _show_command(self, step: DemoStep, host: Host, line: str) -> None:
-        step.typed.append((host.name, line))
-        self._listener.typed(host.name, line)
+        self._show_line(step, host.name, line)
 
     def _show_and_run_command(self, step: DemoStep, host: Host, line: str) -> str:
         self._show_command(step, host, line)

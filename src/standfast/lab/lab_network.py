@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import compileall
 import contextlib
+import functools
 import itertools
 import os
 import shutil
@@ -26,6 +27,13 @@ from standfast.lab.namespaces import Space, ending_with_parent
 
 VIP = "172.16.0.100"
 CLIENT_IP = "172.16.0.200"
+_PACKAGE_BY_COMMAND = {
+    "unshare": "util-linux",
+    "nsenter": "util-linux",
+    "setpriv": "util-linux",
+    "mount": "mount",
+    "ip": "iproute2",
+}
 
 # This script gives a lab host its own in-memory overlays of /etc, /srv, /tmp and /var, and an empty /run and /dev/shm.
 # Overlays keep the real machine's files visible, because the project's commands and a test's files may be in /tmp.
@@ -291,8 +299,31 @@ def wait_until(what: str, condition: Callable[..., object], timeout_s: float, in
 
 
 def is_possible() -> bool:
-    """Return True if this process can create a lab. That takes root (at least in a user namespace), unshare and setpriv."""
-    return os.geteuid() == 0 and shutil.which("unshare") is not None and shutil.which("setpriv") is not None
+    """Return True if this process can create a lab."""
+    return not try_building_a_host()
+
+
+def missing_packages() -> list[str]:
+    """Return the Debian packages that a lab needs and this machine lacks."""
+    return sorted({package for command, package in _PACKAGE_BY_COMMAND.items() if not shutil.which(command)})
+
+
+@functools.cache
+def try_building_a_host(prefix: tuple[str, ...] = ()) -> str:
+    """Build a throw-away host under the command `prefix`. Return why that failed, or "" if it worked.
+
+    The user id says too little: root of a container may not create namespaces, and AppArmor may allow them but deny mounts.
+    """
+    script = f"{_MOUNT_SCRIPT}ip link add br0 type bridge; ip link add eth0 type veth peer name port0"
+    command = [*prefix, "unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-c", script]
+    if shutil.which("unshare"):
+        with tempfile.TemporaryDirectory(prefix="standfast-lab-") as shared:
+            done = subprocess.run([*command, shared], check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        if done.returncode:
+            return done.stderr.partition("\n")[0].removeprefix(f"{shared}: ") or f"unshare: exit {done.returncode}"
+    if packages := missing_packages():
+        return f"not installed: {', '.join(packages)}"
+    return ""
 
 
 _SET_REALTIME_PRIORITY_SCRIPT = r"""

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 START_S = 10.0
 END_S = 5.0
+AS_ROOT_OF_USER_NAMESPACE = ("unshare", "--user", "--map-root-user", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
 # The program of the process that keeps the namespaces alive.
 # As pid 1 of a lab host, that process also reaps orphans, like any init.
 _NAMESPACE_INIT_SCRIPT = """
@@ -183,5 +184,4 @@ def enter_user_namespace(argv: Sequence[str]) -> None:
     """Replace this process with the command `argv`, run as root of a new user namespace. Do nothing if already root."""
     if os.geteuid() == 0:
         return
-    own = ["--user", "--map-root-user", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child=KILL"]
-    os.execvp("unshare", ["unshare", *own, *argv])
+    os.execvp("unshare", [*AS_ROOT_OF_USER_NAMESPACE, *argv])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import grp
+import mmap
 import os
 import re
 import resource
@@ -70,17 +71,14 @@ def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_c
     real-time priority (move_to_root_cgroup in corosync.conf(5)).
     """
     reports = []
-    if ctypes.CDLL(None, use_errno=True).mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT):
-        reports.append(
-            _lock_or_priority_denied_report(
-                process, "memory cannot be locked", os.strerror(ctypes.get_errno()), "LimitMEMLOCK=infinity"
-            )
-        )
+    if why := _lock_memory():
+        reports.append(_lock_or_priority_denied_report(process, "memory cannot be locked", why, "LimitMEMLOCK=infinity"))
     if real_time:
         try:
             # Keep a runaway real-time process from monopolising the CPU (RLIMIT_RTTIME in setrlimit(2)).
             # If the process runs this long without blocking, SIGXCPU kills it and its supervisor restarts it.
-            resource.setrlimit(resource.RLIMIT_RTTIME, (RLIMIT_RTTIME_US, RLIMIT_RTTIME_US))
+            with contextlib.suppress(ValueError):  # A lower limit is already in force.
+                resource.setrlimit(resource.RLIMIT_RTTIME, (RLIMIT_RTTIME_US, RLIMIT_RTTIME_US))
             _enable_real_time_scheduling(may_leave_cgroup=may_leave_cgroup)
         except OSError as fault:
             why, remedy = fault.strerror or str(fault), "LimitRTPRIO=99, or sched_rr: no"
@@ -88,6 +86,23 @@ def lock_memory_and_raise_priority(process: str, *, real_time: bool, may_leave_c
                 why, remedy = "the kernel (CONFIG_RT_GROUP_SCHED) refuses it to its cgroup", CGROUP_REAL_TIME_REMEDY
             reports.append(_lock_or_priority_denied_report(process, "no real-time priority", why, remedy))
     return tuple(reports)
+
+
+def _lock_memory() -> str:
+    """Lock this process's present and future memory. Return why that is refused, or "" on success."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT):
+        return os.strerror(ctypes.get_errno())
+    limit_bytes, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    if limit_bytes == resource.RLIM_INFINITY:
+        return ""
+    # Without CAP_IPC_LOCK, a locked process cannot allocate beyond the limit (mlock(2)), and would crash when it grows.
+    try:
+        mmap.mmap(-1, limit_bytes + 1, flags=mmap.MAP_PRIVATE, prot=0).close()
+    except OSError:
+        libc.munlockall()
+        return f"the process could outgrow its limit of {limit_bytes // 1024} KiB"
+    return ""
 
 
 def _enable_real_time_scheduling(*, may_leave_cgroup: bool) -> None:
@@ -102,7 +117,7 @@ def _enable_real_time_scheduling(*, may_leave_cgroup: bool) -> None:
     try:
         os.sched_setscheduler(0, *wanted)
     except PermissionError:
-        if not may_leave_cgroup or not (CPU_CGROUP / "cpu.rt_runtime_us").exists():
+        if not may_leave_cgroup or not _is_real_time_allowed() or not (CPU_CGROUP / "cpu.rt_runtime_us").exists():
             raise
         (CPU_CGROUP / "cgroup.procs").write_text(str(os.getpid()))
         os.sched_setscheduler(0, *wanted)

@@ -41,8 +41,7 @@ from standfast.engine.engine_contract import ViewInstalled
 from standfast.lab import engine_clusters
 from standfast.lab.cluster_stacks import ON_ENGINES, STACKS, Stack, Standfast
 from standfast.lab.engine_clusters import Client, EngineCluster
-from standfast.lab.lab_network import is_possible
-from standfast.lab.namespaces import enter_user_namespace
+from standfast.lab.machine_rights import acquire_lab_rights
 from standfast.lab.outage_measurements import FAULTS, MEASURES, BusyHost, Measure, idle_run, one_run
 from standfast.lab.side_by_side import FAULTS_IN_TURNS, count_false_failovers, outages_in_turns, running_rigs
 from standfast.lab.tuned_stacks import ALL_STACKS, TUNED_STACKS
@@ -226,9 +225,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the selected benchmark and print the results. Return a non-zero exit code if a goal is missed."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _parse_options(words)
-    enter_user_namespace([sys.executable, "-m", "standfast.tools.bench_failover", *words])
-    if not is_possible():
-        sys.stderr.write("bench: unshare and setpriv (package util-linux) are needed to build hosts out of namespaces\n")
+    if obstacle := acquire_lab_rights([sys.executable, "-m", "standfast.tools.bench_failover", *words], "./run bench"):
+        sys.stderr.write(f"bench: {obstacle.as_one_line()}\n")
         return EXIT_USAGE
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(EXIT_INTERRUPTED))

@@ -1,6 +1,7 @@
 """`standfast demo` runs the steps of lab/demo_steps.py, and shows them live in the terminal or as one JSON document.
 
-Its processes, namespaces and files are removed when it exits, even after an error.
+Its processes, namespaces and files are removed when it exits, even after an error. If the machine refuses namespaces, it
+runs the steps of lab/simulated_demo.py instead.
 """
 
 from __future__ import annotations
@@ -26,10 +27,11 @@ from rich.text import Text
 
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_INTERRUPTED, EXIT_USAGE
+from standfast.base.report import Report
 from standfast.lab.cluster_stacks import ON_ENGINES, FromBareHosts
-from standfast.lab.demo_steps import PAUSE_S, Demonstration, DemoStep, Listener, OpenStackDemonstration
-from standfast.lab.lab_network import CLIENT_IP, VIP, is_possible
-from standfast.lab.namespaces import enter_user_namespace
+from standfast.lab.demo_steps import PAUSE_S, Demonstration, DemoRun, DemoStep, Listener, OpenStackDemonstration
+from standfast.lab.lab_network import CLIENT_IP, VIP
+from standfast.lab.machine_rights import acquire_lab_rights
 from standfast.lab.openstack_servers import Project
 from standfast.lab.outage_measurements import Rig
 
@@ -37,6 +39,7 @@ DISPLAY_WIDTH_COLUMNS = 80
 TIMELINE_SPAN_S = 6.0
 SECONDS_PER_TIMELINE_CELL = 0.1
 FRAMES_PER_S = 8
+SIMULATION_NOTICE = "Hosts and times are simulated. The decisions come from Standfast's real code."
 HOST_COLOURS = ("cyan", "magenta")
 _STYLE_BY_HOST_STATE = {"off": "dim", "up": "green", "cut off": "red", "frozen": "blue"}
 
@@ -45,27 +48,53 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the demo. Return 0 if every step had the expected result."""
     words = list(sys.argv[1:] if argv is None else argv)
     options = _parse_options(words)
-    enter_user_namespace([sys.executable, "-m", "standfast.tools.demo", *words])
+    obstacle = None
+    if not options.simulated:
+        obstacle = acquire_lab_rights([sys.executable, "-m", "standfast.tools.demo", *words], "./run demo")
+    is_simulated = options.simulated or obstacle is not None
+    if is_simulated and (options.openstack or options.engine != "embedded"):
+        sys.stderr.write("demo: --openstack and --engine need live hosts\n" + _way_to_live_demo(obstacle))
+        return EXIT_USAGE
     if reason := ON_ENGINES[options.engine].missing():
         sys.stderr.write(f"demo: {reason}\n")
         return EXIT_USAGE
     if options.openstack and "OPENSTACK_BASE_PORT" not in os.environ:
         sys.stderr.write("demo: --openstack needs the services that ./run demo --openstack brings up\n")
         return EXIT_USAGE
-    if not is_possible():
-        sys.stderr.write("demo: unshare and setpriv (package util-linux) are needed to build hosts out of namespaces\n")
-        return EXIT_USAGE
 
     for sign in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(sign, lambda *_: sys.exit(EXIT_INTERRUPTED))
     try:
-        return _run_demo(options)
+        return _run_simulated_demo(options, obstacle) if is_simulated else _run_demo(options)
     except KeyboardInterrupt:
         sys.stderr.write("demo: interrupted; nothing is left behind\n")
         return EXIT_INTERRUPTED
     except RuntimeError as fault:
         sys.stderr.write(f"demo: {fault}\n")
         return EXIT_ERROR
+
+
+def _way_to_live_demo(obstacle: Report | None) -> str:
+    if obstacle is None:
+        return "For the live demo, leave out --simulated.\n"
+    return f"The live demo cannot run: {obstacle.what}.\n  cause: {obstacle.why}\n  fix:   {obstacle.remedy}\n"
+
+
+def _run_simulated_demo(options: argparse.Namespace, obstacle: Report | None) -> int:
+    from standfast.lab.simulated_demo import SimulatedDemonstration
+
+    if options.json:
+        demonstration = SimulatedDemonstration(Listener(), 0.0)
+        is_ok = demonstration.play()
+        sys.stdout.write(json.dumps(demo_results_as_json(demonstration), indent=1) + "\n")
+        sys.stderr.write(_way_to_live_demo(obstacle))
+    else:
+        sys.stdout.write(f"{SIMULATION_NOTICE}\n\n")
+        demonstration = SimulatedDemonstration(PlainProgressPrinter(), 0.0 if options.no_wait else PAUSE_S)
+        is_ok = demonstration.play()
+        Console(width=DISPLAY_WIDTH_COLUMNS).print("", summary(demonstration, SummaryDetail.RESULT))
+        sys.stdout.write(f"\n{SIMULATION_NOTICE}\n{_way_to_live_demo(obstacle)}")
+    return 0 if is_ok else EXIT_ERROR
 
 
 def _run_demo(options: argparse.Namespace) -> int:
@@ -124,21 +153,25 @@ def step_result_text(step: DemoStep) -> str:
 
 def format_outage(outage_s: float) -> str:
     """Format an outage duration in milliseconds or seconds."""
+    if 0 < outage_s < 0.001:
+        return "<1 ms"
     return f"{outage_s * 1000:.0f} ms" if outage_s < 1 else f"{outage_s:.2f} s"
 
 
-def demo_results_as_json(demonstration: Demonstration) -> dict[str, Any]:
+def demo_results_as_json(demonstration: DemoRun) -> dict[str, Any]:
     """Return the demo's results as a JSON object.
 
     In it, `interval_s` is how often the test client sends a request, and `outage_s` is the longest time without a reply.
+    A simulation sees every outage, however short, so its interval is 0.
     """
     return {
         "demo": demonstration.name,
+        "simulated": not isinstance(demonstration, Demonstration),
         "version": __version__,
         "address": VIP,
         "client": {
             "address": CLIENT_IP,
-            "interval_s": demonstration.rig.probe.interval_s,
+            "interval_s": demonstration.rig.probe.interval_s if isinstance(demonstration, Demonstration) else 0,
             "saw_two_holders": demonstration.saw_two_holders,
         },
         "ok": all(step.is_ok for step in demonstration.steps),
@@ -202,7 +235,7 @@ class SummaryDetail(Enum):
     NONE = "nothing, unless it failed"
 
 
-def summary(demonstration: Demonstration, details: SummaryDetail = SummaryDetail.ALL) -> Group:
+def summary(demonstration: DemoRun, details: SummaryDetail = SummaryDetail.ALL) -> Group:
     """Render the final summary of all demo steps. `details` selects how much is shown below each step."""
     rows: list[RenderableType] = [
         _step_row(Text(), Text("What the client saw", "bold"), Text("longest gap", "dim"), Text("served by", "dim"))
@@ -278,7 +311,7 @@ def _render_client(demonstration: Demonstration) -> Iterator[Text]:
     yield lane
 
 
-def _host_colour(demonstration: Demonstration, name: str) -> str:
+def _host_colour(demonstration: DemoRun, name: str) -> str:
     names = list(demonstration.states)
     return HOST_COLOURS[names.index(name) % len(HOST_COLOURS)] if name in names else ""
 
@@ -288,6 +321,7 @@ def _parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--json", action="store_true", help="one JSON document instead of the live picture")
     parser.add_argument("--engine", choices=list(ON_ENGINES), default="embedded", help="the cluster layer (default: embedded)")
     parser.add_argument("--openstack", action="store_true", help="the hosts are servers of an OpenStack project")
+    parser.add_argument("--simulated", action="store_true", help="simulated hosts (the default if namespaces are refused)")
     parser.add_argument("--no-wait", action="store_true", help="no pauses between the steps")
     return parser.parse_args(words)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shlex
 import shutil
@@ -14,8 +15,8 @@ from collections.abc import Callable, Sequence
 from standfast.base.exit_codes import EXIT_ERROR, EXIT_USAGE
 from standfast.base.report import Refused, error
 from standfast.cli.tool_runner import print_error_reports, run_tool_with_raw_arguments, say
-from standfast.lab.lab_network import Lab, is_possible, path_of_commands, wait_until
-from standfast.lab.namespaces import enter_user_namespace
+from standfast.lab.lab_network import Lab, path_of_commands, wait_until
+from standfast.lab.machine_rights import acquire_lab_rights
 from standfast.lab.play_cluster import FAULTS, FOLDER_VARIABLE, NODES_MAX, PlayCluster, PlayStack, describe, folder
 
 FAILOVER_IP_UP_TIMEOUT_S = 60.0
@@ -142,11 +143,12 @@ def _create_cluster_directory() -> None:
 def _run_practice_cluster(node_count: int) -> int:
     """Start the practice cluster, and run its prompt until the user quits."""
     place = folder()
-    enter_user_namespace([sys.executable, "-m", "standfast.tools.play", str(node_count), INSIDE_USER_NAMESPACE_ARGUMENT])
-    if not is_possible():
-        raise Refused(
-            error("play.tools", "unshare and setpriv are needed", "", "apt-get install util-linux"), exit_code=EXIT_USAGE
-        )
+    again = [sys.executable, "-m", "standfast.tools.play", str(node_count), INSIDE_USER_NAMESPACE_ARGUMENT]
+    if obstacle := acquire_lab_rights(again, "./run play"):
+        (place / "maker.pid").unlink()
+        with contextlib.suppress(OSError):  # A folder that the user has named may hold other files.
+            place.rmdir()
+        raise Refused(obstacle, exit_code=EXIT_USAGE)
 
     for sign in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(sign, lambda *_: sys.exit(0))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -15,6 +14,7 @@ import pytest
 from standfast.agents.ip.ip_effects import InterfaceAddress, NetworkState, RouteWithSourceAddress
 from standfast.agents.ip.lost_routes import WAIT_FOR_CONFIGURATION_US, LostRoutes, routes_to_restore
 from standfast.host.address_networks import ArpFrame, closed_port_warnings, network_type_reports, proxy_arp_reports
+from standfast.lab.lab_network import is_possible
 
 VIP = "172.16.0.100"
 HOST = NetworkState(addresses=(InterfaceAddress("eth0", "172.16.0.10", 24, "", None),))
@@ -151,7 +151,7 @@ print(host_interfaces._commands_to_open_port(5405, ["inbound"], is_v6=False)[:1]
 """
 
 
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="loading rules needs root and nft (package nftables)")
+@pytest.mark.skipif(not is_possible() or not shutil.which("nft"), reason="loading rules needs network namespaces and nft")
 @pytest.mark.parametrize("programs", [("ip", "nft"), ("ip",)])
 def test_firewalld_rules_are_read_whether_or_not_nft_is_installed(programs: tuple[str, ...], tmp_path: Path) -> None:
     """The rules are loaded in a separate network namespace."""

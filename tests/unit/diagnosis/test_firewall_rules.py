@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 
 import pytest
@@ -10,7 +11,9 @@ import pytest
 from standfast.diagnosis.firewall_rules import Firewall
 from standfast.lab.lab_network import is_possible
 
-pytestmark = pytest.mark.skipif(not is_possible(), reason="network namespaces need root")
+pytestmark = pytest.mark.skipif(
+    not is_possible() or not shutil.which("nft"), reason="loading rules needs network namespaces and nft"
+)
 
 USUAL = 'policy drop; ct state established,related accept; iifname "lo" accept; ip protocol icmp accept; udp dport 80 accept'
 

@@ -12,6 +12,7 @@ from lxml import etree
 from standfast.base.operations import AgentExited, RunAgent
 from standfast.fencing.device_actions import FencingJobRunner
 from standfast.fencing.fencing_effects import FencingJob, FencingJobFinished, FencingJobResult, RunFencingJob
+from standfast.lab.lab_network import is_possible
 from tests.unit.fencing.agent_table import Said, agents
 
 HERE = "helper"
@@ -79,6 +80,7 @@ def ask(agent: str) -> Said:
 
 
 @pytest.mark.thorough
+@pytest.mark.skipif(not is_possible(), reason="the agents run in network namespaces")
 def test_recorded_agent_metadata_matches_the_installed_agents() -> None:
     installed = {name: said for name, said in agents().items() if Path(f"/usr/sbin/{name}").exists()}
     if not installed:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import random
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from standfast.client.cib_file import CibFile
 from standfast.compat import alert_calls
 from standfast.compat.status_text import failure_prediction_line
 from standfast.controller.node_effects import FailureProofUpdated, ReplyToClient
+from standfast.host.process_priority import can_leave_idle_priority
 from standfast.runtime.manager import background_job, proof_process
 from standfast.runtime.manager.proof_process import (
     DAY_S,
@@ -160,7 +160,7 @@ def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analys
     assert [each.proof["text"] for each in asyncio.run(scenario()) if each.is_news] == [doubt["text"]]
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can take a process out of SCHED_IDLE (sched(7))")
+@pytest.mark.skipif(not can_leave_idle_priority(), reason="idle priority cannot be left here")
 def test_failure_analysis_starved_at_idle_cpu_priority_is_raised_to_normal_priority(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background_job, "RAISE_JOB_PRIORITY_AFTER_S", 0.5)
     script = f"chrt -i -p 0 $$; while chrt -p $$ | grep -q IDLE; do sleep 0.05; done; echo '{json.dumps(HARMFUL)}'"

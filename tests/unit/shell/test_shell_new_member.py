@@ -354,7 +354,7 @@ def test_background_start_waits_for_a_stopping_node_and_then_starts_a_new_one(
             time.sleep(0.01)
 
     program, pid_file = tmp_path / "standfast", tmp_path / "node.pid"
-    program.write_text(f"#!{sys.executable}\n{SLOWLY_STOPPING_NODE}")
+    program.write_text(f"#!/usr/bin/env -S '{sys.executable}'\n{SLOWLY_STOPPING_NODE}")
     program.chmod(0o755)
     monkeypatch.setattr(node_services, "RUN_DIR", str(tmp_path))
     monkeypatch.setattr(node_services, "is_engine_running", lambda: True)

@@ -1,4 +1,4 @@
-"""Tests that the demo's final summary fits the terminal."""
+"""Tests that the demo's final summary fits the terminal, and the demo on simulated hosts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from typing import cast
 import pytest
 from rich.console import Console
 
-from standfast.lab.demo_steps import Demonstration, DemoStep, OpenStackDemonstration
+from standfast.lab.demo_steps import Demonstration, DemoStep, Listener, OpenStackDemonstration
+from standfast.lab.simulated_demo import SimulatedDemonstration
 from standfast.tools.demo import summary_that_fits_terminal
 
 ONE, TWO = "test-node-1", "test-node-2"
@@ -65,3 +66,16 @@ def test_demo_summary_shows_a_failure_reason_even_on_a_small_terminal() -> None:
     with console.capture() as shown:
         console.print(summary_that_fits_terminal(demonstration, console))
     assert "got no answers within 60 s" in shown.get()
+
+
+def test_simulated_demo_plays_the_same_story_as_the_live_one() -> None:
+    live = _AnyMethod()
+    live._is_bare = True
+    demonstration = SimulatedDemonstration(Listener(), 0.0)
+
+    assert demonstration.play()
+
+    assert [step.title for step in demonstration.steps] == [title for title, _ in Demonstration._demo_steps(live)]
+    assert [step.holder for step in demonstration.steps] == [ONE, ONE, TWO, TWO, ONE, TWO, TWO, TWO, TWO]
+    interrupted = [step.title.split()[0] for step in demonstration.steps if step.outage_s]
+    assert interrupted == ["Pull", "Move", "Freeze", "Delete"]
