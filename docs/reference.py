@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from importlib import import_module
 from pathlib import Path
 
-from standfast.crm_language.option_names import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, Option
+from standfast.base.option_table import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, Option
 from standfast.shell.keyword_pages import KEYWORD_PAGES
 from standfast.shell.shell_session import LEVELS
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
-from standfast.scheduler.iso8601_dates import parse_date
+from standfast.base.iso8601_dates import parse_date
 from standfast.scheduler.simulate import Scenario, SimulationResult, simulate
 
 SUITE = Path(__file__).resolve().parents[3] / "shared" / "scheduler-suite"

@@ -17,8 +17,9 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
+from standfast.base.option_table import PROPERTIES_BY_DAEMON
+from standfast.base.renamed_options import names_of_option
 from standfast.compat.simulation_text import simulation_lines
-from standfast.scheduler.cluster_options import OPTIONS
 from standfast.scheduler.plan import compute_plan, invariant_violations, unpack
 from standfast.scheduler.simulate import Scenario, simulate
 from tests.repeats import repeats
@@ -50,8 +51,8 @@ META = (
 # These options have no case.
 # They need remote nodes, only describe the cluster stack, or are only passed on by the scheduler.
 ELSEWHERE = {
-    "dc-version", "cluster-infrastructure", "fence-remote-without-quorum", "cluster-delay", "batch-limit", "migration-limit",
-    "fencing-timeout",
+    "fence-remote-without-quorum", "cluster-delay", "batch-limit", "migration-limit", "fencing-timeout", "stonith-timeout",
+    "pe-error-series-max", "pe-input-series-max", "pe-warn-series-max", "remove-after-stop",
 }  # fmt: skip
 
 
@@ -99,7 +100,7 @@ def test_plan_satisfies_the_invariants_for_each_tested_option_value() -> None:
 def test_every_option_and_meta_attribute_is_covered_by_a_case() -> None:
     text = "".join(case.xml() for case in cases().values())
     words = {*text.split('"')}
-    unused = {name for name, (old, _, _) in OPTIONS.items() if not words & {name, *old}}
+    unused = {name for name in PROPERTIES_BY_DAEMON["schedulerd"] if words.isdisjoint(names_of_option(name))}
     assert unused == ELSEWHERE
     assert [name for name in META if name not in words and f" {name}=" not in text] == []
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from standfast.base.option_table import PROPERTIES, RESOURCE_META
 from standfast.config.known_keys import SECTIONS
-from standfast.crm_language.option_names import PROPERTIES, RESOURCE_META
 
 ROOT = Path(__file__).parents[2]
 SOURCE = ROOT / "src/standfast"

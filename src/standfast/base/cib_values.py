@@ -19,6 +19,33 @@ def is_false(text: str) -> bool:
     return text.lower() in FALSE_SPELLINGS
 
 
+INT_MAX = 2_147_483_647
+UINT_MAX = 4_294_967_295
+_INT64_DIGITS = 19  # Numbers with fewer digits always fit into a signed 64-bit integer.
+
+
+def parse_int(text: str | None) -> int | None:
+    """Parse the leading integer of `text` as C's strtoll does, clamped to 64 bits. Return None if there is none."""
+    if not text:
+        return None
+    if text.isdecimal() and len(text) < _INT64_DIGITS:
+        return int(text)
+    import re  # Imported here so that crm_resource starts faster.
+
+    match = re.match(r"\s*([+-]?\d+)", text)
+    if match is None:
+        return None
+    return max(-(2**63), min(2**63 - 1, int(match.group(1)[:24])))
+
+
+def parse_int_or_default(text: str | None, default: int) -> int:
+    """Parse the leading integer of `text`, or return `default` if there is none."""
+    value = parse_int(text)
+    return default if value is None else value
+
+
+INVALID_SCORE_MESSAGE = "Bad input value provided"
+"""Pacemaker's message about an invalid score."""
 INFINITY = 1_000_000
 """The numeric value of the score "INFINITY". Adding a finite score does not change it, and -INFINITY overrides everything."""
 
@@ -37,12 +64,8 @@ def parse_score(text: str | None, default: int = 0, health: dict[str, int] | Non
         return INFINITY
     if text.lower() in ("red", "yellow", "green"):
         return (health or {}).get(text.lower(), 0)
-    import re  # Imported here so that crm_resource starts faster.
-
-    match = re.match(r"\s*([+-]?\d+)", text)
-    if match is None:
-        return None
-    return max(-INFINITY, min(INFINITY, int(match.group(1)[:20])))
+    number = parse_int(text)
+    return None if number is None else max(-INFINITY, min(INFINITY, number))
 
 
 _XML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\n": "&#10;", "\t": "&#9;", "\r": "&#13;"})

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from itertools import accumulate
 from typing import Any
 
+from standfast.base.cib_values import UINT_MAX
+
 DURATION_DIGITS_MAX = 20
 _DURATION_PATTERN = re.compile(r"\s*(\d+)[\d.]*\s*(.*)", re.DOTALL | re.ASCII)
 _MS_CONVERSION_BY_UNIT_PREFIX = (("ms", 1, 1), ("us", 1, 1000), ("s", 1000, 1), ("m", 60_000, 1), ("h", 3_600_000, 1))
@@ -30,6 +32,18 @@ def parse_ms(text: str | None) -> int | None:
         (int(digits) * factor // divisor for start, factor, divisor in _MS_CONVERSION_BY_UNIT_PREFIX if unit.startswith(start)),
         None,
     )
+
+
+def interval_ms(text: str | None) -> int:
+    """Convert a time with units, or an ISO 8601 duration, to milliseconds. Return 0 if it is missing or invalid."""
+    if text is None:
+        return 0
+    if text.startswith("P"):
+        from standfast.base.iso8601_dates import Duration, parse_duration
+
+        return max(0, min(UINT_MAX, (parse_duration(text) or Duration()).approximate_s * 1000))
+    value = parse_ms(text)
+    return 0 if value is None or value < 0 else min(value, UINT_MAX)
 
 
 def format_duration(ms: float) -> str:

@@ -1,7 +1,6 @@
 """Reads a primitive's agent, parameters and meta attributes from the CIB, and computes the digest of its parameters.
 
-Settings from the primitive's template are included. Rules are not evaluated, because this module serves code
-outside the scheduler.
+Settings from the primitive's template are included.
 
 The digest shows whether a resource's definition has changed since an operation ran. The executor stores it in the history, and
 the scheduler recomputes it from the configuration. If the two differ, the resource is restarted. The format is that of
@@ -10,11 +9,13 @@ Pacemaker 2.1.5 (lib/common/digest.c), so that Pacemaker's tools can read the hi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from standfast.base.agent_names import FAILOVER_IP
-from standfast.base.cib_values import is_false, parse_score
+from standfast.base.cib_values import is_false
+from standfast.base.configuration_reader import ConfigurationReader, RuleContext, WallTime
+from standfast.base.nvpair_sets import collect_from_sets, collect_nvpairs, possible_values
 
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
@@ -30,23 +31,25 @@ def agent_of(primitive: Element) -> tuple[str, str, str]:
 
 
 def parameters_of(primitive: Element) -> dict[str, str]:
-    """Return the primitive's parameters (instance attributes).
+    """Return the primitive's parameters (instance attributes), including those inherited from its parents.
 
-    Rules are not evaluated. A value that depends on a rule is used only if the parameter has no unconditional value.
+    The result is for no particular node. A value that depends on a rule is used only if the parameter has no unconditional value.
     """
-    return merge_sets_without_evaluating_rules(_attribute_sets(primitive, "instance_attributes"))
+    found = possible_values(_attribute_sets(primitive, "instance_attributes"))
+    for parent in primitive.iterancestors(*PARENT_RESOURCE_TAGS):
+        found = possible_values(parent.iterchildren("instance_attributes")) | found
+    return found
 
 
-def meta_attributes_of(primitive: Element) -> dict[str, str]:
-    """Return the primitive's meta attributes, including those inherited from its parents and rsc_defaults.
-
-    Attribute sets that have a rule are ignored.
-    """
-    defaults = [found for above in primitive.iterancestors("configuration") for found in above.iterfind("rsc_defaults/*")]
-    containers = [list(above.iterchildren("meta_attributes")) for above in primitive.iterancestors(*PARENT_RESOURCE_TAGS)]
+def meta_attributes_of(primitive: Element, now: WallTime | None = None) -> dict[str, str]:
+    """Return the primitive's meta attributes at the time `now`, including those inherited from its parents and rsc_defaults."""
+    reader = ConfigurationReader(primitive, now)
+    subject = RuleContext(agent=agent_of(primitive))
     found: dict[str, str] = {}
-    for sets in (defaults, *reversed(containers), _attribute_sets(primitive, "meta_attributes")):
-        found |= merge_attribute_sets(sets_without_rules(sets))
+    collect_from_sets(reader, _attribute_sets(primitive, "meta_attributes"), subject, found)
+    defaults = (above.find("rsc_defaults") for above in primitive.iterancestors("configuration"))
+    for owner in (*primitive.iterancestors(*PARENT_RESOURCE_TAGS), *defaults):
+        collect_nvpairs(reader, owner, "meta_attributes", subject, found)
     return found
 
 
@@ -58,44 +61,6 @@ def uses_builtin_ipaddr2(primitive: Element) -> bool:
 def fencing_devices(root: Element) -> list[Element]:
     """Return the stonith primitives under a `cib` or `configuration` element."""
     return [primitive for primitive in root.iterfind(".//resources//primitive") if agent_of(primitive)[0] == "stonith"]
-
-
-def merge_attribute_sets(sets: Iterable[Element], first_id: str = "") -> dict[str, str]:
-    """Merge the name-value pairs of several attribute sets with the scheduler's precedence.
-
-    The set with the id `first_id` wins, then the set with the highest score. Among equal scores, the last set wins. The
-    scheduler's own implementation is `collect_nvpairs` in scheduler/rules.py.
-    """
-    ordered = list(sets)
-    if len(ordered) > 1:
-        ordered.reverse()
-        ordered.sort(key=lambda block: (block.get("id") != first_id, -(parse_score(block.get("score")) or 0)))
-
-    found: dict[str, str] = {}
-    for block in ordered:
-        for pair in block.iterchildren("nvpair"):
-            name, value = pair.get("name"), pair.get("value")
-            if name is None or value is None:
-                continue
-            if value.lower() == "#default":
-                found.pop(name, None)
-            else:
-                found.setdefault(name, value)
-    return found
-
-
-def merge_sets_without_evaluating_rules(sets: Sequence[Element]) -> dict[str, str]:
-    """Merge attribute sets without evaluating rules. A set with a rule only supplies values that no unconditional set has."""
-    return merge_attribute_sets(block for block in sets if _has_rule(block)) | merge_attribute_sets(sets_without_rules(sets))
-
-
-def sets_without_rules(sets: Iterable[Element]) -> list[Element]:
-    """Return the attribute sets that have no rule and therefore always apply."""
-    return [block for block in sets if not _has_rule(block)]
-
-
-def _has_rule(attribute_set: Element) -> bool:
-    return next(attribute_set.iterchildren("rule"), None) is not None
 
 
 def _attribute_sets(primitive: Element, kind: str) -> list[Element]:

@@ -18,13 +18,12 @@ from functools import lru_cache
 from lxml import etree
 from lxml.etree import _Element as Element
 
-from standfast.base.primitive_settings import merge_attribute_sets, sets_without_rules
+from standfast.base.configuration_reader import WallTime
+from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.cib.refusal import CibExitCode, refused
 
 _ELEMENT_BY_ID_XPATH = etree.XPath("/cib/configuration//*[@id=$id]", regexp=False)
-_SETS_WITH_NVPAIR_XPATH = etree.XPath("*[nvpair/@name=$name]", regexp=False)
-BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
-"""The id of the cluster option set that takes precedence regardless of scores (Pacemaker's unpack_nvpair_blocks)."""
+_SETS_WITH_NVPAIR_XPATH = etree.XPath("*[nvpair/@name=$name or @id-ref or nvpair/@id-ref]", regexp=False)
 
 
 def tag_name(element: Element) -> str:
@@ -57,18 +56,18 @@ def children_with_id(parents: Iterable[Element], path: str, element_id: str) -> 
     return [element for parent in parents for element in parent.iterfind(path) if element.get("id") == element_id]
 
 
-def nvpair_value(parent: Element, name: str) -> str | None:
-    """Return the value of `name` in the nvpair sets under `parent`, ignoring sets that depend on a rule."""
-    # Preselect the sets that contain `name` by XPath, which is much faster than merging all sets.
+def nvpair_value(parent: Element, name: str, now: WallTime | None = None) -> str | None:
+    """Return the value of `name` in the nvpair sets under `parent` at the time `now`."""
+    # Preselect the sets that may contain `name` by XPath, which is much faster than merging all sets.
     sets = _SETS_WITH_NVPAIR_XPATH(parent, name=name)
     assert isinstance(sets, list)
-    return merge_attribute_sets(sets_without_rules(sets), BOOTSTRAP_OPTIONS_SET_ID).get(name)
+    return merge_attribute_sets(sets, now).get(name)
 
 
-def option_value_in_section(root: Element, section: str, name: str) -> str | None:
+def option_value_in_section(root: Element, section: str, name: str, now: WallTime | None = None) -> str | None:
     """Return the value of an option in crm_config, rsc_defaults or op_defaults, or None if it is not set."""
     holder = root.find(f"configuration/{section}")
-    return None if holder is None else nvpair_value(holder, name)
+    return None if holder is None else nvpair_value(holder, name, now)
 
 
 def nodes(root: Element) -> dict[str, str]:

@@ -17,14 +17,14 @@ from typing import NamedTuple
 from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import SBD_AGENT, SBD_DISKS_PARAMETER, effective_fence_agent, translate_glue_plugin_parameters
-from standfast.base.durations import parse_ms
+from standfast.base.durations import interval_ms, parse_ms
 from standfast.base.primitive_settings import agent_of, fencing_devices, parameters_of
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, error, warning
 from standfast.cib.element_lookup import nvpair_value
 from standfast.config.service_defaults import SbdSettings
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
-from standfast.scheduler.cluster_options import interval_ms, option_value
+from standfast.scheduler.cluster_options import option_value
 
 STONITH_TIMEOUT_MIN_S = 20
 """The lowest stonith-timeout that the external/sbd agent accepts, however fast the disk is."""

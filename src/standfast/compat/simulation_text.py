@@ -13,13 +13,13 @@ from lxml import etree
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.iso8601_dates import parse_date
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.compat.status_text_parts import CRM_STATUS_DISPLAY_OPTIONS as FULL_VIEW
 from standfast.compat.status_text_parts import cluster_option, maintenance_notice
 from standfast.compat.status_text_resources import nodes_section, resources_section
 from standfast.scheduler.injected_events import EventsToInject as EventsToInject  # noqa: PLC0414 - for callers of SimulateOptions
 from standfast.scheduler.injected_events import SimulatedEventNote
-from standfast.scheduler.iso8601_dates import parse_date
 from standfast.scheduler.placement.score_changes import score_text
 from standfast.scheduler.plan_result import AllocationScore, Plan, UtilizationRecord
 from standfast.scheduler.simulate import Scenario, SimulationResult, simulate

@@ -11,7 +11,8 @@ from dataclasses import replace
 
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, ResourceStatus
 from standfast.base.dataclass import dataclass
-from standfast.scheduler.cluster_options import OPTIONS, node_name_sort_key
+from standfast.base.option_table import PROPERTIES
+from standfast.scheduler.cluster_options import node_name_sort_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +86,11 @@ def section(title: str, items: Sequence[str]) -> list[str]:
 
 
 def cluster_option(situation: ObservedClusterState, name: str) -> str:
-    """Return the effective value of a cluster option, by its name in cluster_options.py.
+    """Return the effective value of a cluster option, by its name in Pacemaker 3.
 
     A misspelt name raises KeyError, so that the status never shows a default instead of the configured value.
     """
-    default = OPTIONS[name][1]
+    default = PROPERTIES[name].default
     return dict(situation.options).get(name, default)
 
 

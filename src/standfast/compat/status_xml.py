@@ -12,6 +12,7 @@ from typing import Any
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
+from standfast.base.durations import interval_ms
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.compat.date_text import DateFormatter, ctime_text, iso_text
 from standfast.compat.exit_codes import exec_status_text, ocf_exit_code_text
@@ -51,7 +52,6 @@ from standfast.compat.status_text_resources import (
     primitives_on_node,
     resource_if_clone,
 )
-from standfast.scheduler.cluster_options import interval_ms
 
 _NO_QUORUM_POLICIES = ("freeze", "stop", "demote", "ignore", "suicide")
 

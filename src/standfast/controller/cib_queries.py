@@ -12,17 +12,17 @@ from lxml.etree import _Element as Element
 
 from standfast.base import cib_values
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
+from standfast.base.durations import interval_ms
 from standfast.base.ids import NodeId
-from standfast.base.primitive_settings import agent_of, merge_attribute_sets, meta_attributes_of
+from standfast.base.nvpair_sets import merge_attribute_sets
+from standfast.base.primitive_settings import agent_of, meta_attributes_of
 from standfast.cib import element_lookup
 from standfast.executor.load_throttling import parse_action_limit
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.openstack import wanted_addresses
-from standfast.scheduler import cluster_options
 from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
 
 _PERCENTAGE_PATTERN = re.compile(r"\s*(\d{1,6}(?:\.\d+)?)\s*%?\s*$")
-DEFAULT_RECHECK_INTERVAL = "15min"
 RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle", "template")
 
 
@@ -36,8 +36,7 @@ def cluster_option(root: Element, name: str, default: str) -> str:
 
 def recheck_interval_ms(root: Element) -> int:
     """Return cluster-recheck-interval, where 0 means never. An invalid value yields the default."""
-    text = cluster_option(root, "cluster-recheck-interval", DEFAULT_RECHECK_INTERVAL)
-    return cluster_options.interval_ms(cluster_options.canonical_option_value(text, "interval") or DEFAULT_RECHECK_INTERVAL)
+    return interval_ms(option_value(root, "cluster-recheck-interval"))
 
 
 def node_action_limit_and_load_threshold(root: Element) -> tuple[int, float]:

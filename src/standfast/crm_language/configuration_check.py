@@ -27,7 +27,7 @@ from standfast.base.agent_names import (
     is_cluster_glue_plugin,
 )
 from standfast.base.cib_values import is_true
-from standfast.base.durations import parse_ms
+from standfast.base.durations import interval_ms, parse_ms
 from standfast.base.fencing_configuration import FenceDevice
 from standfast.base.posix_regex import compile_posix_regex
 from standfast.base.primitive_settings import agent_of, fencing_devices, uses_builtin_ipaddr2
@@ -51,7 +51,7 @@ from standfast.crm_language.option_names import check_meta_attributes, check_ope
 from standfast.executor.agent_metadata import AgentMetadata, Parameter
 from standfast.fencing.fencing_delay import random_fencing_delay_ms
 from standfast.fencing.fencing_devices import can_fence
-from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, interval_ms, option_value
+from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, option_value
 
 Metadata = AgentMetadata
 AgentMetadataLookup = Callable[[str, str, str], AgentMetadata | None]

@@ -23,8 +23,8 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.iso8601_dates import Duration, format_time, parse_date, parse_duration
 from standfast.base.report import Refused, error
-from standfast.scheduler.iso8601_dates import Duration, format_time, parse_date, parse_duration
 
 PREFER, BAN = "cli-prefer-", "cli-ban-"
 _DATE_PATTERN = re.compile(r"\d{4}-\d{2}-\d{2}(?:[ T]\d{2}:\d{2}(?::\d{2})?(?:Z|[+-]\d{2}:?\d{2})?)?\Z", re.ASCII)

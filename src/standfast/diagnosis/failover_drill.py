@@ -22,12 +22,12 @@ from lxml.etree import _Element as Element
 from standfast.base.cluster_status import ObservedClusterState, ResourceStatus
 from standfast.base.durations import format_duration
 from standfast.base.exit_codes import EXIT_USAGE
+from standfast.base.iso8601_dates import format_time, parse_date
 from standfast.base.report import Refused, error
 from standfast.compat.status_text_resources import all_primitives, is_disabled, is_promotable
 from standfast.crm_language.move_constraints import PREFER, MoveOrBanRequest, move_and_ban_constraints
 from standfast.diagnosis.cluster_findings import PROMOTED_ROLE_NAMES, Finding, unavailable_services
 from standfast.history.history_observer import failover_ips_by_resource
-from standfast.scheduler.iso8601_dates import format_time, parse_date
 
 if TYPE_CHECKING:
     from standfast.diagnosis.explain.explain_resource import SchedulerInput

@@ -23,9 +23,10 @@ from typing import Any, NamedTuple
 from lxml import etree
 
 from standfast.base.agent_names import ADDRESS_AGENTS, FAILOVER_IP, HEALTH_CHECK_AGENT, REMOTE_CONNECTION_AGENT
+from standfast.base.cib_values import parse_int_or_default
 from standfast.base.dataclass import dataclass
-from standfast.base.durations import parse_ms
-from standfast.base.primitive_settings import merge_attribute_sets
+from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.nvpair_sets import merge_attribute_sets
 from standfast.diagnosis.cluster_findings import LISTED_NAMES_MAX, unavailable_services
 from standfast.diagnosis.evidence import TakeoverEvidence, TakeoverObstacle, no_readiness_results_text, takeover_obstacles_to_json
 from standfast.diagnosis.explain.english_grammar import english_list
@@ -41,7 +42,7 @@ from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, self_and_ancestors, walk_resources
-from standfast.scheduler.cluster_options import Role, interval_ms, option_value, parse_int_or_default
+from standfast.scheduler.cluster_options import Role, option_value
 from standfast.scheduler.plan_result import Plan
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state
 

@@ -20,14 +20,10 @@ from copy import deepcopy
 from lxml import etree
 from lxml.etree import _Element as Element
 
+from standfast.base.cib_values import parse_int_or_default
 from standfast.base.primitive_settings import fencing_devices
 from standfast.cib.element_lookup import node_state, option_value_in_section
-from standfast.scheduler.cluster_options import (
-    OUT_OF_CLUSTER_ATTRIBUTE,
-    QUORUM_POLICIES_THAT_KEEP_RESOURCES,
-    option_value,
-    parse_int_or_default,
-)
+from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE, QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
 from standfast.scheduler.plan import cluster_status_from_cib, schedule
 from standfast.scheduler.plan_result import ActionKind, Change
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import IntEnum
 
+from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.diagnosis import readiness_plan
 from standfast.diagnosis.readiness_report import (
     FILE_MISSING,
@@ -20,7 +21,6 @@ from standfast.diagnosis.readiness_report import (
     ResourceResult,
 )
 from standfast.scheduler.cluster_model import Resource
-from standfast.scheduler.iso8601_dates import datetime_from_epoch
 
 CERTIFICATE_EXPIRING_CODE = "readiness.certificate-expiring"
 CERTIFICATE_EXPIRED_CODE = "readiness.certificate"

@@ -595,6 +595,23 @@ class Cluster:
         """Return the node with this name, ignoring case."""
         return self.nodes_by_name.get((name or "").lower())
 
+    def find_element_by_id(self, element_id: str) -> etree._Element | None:
+        """Return the first element with this id, searching the configuration first and then the status section."""
+        found = self.ids.get(element_id)
+        if found is None or found.tag != "template":
+            # The scheduler normally skips a resource or constraint whose own XML is unchanged since the last run.
+            # That would miss a change in an element that it refers to by id, so never skip the referring object.
+            self.notes.mark_unskippable()
+        if found is not None:
+            return found
+        for section in self.root.iterchildren("status"):
+            found = next((element for element in section.iter() if element.get("id") == element_id), None)
+        return found
+
+    def record_attribute_read(self, name: str) -> None:
+        """Record that the plan depends on the node attribute `name`."""
+        self.notes.attributes_read.add(name)
+
     def resources_to_plan(self) -> list[Resource]:
         """Return the top-level resources that this scheduler run plans, without those that it skips as unchanged."""
         return [rsc for rsc in self.resources if rsc.settled is None]

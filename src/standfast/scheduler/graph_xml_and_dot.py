@@ -11,8 +11,9 @@ import re
 
 from lxml import etree
 
+from standfast.base.cib_values import parse_int_or_default
 from standfast.scheduler.cluster_model import Cluster, Op, op_key
-from standfast.scheduler.cluster_options import FEATURE_SET, parse_int_or_default
+from standfast.scheduler.cluster_options import FEATURE_SET
 from standfast.scheduler.flags_and_policies import GRAPHED, OPTIONAL, PSEUDO, Order
 from standfast.scheduler.plan_result import Action, ActionKind, Graph
 

@@ -16,11 +16,12 @@ from copy import deepcopy
 from lxml import etree
 
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
+from standfast.base.cib_values import parse_int
 from standfast.base.dataclass import dataclass
 from standfast.base.primitive_settings import agent_of
 from standfast.base.unknown_names import no_such_node
 from standfast.scheduler.cluster_model import Cluster, op_key, walk_resources
-from standfast.scheduler.cluster_options import FEATURE_SET, parse_int
+from standfast.scheduler.cluster_options import FEATURE_SET
 
 PLACEHOLDER_UUID = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
 CRM_DEBUG_ORIGIN_VALUE = "crm_simulate"

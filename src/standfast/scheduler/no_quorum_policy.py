@@ -4,15 +4,11 @@ from __future__ import annotations
 
 from lxml import etree
 
+from standfast.base.cib_values import parse_int
 from standfast.base.report import error, notice
 from standfast.scheduler.actions.current_locations import is_active
 from standfast.scheduler.cluster_model import Cluster, Op, Resource
-from standfast.scheduler.cluster_options import (
-    OUT_OF_CLUSTER_ATTRIBUTE,
-    Role,
-    is_true,
-    parse_int,
-)
+from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE, Role, is_true
 from standfast.scheduler.flags_and_policies import (
     RUNNABLE,
     QuorumPolicy,

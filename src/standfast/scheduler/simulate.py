@@ -13,13 +13,13 @@ from dataclasses import field
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int, parse_int_or_default
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.dataclass import dataclass
+from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.base.primitive_settings import parameters_digest
 from standfast.scheduler.actions.parameter_digests import attributes_covered_by_digest
 from standfast.scheduler.cluster_model import Cluster, op_key, walk_resources
-from standfast.scheduler.cluster_options import parse_int, parse_int_or_default
 from standfast.scheduler.injected_events import (
     EventsToInject,
     OperationResult,
@@ -31,7 +31,6 @@ from standfast.scheduler.injected_events import (
     node_state,
     record_operation_result,
 )
-from standfast.scheduler.iso8601_dates import datetime_from_epoch
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Action, ActionKind, Graph, Plan
 from standfast.scheduler.status_and_transition_summary import observed_cluster_state

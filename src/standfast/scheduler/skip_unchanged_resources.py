@@ -29,6 +29,7 @@ from dataclasses import fields
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
 from standfast.scheduler.cluster_model import (
     Cluster,
     Node,
@@ -39,7 +40,6 @@ from standfast.scheduler.cluster_model import (
     primitives,
     walk_resources,
 )
-from standfast.scheduler.cluster_options import interval_ms
 from standfast.scheduler.flags_and_policies import GRAPHED, OPTIONAL, SkippedResourceEffects
 from standfast.scheduler.placement.utilization import uses_utilization
 from standfast.scheduler.plan_result import Plan

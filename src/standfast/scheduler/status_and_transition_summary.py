@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from standfast.base.cib_values import parse_int
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.secret_values import masked_node_attribute
@@ -15,7 +16,7 @@ from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.actions.current_locations import current_node, is_active
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import BundleData, Cluster, LocationScores, Node, Op, Resource, Variant, primitives
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int
+from standfast.scheduler.cluster_options import ROLE_TEXT, Role
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE
 from standfast.scheduler.node_health import node_health_colour
 from standfast.scheduler.plan_result import Change

@@ -10,6 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from standfast.base.agent_names import FAILOVER_IP
+from standfast.base.cib_values import parse_int_or_default
+from standfast.base.durations import interval_ms
 from standfast.base.report import warning
 from standfast.scheduler.actions.action_table import get_or_create_pseudo_action
 from standfast.scheduler.actions.clone_notifications import create_notifications
@@ -17,7 +19,7 @@ from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.actions.parameter_digests import bundle_connection_host, crm_meta_variable_name
 from standfast.scheduler.cluster_model import Cluster, Node, Op, OrderingEdge, Resource, Variant, op_key, self_and_ancestors
-from standfast.scheduler.cluster_options import FEATURE_SET, Role, interval_ms, parse_int_or_default
+from standfast.scheduler.cluster_options import FEATURE_SET, Role
 from standfast.scheduler.flags_and_policies import (
     ALWAYS_IN_GRAPH,
     DEDUPLICATED,

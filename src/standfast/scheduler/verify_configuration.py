@@ -15,13 +15,14 @@ from typing import Final, NamedTuple
 
 from lxml import etree
 
+from standfast.base.cib_values import parse_int
 from standfast.base.fencing_configuration import FENCING_LEVEL_INDEX_MAX
 from standfast.base.report import Report, Severity, error, warning
+from standfast.base.rules import compare_versions
 from standfast.cib.schema_upgrade import upgraded_cib_copy
 from standfast.cib.schema_validation import NO_SCHEMA, schema_violation_reports
-from standfast.scheduler.cluster_options import FEATURE_SET, parse_int
+from standfast.scheduler.cluster_options import FEATURE_SET
 from standfast.scheduler.plan import configuration_errors_and_warnings, schedule
-from standfast.scheduler.rules import compare_versions
 
 STATE_CODES: Final = frozenset(
     {

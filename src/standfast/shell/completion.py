@@ -7,11 +7,11 @@ import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from standfast.base.option_table import OPERATION_ATTRIBUTES, RESOURCE_META, Option
 from standfast.base.report import Refused
 from standfast.cli.command_help import options_in_help
 from standfast.client.shadow_cibs import names
 from standfast.crm_language.configuration import Configuration
-from standfast.crm_language.option_names import OPERATION_ATTRIBUTES, RESOURCE_META, Option
 from standfast.crm_language.statement_parser import canonical_keyword
 from standfast.shell.agent_lookup import agent_parameters, format_parameter_help_line
 from standfast.shell.command_table import Level

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from standfast.crm_language.option_names import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, Option
+from standfast.base.option_table import OPERATION_ATTRIBUTES, PROPERTIES, RESOURCE_META, Option
 from standfast.crm_language.statement_parser import canonical_keyword
 
 

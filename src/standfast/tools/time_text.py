@@ -12,7 +12,7 @@ def parse_time_option_s(text: str, default: float) -> float:
         return default
     if text.isdecimal():
         return float(text) or default
-    from standfast.scheduler.cluster_options import interval_ms
+    from standfast.base.durations import interval_ms
 
     value = interval_ms(text)
     if not value and not _is_zero_duration(text):
@@ -25,7 +25,7 @@ def parse_time_option_s(text: str, default: float) -> float:
 def _is_zero_duration(text: str) -> bool:
     """Return True if `text` is a valid duration of zero, such as `0s` or `PT0S`."""
     from standfast.base.durations import parse_ms
-    from standfast.scheduler.iso8601_dates import parse_duration
+    from standfast.base.iso8601_dates import parse_duration
 
     duration = parse_duration(text)
     if duration is None:

@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from standfast.base.dataclass import dataclass
-from standfast.base.primitive_settings import PARENT_RESOURCE_TAGS, merge_attribute_sets, sets_without_rules
+from standfast.base.nvpair_sets import possible_values
+from standfast.base.primitive_settings import PARENT_RESOURCE_TAGS
 from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER, SECRET_MASK, masked_value
 from standfast.cib.element_lookup import find_by_id
 
@@ -45,12 +46,12 @@ def _parameters_of(root: Element, primitive: Element) -> Iterator[ParameterView]
     for owner in owners:
         origin = "" if owner is primitive else f"from {owner.get('id')}"
         sets = [_with_references_resolved(root, each) for each in owner.iterchildren("instance_attributes")]
-        unconditional = merge_attribute_sets(sets_without_rules(sets))
+        unconditional = possible_values(each for each in sets if each.find("rule") is None)
         values = [(name, value, "") for name, value in unconditional.items()]
         for each in sets:
             if (rule := each.find("rule")) is not None:
                 condition = f"if the rule {rule.get('id') or rule.get('id-ref')} applies"
-                values += [(name, value, condition) for name, value in merge_attribute_sets([each]).items()]
+                values += [(name, value, condition) for name, value in possible_values([each]).items()]
         yield from (
             _masked_parameter_view(name, value, origin, condition) for name, value, condition in values if name not in overridden
         )
@@ -68,6 +69,8 @@ def _with_references_resolved(root: Element, attribute_set: Element) -> Element:
         # So decide whether to mask the value by the name of the referenced nvpair.
         if target is not child and "value" in attributes:
             attributes["value"] = masked_value(target.get("name", ""), target.get("value", ""))
+        if child.tag == "nvpair":
+            attributes.pop("id-ref", None)
         resolved.append(source.makeelement(str(child.tag), attributes))
     return resolved
 

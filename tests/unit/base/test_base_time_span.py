@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from standfast.base.durations import parse_ms
+from standfast.base.durations import interval_ms, parse_ms
 from standfast.fencing.fencing_devices import parse_duration_ms
-from standfast.scheduler.cluster_options import interval_ms
 
 READ = {
     "20": 20_000, "10S": 10_000, "10 s": 10_000, " 10": 10_000, "10sec": 10_000, "10seconds": 10_000, "1.5s": 1_000,

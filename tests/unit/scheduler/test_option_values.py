@@ -13,11 +13,9 @@ from hypothesis import strategies as st
 from lxml import etree
 
 from standfast.cib.element_lookup import option_value_in_section
-from standfast.compat.setting_tables import CLUSTER_OPTIONS
 from standfast.controller.cib_queries import may_keep_resources_without_quorum
-from standfast.crm_language.option_names import PROPERTIES
 from standfast.scheduler.cluster_model import Cluster
-from standfast.scheduler.cluster_options import CHOICES_BY_OPTION_TYPE, OPTIONS, canonical_option_value, interval_ms, option_value
+from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 
@@ -56,7 +54,7 @@ def test_option_value_function_returns_the_same_values_as_the_scheduler_reads(se
     assert {name: option_value_in_section(root, "crm_config", name) for name in NAMES} == {
         name: cluster.raw_options.get(name) for name in NAMES
     }
-    assert {name: option_value(root, name) for name in OPTIONS} == cluster.options
+    assert {name: option_value(root, name) for name in cluster.options} == cluster.options
     assert may_keep_resources_without_quorum(root) == (cluster.policy in (QuorumPolicy.IGNORE, QuorumPolicy.FREEZE))
 
 
@@ -65,14 +63,3 @@ def test_option_value_function_accepts_a_cib_or_a_configuration_element(tag: str
     root = cib_with([(None, [("stonith-enabled", "Off")])])
     found = root if tag == "cib" else root[0]
     assert option_value(found, "fencing-enabled") == "false"
-
-
-def test_cluster_option_tables_of_shell_metadata_and_scheduler_are_consistent() -> None:
-    """Compare the option tables of `crm`, of the metadata for Pacemaker's shells, and of the scheduler."""
-    told = {setting.name: setting for setting in CLUSTER_OPTIONS if setting.level != "generated"}
-    for name, (old_names, default, kind) in OPTIONS.items():
-        for each in {name, *old_names} & told.keys() & PROPERTIES.keys():
-            defaults = {canonical_option_value(text, kind) for text in (default, PROPERTIES[each].default, told[each].default)}
-            assert len(defaults) == 1 or {interval_ms(text or "") for text in defaults} == {interval_ms(default)}, each
-            assert set(PROPERTIES[each].choices or ()) <= {"true", "false", *CHOICES_BY_OPTION_TYPE.get(kind, ())}, each
-    assert told.keys() <= PROPERTIES.keys()

@@ -6,10 +6,11 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from standfast.base.durations import parse_ms
-from standfast.scheduler.cluster_options import interval_ms, ms_to_s, node_name_sort_key, parse_bool, parse_int
-from standfast.scheduler.iso8601_dates import add_calendar_duration, date_spec_fields, parse_date
-from standfast.scheduler.rules import compare, compare_versions
+from standfast.base.cib_values import parse_int
+from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.iso8601_dates import add_calendar_duration, date_spec_fields, parse_date
+from standfast.base.rules import compare, compare_versions
+from standfast.scheduler.cluster_options import ms_to_s, node_name_sort_key, parse_bool
 
 
 @pytest.mark.parametrize(

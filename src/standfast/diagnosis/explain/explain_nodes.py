@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int_or_default
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.quoting import quoted
 from standfast.diagnosis.explain import suggested_changes
@@ -27,7 +27,7 @@ from standfast.diagnosis.explain.explanation import (
 )
 from standfast.scheduler.actions.current_locations import assigned_node, resource_nodes
 from standfast.scheduler.cluster_model import Colocation, Node, Resource, primitives, self_and_ancestors
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role, parse_int_or_default
+from standfast.scheduler.cluster_options import ROLE_TEXT, Role
 from standfast.scheduler.placement.choose_node import is_failback_to_node_delayed
 from standfast.scheduler.placement.colocation_scores import colocations_as_dependent
 from standfast.scheduler.placement.promotion import promotion_score

@@ -15,6 +15,7 @@ from lxml import etree
 
 from standfast.base import node_attributes
 from standfast.base.dataclass import dataclass
+from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.base.quoting import quoted
 from standfast.base.unknown_names import no_such_resource
 from standfast.diagnosis.explain import suggested_changes
@@ -37,7 +38,6 @@ from standfast.scheduler.actions.action_table import find_actions
 from standfast.scheduler.cluster_model import Cluster, Op, Resource, Variant, primitives, self_and_ancestors, walk_resources
 from standfast.scheduler.cluster_options import Role, is_true
 from standfast.scheduler.flags_and_policies import OPTIONAL, RUNNABLE, MultipleActivePolicy, Order, QuorumPolicy
-from standfast.scheduler.iso8601_dates import datetime_from_epoch
 from standfast.scheduler.no_quorum_policy import NO_QUORUM_REASON, QUORUM_FREEZE_REASON
 from standfast.scheduler.plan import compute_plan, unpack
 from standfast.scheduler.plan_result import Change

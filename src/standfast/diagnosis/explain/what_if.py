@@ -13,6 +13,7 @@ from dataclasses import replace
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
 from standfast.base.unknown_names import no_such_node, no_such_resource
@@ -26,7 +27,7 @@ from standfast.diagnosis.explain.explain_resource import (
 )
 from standfast.scheduler import injected_events
 from standfast.scheduler.cluster_model import Cluster, Resource, op_key, walk_resources
-from standfast.scheduler.cluster_options import ROLE_TEXT, Role, interval_ms
+from standfast.scheduler.cluster_options import ROLE_TEXT, Role
 from standfast.scheduler.plan import compute_plan
 from standfast.scheduler.plan_result import Change, Plan
 from standfast.scheduler.simulate import simulate_graph_execution

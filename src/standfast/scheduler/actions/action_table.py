@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from lxml import etree
 
+from standfast.base.durations import interval_ms
 from standfast.base.report import notice, warning
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, op_params
 from standfast.scheduler.actions.parameter_digests import compare_unfencing_digests
 from standfast.scheduler.actions.priority_fencing_delay import _priority_fencing_delay_s
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Ordering, OrderingEdge, Resource, op_key, primitives
-from standfast.scheduler.cluster_options import interval_ms
 from standfast.scheduler.flags_and_policies import (
     ON_DC,
     OPTIONAL,

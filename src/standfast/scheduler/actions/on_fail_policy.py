@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from lxml import etree
 
+from standfast.base.durations import interval_ms
 from standfast.base.report import error
 from standfast.scheduler.cluster_model import Cluster, Resource
-from standfast.scheduler.cluster_options import (
-    Role,
-    interval_ms,
-    parse_bool,
-    parse_role,
-)
+from standfast.scheduler.cluster_options import Role, parse_bool, parse_role
 from standfast.scheduler.flags_and_policies import OnFail
 
 

@@ -4,18 +4,15 @@ from __future__ import annotations
 
 from lxml import etree
 
-from standfast.base.durations import parse_ms
+from standfast.base.cib_values import INT_MAX
+from standfast.base.configuration_reader import RuleContext
+from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.iso8601_dates import parse_date
+from standfast.base.nvpair_sets import collect_nvpairs
 from standfast.base.report import error
 from standfast.scheduler.actions.on_fail_policy import _replace_disallowed_on_fail
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, self_and_ancestors
-from standfast.scheduler.cluster_options import (
-    DEFAULT_OPERATION_TIMEOUT_MS,
-    INT_MAX,
-    interval_ms,
-    parse_bool,
-)
-from standfast.scheduler.iso8601_dates import parse_date
-from standfast.scheduler.rules import RuleContext, collect_nvpairs
+from standfast.scheduler.cluster_options import DEFAULT_OPERATION_TIMEOUT_MS, parse_bool
 
 
 def find_op_config(rsc: Resource, task: str, interval: int, include_disabled: bool) -> etree._Element | None:

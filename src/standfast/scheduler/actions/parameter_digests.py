@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
+from standfast.base.rules import compare_versions
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, op_params, rsc_params
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, op_key
@@ -17,7 +18,6 @@ from standfast.scheduler.cluster_options import (
     FEATURE_SET,
 )
 from standfast.scheduler.flags_and_policies import DigestComparison
-from standfast.scheduler.rules import compare_versions
 from standfast.scheduler.unpack.history_entries import HistoryEntry
 
 _FENCER_PARAMS = ("host_argument", "host_map", "host_list", "host_check", "delay_max", "delay_base", "action_limit")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from standfast.base.durations import interval_ms
 from standfast.scheduler.cluster_model import Cluster, Node
-from standfast.scheduler.cluster_options import interval_ms, ms_to_s
+from standfast.scheduler.cluster_options import ms_to_s
 
 
 def _priority_fencing_delay_s(cluster: Cluster, node: Node) -> int:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from lxml import etree
 
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
 from standfast.base.report import error
 from standfast.scheduler.actions.action_table import (
     add_ordering,
@@ -18,7 +19,7 @@ from standfast.scheduler.actions.action_table import (
 )
 from standfast.scheduler.actions.operation_settings import find_op_config
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource, op_key
-from standfast.scheduler.cluster_options import Role, interval_ms, parse_role
+from standfast.scheduler.cluster_options import Role, parse_role
 from standfast.scheduler.flags_and_policies import OPTIONAL, RESCHEDULE, RUNNABLE, Order
 
 NON_RECURRING_TASKS = ("stop", "start", "demote", "promote", "reload-agent", "migrate_to", "migrate_from")

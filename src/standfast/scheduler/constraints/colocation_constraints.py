@@ -5,6 +5,7 @@ from __future__ import annotations
 from lxml import etree
 
 from standfast.base.cib_values import INFINITY, parse_score
+from standfast.base.configuration_reader import resolve_id_ref
 from standfast.base.report import warning
 from standfast.scheduler.actions.action_table import order_tasks
 from standfast.scheduler.cluster_model import Cluster, Colocation, Resource
@@ -21,7 +22,6 @@ from standfast.scheduler.constraints.resource_references import (
 )
 from standfast.scheduler.flags_and_policies import Order
 from standfast.scheduler.placement.colocation_scores import insert_colocation_by_priority
-from standfast.scheduler.rules import resolve_id_ref
 
 
 def new_colocation(

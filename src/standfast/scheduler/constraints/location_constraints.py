@@ -6,11 +6,13 @@ import re
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_score
+from standfast.base.cib_values import INVALID_SCORE_MESSAGE, parse_score
+from standfast.base.configuration_reader import RuleContext, resolve_id_ref
 from standfast.base.posix_regex import compile_posix_regex
+from standfast.base.rules import expand_submatches, rule_passes
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, LocationScores, Node, Resource
-from standfast.scheduler.cluster_options import INVALID_SCORE_MESSAGE, Role
+from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.constraints.resource_references import (
     _iter_set_members,
     expand_tags,
@@ -22,7 +24,6 @@ from standfast.scheduler.constraints.resource_references import (
 )
 from standfast.scheduler.flags_and_policies import ProbeMode
 from standfast.scheduler.placement.colocation_scores import node_attribute
-from standfast.scheduler.rules import RuleContext, expand_submatches, resolve_id_ref, rule_passes
 
 _DISCOVERY_MODES = {"always": ProbeMode.ALWAYS, "never": ProbeMode.NEVER, "exclusive": ProbeMode.EXCLUSIVE}
 

@@ -6,11 +6,12 @@ from enum import Enum, auto
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_score
+from standfast.base.cib_values import parse_int_or_default, parse_score
+from standfast.base.configuration_reader import resolve_id_ref
 from standfast.base.report import warning
 from standfast.scheduler.actions.action_table import add_ordering, get_or_create_pseudo_action, order_tasks
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant
-from standfast.scheduler.cluster_options import is_true, parse_bool, parse_int_or_default
+from standfast.scheduler.cluster_options import is_true, parse_bool
 from standfast.scheduler.constraints.resource_references import (
     expand_tags,
     find_constraint_resource,
@@ -21,7 +22,6 @@ from standfast.scheduler.constraints.resource_references import (
     resource_set_members,
 )
 from standfast.scheduler.flags_and_policies import Order
-from standfast.scheduler.rules import resolve_id_ref
 
 INVERSE_TASKS = {"start": "stop", "promote": "demote", "promoted": "demoted", "running": "stopped"}
 INVERSE_TASKS |= {down: up for up, down in INVERSE_TASKS.items()}

@@ -7,10 +7,10 @@ from copy import deepcopy
 
 from lxml import etree
 
+from standfast.base.configuration_reader import resolve_id_ref
 from standfast.base.report import error, warning
 from standfast.scheduler.cluster_model import Cluster, Resource, walk_resources
 from standfast.scheduler.cluster_options import Role, parse_role
-from standfast.scheduler.rules import resolve_id_ref
 
 
 def resource_by_id(cluster: Cluster, rsc_id: str) -> Resource | None:

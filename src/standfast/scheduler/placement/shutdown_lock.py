@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int
 from standfast.scheduler.actions.action_table import get_or_create_action
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant
-from standfast.scheduler.cluster_options import ms_to_s, parse_int
+from standfast.scheduler.cluster_options import ms_to_s
 from standfast.scheduler.placement.score_changes import add_location_score
 
 

@@ -5,11 +5,11 @@ With a placement-strategy other than default, a node needs enough capacity for a
 
 from __future__ import annotations
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, INT_MAX, parse_int_or_default
 from standfast.scheduler.actions.action_table import add_ordering, get_or_create_pseudo_action
 from standfast.scheduler.actions.current_locations import current_node
 from standfast.scheduler.cluster_model import AllowedNode, Cluster, ColocationScoreTraversal, Node, Op, Resource, Variant
-from standfast.scheduler.cluster_options import INT_MAX, node_name_sort_key, parse_int_or_default
+from standfast.scheduler.cluster_options import node_name_sort_key
 from standfast.scheduler.flags_and_policies import OPTIONAL, Order
 from standfast.scheduler.placement.colocation_scores import (
     ColocationEffect,

@@ -10,13 +10,14 @@ import re
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_score
+from standfast.base.cib_values import parse_int, parse_score
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
 from standfast.base.report import notice, warning
 from standfast.scheduler.actions.action_table import get_or_create_action, get_or_create_fencing_action, order_actions
 from standfast.scheduler.actions.parameter_digests import compare_history_digest_with_config, needs_container_host_address
 from standfast.scheduler.cluster_model import Cluster, Node, Op, Resource
-from standfast.scheduler.cluster_options import interval_ms, ms_to_s, parse_int
+from standfast.scheduler.cluster_options import ms_to_s
 from standfast.scheduler.flags_and_policies import Order
 from standfast.scheduler.placement.score_changes import add_scores
 from standfast.scheduler.unpack import history_entries as e

@@ -10,10 +10,10 @@ from typing import TypeVar
 from lxml import etree
 
 from standfast.base import exit_reasons
+from standfast.base.cib_values import UINT_MAX, parse_int, parse_int_or_default
 from standfast.base.dataclass import dataclass
 from standfast.base.releases import CRM_DEBUG_ORIGIN
 from standfast.cib.cib_document import compact_xml
-from standfast.scheduler.cluster_options import UINT_MAX, parse_int, parse_int_or_default
 
 T = TypeVar("T")
 

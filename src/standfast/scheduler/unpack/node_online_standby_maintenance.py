@@ -7,12 +7,12 @@ from collections.abc import Mapping
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int, parse_int_or_default
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.cluster_model import Cluster, Node
-from standfast.scheduler.cluster_options import is_true, ms_to_s, parse_bool, parse_int, parse_int_or_default
+from standfast.scheduler.cluster_options import is_true, ms_to_s, parse_bool
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.unpack.unpack_nodes import (
     read_node_attributes,

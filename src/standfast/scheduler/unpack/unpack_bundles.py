@@ -14,11 +14,11 @@ from typing import Any
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int_or_default
 from standfast.base.dataclass import dataclass
 from standfast.base.report import error
 from standfast.scheduler.cluster_model import AllowedNode, BundleData, Cluster, Replica, Resource, walk_resources
-from standfast.scheduler.cluster_options import parse_bool, parse_int_or_default
+from standfast.scheduler.cluster_options import parse_bool
 from standfast.scheduler.flags_and_policies import ProbeMode
 from standfast.scheduler.placement.score_changes import ban, overwrite_score
 from standfast.scheduler.unpack.unpack_nodes import add_node, add_nvpair_set, add_op_element, remote_connection_primitive_xml

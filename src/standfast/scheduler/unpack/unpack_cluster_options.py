@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from lxml import etree
 
+from standfast.base.configuration_reader import RuleContext
+from standfast.base.durations import interval_ms
+from standfast.base.nvpair_sets import collect_nvpairs
+from standfast.base.option_table import PROPERTIES
+from standfast.base.renamed_options import NEW_OPTION_NAME_BY_OLD
 from standfast.base.report import error, warning
 from standfast.scheduler.cluster_model import Cluster
-from standfast.scheduler.cluster_options import (
-    NON_SCHEDULING_OPTIONS_BY_TYPE,
-    OPTIONS,
-    canonical_option_value,
-    interval_ms,
-    is_true,
-)
+from standfast.scheduler.cluster_options import is_true
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.no_quorum_policy import _set_quorum_policy_from_option
 from standfast.scheduler.node_health import _set_health_colour_scores
-from standfast.scheduler.rules import RuleContext, collect_nvpairs
+
+_DEFAULTS = {name: option.default for name, option in PROPERTIES.items() if name not in NEW_OPTION_NAME_BY_OLD}
 
 DEPRECATED_OPTION_HINTS = {
     "enable-startup-probes": " Use a location constraint with resource-discovery=never instead to disable probes where desired.",
@@ -36,18 +36,14 @@ def unpack_options_and_defaults(cluster: Cluster) -> None:
         cluster.rsc_defaults = list(configuration.iterchildren("rsc_defaults"))[:1]
         cluster.op_defaults = list(configuration.iterchildren("op_defaults"))[:1]
         options = configuration.find("crm_config")
-        collect_nvpairs(
-            cluster, options, "cluster_property_set", RuleContext(), cluster.raw_options, first_id="cib-bootstrap-options"
+        collect_nvpairs(cluster, options, "cluster_property_set", RuleContext(), cluster.raw_options)
+
+    cluster.options.update(_DEFAULTS)
+    for name in [name for name in PROPERTIES if name in cluster.raw_options]:
+        new_name = NEW_OPTION_NAME_BY_OLD.get(name, name)
+        cluster.options[new_name] = _validated_option(
+            cluster, new_name, cluster.raw_options.get(new_name, cluster.raw_options[name])
         )
-
-    for name, (old_names, default, kind) in OPTIONS.items():
-        value = next((cluster.raw_options[n] for n in (name, *old_names) if n in cluster.raw_options), None)
-        cluster.options[name] = _validated_option(cluster, name, value, default, kind)
-
-    for kind, names in NON_SCHEDULING_OPTIONS_BY_TYPE.items():
-        for name in names:
-            if name in cluster.raw_options:
-                _validated_option(cluster, name, cluster.raw_options[name], "", kind)
 
     cluster.unfencing = configuration is not None and _uses_unfencing(configuration)
     _set_option_flags(cluster)
@@ -71,10 +67,9 @@ def _uses_unfencing(configuration: etree._Element) -> bool:
     return any(pair.get("name") in ("provides", "requires") and pair.get("value") == "unfencing" for pair in pairs)
 
 
-def _validated_option(cluster: Cluster, name: str, value: str | None, default: str, kind: str) -> str:
-    if value is None:
-        return default
-    valid = canonical_option_value(value, kind)
+def _validated_option(cluster: Cluster, name: str, value: str) -> str:
+    default = PROPERTIES[name].default
+    valid = PROPERTIES[name].canonical(value)
     if valid is not None:
         return valid
     what = f"Using default value for cluster option '{name}' because '{value}' is invalid"

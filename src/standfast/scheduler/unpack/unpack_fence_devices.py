@@ -7,13 +7,15 @@ daemons/fenced/fenced_scheduler.c, register_if_fencing_device).
 
 from __future__ import annotations
 
+from standfast.base.cib_values import parse_int_or_default
+from standfast.base.durations import interval_ms
 from standfast.base.fencing_configuration import FENCING_LEVEL_INDEX_MAX, FenceDevice, FenceLevel, FencingConfiguration
 from standfast.scheduler.actions.action_table import (
     is_unfencing_device,
 )
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, primitives, self_and_ancestors
-from standfast.scheduler.cluster_options import Role, interval_ms, parse_int_or_default
+from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.placement.score_changes import add_scores
 
 FENCING_LEVELS_MAX = 1024

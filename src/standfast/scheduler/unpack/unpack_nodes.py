@@ -9,19 +9,13 @@ from __future__ import annotations
 
 from lxml import etree
 
-from standfast.base.cib_values import parse_score
+from standfast.base.cib_values import INVALID_SCORE_MESSAGE, parse_int_or_default, parse_score
+from standfast.base.configuration_reader import RuleContext
+from standfast.base.nvpair_sets import collect_nvpairs
 from standfast.base.report import error, warning
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives
-from standfast.scheduler.cluster_options import (
-    INVALID_SCORE_MESSAGE,
-    Role,
-    is_true,
-    node_name_sort_key,
-    parse_bool,
-    parse_int_or_default,
-)
+from standfast.scheduler.cluster_options import Role, is_true, node_name_sort_key, parse_bool
 from standfast.scheduler.constraints.resource_references import resource_by_id
-from standfast.scheduler.rules import RuleContext, collect_nvpairs
 
 
 def unpack_nodes(cluster: Cluster) -> None:

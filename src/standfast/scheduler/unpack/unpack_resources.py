@@ -7,22 +7,16 @@ from operator import attrgetter
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY, parse_score
+from standfast.base.cib_values import INFINITY, INVALID_SCORE_MESSAGE, parse_int_or_default, parse_score
+from standfast.base.configuration_reader import RuleContext, resolve_id_ref
+from standfast.base.durations import interval_ms
+from standfast.base.nvpair_sets import collect_nvpairs
 from standfast.base.report import error, warning
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import Cluster, Resource, Variant, self_and_ancestors, walk_resources
-from standfast.scheduler.cluster_options import (
-    INVALID_SCORE_MESSAGE,
-    Role,
-    interval_ms,
-    is_true,
-    parse_bool,
-    parse_int_or_default,
-    parse_role,
-)
+from standfast.scheduler.cluster_options import Role, is_true, parse_bool, parse_role
 from standfast.scheduler.flags_and_policies import CloneData, MultipleActivePolicy, QuorumPolicy
 from standfast.scheduler.placement.score_changes import add_location_score, allow_on_all_nodes
-from standfast.scheduler.rules import RuleContext, collect_nvpairs, find_element_by_id, resolve_id_ref
 from standfast.scheduler.unpack.unpack_bundles import unpack_bundle
 from standfast.scheduler.unpack.unpack_nodes import (
     is_remote_connection,
@@ -272,7 +266,7 @@ def _expand_template(cluster: Cluster, element: etree._Element) -> etree._Elemen
     if reference is None:
         return element
 
-    template = find_element_by_id(cluster, reference)
+    template = cluster.find_element_by_id(reference)
     if template is None or template.tag != "template" or reference == element.get("id"):
         own = element.get("id") or ""
         what = (

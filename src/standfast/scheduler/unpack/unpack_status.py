@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from lxml import etree
 
-from standfast.base.cib_values import INFINITY
+from standfast.base.cib_values import INFINITY, parse_int
 from standfast.base.report import error, notice
 from standfast.scheduler.actions.action_table import fence_node, find_actions, get_or_create_action
 from standfast.scheduler.actions.current_locations import current_node, resource_nodes
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, op_key, primitives
-from standfast.scheduler.cluster_options import Role, is_true, ms_to_s, parse_int
+from standfast.scheduler.cluster_options import Role, is_true, ms_to_s
 from standfast.scheduler.constraints.resource_references import resource_by_id
 from standfast.scheduler.flags_and_policies import OPTIONAL, OnFail, Ticket
 from standfast.scheduler.placement.score_changes import add_location_score

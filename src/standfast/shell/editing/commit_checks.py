@@ -4,7 +4,7 @@ The cluster stops a running resource that was removed from the configuration. If
 once it is managed again. Renaming a resource stops it too, because its old id disappears. Only a failover IP keeps running
 under its new name.
 
-crm_language/configuration_edit.py decides which deletions are refused, and scheduler/rules.py evaluates rules.
+crm_language/configuration_edit.py decides which deletions are refused, and base/rules.py evaluates rules.
 """
 
 from __future__ import annotations

@@ -11,13 +11,15 @@ The XML editing is in crm_language/resource_attributes.py.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from functools import partial
 
 from lxml import etree
 
 from standfast.base.cib_values import is_true
-from standfast.base.primitive_settings import merge_attribute_sets, merge_sets_without_evaluating_rules, sets_without_rules
+from standfast.base.configuration_reader import LocalTime
+from standfast.base.nvpair_sets import merge_attribute_sets, possible_values
 from standfast.base.quoting import quoted
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Refused, error
@@ -57,7 +59,7 @@ def require_node_name(configuration: Configuration, name_or_id: str) -> str:
 
 def get_attribute(element: etree._Element, set_tag: str, name: str) -> str | None:
     """Return an attribute's value, or None. If several sets define the attribute, the one with precedence wins."""
-    return merge_sets_without_evaluating_rules(list(element.iterchildren(set_tag))).get(name)
+    return possible_values(element.iterchildren(set_tag)).get(name)
 
 
 def set_attribute(configuration: Configuration, element: etree._Element, set_tag: str, name: str, value: str) -> etree._Element:
@@ -198,9 +200,7 @@ def _meta_attribute_ancestors(element: etree._Element) -> Iterator[etree._Elemen
 def note_if_cluster_option_overrides(configuration: Configuration, attribute: str, value: str) -> str:
     """Return a note if a cluster option such as `maintenance-mode` prevents the change from taking effect, otherwise ""."""
     section = configuration.configuration.find("crm_config")
-    options = (
-        {} if section is None else merge_attribute_sets(sets_without_rules(section), location_of_option_set("crm_config").set_id)
-    )
+    options = {} if section is None else merge_attribute_sets(section, LocalTime(int(time.time()), time.localtime().tm_gmtoff))
     if is_true(options.get("maintenance-mode", "")):
         return "maintenance-mode is on: nothing is started, stopped or monitored until `crm maintenance off`"
     if attribute == "target-role" and value != "Stopped" and is_true(options.get("stop-all-resources", "")):

@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import ClassVar
 
 from standfast.base.cib_values import is_true
+from standfast.base.option_table import PROPERTIES
 from standfast.base.renamed_options import names_of_option
 from standfast.base.report import Refused, Report, Severity, error, notice
 from standfast.base.secret_values import secret_spans
@@ -22,7 +23,7 @@ from standfast.crm_language.configuration_check import parameters_of
 from standfast.crm_language.format_objects import name_that_decides_masking
 from standfast.crm_language.grammar_tables import DEFAULT_ID_BY_KEYWORD, PROPERTY_SET_KEYWORDS
 from standfast.crm_language.lexer import statement_from_words
-from standfast.crm_language.option_names import PROPERTIES, closest_option_name
+from standfast.crm_language.option_names import closest_option_name
 from standfast.crm_language.statement_parser import KEYWORDS, Definition, canonical_keyword, parse, parse_text
 from standfast.shell.agent_lookup import most_similar_agent_type, providers
 from standfast.shell.command_files import read_commands

@@ -94,6 +94,6 @@ def _interval_ms(options: ParsedOptions) -> int:
     """Return the interval given with -I in milliseconds, or 0 if it is absent or invalid."""
     if options.value("interval") in _ZERO_INTERVALS:
         return 0
-    from standfast.scheduler.cluster_options import interval_ms
+    from standfast.base.durations import interval_ms
 
     return interval_ms(options.value("interval"))

@@ -12,12 +12,12 @@ from lxml import etree
 
 from standfast.base.cluster_status import ResourceStatus
 from standfast.base.exit_codes import EXIT_EXISTS, EXIT_MULTIPLE_MATCHES, EXIT_USAGE, refusal
+from standfast.base.iso8601_dates import parse_date
 from standfast.base.report import Refused, error
 from standfast.cli.manager_client import ManagerClient, make_delete_operation, make_modify_operation
 from standfast.compat.xml_text import xpath_literal
 from standfast.crm_language import move_constraints as constraints
 from standfast.crm_language.move_constraints import MoveOrBanConstraint, MoveOrBanRequest, end_of_lifetime
-from standfast.scheduler.iso8601_dates import parse_date
 from standfast.tools.pacemaker.crm_resource_request import CrmResourceInvocation, active_node_names, flatten_resources
 
 if TYPE_CHECKING:

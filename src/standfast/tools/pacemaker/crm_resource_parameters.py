@@ -53,8 +53,9 @@ def list_all(invocation: CrmResourceInvocation) -> int:
 
 def get(asked: CrmResourceInvocation) -> int:
     """Print the effective value of a resource's attribute, after applying templates, rules and defaults."""
+    from standfast.base.configuration_reader import RuleContext
+    from standfast.base.nvpair_sets import collect_nvpairs
     from standfast.scheduler.actions.operation_settings import rsc_params
-    from standfast.scheduler.rules import RuleContext, collect_nvpairs
 
     resource, kind, name = asked.scheduler_resource(), _attribute_set_tag(asked), _attribute_name(asked, "get")
     node = resource.active_nodes[0] if len(resource.active_nodes) == 1 else None

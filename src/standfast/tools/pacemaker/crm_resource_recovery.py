@@ -10,6 +10,7 @@ from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.cluster_status import ResourceStatus
+from standfast.base.durations import interval_ms
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_TEMPORARY_FAILURE, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error
@@ -19,7 +20,6 @@ from standfast.cli.manager_client import ManagerClient, make_delete_operation, m
 from standfast.compat.cleanup_text import cleanup_text, resource_refresh_output_lines
 from standfast.compat.xml_text import AttributeSetLocation, transient_attribute_location, xpath_literal
 from standfast.crm_language.move_constraints import MoveOrBanRequest, ban_constraint_id
-from standfast.scheduler.cluster_options import interval_ms
 from standfast.tools.pacemaker.crm_resource_constraints import reasons_not_to_run
 from standfast.tools.pacemaker.crm_resource_request import (
     CrmResourceInvocation,

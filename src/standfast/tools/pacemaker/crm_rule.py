@@ -1,4 +1,4 @@
-"""`crm_rule` checks whether a rule is in effect now or on a given date. scheduler/rules.py evaluates the rule."""
+"""`crm_rule` checks whether a rule is in effect now or on a given date. base/rules.py evaluates the rule."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from standfast.tools.xml_input import parse_or_none, read_live_cib_bytes, stdin_
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
-    from standfast.scheduler.rules import RuleCheckResult
+    from standfast.base.rules import RuleCheckResult
 
 HELP = """\
 usage: crm_rule --check --rule=ID [--rule=ID]... [OPTIONS]
@@ -77,8 +77,8 @@ def _check_rules(options: ParsedOptions, answers: list[tuple[str, RuleCheckResul
     rules = options.values("rule")
     if not rules:
         raise _rule_error("--check requires use of --rule=", EXIT_USAGE)
-    from standfast.scheduler.iso8601_dates import parse_date
-    from standfast.scheduler.rules import RuleCheckCode, check_if_rule_is_in_effect
+    from standfast.base.iso8601_dates import parse_date
+    from standfast.base.rules import RuleCheckCode, check_if_rule_is_in_effect
 
     now_s = parse_date(options.value("date")) if "date" in options else int(time.time())
     if now_s is None:
@@ -104,7 +104,7 @@ def _read_input_cib(options: ParsedOptions) -> Element:
 
 def _result_message(rule: str, answer: RuleCheckResult) -> str:
     """Return Pacemaker's message for the result of checking a rule."""
-    from standfast.scheduler.rules import RuleCheckCode
+    from standfast.base.rules import RuleCheckCode
 
     words = {
         RuleCheckCode.IN_EFFECT: f"Rule {rule} {'satisfies conditions' if answer.is_spec else 'is still in effect'}",

@@ -1,4 +1,4 @@
-"""`iso8601` parses and prints ISO 8601 dates, durations and periods. The date arithmetic is in scheduler/iso8601_dates.py."""
+"""`iso8601` parses and prints ISO 8601 dates, durations and periods. The date arithmetic is in base/iso8601_dates.py."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def main(options: ParsedOptions, argv: Sequence[str]) -> int:
 
 
 def _evaluate_date_options(options: ParsedOptions, now_s: int, lines: list[LabelledResult]) -> int:
-    from standfast.scheduler.iso8601_dates import format_time, parse_date, parse_duration, parse_period
+    from standfast.base.iso8601_dates import format_time, parse_date, parse_duration, parse_period
 
     form = next((name for name in _DATE_FORMATS if name in options), "")
     moment: int | None = None
@@ -116,7 +116,7 @@ def _with_default_date(date_text: str, now_s: int) -> str:
 
 def _utc_offset_s(date_text: str, moment_s: int) -> int:
     """Return the UTC offset of a date and time in seconds: the one in the text, otherwise this host's. A bare date is in UTC."""
-    from standfast.scheduler.iso8601_dates import utc_offset_of
+    from standfast.base.iso8601_dates import utc_offset_of
 
     local_s = time.localtime(moment_s).tm_gmtoff
     return local_s if date_text == "now" else utc_offset_of(date_text, local_s)

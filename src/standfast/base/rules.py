@@ -3,24 +3,17 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
-from standfast.base.cib_values import parse_score
-from standfast.base.dataclass import dataclass
-from standfast.base.durations import parse_ms
+from standfast.base.cib_values import INT_MAX, parse_int, parse_int_or_default
+from standfast.base.configuration_reader import Reader, RuleContext, resolve_id_ref
+from standfast.base.durations import interval_ms, parse_ms
+from standfast.base.iso8601_dates import add_calendar_duration, date_spec_fields, parse_date
 from standfast.base.report import error, warning
-from standfast.scheduler.cluster_options import INT_MAX, INVALID_SCORE_MESSAGE, interval_ms, parse_int, parse_int_or_default
-from standfast.scheduler.iso8601_dates import add_calendar_duration, date_spec_fields, parse_date
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from lxml import etree
     from lxml.etree import _Element as Element
-
-    from standfast.scheduler.cluster_model import Cluster
 
 
 RULE_NESTING_DEPTH_MAX = 32
@@ -32,110 +25,66 @@ SECONDS_PER_UNIT = {"weeks": 604_800, "days": 86_400, "hours": 3600, "minutes": 
 COMPARISON_OPERATORS = ("lt", "lte", "gt", "gte", "eq", "ne", "defined", "not_defined")
 
 
-@dataclass(slots=True)
-class RuleContext:
-    """The node attributes, resource settings and operation against which a rule is evaluated.
-
-    A field is None or empty if it does not apply to the rule.
-    """
-
-    node_attrs: Mapping[str, str] | None = None
-    params: Mapping[str, str] | None = None
-    meta: Mapping[str, str] | None = None
-    agent: tuple[str, str, str] = ("", "", "")
-    op_name: str = ""
-    op_interval_ms: int = 0
-    submatches: tuple[str, ...] = field(default_factory=tuple)
-
-
-def rule_passes(cluster: Cluster, rule: etree._Element, subject: RuleContext, depth: int = 0) -> bool:
+def rule_passes(reader: Reader, rule: Element, subject: RuleContext, depth: int = 0) -> bool:
     """Return True if `rule` holds for the node, resource or operation in `subject`.
 
     If the rule has a date range, also request a scheduler run for the time when its result changes.
     """
-    resolved = resolve_id_ref(cluster, rule)
+    resolved = resolve_id_ref(reader, rule)
     if resolved is None or depth > RULE_NESTING_DEPTH_MAX:
         return False
 
     boolean = (resolved.get("boolean-op") or "and").lower()
     if resolved.get("id") is None:
-        _report_invalid_rule(cluster, resolved, "")
+        _report_invalid_rule(reader, resolved, "")
         return False
     if boolean not in ("and", "or"):
-        _report_invalid_rule(cluster, resolved, f"because '{resolved.get('boolean-op')}' is not a valid boolean-op")
+        _report_invalid_rule(reader, resolved, f"because '{resolved.get('boolean-op')}' is not a valid boolean-op")
         return False
 
     conditions = [c for c in resolved if isinstance(c.tag, str)]
     if not conditions:
         rule_id = resolved.get("id") or ""
         told = warning("scheduler.rule", f"Ignoring rule {rule_id} because it contains no conditions", where=rule_id)
-        cluster.add_report(told)
+        reader.add_report(told)
         return True
 
-    return (all if boolean == "and" else any)(_condition_passes(cluster, condition, subject, depth) for condition in conditions)
+    return (all if boolean == "and" else any)(_condition_passes(reader, condition, subject, depth) for condition in conditions)
 
 
-def find_element_by_id(cluster: Cluster, element_id: str) -> etree._Element | None:
-    """Return the first element with this id, searching the configuration first and then the status section."""
-    found = cluster.ids.get(element_id)
-    if found is None or found.tag != "template":
-        # The scheduler normally skips a resource or constraint whose own XML is unchanged since the last run.
-        # That would miss a change in an element that it refers to by id, so never skip the referring object.
-        cluster.notes.mark_unskippable()
-    if found is not None:
-        return found
-    for section in cluster.root.iterchildren("status"):
-        found = next((element for element in section.iter() if element.get("id") == element_id), None)
-    return found
-
-
-def resolve_id_ref(cluster: Cluster, element: etree._Element) -> etree._Element | None:
-    """Return the element that `element`'s id-ref points to, or `element` itself without one. Report an invalid reference."""
-    reference = element.get("id-ref")
-    if reference is None:
-        return element
-    target = find_element_by_id(cluster, reference)
-    if target is None or target.tag != element.tag:
-        tag = str(element.tag)
-        what = f"Ignoring invalid {tag} configuration: id-ref '{reference}' does not reference a valid object"
-        cluster.add_report(error("scheduler.reference", what, where=reference))
-        return None
-    return target
-
-
-def _condition_passes(cluster: Cluster, condition: etree._Element, subject: RuleContext, depth: int) -> bool:
+def _condition_passes(reader: Reader, condition: Element, subject: RuleContext, depth: int) -> bool:
     if condition.tag == "rule":
-        return rule_passes(cluster, condition, subject, depth + 1)
+        return rule_passes(reader, condition, subject, depth + 1)
     if condition.tag in CONDITION_TAGS and condition.get("id") is None:
-        _report_invalid_rule(cluster, condition, "")
+        _report_invalid_rule(reader, condition, "")
         return False
 
     match condition.tag:
         case "expression":
-            return _attribute_expression_passes(cluster, condition, subject)
+            return _attribute_expression_passes(reader, condition, subject)
         case "date_expression":
-            return _date_expression_passes(cluster, condition)
+            return date_expression_passes(reader, condition)
         case "rsc_expression":
             actual = dict(zip(("class", "provider", "type"), subject.agent, strict=True))
             return all(condition.get(k) in (None, actual[k]) for k in ("class", "provider", "type"))
         case "op_expression":
             if condition.get("name") != subject.op_name:
                 return False
-            if _report_if_interval_invalid(cluster, condition):
+            if _report_if_interval_invalid(reader, condition):
                 return False
             return condition.get("interval") is None or interval_ms(condition.get("interval")) == subject.op_interval_ms
 
     name, kind = condition.get("id") or "without ID", str(condition.tag)
     what = f"Treating rule condition {name} as not passing because {kind} is not a valid condition type"
-    cluster.add_report(error("scheduler.rule", what, where=condition.get("id") or ""))
+    reader.add_report(error("scheduler.rule", what, where=condition.get("id") or ""))
     return False
 
 
-def _report_if_interval_invalid(cluster: Cluster, condition: etree._Element) -> bool:
+def _report_if_interval_invalid(reader: Reader, condition: Element) -> bool:
     text = condition.get("interval")
     if text is None or text.startswith("P") or parse_ms(text) is not None:
         return False
-    _report_invalid_rule(cluster, condition, f"because '{text}' is not a valid interval")
+    _report_invalid_rule(reader, condition, f"because '{text}' is not a valid interval")
     return True
 
 
@@ -151,16 +100,16 @@ def expand_submatches(text: str, submatches: tuple[str, ...]) -> str:
     return re.sub(r"%([0-9])", group, text)
 
 
-def _attribute_expression_passes(cluster: Cluster, expression: etree._Element, subject: RuleContext) -> bool:
+def _attribute_expression_passes(reader: Reader, expression: Element, subject: RuleContext) -> bool:
     fault = _attribute_expression_error(expression)
     if fault:
-        _report_invalid_rule(cluster, expression, f"because {fault}")
+        _report_invalid_rule(reader, expression, f"because {fault}")
         return False
 
     actual = None
     if subject.node_attrs is not None:
         meant = expand_submatches(expression.get("attribute") or "", subject.submatches)
-        cluster.notes.attributes_read.add(meant)
+        reader.record_attribute_read(meant)
         actual = subject.node_attrs.get(meant)
 
     operation = (expression.get("operation") or "").lower()
@@ -178,7 +127,7 @@ def _attribute_expression_passes(cluster: Cluster, expression: etree._Element, s
     return _comparison_passes(operation, actual, reference, compare(actual, reference, kind))
 
 
-def _attribute_expression_error(expression: etree._Element) -> str:
+def _attribute_expression_error(expression: Element) -> str:
     """Return the reason why a node attribute expression is invalid, or "" if it is valid."""
     stated, value = expression.get("operation"), expression.get("value")
     if expression.get("attribute") is None:
@@ -252,27 +201,31 @@ def compare_versions(a: str, b: str) -> int:
     return (x > y) - (x < y)
 
 
-def _date_expression_passes(cluster: Cluster, expression: etree._Element) -> bool:
+def date_expression_passes(reader: Reader, expression: Element) -> bool:
+    """Return True if a `date_expression` holds at the reader's time."""
+    now_s = reader.now_s
+    if now_s is None:
+        return False
     operation = (expression.get("operation") or "in_range").lower()
     if operation == "date_spec":
         spec = expression.find("date_spec")
         if spec is None:
-            _report_invalid_rule(cluster, expression, "because date_spec operations require a date_spec subelement")
-        return spec is not None and _date_spec_passes(cluster, expression, spec)
+            _report_invalid_rule(reader, expression, "because date_spec operations require a date_spec subelement")
+        return spec is not None and _date_spec_passes(reader, now_s, expression, spec)
     if operation not in BOUND_ATTRIBUTES_BY_DATE_OPERATION:
-        _report_invalid_rule(cluster, expression, f"because '{expression.get('operation')}' is not a valid operation")
+        _report_invalid_rule(reader, expression, f"because '{expression.get('operation')}' is not a valid operation")
         return False
 
-    span = _date_range(cluster, expression, operation)
-    return span is not None and _is_in_date_range(cluster, operation, *span)
+    span = _date_range(reader, expression, operation)
+    return span is not None and _is_in_date_range(reader, now_s, operation, *span)
 
 
-def _date_range(cluster: Cluster, expression: etree._Element, operation: str) -> tuple[int | None, int | None] | None:
+def _date_range(reader: Reader, expression: Element, operation: str) -> tuple[int | None, int | None] | None:
     """Return a date expression's (start, end), with None for an open end. Report an error and return None if it is invalid."""
-    start, end = (parse_date(expression.get(k), cluster.utc_offset_s) for k in ("start", "end"))
+    start, end = (parse_date(expression.get(k), reader.utc_offset_s) for k in ("start", "end"))
     for name, value in (("start", start), ("end", end)):
         if name in BOUND_ATTRIBUTES_BY_DATE_OPERATION[operation] and value is None and expression.get(name) is not None:
-            _report_invalid_rule(cluster, expression, f"because {name} is invalid")
+            _report_invalid_rule(reader, expression, f"because {name} is invalid")
             return None
 
     if not any(
@@ -283,21 +236,21 @@ def _date_range(cluster: Cluster, expression: etree._Element, operation: str) ->
         # Pacemaker's error message for "lt" wrongly says "gt", and that mistake is copied here on purpose.
         needed = {"gt": "gt requires start", "lt": "gt requires end"}
         _report_invalid_rule(
-            cluster, expression, f"because {needed.get(operation, 'in_range requires at least one of start or end')}"
+            reader, expression, f"because {needed.get(operation, 'in_range requires at least one of start or end')}"
         )
         return None
 
     duration = expression.find("duration") if operation == "in_range" and end is None else None
     if duration is not None:
-        end = None if start is None else _validated_end_after_duration(cluster, expression, duration, start)
+        end = None if start is None else _validated_end_after_duration(reader, expression, duration, start)
         if end is None:
-            _report_invalid_rule(cluster, expression, "because duration is invalid")
+            _report_invalid_rule(reader, expression, "because duration is invalid")
             return None
 
     return start, end
 
 
-def _is_in_date_range(cluster: Cluster, operation: str, start: int | None, end: int | None) -> bool:
+def _is_in_date_range(reader: Reader, now_s: int, operation: str, start: int | None, end: int | None) -> bool:
     """Return True if the current time satisfies a date_expression's `operation` (in_range, gt or lt).
 
     Also request a scheduler run for the time when the result changes. For start 9:00 and end 17:00, the result and that time are:
@@ -307,32 +260,29 @@ def _is_in_date_range(cluster: Cluster, operation: str, start: int | None, end: 
         gt                         no, 9:00    yes         yes
         lt                         yes, 17:00  yes, 17:00  no
     """
-    now_s = cluster.now_s
     if operation == "gt":
         assert start is not None
-        cluster.request_recheck(start + 1)
+        reader.request_recheck(start + 1)
         return now_s > start
     if operation == "lt":
         assert end is not None
-        cluster.request_recheck(end)
+        reader.request_recheck(end)
         return now_s < end
 
     if start is not None and now_s < start:
-        cluster.request_recheck(start)
+        reader.request_recheck(start)
         return False
     if end is not None:
         if now_s > end:
             return False
-        cluster.request_recheck(end + 1)
+        reader.request_recheck(end + 1)
     return True
 
 
-def _validated_end_after_duration(
-    cluster: Cluster, expression: etree._Element, duration: etree._Element, start: int
-) -> int | None:
+def _validated_end_after_duration(reader: Reader, expression: Element, duration: Element, start: int) -> int | None:
     """Return `start` plus a <duration> element. Report an error and return None if the duration is invalid."""
     if duration.get("id") is None:
-        _report_invalid_rule(cluster, expression, "because duration subelement has no id")
+        _report_invalid_rule(reader, expression, "because duration subelement has no id")
         return None
     amounts: dict[str, int] = {}
     for name in ("years", "months", *SECONDS_PER_UNIT):
@@ -341,7 +291,7 @@ def _validated_end_after_duration(
         if amount is None or not -INT_MAX - 1 <= amount <= INT_MAX:
             fault = "Unable to parse CIB XML" if amount is None else "Numerical result out of range"
             _report_invalid_rule(
-                cluster, expression, f"because duration {duration.get('id')} attribute {name} is invalid: {fault}"
+                reader, expression, f"because duration {duration.get('id')} attribute {name} is invalid: {fault}"
             )
             return None
         amounts[name] = amount
@@ -349,19 +299,19 @@ def _validated_end_after_duration(
     return add_calendar_duration(start, amounts["years"], amounts["months"], seconds)
 
 
-def _date_spec_passes(cluster: Cluster, expression: etree._Element, spec: etree._Element) -> bool:
+def _date_spec_passes(reader: Reader, now_s: int, expression: Element, spec: Element) -> bool:
     if spec.get("id") is None:
-        _report_invalid_rule(cluster, expression, "because date_spec subelement has no id")
+        _report_invalid_rule(reader, expression, "because date_spec subelement has no id")
         return False
-    cluster.expire_plan_after_one_second()
-    for name, value in date_spec_fields(cluster.now_s, cluster.utc_offset_s).items():
+    reader.expire_plan_after_one_second()
+    for name, value in date_spec_fields(now_s, reader.utc_offset_s).items():
         wanted = spec.get(name)
         if wanted is None:
             continue
         match = re.fullmatch(r"\s*([+]?\d{1,18})?(-?)([+]?\d{1,18})?", wanted, re.ASCII)
         low, dash, high = ("", "", "") if match is None else match.groups("")
         if not low and not high:
-            _report_invalid_rule(cluster, expression, f"because '{wanted}' is not a valid range for date_spec attribute {name}")
+            _report_invalid_rule(reader, expression, f"because '{wanted}' is not a valid range for date_spec attribute {name}")
             return False
         if low and value < int(low):
             return False
@@ -370,60 +320,10 @@ def _date_spec_passes(cluster: Cluster, expression: etree._Element, spec: etree.
     return True
 
 
-def collect_nvpairs(
-    cluster: Cluster, owner: etree._Element | None, set_name: str, subject: RuleContext, into: dict[str, str], first_id: str = ""
-) -> None:
-    """Add the name-value pairs from `owner`'s attribute sets to `into`, highest score first, without overwriting entries."""
-    if owner is None:
-        return
-    found: list[tuple[int, int, etree._Element]] = []
-    for block in owner.iterchildren(set_name):
-        resolved = resolve_id_ref(cluster, block)
-        if resolved is not None:
-            score = _attribute_set_score(cluster, resolved)
-            found.append((0 if first_id and resolved.get("id") == first_id else 1, -score, resolved))
-
-    # Reverse the attribute sets, so that the last of several sets with equal scores wins, as in Pacemaker.
-    found.reverse()
-    found.sort(key=lambda entry: entry[:2])
-    for _, _, block in found:
-        rule = block.find("rule")
-        if rule is not None and not rule_passes(cluster, rule, subject):
-            continue
-        for pair in block.iterchildren("nvpair"):
-            target = resolve_id_ref(cluster, pair)
-            if target is None:
-                continue
-            name, value = target.get("name"), target.get("value")
-            if name is None or value is None:
-                continue
-            if value.lower() == "#default":
-                what = f"Support for setting meta-attributes (such as {name}) to the explicit value '#default' is deprecated"
-                told = warning(
-                    "scheduler.deprecated", f"{what} and will be removed in a future release", where=target.get("id") or ""
-                )
-                cluster.add_report(told)
-                into.pop(name, None)
-            else:
-                into.setdefault(name, value)
-
-
-def _attribute_set_score(cluster: Cluster, attribute_set: etree._Element) -> int:
-    text = attribute_set.get("score")
-    if text is None:
-        return 0
-    score = parse_score(text, 0, cluster.health_scores)
-    if score is None:
-        name = attribute_set.get("id") or ""
-        what = f"Using 0 as {name} score because '{text}' is not a valid score: {INVALID_SCORE_MESSAGE}"
-        cluster.add_report(warning("scheduler.set-score", what, where=name))
-    return score or 0
-
-
-def _report_invalid_rule(cluster: Cluster, element: etree._Element, reason: str) -> None:
+def _report_invalid_rule(reader: Reader, element: Element, reason: str) -> None:
     name = element.get("id")
     what = f"Treating {element.tag!s} {'without id' if name is None else name} as not passing"
-    cluster.add_report(error("scheduler.rule", f"{what} {reason}" if reason else what, where=name or ""))
+    reader.add_report(error("scheduler.rule", f"{what} {reason}" if reason else what, where=name or ""))
 
 
 class RuleCheckCode(IntEnum):
