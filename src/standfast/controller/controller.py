@@ -1,8 +1,9 @@
 """The controller's entry point. It dispatches local inputs, membership views and manager messages to the controller's parts.
 
-    local_node.py           runs commands on this node, reports their results, and leaves the cluster
-    coordinator_election.py     decides which node coordinates, and carries out plans
-    tool_requests.py        serves requests from local tools
+    coordinator/            decides which node coordinates, and carries out plans
+    node/                   runs commands on this node, reports their results, and leaves the cluster
+    rejoin/                 decides what follows when a node returns or partitions merge
+    requests/               serves requests from local tools
     outgoing_messages.py    collects all output
 
 A manager message is handled in four steps:
@@ -200,6 +201,7 @@ class Controller:
                 self._out.answers.on_messages_received_by_all(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_received_by_all(seq)
                 self._node.maintenance_confirmation.on_messages_stable(seq)
+                self._node.rejoining.on_messages_stable(seq)
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
@@ -215,6 +217,8 @@ class Controller:
             case ClientAbsent(_, _, node):
                 self._on_manager_absent(node)
             case NodesDeclaredLost():
+                if event.cut_off:
+                    self._node.rejoining.on_carrier_lost()
                 self._role.on_nodes_lost(event)
             case CongestionChanged(congested, why):
                 self._tools.congestion = event if congested else None
@@ -229,7 +233,6 @@ class Controller:
         managers = self.managers
         self._out.flush()  # Send the changes, commands and events that were queued before the membership changed.
         coordinated = self.is_coordinator
-        was_merging = managers.is_merging
 
         managers.configured_names = dict(cib_queries.configured_nodes(self.cib.root))
         managers.engine_names = dict(event.names)
@@ -256,7 +259,7 @@ class Controller:
         left = [managers.name(node) for node in view.left]
         self._out.publish_event("view", members=members, joined=joined, left=left, quorate=quorum.quorate, reason=reason)
 
-        self._node.on_view_installed(view, quorate=quorum.quorate, coordinated=coordinated, was_merging=was_merging)
+        self._node.on_view_installed(view, quorate=quorum.quorate, coordinated=coordinated)
         self._step_cib_replica(
             cib_effects.ViewInstalled(view.id.seq, view.members, quorum.quorate, managers.members_required_to_save_change)
         )
@@ -307,6 +310,7 @@ class Controller:
         self._out.journals.on_message(sender, message)
         if sender == self.managers.local:
             self._node.orders.on_own_message_delivered(seq, message.number)
+            self._node.rejoining.on_own_message_delivered(seq)
         if self._drop_message_if_stale(view, sender, message):
             return
         if self.is_cib_synced and not message.change:

@@ -133,10 +133,10 @@ class ManagerPresent(msgspec.Struct, frozen=True, tag="present"):
     came_with: int = 1
     """The size of the network partition that the sender was in before the latest merge, counting the sender.
 
-    The size is 0 if the sender has just started, or if the others may have taken over from it (missed_views.py).
+    The size is 0 if the sender has just started, or if the others may have taken over from it (`Standing.rank`).
     """
     was_cut_off: bool = False
-    """True if the sender's failover IPs reached no other host before the merge. Older releases omit and ignore this field."""
+    """True if no client could reach the sender before the merge. Older releases omit and ignore this field."""
 
 
 class NewCoordinator(msgspec.Struct, frozen=True, tag="duty"):

@@ -16,6 +16,7 @@ from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, NEWEST_PROTOCOL_LEVEL
 from standfast.base.report import Report
 from standfast.controller.node_effects import Now
+from standfast.controller.rejoin.merge import Merge, merges_partitions
 from standfast.engine.engine_contract import NodesDeclaredLost, Quorum, View
 
 CLOCK_JUMP_THRESHOLD_S = 5
@@ -133,40 +134,28 @@ class PresentManagers:
     """
     fenced: dict[str, None] = field(default_factory=dict)
     """The ids of the manager processes that were fenced. They may never take part again, even if their host is still running."""
-    partition_sizes: dict[str, int] = field(default_factory=dict)
-    """Maps each node name to the number of nodes in that node's partition before the partitions merged."""
-    cut_off_nodes: set[str] = field(default_factory=set)
-    """The names of the nodes whose failover IPs reached no other host before the partitions merged."""
     _last_releases: dict[NodeId, ManagerSoftwareVersion] = field(default_factory=dict)
     """The release that each node last announced. It is kept when the membership changes."""
     _present_since_merge: set[NodeId] = field(default_factory=set)
     """The nodes whose managers have announced themselves since the last merge."""
     clocks: HostClocks = field(default_factory=HostClocks)
-    is_merging: bool = False
-    """True while the cluster recovers after partitions have merged, or after a stalled or late manager has announced itself.
-
-    The value survives a membership change, because the duplicates may not have been stopped yet. The coordinator resets it
-    when the cluster becomes idle, and notifies the other nodes with MergeFinished. That message is not sent while an older
-    release takes part, so a new coordinator may then search for duplicates once without need.
-    """
+    merge: Merge = field(default_factory=Merge)
 
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:
         """Record a new cluster membership. No manager counts as present until it announces itself again."""
         self.view = view
-        if self.has_view_merged_partitions:
-            self.is_merging = True
+        if merges_partitions(view):
             self._present_since_merge.clear()
         self.set_quorum(quorum)
         self.forget_present_managers(now_us)
 
-    @property
-    def has_view_merged_partitions(self) -> bool:
-        """Return True if the current membership has a member that was not in this node's previous membership."""
-        if self.view is None:
-            return False
-        if self.view.transitional is None:
-            return bool(self.view.joined)
-        return self.view.transitional != self.view.members
+    def large_clock_offsets_s(self, now: Now) -> dict[str, int]:
+        """Return how many seconds each node's wall clock is ahead of the local one.
+
+        Small offsets are left out, because they may be errors of the estimate.
+        """
+        offsets_s = {name: self.clocks.wall_clock_offset_s(now, node) for node, name in self.names.items()}
+        return {name: offset_s for name, offset_s in offsets_s.items() if abs(offset_s) >= CLOCK_JUMP_THRESHOLD_S}
 
     def set_quorum(self, quorum: Quorum) -> None:
         self.quorum = replace(quorum, reason=self.put_node_names_in_text(quorum.reason))
@@ -178,8 +167,7 @@ class PresentManagers:
         """
         self.since_us = now_us
         self._present.clear()
-        self.partition_sizes.clear()
-        self.cut_off_nodes.clear()
+        self.merge.on_cib_unsynced()
         self.coordinator = None
 
     def clear_membership(self) -> None:
@@ -195,17 +183,12 @@ class PresentManagers:
         release: ManagerSoftwareVersion,
         action_limit: int = 0,
         incarnation_id: str = "",
-        partition_size: int = 1,
     ) -> None:
         self.incarnations[node] = incarnation_id
         if node in self.members and not self.is_fenced(node):
             self._present[node] = release
             self._present_since_merge.add(node)
             self.names[node] = node_name
-            self.partition_sizes[node_name] = partition_size
-            # If a coordinator is already chosen, it has planned without this node. A resource may then run on two nodes.
-            is_late = self.coordinator is not None
-            self.is_merging |= partition_size == 0 or is_late
             if action_limit > 0:
                 self.action_limits[node_name] = action_limit
             self._last_releases[node] = release

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
-from standfast.controller.node.local_node import failback_delay_s
+from standfast.controller.rejoin.rejoining import failback_delay_s
 from standfast.controller.status_records import HOLD_DOWN_S, HOLD_DOWN_S_MAX
 from standfast.scheduler.unpack.node_online_standby_maintenance import failback_delay_end_s
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from standfast.base.ids import NodeId
-from standfast.controller.present_managers import PresentManagers
-from standfast.engine.engine_contract import Quorum, View, ViewId
+from standfast.controller.node_effects import EngineEvent
+from standfast.controller.rejoin.merge import Merge
+from standfast.engine.engine_contract import NodesDeclaredLost, Quorum, View, ViewId
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from tests.unit.controller.node_rig import DUMMY, VIP, Rig, options
 
@@ -124,20 +127,21 @@ def test_service_that_failed_and_recovered_earlier_is_not_stopped_when_a_partiti
     assert stops(rig, "n1") == ["n1 Dummy stop"]
     rig.ran.clear()
     apart(rig, (1,), (2,), for_s=0.1)
-    together(rig)
+    rig.install(1, 2)
+    rig.run(10)
+    assert failures(rig) == ["dummy"]
     assert stops(rig, "n1") == []
 
 
 def test_view_that_only_loses_a_node_is_not_treated_as_a_partition_merge() -> None:
     """Otherwise the scheduler would search for duplicate instances while a service waits for its failover."""
     here, other = NodeId(2), NodeId(1)
-    managers = PresentManagers(here)
-    quorum = Quorum(quorate=True, votes=1, votes_needed=1, expected_votes=2, reason="")
+    merge = Merge()
     met = []
     for members, joined in (((other, here), (other, here)), ((here,), ()), ((other, here), (other,))):
-        managers.install(0, View(ViewId(1, here), members, joined), quorum)
-        met.append(managers.is_merging)
-        managers.is_merging = False  # The cluster has settled.
+        merge.on_view_installed(View(ViewId(1, here), members, joined))
+        met.append(merge.is_under_way)
+        merge.on_cluster_idle()
     assert met == [True, False, True]
 
 
@@ -212,10 +216,61 @@ def test_service_duplicated_by_hand_after_a_partition_healed_is_stopped_on_both_
     rig = grouped(vip=False)
     apart(rig, (1,), (2,))
     together(rig)
-    assert not rig.host("n1").node.controller.managers.is_merging
+    assert not rig.host("n1").node.controller.managers.merge.is_under_way
     rig.ran.clear()
     rig.running.add(("n2", "dummy"))
     rig.ask("n1", "resource.cleanup", resource="dummy", refresh=True)
     rig.run(5)
     assert stops(rig, "n1") == ["n1 Dummy stop"]
     assert stops(rig, "n2") == ["n2 Dummy stop"]
+
+
+# ---- which failures a returning node forgets ------------------------------------------------------------------------
+
+
+def failures(rig: Rig) -> list[str]:
+    return sorted(set(re.findall(r'name="fail-count-([^#]+)', rig.ask("n1", "cib.query")["xml"])))
+
+
+@pytest.mark.parametrize("on_fail", ["block", "stop"])
+@pytest.mark.parametrize("fails", ["before the split", "during the split"])
+def test_standby_that_returns_does_not_clear_a_failure_on_the_healthy_node(on_fail: str, fails: str) -> None:
+    rig = Rig(2)
+    rig.configure("n1", "crm_config", options(stonith_enabled="false", no_quorum_policy="ignore"))
+    service = DUMMY.replace('timeout="20s"', f'on-fail="{on_fail}"')
+    only_on_n1 = '<rsc_location id="not-n2" rsc="dummy" node="n2" score="-INFINITY"/>'
+    rig.configure_all("n1", ("resources", service, "create"), ("constraints", only_on_n1, "create"))
+    rig.run(2)
+    rig.running.remove(("n1", "dummy"))
+    if fails == "before the split":
+        rig.run(12)
+    apart(rig, (1,), (2,), for_s=12)
+    rig.install(1, 2)
+    rig.run(10)
+    assert rig.running == set()
+    assert failures(rig) == ["dummy"]
+
+
+def test_node_that_was_cut_off_forgets_only_the_failures_of_that_time() -> None:
+    rig = grouped()
+    rig.running.remove(("n1", "dummy"))
+    rig.run(12)
+    apart(rig, (1,), (2,), for_s=0.1)
+    cable(rig, "n1", is_in=False)
+    rig.run(12)
+    cable(rig, "n1", is_in=True)
+    rig.install(1, 2)
+    rig.run(10)
+    assert failures(rig) == ["dummy"]
+
+
+def test_service_without_an_address_stays_on_the_node_that_kept_its_carrier() -> None:
+    rig = grouped(vip=False)
+    apart(rig, (1,), (2,), for_s=0.1)
+    rig.step(rig.host("n1"), EngineEvent(NodesDeclaredLost((), cut_off="eth0 has no carrier")))
+    rig.run(20)
+    assert rig.running == {("n1", "dummy"), ("n2", "dummy")}
+    rig.step(rig.host("n1"), EngineEvent(NodesDeclaredLost(())))
+    together(rig)
+    assert rig.running == {("n2", "dummy")}
+    assert stops(rig, "n2") == []

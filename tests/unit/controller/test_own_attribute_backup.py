@@ -35,7 +35,7 @@ def test_score_is_restored_again_if_a_view_change_discards_the_first_attempt() -
 
     backup.save(WITHOUT_SCORE)
 
-    assert SET_SCORE in backup.operations_to_restore_attributes(WITHOUT_SCORE, forgets_failures=False)
+    assert SET_SCORE in backup.operations_to_restore_attributes(WITHOUT_SCORE)
 
 
 def test_score_that_is_deleted_after_it_was_restored_stays_deleted() -> None:
@@ -45,4 +45,4 @@ def test_score_that_is_deleted_after_it_was_restored_stays_deleted() -> None:
 
     backup.save(WITHOUT_SCORE)
 
-    assert backup.operations_to_restore_attributes(WITHOUT_SCORE, forgets_failures=False) == ()
+    assert backup.operations_to_restore_attributes(WITHOUT_SCORE) == ()

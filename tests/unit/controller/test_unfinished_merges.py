@@ -120,8 +120,8 @@ def test_end_of_a_merge_is_announced_only_if_all_managers_can_decode_the_notice(
 def test_outdated_notice_does_not_end_a_later_merge(sender: int, present: tuple[int, ...]) -> None:
     rig = Rig(3)
     managers = rig.host("n2").node.controller.managers
-    managers.is_merging = True
+    managers.merge.on_manager_present(manager_messages.ManagerPresent("n3"), is_late=True)
     out = rig.host(f"n{sender}").node.controller._out
     out.propose(event=manager_messages.MergeFinished(tuple(map(NodeId, present))))
     rig.run(1)
-    assert managers.is_merging
+    assert managers.merge.is_under_way

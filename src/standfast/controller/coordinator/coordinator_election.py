@@ -40,7 +40,6 @@ from standfast.controller.node import fail_counts, keeper_policy
 from standfast.controller.node_effects import AskPlan, Document, Follow, PlanMade, PreparePlans
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
-from standfast.controller.rejoin.duplicate_search import ResourcesUnmanagedAtMerge, large_clock_offsets_s
 from standfast.engine.engine_contract import NodesDeclaredLost, Quorum
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 
@@ -91,9 +90,9 @@ class CoordinatorRole:
             self._out.log(error("controller.old-release", what, f"{old} is compatible only with releases up to 0.3.0", remedy))
             return
         release = ManagerSoftwareVersion(present.level, present.release)
-        self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start, present.came_with)
-        if present.was_cut_off:
-            self._managers.cut_off_nodes.add(present.name)
+        self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start)
+        if sender in self._managers.present_node_ids:
+            self._managers.merge.on_manager_present(present, is_late=self._managers.coordinator is not None)
         if sender == self._managers.coordinator:
             self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
         if self._managers.is_coordinator:
@@ -157,7 +156,7 @@ class CoordinatorRole:
             self.fencing.on_coordinator_role_lost()
             self._out.drop_queued_commands()
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
-            self.scheduler.on_other_node_became_coordinator()
+            self._managers.merge.on_other_node_became_coordinator(self._replica.cib)
         if before != self._managers.coordinator:
             self.fencing.resend_pending_to_new_coordinator()
             for token in self._out.answers.idle_waiter_request_ids:
@@ -170,7 +169,7 @@ class CoordinatorRole:
         if sender != managers.coordinator or managers.is_coordinator:
             return
         if not managers.is_present_manager_missing_from(finished.present):
-            managers.is_merging = False
+            managers.merge.on_cluster_idle()
 
     def abandon_plan(self) -> None:
         """Abandon the current plan, because this node has lost its membership or the members are resynchronizing the CIB."""
@@ -422,9 +421,9 @@ class CoordinatorRole:
     def _finish_merge(self) -> None:
         """Stop searching for duplicates, and notify the other nodes, which would search again if they became the coordinator."""
         managers = self._managers
-        if not managers.is_merging:
+        if not managers.merge.is_under_way:
             return
-        managers.is_merging = False
+        managers.merge.on_cluster_idle()
         if len(managers.members) > 1 and managers.level >= manager_messages.MINIMUM_LEVEL[manager_messages.MergeFinished]:
             self._out.propose(event=manager_messages.MergeFinished(managers.present_node_ids))
 
@@ -514,7 +513,6 @@ class SchedulerProcessClient:
         self._replica = replica
         self._out = out
         self._sent_version: Version | None = None
-        self._unmanaged_at_merge = ResourcesUnmanagedAtMerge()
         self._is_retrying = False
 
     def request_plan(self, request_number: int, *, keep: bool, only_situation: bool = False) -> None:
@@ -526,20 +524,16 @@ class SchedulerProcessClient:
         self._send_cib_if_outdated()
         managers = self._managers
         request = AskPlan(request_number, self._out.now.wall_s, None, keep, only_situation)
-        if keep and self._unmanaged_at_merge.update_before_plan(self._replica.cib, is_merging=managers.is_merging):
-            managers.is_merging = True
+        if keep:
+            managers.merge.on_plan_requested(self._replica.cib)
+        if keep and managers.merge.is_under_way:
             request = msgspec.structs.replace(
                 request,
-                came_with=dict(managers.partition_sizes),
-                clock_offsets_s=large_clock_offsets_s(managers, self._out.now),
-                cut_off_nodes=tuple(sorted(managers.cut_off_nodes)),
+                came_with=managers.merge.ranks,
+                clock_offsets_s=managers.large_clock_offsets_s(self._out.now),
+                cut_off_nodes=managers.merge.cut_off_nodes,
             )
         self._out.add(request)
-
-    def on_other_node_became_coordinator(self) -> None:
-        """After a merge, remember which resources are unmanaged, in case this node coordinates when they are managed again."""
-        if self._managers.is_merging:
-            self._unmanaged_at_merge.remember_unmanaged_resources(self._replica.cib)
 
     def on_reply(self, answer: PlanMade) -> PlanMade | None:
         """Check the scheduler's reply to a plan request, and return it if it is usable.

@@ -1,8 +1,8 @@
 """The local node's life cycle: executing commands, reporting its own status, rejoining and leaving the cluster.
 
 A node that was out of contact (isolated, frozen or starved of CPU) cannot know what the other nodes did meanwhile. It
-therefore drops the commands that it has not started and clears the failures from that period. Resources in an uncertain state
-are probed instead of recovered (docs/adr/0009).
+therefore drops the commands that it has not started. Resources in an uncertain state are probed instead of recovered.
+controller/rejoin/rejoining.py decides whether the node was out of contact, and which failures it forgets.
 
 A node that is asked to stop only sets its `shutdown` attribute. The scheduler moves its resources away, and the coordinator
 then commands it to leave.
@@ -11,13 +11,14 @@ then commands it to leave.
 from __future__ import annotations
 
 from dataclasses import replace
+from enum import Enum, auto
 
 from standfast import __version__
 from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.agents.ip.ip_effects import AddressesRevoked, KeeperClusterSettings, LeaveAddressesUp, RunIpOperation
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_codes import EXIT_CONFIG
-from standfast.base.ids import US_PER_S, NodeId
+from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
@@ -44,9 +45,7 @@ from standfast.controller.node.keeper_policy import MaintenanceConfirmation, add
 from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
-from standfast.controller.rejoin.cut_off_addresses import CutOffAddresses
-from standfast.controller.rejoin.missed_views import MissedViewDetector
-from standfast.controller.status_records import HOLD_DOWN_S, HOLD_DOWN_S_MAX
+from standfast.controller.rejoin.rejoining import Rejoining
 from standfast.engine.engine_contract import LeaveCluster, View
 from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, DelayedStartsDropped, Result
@@ -76,17 +75,11 @@ delay costs nothing, because the coordinator sends no new commands to a node wit
 """
 
 
-def failback_delay_s(since_last_rejoin_s: int) -> int:
-    """Return how many seconds a node must stay up after rejoining before services move back to it.
-
-    `since_last_rejoin_s` is the time since the node's previous rejoin. The delay is twice that time, within fixed limits. A
-    link that keeps failing at the same rate therefore moves each service only once.
-
-    Only the services wait: the node becomes a member without this delay (engine/embedded/failure_detector.py).
-    """
-    if since_last_rejoin_s >= HOLD_DOWN_S_MAX:
-        return HOLD_DOWN_S
-    return min(max(HOLD_DOWN_S, 2 * since_last_rejoin_s), HOLD_DOWN_S_MAX)
+class _Phase(Enum):
+    RUNNING = auto()
+    STOPPING_WITH_ENGINE = auto()
+    ASKED_TO_STOP = auto()
+    STOPPED = auto()
 
 
 class LocalNode:
@@ -114,20 +107,11 @@ class LocalNode:
         self._out = out
         self._fencing = fencing
         self._operations = LocalOperationHistory()
-        self._cut_off_addresses = CutOffAddresses()
+        self.rejoining = Rejoining(identity.id, managers.merge)
         self.attributes = OwnAttributeBackup(identity.id, identity.name, self._operations)
         self.orders = node_commands.StaleCommandGuard(managers, out)
         self.remote = node_commands.RemoteNodeRelay(managers, replica, out)
 
-        self._has_announced = False
-        self._last_view: View | None = None
-        self._was_out_of_contact = False
-        self._missed_views = MissedViewDetector()
-        self._may_run_outdated_copies = False
-        self._has_rejoined = False
-        self._previous_partition_size = 1
-        self._was_cut_off_before_merge = False
-        self._returned_us: int | None = None
         self._stale_keys: frozenset[str] = frozenset()
         """The ids of the operations (their transition keys) and fencing jobs that were pending when this node lost contact.
 
@@ -138,12 +122,19 @@ class LocalNode:
         self.maintenance_confirmation = MaintenanceConfirmation()
         self.ignores_quorum = False
         self._policy_read_from: tuple[Cib, int, bool] | None = None
-        self._is_stopping = False
-        self._was_asked_to_stop = False
-        self.is_stopped = False
+        self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0
 
+    @property
+    def is_stopped(self) -> bool:
+        return self._phase is _Phase.STOPPED
+
+    @property
+    def _is_stopping(self) -> bool:
+        return self._phase in (_Phase.STOPPING_WITH_ENGINE, _Phase.ASKED_TO_STOP)
+
     def check(self) -> None:
+        self.rejoining.check()
         self.orders.check()
 
     # ---- Local events ----
@@ -182,7 +173,7 @@ class LocalNode:
     def _on_operation_result(self, result: Result) -> None:
         own = self.identity
         request = result.request
-        self._cut_off_addresses.on_result(result, is_alone=self._was_out_of_contact or len(self.managers.members) <= 1)
+        self.rejoining.on_result(result, has_peers=len(self.managers.members) > 1)
         if request.transition_key in self._stale_keys and request.action in STARTING_ACTIONS and lrm_rsc_op.has_failed(result):
             # The start probably failed because this node was frozen, or because another node took over what it needs.
             # Neither is a reason to ban the resource from this node, so probe the resource instead of recording a failure.
@@ -375,69 +366,28 @@ class LocalNode:
 
     # ---- Losing contact and rejoining ----
 
-    def on_view_installed(self, view: View, *, quorate: bool, coordinated: bool, was_merging: bool) -> None:
-        """Record whether a new membership, `view`, shows that this node was out of contact with the other members.
+    def on_view_installed(self, view: View, *, quorate: bool, coordinated: bool) -> None:
+        """Give up the pending work if the new `view` shows that other nodes may have acted without this one.
 
-        `coordinated` is True if this node was the coordinator before the membership changed. `was_merging` is True if the
-        duplicates of an earlier merge may not have been stopped yet.
+        `coordinated` is True if this node was the coordinator before the membership changed.
         """
-        last = self._last_view
-        self._last_view = view
-
-        # If no other member shares this node's previous membership, the others may have acted without this node.
-        # A restart of the cluster engine is an exception: no membership was skipped, and no resource has moved.
-        self._was_out_of_contact = False
-        is_next = last is not None and view.came_from == (last.id,) and set(view.members) <= set(last.members)
-        if len(view.members) > 1 and view.transitional == (self.identity.id,) and not is_next:
+        self.rejoining.on_view_installed(view)
+        self.on_quorum_changed(quorate=quorate)
+        if self.rejoining.is_returning:
             self.on_excluded_from_cluster(coordinated=coordinated)
-        elif self._missed_views.is_alone_after_freeze or not quorate:
+        elif self.rejoining.is_alone_after_freeze or not quorate:
             self._mark_pending_work_as_stale()
 
-        # After partitions merge, services move back to a rejoining node only after a delay.
-        # This node counts as rejoining if the others had a membership without it, and its side is no majority now.
-        if last is not None and view.transitional is not None and view.came_from is not None:
-            is_minority = 2 * len(view.transitional) <= len(view.members)
-            self._has_rejoined |= is_minority and any(former != last.id for former in view.came_from)
-
-        has_missed_view = self._missed_views.on_view_installed(last, view)
-        self.on_quorum_changed(quorate=quorate)
-        self._rank_for_merge(view, has_missed_view=has_missed_view, was_merging=was_merging)
-
-    def _rank_for_merge(self, view: View, *, has_missed_view: bool, was_merging: bool) -> None:
-        """Choose the partition size that this node reports to the other members of `view`.
-
-        If a resource runs on two nodes after a merge, it keeps running on the node that reports the larger size.
-        """
-        partition_size = len(view.transitional or view.members)
-        is_still_outdated = self._may_run_outdated_copies and was_merging and partition_size > 1
-        self._may_run_outdated_copies = has_missed_view or is_still_outdated
-        if is_still_outdated:
-            # By now this node shares a partition with the node that took over from it, but it must still rank below that node.
-            partition_size -= 1
-
-        # If a node leaves before the duplicates of a merge are stopped, the state before that merge still chooses among them.
-        continues_merge = self.managers.is_merging and not self.managers.has_view_merged_partitions
-        if not continues_merge:
-            self._was_cut_off_before_merge = False
-        if has_missed_view or not self._has_announced:
-            self._previous_partition_size = 0
-        elif not continues_merge:
-            self._previous_partition_size = partition_size
-
     def on_quorum_changed(self, *, quorate: bool) -> None:
-        """Record whether this node may start services in its current view. That decides between duplicates after a merge."""
-        if self._last_view is not None and (quorate or self.ignores_quorum):
-            self._missed_views.record_active_view(self._last_view)
+        if quorate or self.ignores_quorum:
+            self.rejoining.on_allowed_to_start_services()
 
     def on_manager_absent(self, node: NodeId) -> None:
         """Handle the exclusion of `node`'s manager from the cluster. If `node` is this node, its manager has stalled."""
+        self.rejoining.on_manager_absent(node)
         if node == self.identity.id:
-            self._previous_partition_size = 0
-            self._may_run_outdated_copies = True
             self.drop_unconfirmed_commands()
             self.on_excluded_from_cluster()
-        else:
-            self._previous_partition_size = max(1, self._previous_partition_size)
 
     def on_excluded_from_cluster(self, *, coordinated: bool = False) -> None:
         """Record that the cluster excluded this node for a while, so the other nodes may have acted without it.
@@ -445,7 +395,6 @@ class LocalNode:
         Local clients that wait for a fencing result get a failure reply. They keep waiting if `coordinated` is True, which
         means that this node was the coordinator.
         """
-        self._was_out_of_contact = True
         self._mark_pending_work_as_stale()
         if not coordinated:
             self._out.answer(self._out.answers.on_excluded_from_cluster())
@@ -467,44 +416,32 @@ class LocalNode:
         own = self.identity
         cib = self._replica.cib
         now = self._out.now
-        # A node that was out of contact counts as returning only if some peer kept running in the meantime.
-        # If all peers have only just started, none of them can have taken over this node's resources.
-        is_back = self._was_out_of_contact and self._replica.has_peer_with_cib_in_use
-        if is_back:
-            self._out.add(*self._operations.forget_failed_resources())
-        elif self._was_out_of_contact:
+        is_first = not self.rejoining.has_announced
+        was_away = self.rejoining.is_returning
+        arrival = self.rejoining.announce(now.us, have_peers_kept_running=self._replica.has_peer_with_cib_in_use)
+        self._out.add(*self._operations.forget_failures(arrival.excused_resources))
+        self.attributes.forget_fail_counts(arrival.excused_resources)
+        if was_away:
             self._out.add(*self._operations.forget_suspended_addresses())
-        if is_back:
-            self._was_cut_off_before_merge = self._cut_off_addresses.are_all_cut_off
-        was_cut_off = self._was_cut_off_before_merge and self.managers.is_merging
-        if self._was_out_of_contact:
-            self._cut_off_addresses.on_rejoined()
-        is_first = not self._has_announced
-        self._has_announced = True
-        self._was_out_of_contact = False
+        rewrites_fail_counts = bool(arrival.excused_resources)
         is_new_start = is_first and not own.is_node_started
 
-        records = self._cib_operations_for_own_status(is_new_start=is_new_start, forgets_failures=is_back or is_first)
+        records = self._cib_operations_for_own_status(
+            is_new_start=is_new_start, forgets_failures=rewrites_fail_counts or is_first
+        )
         if not is_first:
-            records += self.attributes.operations_to_restore_attributes(cib.root, forgets_failures=is_back)
+            records += self.attributes.operations_to_restore_attributes(cib.root, are_fail_counts_deleted=rewrites_fail_counts)
             records += self._operations_to_drop_stale_shutdown()
         if not is_new_start:
             self.attributes.on_join_announcement_sent(cib.root)
-        if self._has_rejoined:
-            whole_s = 0
-            if self._returned_us is not None:
-                whole_s = (now.us - self._returned_us) // US_PER_S
-            self._has_rejoined = False
-            self._returned_us = now.us
-            records += (
-                self._build_own_attribute_update(
-                    FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute(now.wall_s + failback_delay_s(whole_s), cib.version.epoch)
-                ),
-            )
+        if arrival.failback_delay_s:
+            stable_after = format_failback_attribute(now.wall_s + arrival.failback_delay_s, cib.version.epoch)
+            records += (self._build_own_attribute_update(FAILBACK_AFTER_ATTRIBUTE, stable_after),)
+        standing = arrival.standing
         fenced = self._fencing.history.last_fenced_manager_ids()
         jobs = self._fencing.local_fencing_jobs
         present = ManagerPresent(
-            own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, self._previous_partition_size, was_cut_off
+            own.name, own.level, __version__, own.at_a_time, own.boot, fenced, jobs, standing.rank, standing.was_cut_off
         )
         self._out.propose(records, event=present, expected=True)
         # Request the shutdown again: the members may have agreed on a CIB that lacks this node's earlier request.
@@ -535,7 +472,7 @@ class LocalNode:
             self._out.propose(
                 (
                     *self._cib_operations_for_own_status(),
-                    *self.attributes.operations_to_restore_attributes(root, forgets_failures=False),
+                    *self.attributes.operations_to_restore_attributes(root),
                 )
             )
 
@@ -565,8 +502,8 @@ class LocalNode:
 
         A second request stops the node at once in two cases: if it is the only member, or if a resource has failed to stop.
         """
-        again = self._was_asked_to_stop
-        self._was_asked_to_stop = True
+        again = self._phase is _Phase.ASKED_TO_STOP
+        self._phase = _Phase.ASKED_TO_STOP
         self._begin_node_shutdown(again=again)
 
     def on_engine_stopping(self) -> None:
@@ -575,14 +512,14 @@ class LocalNode:
         Unlike a second call of `terminate`, a second call of this method never forces the node to leave at once.
         """
         if not self._is_stopping:
+            self._phase = _Phase.STOPPING_WITH_ENGINE
             self._begin_node_shutdown(again=False)
 
     def _begin_node_shutdown(self, *, again: bool) -> None:
-        self._is_stopping = True
         view = self.managers.view
         is_alone = view is None or len(view.members) == 1
-        may_run_services = self._replica.is_synced or self._has_announced or self.identity.is_node_started
-        has_never_joined = view is None and not self._has_announced
+        may_run_services = self._replica.is_synced or self.rejoining.has_announced or self.identity.is_node_started
+        has_never_joined = view is None and not self.rejoining.has_announced
         if has_never_joined or (is_alone and again) or not may_run_services:
             self._leave_cluster()
             return
@@ -626,7 +563,7 @@ class LocalNode:
 
     def on_engine_lost(self) -> None:
         """Exit at once on losing the cluster engine, if this manager is shutting down and has never joined the cluster."""
-        if self._is_stopping and not self._has_announced:
+        if self._is_stopping and not self.rejoining.has_announced:
             self._release_addresses("this node has left the cluster")
             self._exit(0, notice("controller.stopped", "stopped; the engine exited first"))
 
@@ -651,5 +588,4 @@ class LocalNode:
     def _exit(self, code: int, report: Report) -> None:
         self._out.log(report)
         self._out.add(node_effects.ExitManager(code, report))
-        self._is_stopping = False
-        self.is_stopped = True
+        self._phase = _Phase.STOPPED

@@ -24,6 +24,7 @@ from standfast.controller.node.own_status import RemoteAttributeBackup
 from standfast.controller.node_effects import ClientRequested
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
+from standfast.controller.rejoin.merge import merges_partitions
 from standfast.controller.status_records import NodeKey, StatusChange
 from standfast.executor import lrm_rsc_op
 from standfast.executor.executor_effects import CancelRecurring, Result
@@ -382,7 +383,8 @@ class RemoteNodeRelay:
         `replaced` is True if another node's CIB was chosen. The report also restarts the recurring monitors on the remote
         nodes. Without the monitors, a service that failed in the meantime would never be recovered.
         """
-        self._attributes.on_cib_synced(has_met=self._managers.is_merging and self._managers.has_view_merged_partitions)
+        view = self._managers.view
+        self._attributes.on_cib_synced(has_met=self._managers.merge.is_under_way and view is not None and merges_partitions(view))
         if replaced or self.needs_resend:
             self._resend_remote_node_states()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from lxml.etree import _Element as Element
 
@@ -106,25 +106,21 @@ class LocalOperationHistory:
         repeated = [(e.get("operation") or "", int(e.get("interval") or 0)) for e in entries.values()]
         return tuple(CancelRecurring(resource, action, interval_ms, "") for action, interval_ms in repeated if interval_ms)
 
-    def forget_failed_resources(self) -> tuple[CancelRecurring, ...]:
-        """Delete the history of the resources whose last operation failed, so that the cluster probes them again.
+    def forget_failures(self, resources: Collection[str]) -> tuple[CancelRecurring, ...]:
+        """Delete the failures of `resources`. One whose last operation failed loses its whole history, and is probed again.
 
-        Return the requests that cancel their recurring operations.
-
-        Call this after the node was out of contact with the cluster. A failure from that period, such as a lost carrier, says
-        nothing about the current state. A failover IP that expired or was removed temporarily also counts as failed.
+        Return the requests that cancel the recurring operations of the deleted histories.
 
         Healthy resources keep their history, because probing them would do harm. While a resource's state is unknown, the
         resources that depend on it are stopped. Also, the Redis agent records a promoted instance as the primary when probed,
         so no replica would follow the node that took over.
         """
-        doubtful = [name for name, entries in self._entries.items() if _has_last_operation_failed(name, tuple(entries.values()))]
-        for name, entries in self._entries.items():
-            if name not in doubtful:
-                entries.pop(f"{name}_last_failure_0", None)
         cancels: list[CancelRecurring] = []
-        for name in doubtful:
-            cancels += self.forget_resource_history(name)
+        for name in [name for name in self._entries if name in resources]:
+            if _has_last_operation_failed(name, tuple(self._entries[name].values())):
+                cancels += self.forget_resource_history(name)
+            else:
+                self._entries[name].pop(f"{name}_last_failure_0", None)
         return tuple(cancels)
 
     def forget_suspended_addresses(self) -> tuple[CancelRecurring, ...]:
@@ -296,19 +292,23 @@ class OwnAttributeBackup:
         self._is_written = False
         self._reported = None
 
-    def operations_to_restore_attributes(self, root: Element, *, forgets_failures: bool) -> tuple[Operation, ...]:
+    def forget_fail_counts(self, resources: Collection[str]) -> None:
+        """Remove the fail counts of `resources` from the backup, so that they are not restored."""
+        forgotten = {prefix + resource for prefix in FAILURE_ATTRIBUTE_PREFIXES for resource in resources}
+        self._saved = {key: value for key, value in self._saved.items() if key.partition("#")[0] not in forgotten}
+
+    def operations_to_restore_attributes(self, root: Element, *, are_fail_counts_deleted: bool = False) -> tuple[Operation, ...]:
         """Return the operations that write this node's saved attributes back, after the members have chosen a common CIB.
 
-        If `forgets_failures` is true, fail counts are not restored.
+        `are_fail_counts_deleted` is True if the same change first deletes the fail counts that `root` still has.
         """
         there = cib_queries.transient_attributes(root, self._node)
         promoted = self._operations.promotion_score_attribute_names()
-        skipped_prefixes: tuple[str, ...] = _ATTRIBUTES_REWRITTEN_ON_JOIN
-        if forgets_failures:
-            skipped_prefixes += FAILURE_ATTRIBUTE_PREFIXES
+        if are_fail_counts_deleted:
+            there = {key: value for key, value in there.items() if not key.startswith(FAILURE_ATTRIBUTE_PREFIXES)}
         lacking: dict[str, str] = {}
         for key, value in self._saved.items():
-            if key in self._check_results or key.startswith(skipped_prefixes):
+            if key in self._check_results or key.startswith(_ATTRIBUTES_REWRITTEN_ON_JOIN):
                 continue
             if key not in there or (key in promoted and there[key] != value):
                 lacking[key] = value
