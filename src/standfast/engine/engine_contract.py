@@ -104,23 +104,26 @@ class ViewInstalled:
 
     A node that was lost from the view may be merely isolated, and still run services. By the time `stopping_until_us`, that
     node will have noticed its isolation and stopped the services that stop quickly. The value is 0 if no node was lost, or if
-    an isolated node is notified before the others.
+    an isolated node is notified before the others. `is_lost_host_up` is True if a lost node's host still answers pings.
     """
 
     view: View
     quorum: Quorum
     names: tuple[tuple[NodeId, str], ...] = ()
     stopping_until_us: int = 0
+    is_lost_host_up: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class QuorumChanged:
     """Event: the quorum state has changed, although the membership has not.
 
-    The cause is a manual change of votes, a cancelled wait_for_all, or the vote of a quorum device.
+    The cause is a manual change of votes, a cancelled wait_for_all, or the vote of a quorum device. `stopping_until_us` is as
+    in ViewInstalled. It is set if the peer may have had the device's vote until now.
     """
 
     quorum: Quorum
+    stopping_until_us: int = 0
 
 
 class BroadcastDelivered(Struct, frozen=True):
@@ -155,10 +158,13 @@ class MembershipConfirmed(Struct, frozen=True):
 
     A long `token` timeout makes the cluster tolerate a silent node for longer than by default. `grace_us` is that extra time.
     The next confirmation may be late by that much, and no node is fenced during that time.
+
+    `patience_us` is how long the cluster rides out a blip for the sake of its services. It is 0 in a fast cluster.
     """
 
     until_us: int
     grace_us: int = 0
+    patience_us: int = 0
 
 
 class MembershipWithdrawn(Struct, frozen=True):
@@ -206,12 +212,14 @@ class StepDownTerms(Struct, frozen=True):
 
     - `wait_us` counts from the end of the engine. It is 0 if no other member relies on this node to step down.
     - `due_us` (CLOCK_MONOTONIC) is the latest time. It is 0 while the members acknowledge this node's heartbeats on time.
+    - `hung_us` (CLOCK_MONOTONIC) is when the engine counts as hung unless it has sent newer terms. 0 means never.
 
-    The event is sent when either changes, and only if the client set `AttachManager.wants_step_down`.
+    The event is sent when any of these changes, and only if the client set `AttachManager.wants_step_down`.
     """
 
     wait_us: int = 0
     due_us: int = 0
+    hung_us: int = 0
 
 
 ClientEvent = (
@@ -262,6 +270,8 @@ class Alive(Struct, frozen=True):
 
     ignores_quorum: bool = False
     """True if no-quorum-policy is `ignore`. This only affects the wording of the engine's log."""
+    needs_patience: bool | None = False
+    """True if the cluster has services or fencing (embedded/patience.py). None if the manager's CIB may be out of date."""
 
 
 class LeaveCluster(Struct, frozen=True):
@@ -362,6 +372,10 @@ class EngineStatus:
     """Observations that are not network faults but may explain why a node is absent, such as a closed port."""
     port: int = 0
     """The UDP port of link 0. It is 0 with Corosync or etcd."""
+    timeout_ms: int = 0
+    """The shortest silence after which a peer is declared down. It is 0 with Corosync or etcd."""
+    is_timeout_configured: bool = False
+    """True if corosync.conf sets `timeout_ms`. Otherwise the timeout follows from the CIB."""
 
 
 class MembershipConfirmationBasis(StrEnum):

@@ -25,6 +25,7 @@ from standfast.engine.engine_contract import (
     MembershipWithdrawn,
     Quorum,
     QuorumChanged,
+    StepDownTerms,
     ViewId,
     ViewInstalled,
 )
@@ -402,8 +403,8 @@ class MembershipSummaryTracker:
     def on_event(self, event: ClientEvent) -> bool:
         """Apply one engine event to the membership record. Return True if the record changed."""
         match event:
-            case MembershipConfirmed(until_us, grace_us):
-                confirmed = structs.replace(self.current, until_us=until_us, grace_us=grace_us)
+            case MembershipConfirmed(until_us, grace_us, patience_us):
+                confirmed = structs.replace(self.current, until_us=until_us, grace_us=grace_us, patience_us=patience_us)
                 return self._update_record(structs.replace(confirmed, is_withdrawn=False, is_left_behind=False))
             case MembershipWithdrawn():
                 return self._update_record(structs.replace(self.current, until_us=0, is_withdrawn=True))
@@ -448,6 +449,9 @@ class MembershipSummaryTracker:
         has_changed = record != self.current
         self.current = record
         return has_changed
+
+
+_PeriodicEvent = MembershipConfirmed | StepDownTerms
 
 
 class StepOutput:
@@ -497,14 +501,14 @@ class StepOutput:
 
         If the event changes the membership state, also tell the process that holds the failover IPs.
         """
-        if self._deferred_events is not None and not isinstance(event, MembershipConfirmed):
+        if self._deferred_events is not None and not isinstance(event, _PeriodicEvent):
             self._deferred_events.append(event)
             return
         if self._membership.on_event(event):
             self._effects.append(ToKeeper(self._membership.current))
         if self.has_client:
             self._effects.append(ToClient(event))
-            self.client_event_count += not isinstance(event, MembershipConfirmed)
+            self.client_event_count += not isinstance(event, _PeriodicEvent)
 
     def confirm_membership_to_keeper(self, event: MembershipConfirmed) -> None:
         """Confirm this node's membership to the process that holds the failover IPs, so that it may keep them longer.
@@ -552,18 +556,19 @@ class StepOutput:
         if self._deferred_events is None:
             self._deferred_events = []
 
-    def release_deferred_events(self, quorum: Quorum | None) -> None:
+    def release_deferred_events(self, quorum: Quorum | None, stopping_until_us: int = 0) -> None:
         """Send the cluster manager the events that `defer_client_events` has held back.
 
-        A membership change among them is sent with the up-to-date `quorum`. If `quorum` is None, the events are out of date
-        and are discarded instead.
+        A membership change among them is sent with the up-to-date `quorum`, and delays starts at least until
+        `stopping_until_us`. If `quorum` is None, the events are out of date and are discarded instead.
         """
         kept = self._deferred_events or []
         self._deferred_events = None
         if quorum is not None:
             for event in kept:
                 if isinstance(event, ViewInstalled):
-                    self.notify_client(replace(event, quorum=quorum))
+                    until_us = max(event.stopping_until_us, stopping_until_us)
+                    self.notify_client(replace(event, quorum=quorum, stopping_until_us=until_us))
                 else:
                     self.notify_client(event)
 

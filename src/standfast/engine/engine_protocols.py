@@ -43,7 +43,7 @@ class ConfirmedMembership(Struct, frozen=True):
     - `is_withdrawn` revokes all earlier confirmations of the membership immediately.
     - `is_left_behind` revokes them regardless of no-quorum-policy. It is set if the other nodes formed a new view while this
       node was stalled.
-    - `grace_us` is copied from the latest MembershipConfirmed event.
+    - `grace_us` and `patience_us` are copied from the latest MembershipConfirmed event.
     - `has_suspects` is True while a silent peer may be about to be declared down, so that the keeper can prepare a takeover.
       It is set only with two_node or no-quorum-policy=ignore.
     - `suspicion_us` is the shortest time from suspecting a silent peer to declaring it down, or 0 if unknown.
@@ -60,6 +60,7 @@ class ConfirmedMembership(Struct, frozen=True):
     grace_us: int = 0
     has_suspects: bool = False
     suspicion_us: int = 0
+    patience_us: int = 0
 
 
 MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)

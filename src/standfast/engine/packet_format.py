@@ -52,6 +52,7 @@ class Heartbeat(Struct, frozen=True):
     - `view` is the sender's current view, and `promised` the latest view that it has agreed to join.
     - `digest` is the checksum of the sender's table of which node hears which.
     - `wants_answer` marks a probe, which must be answered immediately.
+    - `may_be_patient` is the flag of embedded/patience.py. It is sent only to peers that support protocol level 5.
     """
 
     wants_answer: bool
@@ -61,6 +62,7 @@ class Heartbeat(Struct, frozen=True):
     view: ViewId
     promised: ViewId
     digest: int
+    may_be_patient: bool = False
 
 
 class ReachabilityRow(Struct, frozen=True):
@@ -303,6 +305,7 @@ A correct cluster never reaches it: that would take one view per microsecond for
 # ---- frequent records, encoded with precompiled structs -------------------------------------------------------------
 
 _HEARTBEAT_STRUCT = struct.Struct("!BQQIQIQII")
+_WANTS_ANSWER_BIT, _MAY_BE_PATIENT_BIT = 1, 2
 _SUBMIT_STRUCT = struct.Struct("!QIQBB")
 _ENTRY_STRUCT = struct.Struct("!QIQIQBB")
 _ACK_STRUCT = struct.Struct("!QIQB")
@@ -326,7 +329,7 @@ def _write_heartbeat(heartbeat: Heartbeat) -> bytes:
     v = heartbeat.view
     p = heartbeat.promised
     return _HEARTBEAT_STRUCT.pack(
-        heartbeat.wants_answer,
+        heartbeat.wants_answer * _WANTS_ANSWER_BIT | heartbeat.may_be_patient * _MAY_BE_PATIENT_BIT,
         heartbeat.sent_us,
         heartbeat.echo_us,
         held_us,
@@ -341,10 +344,11 @@ def _write_heartbeat(heartbeat: Heartbeat) -> bytes:
 def _read_heartbeat(body: bytes) -> Heartbeat:
     if len(body) != _HEARTBEAT_STRUCT.size:
         raise Malformed("beat", f"{len(body)} bytes instead of {_HEARTBEAT_STRUCT.size}")
-    wants, sent_us, echo_us, held_us, vs, vc, ps, pc, digest = _HEARTBEAT_STRUCT.unpack(body)
+    flags, sent_us, echo_us, held_us, vs, vc, ps, pc, digest = _HEARTBEAT_STRUCT.unpack(body)
     view = _validated_view_id(vs, vc)
     promised = view if ps == vs and pc == vc else _validated_view_id(ps, pc)
-    return Heartbeat(_parse_flag("beat.answer", wants), sent_us, echo_us, held_us, view, promised, digest)
+    wants_answer = _parse_flag("beat.answer", flags & ~_MAY_BE_PATIENT_BIT)
+    return Heartbeat(wants_answer, sent_us, echo_us, held_us, view, promised, digest, bool(flags & _MAY_BE_PATIENT_BIT))
 
 
 def _write_submit(record: SubmitSegment) -> bytes:

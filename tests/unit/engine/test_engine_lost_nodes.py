@@ -25,7 +25,7 @@ class Rig:
         self.output = StepOutput()
         self.output.has_client = True
         self.peers: Mapping[NodeId, Peer] = {node: Peer(node, EngineTimeouts()) for node in (P, Q)}
-        self.watch = LostNodeTracker()
+        self.watch = LostNodeTracker(EngineTimeouts())
         self.fault = ""
         self.log: list[str] = []
         for node in (P, Q):

@@ -201,7 +201,7 @@ def test_losing_a_peer_does_not_start_stall_recovery_on_a_node_that_never_paused
 def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly() -> None:
     peers = {B: Peer(B, EngineTimeouts())}
     peers[B].on_event(NOW_US, PeerEvent.HEARD)
-    watch = LostNodeTracker()
+    watch = LostNodeTracker(EngineTimeouts())
     watch.on_peer_left(B)
     watch.update_missing_nodes(NOW_US, [B], [A])
     assert watch.missing_nodes_stop_deadline_us(peers, [A]) == 0
@@ -213,7 +213,7 @@ def test_lost_node_gets_time_to_stop_its_services_even_if_it_once_left_cleanly()
 
 
 def test_lost_carrier_marks_the_host_as_isolated_only_while_a_peer_is_missing() -> None:
-    watch = LostNodeTracker()
+    watch = LostNodeTracker(EngineTimeouts())
     watch.update_missing_nodes(NOW_US, [B], [A])
     watch.on_link_check(NOW_US, {}, StepOutput(), "no carrier")
     assert watch.cut_off == "no carrier"

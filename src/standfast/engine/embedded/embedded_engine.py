@@ -10,11 +10,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from standfast.base.assumptions import with_drift_margin_us
 from standfast.base.bounded_queue import QueueFull
 from standfast.base.byte_reader import Malformed
 from standfast.base.effects import QuorumDeviceAnswer, SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, Entropy, NodeId
 from standfast.base.report import error, node_name_or_id, notice, warning
+from standfast.config.cluster_config import DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
 from standfast.engine.embedded.cluster_level import PROTOCOL_LEVEL_FILE, ClusterProtocolLevel
 from standfast.engine.embedded.cluster_reload import COROSYNC_CONF_VERSION_FILE, CorosyncConfSynchronizer
 from standfast.engine.embedded.engine_settings import (
@@ -34,6 +36,7 @@ from standfast.engine.embedded.membership import AgreedView, Membership
 from standfast.engine.embedded.membership_lease import HeartbeatAckTracker, StallRecovery
 from standfast.engine.embedded.network_faults import KernelEvent, NetworkFaultMonitor
 from standfast.engine.embedded.operator_requests import OperatorRequestHandler
+from standfast.engine.embedded.patience import PATIENCE_PROTOCOL_LEVEL, Patience
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.embedded.step_down import StepDownTimer
 from standfast.engine.embedded.total_order import TotalOrderBroadcast
@@ -83,7 +86,7 @@ from standfast.engine.packet_format import (
     ViewProposal,
     read_packet,
 )
-from standfast.engine.quorum.third_vote import QuorumDeviceVoteRequester
+from standfast.engine.quorum.third_vote import PeerDeadlines, QuorumDeviceVoteRequester
 from standfast.engine.quorum.votequorum import VoteQuorum, with_leaving_flag
 from standfast.engine.quorum_settings import (
     LOST_NODE_STOP_WAIT_US_MAX,
@@ -114,7 +117,9 @@ class Engine:
         avoid the cost of encryption.
         """
         self._config = config
-        self._old_peers: set[NodeId] = set()
+        self._peer_levels: dict[NodeId, int] = {}
+        """The newest protocol level that each peer supported when it was last reachable."""
+        self._patience = Patience(config.times.at_least_patient().lease_us)
         self._times = config.times.adjusted_for_peer_releases(
             has_old_peers=config.newest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
         )
@@ -148,7 +153,7 @@ class Engine:
         self._client = ManagerLiveness(config.times)
         self._confirmation_filter = IdleManagerConfirmationThrottle(is_enabled=False)
         self._graceful_leave = GracefulLeave()
-        self._lost = LostNodeTracker()
+        self._lost = LostNodeTracker(self._times.at_least_patient())
         self._stall = StallRecovery(self._times)
         self._step_down = StepDownTimer(me.node)
         self._reported_step_down: StepDownTerms | None = None  # None if the manager has not subscribed to these events.
@@ -307,6 +312,7 @@ class Engine:
         self._detector.reprobe_peers(now_us)
 
     def _run_timers(self, now_us: int) -> None:
+        self._advance_patience(now_us)
         for node, wants_answer in self._detector.run_timers(now_us):
             self._send_heartbeat(now_us, node, wants_answer=wants_answer)
             if wants_answer and self._detector.peers[node].should_ping(now_us):
@@ -338,14 +344,22 @@ class Engine:
         """Return True if this node would keep its services without its peers, or is already leaving the cluster."""
         return self._ignores_quorum or self._quorum.is_two_node or self._graceful_leave.has_announced_leave
 
+    @property
+    def _may_peers_take_over(self) -> bool:
+        """Return True if other nodes could become quorate without this one. A last survivor has no reason to stop."""
+        return len(self.members()) > 1 or self._quorum.has_quorum_device
+
     def _report_step_down_terms(self, now_us: int) -> None:
-        """Tell the manager when it must stop its services if this process ends, if that has changed."""
+        """Tell the manager when it must stop its services if this process ends or hangs, if that has changed."""
         if self._reported_step_down is None:
             return
         if self._is_step_down_pointless:
             terms = StepDownTerms()
         else:
             terms = self._step_down.terms_for_manager(now_us, self._times, self._listed.votes, self._votes_needed)
+        # The keeper's lease already removes the failover IPs of a hung engine, so only services need the manager to watch.
+        if self._patience.is_needed and not self._ignores_quorum and self._may_peers_take_over:
+            terms = StepDownTerms(terms.wait_us, terms.due_us, self._step_down.hang_deadline_us(now_us, self._times))
         if terms != self._reported_step_down:
             self._reported_step_down = terms
             self._output.notify_client(terms)
@@ -377,7 +391,8 @@ class Engine:
         m = self._membership
         self._files.ask_peer_for_conf_version(node)
         self._stall.on_heartbeat_sent(now_us)
-        beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest)
+        may_be_patient = self._patience.is_flag_raised and self._links.peer_protocol_level(node) >= PATIENCE_PROTOCOL_LEVEL
+        beat = Heartbeat(wants_answer, now_us, p.echo_us, held_us, m.view, m.promised, self._table.digest, may_be_patient)
         self._output.send_on_all_links(node, beat)
         self._output.send_datagrams(self._links.due_mtu_probes(now_us, node))
         m.gossip_to_node_if_unreachable(now_us, self._output, node)
@@ -472,6 +487,8 @@ class Engine:
         if heartbeat.view == heartbeat.promised == self._membership.view and heartbeat.echo_us <= now_us:
             self._acknowledgements.on_heartbeat(sender.node, heartbeat)
             self._third_vote.on_heartbeat_acknowledged(heartbeat.echo_us)
+            if self._patience.is_announcing:
+                self._advance_patience(now_us)
             self._renew_membership_lease(now_us)
 
     def _on_gossip(self, now_us: int, sender: Incarnation, gossip: Gossip) -> None:
@@ -490,9 +507,8 @@ class Engine:
         self._hears_version = self._detector.version
         hears = self._detector.hears
         here = {life.node for life in hears}
-        self._old_peers = (self._old_peers - here) | {
-            node for node in here if self._links.peer_protocol_level(node) < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
-        }
+        self._peer_levels |= {node: self._links.peer_protocol_level(node) for node in here}
+        self._advance_patience(now_us)
         self._update_timeouts(now_us)
         gone = [node for node in self._listed.peers if node not in here]
         self._membership.on_peers_lost(gone)
@@ -521,6 +537,7 @@ class Engine:
         return self._ordering.fetch_missing_entries(now_us, output, last_seq, source_node)
 
     def votes_to_announce(self, now_us: int, view: ViewId, members: Sequence[Incarnation]) -> AnnouncedQuorumState:
+        self._advance_patience(now_us)
         nodes = tuple(life.node for life in members)
         restarted = {life.node for life in set(self._membership.members) - set(members)}.intersection(nodes)
         handover = self._quorum.on_view_promised(view.seq, nodes, restarted)
@@ -545,7 +562,8 @@ class Engine:
 
         told = {origin.incarnation.node: origin.votes for origin in installed.origins}
         leavers = {node: votes for node, votes in self._left_gracefully.items() if node not in told}
-        self._third_vote.prepare_for_new_view(now_us, installed.id, members)
+        self._third_vote.prepare_for_new_view(now_us, installed.id, members, self._missing_peer_deadlines(members))
+        was_quorate = self._quorum.current_quorum.quorate
         self._quorum.on_view(now_us, members, {**told, **leavers}, installed.id.seq)
 
         quorum = self._third_vote.resolve_quorum_of_new_view(now_us)
@@ -566,6 +584,8 @@ class Engine:
             self._lost.on_views_merged(now_us)
         stopping_us = max((votes.handover.stopping_us for votes in told.values() if votes.handover), default=0)
         self._lost.record_lost_node_stop_time(now_us, stopping_us)
+        if before and quorum.quorate and not was_quorate:
+            self._lost.on_quorum_regained(now_us, output)
         self._report_view_to_manager(self._view)
 
         self._step_down.on_view_installed(now_us, members)
@@ -578,10 +598,20 @@ class Engine:
             self._announce_manager_absent(now_us)
         self._renew_membership_lease(now_us)
 
+    def _missing_peer_deadlines(self, members: Sequence[NodeId]) -> PeerDeadlines:
+        peers = self._detector.peers
+        stopped_us = self._lost.missing_nodes_stop_deadline_us(peers, members)
+        if not stopped_us:
+            return PeerDeadlines()
+        heard_us = max(p.heard_us for node, p in peers.items() if node not in members)
+        return PeerDeadlines(heard_us + with_drift_margin_us(self._lost.waits.lease_us), stopped_us)
+
     def _report_view_to_manager(self, view: View) -> None:
         names = tuple(self._listed.names.items())
         until_us = self._lost.missing_nodes_stop_deadline_us(self._detector.peers, view.members)
-        self._output.notify_client(ViewInstalled(view, self._quorum.current_quorum, names, until_us))
+        until_us = max(until_us, self._third_vote.peer_stopping_until_us)
+        is_lost_host_up = self._lost.is_missing_host_up(self._detector.peers, view.members)
+        self._output.notify_client(ViewInstalled(view, self._quorum.current_quorum, names, until_us, is_lost_host_up))
 
     # ---- membership confirmation ----------------------------------------------------------------------------------
 
@@ -614,7 +644,13 @@ class Engine:
             until_us = min(until_us, third_us)
         if evidence.is_lease_extension_worth_sending(now_us, until_us, lease_us, is_last=is_last):
             evidence.confirmed_until_us = until_us
-            self._send_lease_renewal(now_us, MembershipConfirmed(until_us, self._times.grace_us))
+            self._send_lease_renewal(now_us, MembershipConfirmed(until_us, self._times.grace_us, self._patience_us))
+
+    @property
+    def _patience_us(self) -> int:
+        """Return for how long a lost carrier is ridden out. With services or fencing, that is as long as a silence."""
+        has_long_timeout = self._times.bound_us_min > DEFAULT_FAILURE_TIMEOUT_FLOOR_MS * US_PER_MS
+        return self._times.bound_us_min if has_long_timeout and self._patience.is_needed is not False else 0
 
     def _send_lease_renewal(self, now_us: int, confirmation: MembershipConfirmed) -> None:
         owed_since_us = self._confirmation_filter.on_confirmation(now_us, self._output.client_event_count)
@@ -650,7 +686,10 @@ class Engine:
                 else:
                     self._ordering.send_queued_segments(now_us, self._output)
                 self._operator.run_delivered_commands(now_us)
-            case Alive(ignores_quorum):
+            case Alive(ignores_quorum, needs_patience):
+                if needs_patience not in (None, self._patience.is_needed):
+                    self._patience.is_needed = needs_patience
+                    self._advance_patience(now_us)
                 self._ignores_quorum = ignores_quorum
                 self._faults.set_quorum_policy(ignores_quorum=ignores_quorum)
                 self._client.on_event(now_us, ManagerEvent.ANSWERED)
@@ -672,7 +711,7 @@ class Engine:
     def apply_config(self, now_us: int, config: EngineConfig) -> None:
         before = self._config
         self._config = config
-        self._old_peers &= {node.id for node in config.nodes}
+        self._peer_levels = {node.id: self._peer_levels[node.id] for node in config.nodes if node.id in self._peer_levels}
         self._update_timeouts(now_us)
         if (config.nodes, config.quorum) == (before.nodes, before.quorum):
             return
@@ -687,13 +726,31 @@ class Engine:
         self.on_quorum_changed(self._quorum.apply_nodelist(config.quorum, self._listed.votes, self._listed.names))
         self._third_vote.on_nodelist_changed(now_us, self._view)
 
+    @property
+    def _lowest_level(self) -> int:
+        """Return the newest protocol level that this node and all peers that it has heard support."""
+        return min((self._config.newest_level, *self._peer_levels.values()))
+
+    def _advance_patience(self, now_us: int) -> None:
+        is_possible = not self._config.times.promised_ms and self._lowest_level >= PATIENCE_PROTOCOL_LEVEL
+        acknowledged_us = self._acknowledgements.acknowledged_by_all_us
+        if not self._patience.advance(now_us, self._detector.peers.values(), acknowledged_us, is_possible=is_possible):
+            return
+        self._update_timeouts(now_us)
+        if self._patience.is_announcing:
+            # Only a later timestamp tells a heartbeat with the flag from one that has just been sent without it.
+            self._detector.probe_reachable_peers(now_us + 1)
+
     def _update_timeouts(self, now_us: int) -> None:
         """Recompute the engine's timeouts, and apply them if they have changed.
 
-        The timeouts depend on corosync.conf and on whether any peer runs an old Standfast release.
+        The timeouts depend on corosync.conf, on patience, and on whether any peer runs an old Standfast release.
         """
-        has_old_peers = bool(self._old_peers) or self._config.newest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
-        times = self._config.times.adjusted_for_peer_releases(has_old_peers=has_old_peers)
+        has_old_peers = self._lowest_level < FULL_TOKEN_TIMEOUT_PROTOCOL_LEVEL
+        configured = self._config.times.adjusted_for_peer_releases(has_old_peers=has_old_peers)
+        self._third_vote.decision_us = configured.lease_us
+        self._lost.waits = configured.at_least_patient() if self._patience.may_any_node_be_patient else configured
+        times = configured.with_patience() if self._patience.is_patient else configured
         if times == self._times:
             return
         if (times.lease_us, times.grace_us) != (self._times.lease_us, self._times.grace_us):
@@ -703,7 +760,6 @@ class Engine:
         self._times = times
         self._detector.apply_new_timeouts(now_us, times)
         self._stall.apply_new_timeouts(times)
-        self._third_vote.lease_us = times.lease_us
         self._step_down.on_timeouts_changed(now_us + times.listen_us)
 
     def on_quorum_changed(self, quorum: Quorum | None) -> None:
@@ -712,7 +768,7 @@ class Engine:
             return
         self._persist_quorum()
         self._votes_needed = quorum.votes_needed
-        self._output.notify_client(QuorumChanged(quorum))
+        self._output.notify_client(QuorumChanged(quorum, self._third_vote.peer_stopping_until_us))
 
     def _persist_quorum(self) -> None:
         remember = self._quorum.persistent_state()
@@ -766,6 +822,7 @@ class Engine:
         return build_engine_status(
             now_us,
             self._config,
+            times=self._times,
             view=self._view,
             quorum=self._quorum.current_quorum,
             detector=self._detector,
@@ -784,7 +841,7 @@ class Engine:
 
     @property
     def times(self) -> EngineTimeouts:
-        """Return the timeouts now in use, which a configuration reload or a peer with an old release can change."""
+        """Return the timeouts now in use, which patience, a configuration reload or a peer with an old release can change."""
         return self._times
 
     @property

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import field, fields, replace
 
-from standfast.base.assumptions import with_drift_margin_us
+from standfast.base.assumptions import BLIP_US_MAX, SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import NODES_MAX, US_PER_MS, US_PER_S, NodeId
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
@@ -33,11 +33,8 @@ From this version on, members also tell each other how long to wait for lost nod
 with a ViewAndLostNodeHistory record.
 """
 
-SERVICE_STOP_ALLOWANCE_US = 500 * US_PER_MS
-"""The time that an isolated node is given to stop its services after it has left the cluster membership.
-
-It covers running the scheduler and stopping a service that stops quickly.
-"""
+PATIENT_TIMEOUT_MS = BLIP_US_MAX // US_PER_MS + DEFAULT_FAILURE_TIMEOUT_FLOOR_MS
+"""The timeout of a cluster with services or fencing (patience.py). It covers a blip and the heartbeats on both sides of it."""
 
 STEP_DOWN_MARGIN_HEARTBEATS = 5
 """The minimum extra time, in heartbeat intervals, that an isolated node waits before it leaves the membership by itself.
@@ -222,6 +219,9 @@ class EngineTimeouts:
     Such a peer may only be stalled, so this time applies instead of `step_down_us`.
     """
 
+    engine_hang_us_max: int = field(init=False)
+    """How long after a hung engine's last heartbeat its manager stops the services."""
+
     engine_outage_us_max: int = field(init=False)
     """How long a member's manager keeps its services running after its engine has crashed, while it waits for a new view."""
 
@@ -306,11 +306,13 @@ class EngineTimeouts:
     def _derive_takeover_times(self) -> None:
         step_down_us = max(self.bound_us_max, self.bound_us_min + STEP_DOWN_MARGIN_HEARTBEATS * self.heartbeat_us)
         frozen_step_down_us = max(step_down_us, self.frozen_us_max + self.healthy_ack_age_us_max)
-        frozen_takeover_us = with_drift_margin_us(frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US
-        fencing_us = max(SILENCE_BEFORE_FENCING_US_MIN, frozen_takeover_us)
+        engine_hang_us_max = max(frozen_step_down_us, DEFAULT_MEMBERSHIP_LEASE_MS * US_PER_MS + self.grace_us)
+        frozen_takeover_us = with_drift_margin_us(engine_hang_us_max) + SERVICE_STOP_ALLOWANCE_US
+        fencing_us = max(SILENCE_BEFORE_FENCING_US_MIN, with_drift_margin_us(frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US)
         self._store_derived_timeouts(
             step_down_us=step_down_us,
             frozen_step_down_us=frozen_step_down_us,
+            engine_hang_us_max=engine_hang_us_max,
             engine_outage_us_max=min(step_down_us, max(self.bound_us_max, DEFAULT_TOKEN_MS * US_PER_MS)),
             takeover_us=with_drift_margin_us(step_down_us) + SERVICE_STOP_ALLOWANCE_US,
             frozen_takeover_us=frozen_takeover_us,
@@ -336,15 +338,25 @@ class EngineTimeouts:
         """
         return replace(self, has_old_peers=has_old_peers)
 
+    def with_patience(self) -> EngineTimeouts:
+        """Return the timeouts of a cluster with services or fencing. A timeout that corosync.conf sets is kept."""
+        return replace(self, promised_ms=self.promised_ms or PATIENT_TIMEOUT_MS)
+
+    def at_least_patient(self) -> EngineTimeouts:
+        """Return timeouts that also cover a node which is patient because it has not got the current corosync.conf."""
+        return replace(self, promised_ms=max(self.promised_ms, PATIENT_TIMEOUT_MS), has_old_peers=False)
+
     def check(self) -> None:
         assert self.bound_us_min <= self.learned_us_max <= self.frozen_us_max
         assert self.bound_us_min <= self.restart_us_max <= self.frozen_us_max
         assert self.frozen_us_max + self.healthy_ack_age_us_max <= self.lease_us
         assert self.bound_us_min + self.healthy_ack_age_us_max < self.step_down_us <= self.frozen_step_down_us
+        assert self.frozen_step_down_us <= self.engine_hang_us_max
         assert self.restart_us_max <= self.engine_outage_us_max <= self.step_down_us
         assert with_drift_margin_us(self.step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.takeover_us
-        assert with_drift_margin_us(self.frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
-        assert self.takeover_us <= self.frozen_takeover_us <= self.fencing_us <= self.fencing_us_max
+        assert with_drift_margin_us(self.engine_hang_us_max) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
+        assert self.takeover_us <= self.frozen_takeover_us
+        assert self.takeover_us <= self.fencing_us <= self.fencing_us_max
         assert with_drift_margin_us(self.grace_us) <= self.takeover_us
 
 

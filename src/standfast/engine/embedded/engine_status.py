@@ -6,7 +6,7 @@ from collections.abc import Container, Mapping
 
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Severity
-from standfast.engine.embedded.engine_settings import EngineConfig
+from standfast.engine.embedded.engine_settings import EngineConfig, EngineTimeouts
 from standfast.engine.embedded.failure_detector import FailureDetector
 from standfast.engine.embedded.links.links import Links
 from standfast.engine.engine_contract import EngineStatus, NetworkFault, PeerStatus, Quorum, View
@@ -22,6 +22,7 @@ def build_engine_status(
     now_us: int,
     config: EngineConfig,
     *,
+    times: EngineTimeouts,
     view: View | None,
     quorum: Quorum,
     detector: FailureDetector,
@@ -52,11 +53,13 @@ def build_engine_status(
         peers=peers,
         client_attached=client_attached,
         counters=counters,
-        cmap=tuple(sorted((*config.cmap, *_cmap_entries(config, peers, quorum)))),
+        cmap=tuple(sorted((*config.cmap, *_cmap_entries(config, times, peers, quorum)))),
         level=links.levels.needed,
         faults=tuple(fault for fault in faults if fault.severity != Severity.NOTICE),
         notices=tuple(fault for fault in faults if fault.severity == Severity.NOTICE),
         cut_off=cut_off,
+        timeout_ms=times.bound_us_min // US_PER_MS,
+        is_timeout_configured=bool(config.times.promised_ms),
         port=next((node.addresses[0][1] for node in nodes if node.addresses and node.addresses[0]), 0),
     )
 
@@ -115,8 +118,10 @@ def _ip_udp_header_bytes(address: str) -> int:
     return 28
 
 
-def _cmap_entries(config: EngineConfig, peers: tuple[PeerStatus, ...], quorum: Quorum) -> list[tuple[str, str, str]]:
-    keys = [("runtime.config.totem.token", "u32", str(max(config.times.token_ms, config.times.promised_ms)))]
+def _cmap_entries(
+    config: EngineConfig, times: EngineTimeouts, peers: tuple[PeerStatus, ...], quorum: Quorum
+) -> list[tuple[str, str, str]]:
+    keys = [("runtime.config.totem.token", "u32", str(max(times.token_ms, times.promised_ms)))]
     for peer in peers:
         if peer.member:
             addresses = " ".join(f"r({link}) ip({address})" for link, (address, _) in enumerate(peer.links))

@@ -12,7 +12,9 @@ decays with STALL_DECAY_TIME_CONSTANT_US. Then
 
 A gap 1.5 times as long as the longest recent one is thus tolerated, and an equally long one is tolerated for an hour. On a
 quiet network the timeout is the floor, and it never exceeds `token`. A configured `token` is also the floor, unless
-`silence_floor_ms` is set. A silence within the upper limit raises the timeout even if the peer was declared down meanwhile. A
+`silence_floor_ms` is set. Without either, a cluster with services has a longer floor (patience.py).
+
+A silence within the upper limit raises the timeout even if the peer was declared down meanwhile. A
 longer silence does not, because it was an outage, and the next outage should be detected just as quickly.
 
 The timeout neither speeds up a takeover nor lets a node keep an address longer. A node's lease ends `lease` after the last
@@ -71,6 +73,11 @@ kernel's limit is 3 s (arp(7): mcast_solicit, retrans_time_ms).
 
 FLAPPING_LOG_INTERVAL_US = 60 * US_PER_S
 """The minimum interval between two log messages about the same flapping peer."""
+
+BLIP_US_MIN = 500 * US_PER_MS
+"""The shortest gap in a peer's packets that counts as a blip. Shorter gaps are normal on a busy host or a lossy link."""
+
+BLIP_LOG_INTERVAL_US = 5 * US_PER_S
 
 STALL_DECAY_TIME_CONSTANT_US = 90 * 60 * US_PER_S
 """How slowly the failure detector forgets the longest stall of a host, from which it derives the peer timeout.
@@ -171,6 +178,8 @@ class FailureDetector:
             p.has_left = False
             p.echo_us = 0
 
+        if p.state is PeerState.SUSPECT:
+            self._log_blip(now_us, p)
         p.on_event(now_us, PeerEvent.HEARD)
         if p.state is old_state and old_boot == boot:
             return
@@ -189,6 +198,20 @@ class FailureDetector:
         what = f"{name} is reachable again and will rejoin in {p.hold_down.needed_us // US_PER_S} to 10 s"
         self._log(notice("engine.unsteady", what, f"it was lost {p.losses} times, each time soon after it had come back"))
 
+    def _log_blip(self, now_us: int, peer: Peer) -> None:
+        """Log a silence that has ended before the timeout, because it warns of a sick network or host."""
+        silent_us = now_us - peer.heard_us
+        if silent_us < BLIP_US_MIN or now_us - peer.blip_logged_us < BLIP_LOG_INTERVAL_US:
+            return
+        peer.blip_logged_us = now_us
+        what = f"{node_name_or_id(peer.node, self._names)} was silent for {_format_duration(silent_us)}"
+        self._log(notice("engine.blip", what, f"the cluster rode it out (limit: {_format_duration(peer.silence_timeout_us)})"))
+
+    def probe_reachable_peers(self, at_us: int) -> None:
+        for p in self.peers.values():
+            if p.is_reachable:
+                p.probe_us = at_us
+
     def on_heartbeat(self, now_us: int, node: NodeId, heartbeat: Heartbeat) -> None:
         """Measure the round-trip time from a peer's heartbeat, and save its timestamp, which our next heartbeat echoes back."""
         p = self.peers[node]
@@ -201,6 +224,7 @@ class FailureDetector:
         if heartbeat.sent_us > p.echo_us:
             p.echo_us = heartbeat.sent_us
             p.echo_at_us = now_us
+            p.may_be_patient = heartbeat.may_be_patient
         if heartbeat.echo_us:
             p.acknowledged_us = heartbeat.echo_us
             rtt_us = now_us - heartbeat.echo_us - heartbeat.held_us
@@ -569,6 +593,9 @@ class Peer:
     probe_us: int | None = None
     echo_us: int = 0
     echo_at_us: int = 0
+    may_be_patient: bool = False
+    """The flag in the peer's latest heartbeat (patience.py)."""
+    blip_logged_us: int = -BLIP_LOG_INTERVAL_US
     acknowledged_us: int = 0
     """The send time of this node's heartbeat that the peer acknowledged most recently."""
     hold_down: HoldDownPeriod = field(default_factory=HoldDownPeriod)
@@ -791,6 +818,8 @@ class Peer:
     def apply_new_timeouts(self, now_us: int, times: EngineTimeouts) -> None:
         """Switch to new timeouts. Unless the peer is down, restart its silence timer and probe it."""
         self.times = times
+        if self.peak_us > times.learned_us_max:
+            self.peak_us = 0  # Under the new timeouts, that stall would have counted as an outage.
         if self.state is not PeerState.ABSENT:
             self.heard_us = now_us
             self.probe_us = now_us

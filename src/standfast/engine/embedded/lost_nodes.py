@@ -1,13 +1,13 @@
 """Decides which missing nodes may be fenced, and whether this host is itself isolated.
 
-By default, a node is dropped from the membership after about a third of a second of silence. That suits
-failover IPs, which expire by themselves on the lost node. It is far too soon for fencing, so a missing node
-may be silent for `EngineTimeouts.fencing_us` before it is fenced. A node that is heard again but has not
-rejoined yet gets `EngineTimeouts.fencing_us_max`.
+A node may be dropped from the membership after a third of a second of silence. That is far too soon for fencing, so a missing
+node may be silent for `EngineTimeouts.fencing_us` before it is fenced. A node that is heard again but has not rejoined yet gets
+`EngineTimeouts.fencing_us_max`. The ports of a switch return one by one, so the wait starts again when this node regains
+quorum, or hears a peer after it heard none.
 
 A host without a carrier on any link hears no peers, whatever their state. It cannot serve clients, so it neither fences nor
 takes over services. The same applies just after the carrier returns, while the switch port may not be forwarding yet. A host
-that has lost all peers therefore checks its links immediately, and again while the peers may still return.
+that hears no peer therefore checks its links immediately, and again while the peers may still return.
 
 Even without fencing, a service cannot start elsewhere immediately. A lost node keeps its services until it steps down
 (step_down.py), and then needs time to stop them. Nothing starts before `EngineTimeouts.takeover_us` has passed since any
@@ -21,7 +21,8 @@ from collections.abc import Mapping, Sequence
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import warning
-from standfast.engine.embedded.failure_detector import Peer
+from standfast.engine.embedded.engine_settings import EngineTimeouts
+from standfast.engine.embedded.failure_detector import BLIP_US_MIN, Peer, PeerState
 from standfast.engine.engine_contract import NodesDeclaredLost
 from standfast.engine.engine_effects import CheckLinks, StepOutput
 
@@ -39,7 +40,11 @@ class LostNodeTracker:
     Invariants: every lost node is missing from the membership. This host counts as isolated only while some node is missing.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, waits: EngineTimeouts) -> None:
+        self.waits = waits
+        """The longest timeouts that a missing node may be using."""
+        self._hears_nobody = False
+        self._reconnected_us = 0
         self._missing_us: dict[NodeId, int] = {}
         self._handover_until_us = 0
         self._fencing_us_min: dict[NodeId, int] = {}
@@ -84,6 +89,13 @@ class LostNodeTracker:
         self._merged_us = now_us
         self._left.clear()
 
+    def on_quorum_regained(self, now_us: int, output: StepOutput) -> None:
+        """Start the wait before fencing again, because the missing nodes may be about to return too."""
+        self._reconnected_us = now_us
+        self._missing_us = dict.fromkeys(self._missing_us, now_us)
+        self._lost = tuple(node for node in self._lost if node in self._left)
+        self._notify_manager(output)
+
     def record_lost_node_stop_time(self, now_us: int, stopping_us: int) -> None:
         """Record that the nodes missing from the membership may keep running their services for another `stopping_us`.
 
@@ -112,8 +124,12 @@ class LostNodeTracker:
         if not heard_us:
             return 0
         if peer.has_answered_ping:
-            return heard_us + peer.times.frozen_takeover_us
-        return heard_us + peer.times.takeover_us
+            return heard_us + self.waits.frozen_takeover_us
+        return heard_us + self.waits.takeover_us
+
+    def is_missing_host_up(self, peers: Mapping[NodeId, Peer], members: Sequence[NodeId]) -> bool:
+        """Return True if the host of a node that has failed answered a ping, so that its manager may be stopping services."""
+        return any(p.has_answered_ping for node, p in peers.items() if node not in members and node not in self._left)
 
     def compensate_for_local_stall(self, late_us: int) -> None:
         """Exclude `late_us`, the time for which this process was stalled, from the time that each node has been missing."""
@@ -142,13 +158,16 @@ class LostNodeTracker:
         """
         if not self._is_wanted:
             return
-        if not self._missing_us and not self._settled_us and self._last_reported == _NOTHING_LOST:
+        heard_nobody, self._hears_nobody = self._hears_nobody, _hears_nobody(now_us, peers)
+        if heard_nobody and not self._hears_nobody:
+            self._reconnected_us = now_us
+        if not (self._missing_us or self._settled_us or self._hears_nobody) and self._last_reported == _NOTHING_LOST:
             return  # Nothing is missing and nothing needs reporting. Return early, because this runs for every heartbeat.
         lost = tuple(node for node in self._missing_us if node in peers and now_us >= self._earliest_fencing_time_us(peers[node]))
         is_more = any(node not in self._lost for node in lost)
         self._lost = lost
-        if any(p.is_reachable for p in peers.values()):
-            # A reachable peer shows that this host's switch port is forwarding, so this host is not isolated.
+        if not self._hears_nobody:
+            # A peer that is heard shows that this host's switch port is forwarding, so this host is not isolated.
             self.cut_off = ""
             self._settled_us = 0
         elif is_more or (now_us >= self._next_check_us and self._needs_link_checks(peers)):
@@ -178,19 +197,24 @@ class LostNodeTracker:
     def _needs_link_checks(self, peers: Mapping[NodeId, Peer]) -> bool:
         """Return True if the carrier of the local links must be checked periodically.
 
-        That is the case while no peer is reachable and this host is or may be isolated.
+        That is the case while no peer is heard and this host is or may be isolated.
         """
-        is_open = bool(self.cut_off) or any(node not in self._lost for node in self._missing_us if node in peers)
-        return is_open and not any(p.is_reachable for p in peers.values())
+        if any(p.is_reachable for p in peers.values()):
+            return self._hears_nobody
+        return bool(self.cut_off) or any(node not in self._lost for node in self._missing_us if node in peers)
 
     def _earliest_fencing_time_us(self, peer: Peer) -> int:
         since_us = self._missing_us[peer.node]
         if peer.node in self._left:
             return since_us
-        silent_us = min((peer.heard_us or since_us) + peer.times.fencing_us, since_us + peer.times.fencing_us_max)
-        if not peer.times.grace_us:
+        waits = self.waits
+        silent_since_us = peer.heard_us or since_us
+        if peer.node not in self._lost:
+            silent_since_us = max(silent_since_us, self._reconnected_us)
+        silent_us = min(silent_since_us + waits.fencing_us, since_us + waits.fencing_us_max)
+        if not waits.grace_us:
             return max(since_us, silent_us)
-        # With a long `token` timeout in corosync.conf, a missing node keeps feeding its SBD watchdog for a while.
+        # With a long timeout, a missing node keeps feeding its SBD watchdog for a while.
         # Do not fence the node until that time has passed since its last contact with any member.
         return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0))
 
@@ -203,3 +227,11 @@ class LostNodeTracker:
     def check(self) -> None:
         assert not self.cut_off or self._missing_us
         assert all(node in self._missing_us for node in self._lost)
+
+
+def _hears_nobody(now_us: int, peers: Mapping[NodeId, Peer]) -> bool:
+    """Return True if every peer is down, or has been silent for as long as a blip."""
+    for p in peers.values():
+        if p.state is PeerState.ALIVE or (p.state is PeerState.SUSPECT and now_us - p.heard_us < BLIP_US_MIN):
+            return False
+    return True

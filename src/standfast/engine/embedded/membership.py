@@ -21,10 +21,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
+from standfast.base.assumptions import SERVICE_STOP_ALLOWANCE_US
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.engine.embedded.cluster_level import ClusterProtocolLevel
-from standfast.engine.embedded.engine_settings import SERVICE_STOP_ALLOWANCE_US
 from standfast.engine.embedded.reachability import ReachabilityTable
 from standfast.engine.engine_contract import ViewId
 from standfast.engine.engine_effects import StepOutput

@@ -59,6 +59,11 @@ class HeartbeatAckTracker:
         if node in self._acked_us:
             self._acked_us[node] = max(self._acked_us[node], heartbeat.echo_us)
 
+    @property
+    def acknowledged_by_all_us(self) -> int | None:
+        """Return when this node sent the latest heartbeat that all other members have acknowledged, or None if it is alone."""
+        return min(self._acked_us.values(), default=None)
+
     def is_lease_extension_worth_sending(self, now_us: int, until_us: int, lease_us: int, *, is_last: bool) -> bool:
         """Return True if extending the membership lease to `until_us` gains enough time to be worth telling the manager.
 

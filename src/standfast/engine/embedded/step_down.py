@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from standfast.base.ids import NodeId
-from standfast.engine.embedded.engine_settings import EngineTimeouts
+from standfast.base.ids import US_PER_S, NodeId
+from standfast.engine.embedded.engine_settings import RENEWALS_PER_LEASE, EngineTimeouts
 from standfast.engine.embedded.failure_detector import Peer
 from standfast.engine.embedded.membership_lease import latest_time_acked_by_quorum
 from standfast.engine.engine_contract import StepDownTerms
@@ -37,6 +37,7 @@ class StepDownTimer:
         self._acknowledged_us: dict[NodeId, int] = {}
         self._promised_us = 0
         self._on_time_until_us = 0
+        self._hung_us = 0
         self.next_us: int | None = None
         """The time at which `is_due` must be called next, or None if this node needs no acknowledgements to stay a member."""
 
@@ -109,6 +110,17 @@ class StepDownTimer:
         self._on_time_until_us = latest_us + times.overdue_ack_age_us
         due_us = 0 if now_us < self._on_time_until_us else latest_us + times.step_down_us
         return StepDownTerms(times.engine_outage_us_max, due_us)
+
+    def hang_deadline_us(self, now_us: int, times: EngineTimeouts) -> int:
+        """Return when the manager must stop its services if the engine hangs from now on.
+
+        The result grows in steps, because each new value wakes the manager.
+        """
+        latest_us = now_us - times.heartbeat_us + times.engine_hang_us_max
+        step_us = min(times.engine_hang_us_max // RENEWALS_PER_LEASE, US_PER_S)
+        if not latest_us - step_us < self._hung_us <= latest_us:
+            self._hung_us = latest_us
+        return self._hung_us
 
     def _deadline_us(self, peer: Peer) -> int:
         if peer.has_answered_ping:

@@ -6,8 +6,9 @@ qnetd_client.py and openstack/third_vote_lock.py obtain the vote. votequorum.py 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
-from standfast.base.assumptions import with_drift_margin_us
+from standfast.base.assumptions import SERVICE_STOP_ALLOWANCE_US, with_drift_margin_us
 from standfast.base.effects import QuorumDeviceAnswer
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.engine.engine_contract import Quorum, View, ViewId
@@ -26,14 +27,24 @@ _PENDING_ANSWER = QuorumDeviceAnswer(0, 0, "waiting for the third vote")
 _EXPIRED_ANSWER = QuorumDeviceAnswer(0, 0, "the third vote has expired")
 
 
+class PeerDeadlines(NamedTuple):
+    """When a lost peer's lease ends, and when it would have stopped its services if it did not wait for a quorum device.
+
+    Both are 0 if the peer has left gracefully.
+    """
+
+    lease_end_us: int = 0
+    stopped_us: int = 0
+
+
 class QuorumDeviceVoteRequester:
     """Requests the quorum device's vote when a node loses its only peer, and applies the answer.
 
     A node that has lost its peer has no quorum until it gets the vote. If the resource manager learned that at once, it would
     stop the resources of a healthy node. So the new membership view is withheld from the manager until the device decides.
 
-    The view is normally withheld for at most one membership lease. By then, every lease from the old two-node view has
-    expired. The view is withheld for up to QDEVICE_DECISION_TIMEOUT_US longer in two cases: this node's vote starts a moment
+    The view is normally withheld for at most `decision_us`, which is the membership lease that corosync.conf implies.
+    The view is withheld for up to QDEVICE_DECISION_TIMEOUT_US longer in two cases: this node's vote starts a moment
     later, or the device answers but has not decided.
 
     What happens depends on the device's answer:
@@ -48,14 +59,19 @@ class QuorumDeviceVoteRequester:
     beyond the end of the vote. Once the manager knows that it has no quorum, renewals continue for the resources that
     no-quorum-policy leaves running.
 
+    The loser may withhold its view just as long, and only then stops its services. The winner therefore starts no service
+    before `peer_stopping_until_us`.
+
     Without a device this class has no effect. Invariants: an unrequested vote is ignored. A vote counts only between its
     `from_us` and `until_us`.
     """
 
-    def __init__(self, quorum: VoteQuorum, output: StepOutput, lease_us: int) -> None:
+    def __init__(self, quorum: VoteQuorum, output: StepOutput, decision_us: int) -> None:
         self._quorum = quorum
         self._output = output
-        self.lease_us = lease_us
+        self.decision_us = decision_us
+        self._decision_due_us: int | None = None
+        self._loser_stopped_us = 0
         self._answer = _NO_ANSWER
         self._reason = ""
         self._is_asked = False
@@ -66,19 +82,21 @@ class QuorumDeviceVoteRequester:
         self._held_back_until_us: int | None = None
         self._view: ViewId | None = None
 
-    def prepare_for_new_view(self, now_us: int, view: ViewId, members: Sequence[NodeId]) -> None:
+    def prepare_for_new_view(
+        self, now_us: int, view: ViewId, members: Sequence[NodeId], peer: PeerDeadlines | None = None
+    ) -> None:
         """Take note of a new membership view, before its votes are counted.
 
         If both nodes are members again, release the quorum device's vote, because only a node that is alone needs it.
+        `peer` describes the other node if it is missing from the view.
         """
         if not self._quorum.has_quorum_device:
             return
         self._view = view
         if len(members) == 1:
+            self._free_us = self._decision_due_us = None
             if self._is_peer_present:
-                self._free_us = now_us + with_drift_margin_us(self.lease_us)
-            else:
-                self._free_us = None
+                self._on_peer_lost(now_us, peer or PeerDeadlines())
             self._is_peer_present = False
             return
         self._stop_withholding_view()
@@ -89,6 +107,22 @@ class QuorumDeviceVoteRequester:
         self._reason = ""
         self._quorum.set_device_vote(votes=False, reason="")
         self._output.add_effect(ReleaseThirdVote(view, self._quorum.nodes))
+
+    def _on_peer_lost(self, now_us: int, peer: PeerDeadlines) -> None:
+        withheld_us = with_drift_margin_us(self.decision_us)
+        self._decision_due_us = now_us + withheld_us
+        self._free_us = max(self._decision_due_us, peer.lease_end_us)
+        self._loser_stopped_us = peer.stopped_us and peer.stopped_us + with_drift_margin_us(withheld_us)
+
+    @property
+    def peer_stopping_until_us(self) -> int:
+        """Return when the peer will have stopped its services, or 0 if this node does not have the device's vote.
+
+        The peer begins to stop when it gives up waiting for the device, or when a vote that it had has expired.
+        """
+        if not self._has_vote:
+            return 0
+        return max(self._loser_stopped_us, self._answer.from_us + SERVICE_STOP_ALLOWANCE_US)
 
     def on_heartbeat_acknowledged(self, sent_us: int) -> None:
         """Record that the peer was in this node's view when it acknowledged the heartbeat that was sent at `sent_us`."""
@@ -141,7 +175,7 @@ class QuorumDeviceVoteRequester:
         if not self._is_asked and not self._quorum.is_waiting_for_all:
             self._is_asked = True
             self._answer = _PENDING_ANSWER
-            self._held_back_until_us = self._free_us
+            self._held_back_until_us = self._decision_due_us
             self._output.add_effect(RequestThirdVote(self._free_us, self._view, self._quorum.nodes, self._peer_acked_us))
             if self._held_back_until_us is not None:
                 self._output.defer_client_events()
@@ -185,7 +219,7 @@ class QuorumDeviceVoteRequester:
     def _stop_withholding_view(self) -> None:
         if self._held_back_until_us is not None:
             self._held_back_until_us = None
-            self._output.release_deferred_events(self._quorum.current_quorum)
+            self._output.release_deferred_events(self._quorum.current_quorum, self.peer_stopping_until_us)
 
     def latest_membership_lease_end_us(self, now_us: int) -> int | None:
         """Return the time at which the quorum device's vote ends. This node's membership lease must not be renewed beyond it.

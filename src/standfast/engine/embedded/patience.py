@@ -1,0 +1,88 @@
+"""Switches the cluster between its fast and its patient timeouts while it runs (docs/protocol.md, "Patience").
+
+Each manager derives from the CIB whether a wrong failover would be costly, and tells its engine. The engines learn that at
+different moments, and a node may be cut off in between. A patient node stops its services late, so the others must not take
+over early. One flag in each heartbeat prevents that:
+
+    FAST -> ANNOUNCING      the manager needs patience, so the node raises its flag
+    ANNOUNCING -> PATIENT   every member has acknowledged a heartbeat with the flag
+    PATIENT -> EXPIRING     the manager no longer needs patience, so the fast timeouts apply at once
+    EXPIRING -> FAST        the last long lease has ended, so the node lowers its flag
+
+A node uses the long waits before a takeover while its own flag, or the last flag that it got from any peer, is raised.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from enum import Enum, auto
+
+from standfast.engine.embedded.failure_detector import Peer
+
+PATIENCE_PROTOCOL_LEVEL = 5
+"""The first protocol level whose heartbeats have the flag. A cluster stays fast while it has a node with a lower level."""
+
+
+class _Phase(Enum):
+    FAST = auto()
+    ANNOUNCING = auto()
+    PATIENT = auto()
+    EXPIRING = auto()
+
+
+class Patience:
+    """Decides whether this node uses the patient timeouts, and whether another node may be using them.
+
+    Invariant: the flag is raised from before this node becomes patient until nothing on this host relies on that any more.
+    """
+
+    def __init__(self, patient_lease_us: int) -> None:
+        self._patient_lease_us = patient_lease_us
+        self._phase = _Phase.FAST
+        self._since_us = 0
+        self.is_needed: bool | None = None
+        """The manager's latest answer to whether the configuration needs patience. It is None before the first answer."""
+        self.may_any_node_be_patient = True
+
+    @property
+    def is_patient(self) -> bool:
+        return self._phase is _Phase.PATIENT
+
+    @property
+    def is_announcing(self) -> bool:
+        return self._phase is _Phase.ANNOUNCING
+
+    @property
+    def is_flag_raised(self) -> bool:
+        return self._phase is not _Phase.FAST
+
+    def advance(self, now_us: int, peers: Collection[Peer], acknowledged_us: int | None, *, is_possible: bool) -> bool:
+        """Make the transitions that are due, and return True if anything has changed.
+
+        `acknowledged_us` is when this node sent the latest heartbeat that all other members have acknowledged, or None if there
+        are no other members. `is_possible` is False if corosync.conf sets the timeout, or if a peer runs an older release.
+        """
+        before = self._phase, self.may_any_node_be_patient
+        flagged_peers = [peer for peer in peers if peer.may_be_patient]
+        is_needed = self.is_needed
+        if is_needed is None:  # An engine that has just started follows its peers.
+            is_needed = bool(flagged_peers)
+
+        match self._phase, is_needed and is_possible:
+            case ((_Phase.FAST | _Phase.EXPIRING), True):
+                self._enter(now_us, _Phase.ANNOUNCING)
+            case ((_Phase.ANNOUNCING | _Phase.PATIENT), False):
+                self._enter(now_us, _Phase.EXPIRING)
+            case _Phase.EXPIRING, False if now_us >= self._since_us + self._patient_lease_us:
+                self._enter(now_us, _Phase.FAST)
+        if self.is_announcing and (acknowledged_us is None or acknowledged_us > self._since_us):
+            self._enter(now_us, _Phase.PATIENT)
+
+        # An engine that has just started does not know which flags its previous incarnation has acknowledged.
+        is_unknown = self.is_needed is None and is_possible
+        self.may_any_node_be_patient = self.is_flag_raised or bool(flagged_peers) or is_unknown
+        return before != (self._phase, self.may_any_node_be_patient)
+
+    def _enter(self, now_us: int, phase: _Phase) -> None:
+        self._phase = phase
+        self._since_us = now_us
