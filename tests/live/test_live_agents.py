@@ -274,7 +274,7 @@ async def test_ending_an_agent_also_kills_double_forked_and_stopped_children(tmp
 async def test_ending_an_agent_also_kills_a_child_in_another_process_group(tmp_path: Path) -> None:
     async with bench(tmp_path) as b:
         child_code = f"import os, time; os.setpgid(0, 0); print(os.getpid(), file=open('{tmp_path}/pid', 'w')); time.sleep(60)"
-        text = f'{sys.executable} -c "{child_code}" & wait'
+        text = f'"{sys.executable}" -c "{child_code}" & wait'
         run = b.start(b.script(text))
         await until(lambda: alive(tmp_path / "pid"))
         child = int((tmp_path / "pid").read_text())
