@@ -19,6 +19,7 @@ from standfast.client.local_files import CONFIG_FILE
 from standfast.diagnosis.cluster_findings import Finding, resources_with_restricting_target_role
 from standfast.diagnosis.explain.explanation import NO_FENCING_ADVICE, Advice, ShortFailureReason
 from standfast.diagnosis.fault_reports import REJOIN_OUTCOME_TEXT, UNSUPERVISED_SERVICES_TEXT
+from standfast.diagnosis.stray_services import StrayService, stray_services
 from standfast.host.host_interfaces import local_link_problems
 from standfast.host.own_links import NOT_RUNNING_REPORT_CODE, with_missing_address_as_cause
 from standfast.shell.command_context import CommandContext
@@ -36,14 +37,15 @@ OK, WARNING, CRITICAL, UNKNOWN = range(4)
 """The exit codes of a monitoring plugin (Nagios, Icinga, Checkmk)."""
 _NAGIOS_STATE_NAMES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")
 LINE_WIDTH = 110
+HINTS_MAX = 3
 NO_FENCING_REPORT_CODE = "crm.no-fencing"
 
 
 class Diagnosis(NamedTuple):
     """The result of `crm doctor`.
 
-    `stopped` lists resources that an administrator stopped, and `notes` holds configuration warnings.
-    Neither affects the exit code.
+    `stopped` lists resources that an administrator stopped, `notes` holds configuration warnings, and `strays` lists services
+    that run away from the failover IP. None of them affects the exit code.
     """
 
     code: int
@@ -51,6 +53,7 @@ class Diagnosis(NamedTuple):
     findings: Sequence[Finding] = ()
     stopped: Sequence[str] = ()
     notes: Sequence[Report] = ()
+    strays: Sequence[StrayService] = ()
 
 
 def run_doctor_command(session: CommandContext, *, is_json: bool) -> int:
@@ -68,6 +71,7 @@ def _diagnose(session: CommandContext) -> Diagnosis:
         return _hung_manager_diagnosis()
     try:
         status = session.cluster.status()
+        configuration = session.cluster.configuration()
         found, reports = run_health_checks(session)
     except Refused as refused:
         report = refused.reports[0]
@@ -90,7 +94,9 @@ def _diagnose(session: CommandContext) -> Diagnosis:
     stopped = [each.id for each in resources_with_restricting_target_role(situation)]
     runs = "all services are running" + " except those that an administrator has stopped" * bool(stopped)
     summary = _summarize_findings(found) if found else f"{runs}, and {online} nodes are online"
-    return Diagnosis(code, summary, found, stopped, notes)
+    # ACLs may hide the constraint that ties a service to the address.
+    strays = [] if session.cluster.is_cib_partial else list(stray_services(configuration, situation))
+    return Diagnosis(code, summary, found, stopped, notes, strays)
 
 
 def _hung_manager_diagnosis() -> Diagnosis:
@@ -169,6 +175,12 @@ def _diagnosis_lines(diagnosis: Diagnosis) -> Iterator[str]:
     if diagnosis.stopped:
         yield from ("", "Stopped by an administrator:")
         yield from (f"   {name}: crm resource start {quoted(name)}" for name in diagnosis.stopped)
+    for stray in diagnosis.strays[:HINTS_MAX]:
+        yield from ("", f"Hint: {stray.resource} runs on {stray.node}, but {stray.address} is on {stray.address_node}.")
+        yield "   If clients reach it at that address, keep the two together. One of them will move:"
+        yield f"   {stray.command}"
+    if len(diagnosis.strays) > HINTS_MAX:
+        yield from ("", f"All {len(diagnosis.strays)} hints: crm -o json doctor")
     if diagnosis.notes:
         yield from ("", f"The configuration has {len(diagnosis.notes)} warning{'s' * (len(diagnosis.notes) > 1)}: crm verify")
     if diagnosis.findings:
@@ -205,5 +217,6 @@ def _as_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "summary": diagnosis.summary,
         "problems": problems,
         "stopped": list(diagnosis.stopped),
+        "hints": [{**stray._asdict(), "command": stray.command} for stray in diagnosis.strays],
         "warnings": [report.as_one_line() for report in diagnosis.notes],
     }

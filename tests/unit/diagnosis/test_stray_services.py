@@ -1,0 +1,67 @@
+"""Tests the hint of `crm doctor` about a service that runs away from the only failover IP."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from standfast.shell.main import main as crm
+from standfast.tools.pacemaker import crm_simulate
+from tests.unit.shell.shell_rig import EMPTY, SESSION
+
+APART = "primitive web Dummy\nlocation here ha-vip 500: test-node-1\nlocation there web 100: test-node-2\n"
+
+
+@pytest.fixture
+def cib(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    file = tmp_path / "cib.xml"
+    file.write_bytes(EMPTY.replace(b"<cib ", b'<cib have-quorum="1" dc-uuid="2886729738" '))
+    monkeypatch.setenv("CIB_file", str(file))
+    return file
+
+
+def configure(cib: Path, text: str) -> None:
+    cib.with_suffix(".crm").write_text(SESSION + text)
+    assert crm(["-F", "configure", "load", "update", str(cib.with_suffix(".crm"))]) == 0
+
+
+def diagnose(cib: Path, capsys: pytest.CaptureFixture[str]) -> dict:
+    """Let the cluster settle, and return the result of `crm doctor`."""
+    assert crm_simulate.main(["-x", str(cib), "-S", "-O", str(cib)]) == 0
+    capsys.readouterr()
+    crm(["-o", "json", "doctor"])
+    return json.loads(capsys.readouterr().out)
+
+
+def test_hint_leaves_the_exit_code_alone_and_its_command_ends_it(cib: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    configure(cib, APART)
+    before = diagnose(cib, capsys)
+    (hint,) = before["hints"]
+    crm(["doctor"])
+    assert hint["command"] in capsys.readouterr().out
+
+    assert crm(shlex.split(hint["command"])[1:]) == 0
+
+    after = diagnose(cib, capsys)
+    assert (after["hints"], after["exit_code"]) == ([], before["exit_code"])
+
+
+@pytest.mark.parametrize(
+    ("text", "hinted"),
+    [
+        ("primitive db Dummy\ngroup shop web db", ["shop"]),
+        ("order later Mandatory: ha-vip web", ["web"]),
+        ("colocation apart -inf: web ha-vip", []),
+        ("tag sites web\ncolocation weak 1: sites ha-vip", []),
+        ("primitive db Dummy\ngroup shop ha-vip db\ncolocation weak 1: web db", []),
+        ("clone webs web", []),
+        ("primitive second IPaddr2 params ip=172.16.0.101", []),
+        ("primitive fence stonith:fence_dummy\nlocation far fence inf: test-node-2", ["web"]),
+    ],
+)
+def test_only_an_untied_service_gets_a_hint(cib: Path, capsys: pytest.CaptureFixture[str], text: str, hinted: list[str]) -> None:
+    configure(cib, APART + text)
+    assert [hint["resource"] for hint in diagnose(cib, capsys)["hints"]] == hinted
