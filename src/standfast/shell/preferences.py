@@ -13,14 +13,17 @@ from typing import NamedTuple
 
 from standfast.base.cib_values import FALSE_SPELLINGS, TRUE_SPELLINGS, is_true
 from standfast.base.report import Refused, error
+from standfast.cli.everyday_commands import EVERYDAY_COMMANDS
 from standfast.shell.shell_output import unwritable_file_error
 
 SYSTEM_PREFERENCES_PATH = "/etc/crm/crm.conf"
 _YES_NO = ("yes", "no")
 _SECTIONS = ("core", "color", "path", "report", "doc")
 
-USAGE = """usage: crm [OPTIONS] [LEVEL...] [COMMAND ARGUMENTS]
+USAGE = f"""usage: crm [OPTIONS] [LEVEL...] [COMMAND ARGUMENTS]
 
+{EVERYDAY_COMMANDS}
+Options:
   -f, --file FILE       run the commands of FILE, - is standard input
       --strict          with -f or standard input: stop at the first failure, so nothing is committed
   -F, --force           proceed despite errors, without asking

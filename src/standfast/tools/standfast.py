@@ -9,11 +9,13 @@ from importlib import import_module
 
 from standfast import __version__
 from standfast.base.exit_codes import EXIT_CONFIG, EXIT_USAGE
-from standfast.host.process_priority import raise_session_priority
+from standfast.cli.everyday_commands import EVERYDAY_COMMANDS
+from standfast.host.process_priority import raise_session_priority, use_interactive_priority
 
 COMMANDS = {
     **dict.fromkeys(("node", "engine", "keeper", "manager"), "startup.main"),
     "remote": "startup.remote",
+    "status": "shell.main",
     "demo": "tools.demo",
     "play": "tools.play",
     "bench": "tools.bench_failover",
@@ -30,14 +32,12 @@ _COMMANDS_THAT_RUN_DAEMONS = ("node", "engine", "keeper", "manager", "remote", "
 _NEEDED_SYSTEM_CALLS = ("pidfd_open", "memfd_create")
 """The functions of the `os` module that the daemons need. A Python built for old kernels, such as conda-forge's, lacks them."""
 
-HELP = """\
+HELP = f"""\
 usage: standfast COMMAND [OPTIONS]
 
-  node                 run engine, keeper and manager in the foreground, and restart them when they die
-  engine               run the cluster engine alone (standfast-engine.service)
-  keeper               hold the failover IPs, and do nothing else (standfast-keeper.service)
-  manager              run the resource manager alone (standfast.service)
-  remote               run services on this host for a cluster without being a member (standfast-remote.service)
+{EVERYDAY_COMMANDS}
+Commands of standfast:
+  status               the same as crm status
   demo                 two hosts in namespaces of this machine, one failover IP, and what goes wrong; live in this terminal
   play [NODES]         the same hosts to play with: a prompt on each, and faults by name (play --help)
   bench failover       outages as a client sees them, compared with Pacemaker and keepalived if installed
@@ -50,7 +50,12 @@ usage: standfast COMMAND [OPTIONS]
   complete LINE        print the completions for a command line (used by shell completion)
   version              print the version
 
-The cluster itself is managed with crm, crm_mon, crm_resource, cibadmin, corosync-quorumtool and related tools.
+Daemons, which systemd normally starts:
+  node                 run engine, keeper and manager in the foreground, and restart them when they die
+  engine               run the cluster engine alone (standfast-engine.service)
+  keeper               hold the failover IPs, and do nothing else (standfast-keeper.service)
+  manager              run the resource manager alone (standfast.service)
+  remote               run services on this host for a cluster without being a member (standfast-remote.service)
 """
 
 
@@ -76,6 +81,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"standfast: {sys.executable} lacks {' and '.join(missing)}: use your distribution's Python\n")
         return EXIT_CONFIG
 
+    if name == "status":
+        if argv is None:
+            use_interactive_priority()
+        words.insert(0, name)
     is_daemon = COMMANDS[name] == "startup.main"
     if is_daemon:
         raise_session_priority()  # raise the priority before the slow imports
