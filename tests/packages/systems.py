@@ -38,6 +38,7 @@ SET_UP_SCRIPTS = {
         apt-get install --download-only corosync-qdevice
         systemctl disable apache2 corosync-qnetd pcsd""",
     "keepalived": "apt-get install keepalived",
+    "nginx": "apt-get install nginx",
     "pacemaker": """
         apt-get install corosync pacemaker crmsh nginx python3-venv ca-certificates
         systemctl disable corosync pacemaker nginx""",

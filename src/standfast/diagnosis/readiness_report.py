@@ -120,6 +120,13 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     forwards: bool | None = None
 
 
+class UnitState(Struct, frozen=True, omit_defaults=True):
+    """The state of a systemd unit on one node. `load_state` is its LoadState (org.freedesktop.systemd1(5)), or "no-systemd"."""
+
+    load_state: str
+    starts_at_boot: bool = False
+
+
 class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     """All readiness test results of one node, by resource id.
 
@@ -127,6 +134,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `key_id` identifies the key used for the files' checksums. Only checksums made with the same key are comparable.
     - `action_limit` is how many operations the node runs at once.
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
+    - `units` describes the systemd units that the requests have asked about. Releases before 0.6.0 leave it out.
     """
 
     results: Mapping[str, ResourceResult]
@@ -134,6 +142,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     key_id: str = ""
     action_limit: int = 0
     has_own_limit: bool = False
+    units: Mapping[str, UnitState] = {}
 
 
 def encode_report(report: ReadinessReport) -> str:

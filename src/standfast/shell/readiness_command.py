@@ -13,7 +13,7 @@ from standfast.base.report import Refused, error
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
-from standfast.diagnosis.readiness_report import decode_report
+from standfast.diagnosis.readiness_report import UnitState, decode_report
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -36,14 +36,16 @@ READINESS_POLL_INTERVAL_S = 0.25
 
 
 def request_readiness_tests(
-    session: CommandContext, nodes: Collection[str], timeout_s: float = READINESS_TEST_TIMEOUT_S
+    session: CommandContext, nodes: Collection[str], timeout_s: float = READINESS_TEST_TIMEOUT_S, unit: str = ""
 ) -> list[str]:
     """Make all nodes test whether they could take over the resources, and wait for the results of `nodes`.
 
-    Return the nodes that did not answer within `timeout_s` seconds.
+    Return the nodes that did not answer within `timeout_s` seconds. With `unit`, the nodes also report on that systemd unit.
     """
     local = session.cluster.call("node.local")
     token = os.urandom(4).hex()
+    if unit:
+        token += f":{unit}"
     xml = build_attribute_update_xml(
         transient_attribute_location(local["name"], local["node"]), READINESS_REQUEST_ATTRIBUTE, token
     )
@@ -55,6 +57,17 @@ def request_readiness_tests(
         silent = [name for name in nodes if (report := reports.get(name)) is None or token not in report.answered]
         if not silent or time.monotonic() > until_s:
             return silent
+
+
+def unit_state_by_node(session: CommandContext, unit: str, nodes: Collection[str]) -> dict[str, UnitState]:
+    """Ask `nodes` about a systemd unit, which need not be configured yet. Omit the nodes that give no answer."""
+    silent = request_readiness_tests(session, nodes, unit=unit)
+    states = {}
+    for node, text in _encoded_readiness_reports(session.cluster.cib()).items():
+        report = decode_report(text)
+        if node in nodes and node not in silent and report is not None and unit in report.units:
+            states[node] = report.units[unit]
+    return states
 
 
 def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:

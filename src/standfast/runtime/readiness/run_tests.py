@@ -24,6 +24,7 @@ from standfast.diagnosis.readiness_plan import resources_to_test
 from standfast.diagnosis.readiness_report import ReadinessReport, encode_report
 from standfast.host.process_priority import use_idle_priority
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
+from standfast.runtime.readiness.requested_units import requested_unit_states
 from standfast.runtime.readiness.resource_tests import ResourceReadinessTests, SavedResourceState
 
 SAVED_STATE_FILE = "readiness.json"
@@ -54,7 +55,9 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
     if memories != stored:
         _write_saved_state(path, memories)
     key_id = hmac.new(key, b"id", "sha256").hexdigest()[:8]
-    return ReadinessReport(results, requests, key_id, settings.action_limit, settings.has_own_limit)
+    return ReadinessReport(
+        results, requests, key_id, settings.action_limit, settings.has_own_limit, units=requested_unit_states(requests)
+    )
 
 
 def _derive_checksum_key(path: str) -> bytes:
