@@ -33,6 +33,7 @@ class Now(Struct, frozen=True):
 
     us: int
     wall_s: int
+    utc_offset_s: int = 0
 
 
 # ---- Events ----

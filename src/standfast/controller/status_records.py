@@ -23,6 +23,7 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import NodeId
 from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_failback_attribute
 from standfast.base.operations import OpStatus
+from standfast.base.releases import FEATURE_SET
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.element_lookup import children_with_id
@@ -100,6 +101,16 @@ def delete_node_and_its_state(node: NodeKey) -> tuple[Operation, ...]:
     return _build_delete_operations(f"/cib/configuration/nodes/node[@id='{node}']", _node_state_xpath(node))
 
 
+def _paths_of_history_except_locks(node: NodeKey) -> list[str]:
+    """Return XPaths that select a node's history. They spare its shutdown locks, so that locked resources start there again."""
+    lrm = f"{_node_state_xpath(node)}/lrm"
+    resources = "lrm_resources/lrm_resource"
+    return [
+        f"{lrm}[not({resources}/@shutdown-lock>0)]",
+        f"{lrm}/{resources}[not(@shutdown-lock>0)] | {lrm}/{resources}/lrm_rsc_op",
+    ]
+
+
 def node_join_operations(
     node: NodeKey,
     node_name: str,
@@ -121,7 +132,7 @@ def node_join_operations(
     must stay, or promoted resources would be demoted.
     """
     where = _node_state_xpath(node)
-    drop = [f"{where}/lrm"]
+    drop = _paths_of_history_except_locks(node)
     if is_new_start:
         drop.append(f"{where}/transient_attributes")
     elif forgets_failures:
@@ -137,6 +148,7 @@ def node_join_operations(
         operations += set_permanent_attributes(node, node_name, {"standby": standby})
     operations += _build_delete_operations(*drop)
     operations.append(_build_modify_operation("status", node_state(node, node_name, lrm, member=True, manager=True)))
+    operations.append(set_transient_attribute(node, node_name, "#feature-set", FEATURE_SET))
     return tuple(operations)
 
 
@@ -238,7 +250,10 @@ def _history_update_operations(records: dict[tuple[NodeKey, str], HistoryRecord]
 def _build_history_update_for_node(records: list[HistoryRecord]) -> tuple[Operation, ...]:
     node = records[0].node
     name = records[0].name
-    resources = "".join(lrm_resource(r.resource, r.agent, (e.xml() for e in r.entries)) for r in records)
+    resources = "".join(
+        lrm_resource(r.resource, r.agent, (e.xml() for e in r.entries), r.entries[-1].shutdown_lock if r.entries else "")
+        for r in records
+    )
     lrm = xml_element_text("lrm", xml_element_text("lrm_resources", resources), id=node)
     deletions: list[Operation] = []
     for record in records:
@@ -246,12 +261,14 @@ def _build_history_update_for_node(records: list[HistoryRecord]) -> tuple[Operat
     return (*deletions, _build_modify_operation("status", xml_element_text("node_state", lrm, id=node, uname=name)))
 
 
-def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[str]) -> str:
+def lrm_resource(resource: str, agent: tuple[str, str, str], entries: Iterable[str], shutdown_lock: str = "") -> str:
     standard, provider, kind = agent
     attributes = {"id": resource, "class": standard}
     if provider:
         attributes["provider"] = provider
     attributes["type"] = kind
+    if shutdown_lock:
+        attributes["shutdown-lock"] = shutdown_lock
     written = format_xml_attributes(attributes)
     return f"<lrm_resource{written}>{''.join(entries)}</lrm_resource>"
 
@@ -389,7 +406,8 @@ def mark_remote_online(node_name: str, *, is_new: bool) -> tuple[Operation, ...]
     repeated = "lrm_rsc_op[@interval!='0' and not(contains(@id,'_last_failure_'))]"
     drop = [f"{history}[lrm_rsc_op/@op-status='-1']", f"{history}/{repeated}"]
     if is_new:
-        drop = [_node_state_xpath(node_name)]
+        state = _node_state_xpath(node_name)
+        drop = [*_paths_of_history_except_locks(node_name), f"{state}/transient_attributes", f"{state}[not(lrm)]"]
     return (
         _add_remote_node(node_name),
         *_build_delete_operations(*drop),

@@ -52,6 +52,9 @@ PENDING_CALL_ID = -1
 PENDING_RC = 193
 """The exit code that is recorded for an operation in progress (PCMK_OCF_UNKNOWN)."""
 
+SHUTDOWN_LOCK_META = "shutdown_lock"
+"""The meta attribute of an operation whose resource `shutdown-lock` ties to the node. Its value is the time of the shutdown."""
+
 DEGRADED_EXIT_CODES = (Rc.DEGRADED, Rc.DEGRADED_PROMOTED)
 
 
@@ -59,10 +62,12 @@ DEGRADED_EXIT_CODES = (Rc.DEGRADED, Rc.DEGRADED_PROMOTED)
 class LrmRscOp:
     """One `lrm_rsc_op` element, with its attributes in Pacemaker's order and `id` first.
 
-    It completely replaces the entry with the same id in the same `lrm_resource`.
+    It completely replaces the entry with the same id in the same `lrm_resource`. `shutdown_lock`, if not empty, is the new
+    value of that `lrm_resource`'s attribute `shutdown-lock`.
     """
 
     attributes: tuple[tuple[str, str], ...]
+    shutdown_lock: str = ""
 
     @property
     def id(self) -> str:
@@ -140,7 +145,19 @@ def history_entries_for_result(result: Result, node: str, metadata: AgentMetadat
     has_remark = is_disk_full(result) or ReasonCode.ALSO_CLAIMED in result.reason_codes
     reason = result.reason if ids[0].endswith("_last_failure_0") or has_remark else ""
     shared = (*_history_entry_attributes(result, node, reason), *_digest_attributes(result.request, metadata))
-    return tuple(LrmRscOp((("id", name), *shared)) for name in ids)
+    return tuple(LrmRscOp((("id", name), *shared), _shutdown_lock_after(result)) for name in ids)
+
+
+def _shutdown_lock_after(result: Result) -> str:
+    """Return the time since which the resource is locked to the node, "0" if `result` lifts the lock, or "" if it has no effect.
+
+    Only a resource that has stopped cleanly stays locked (Pacemaker's should_preserve_lock).
+    """
+    request = result.request
+    since = dict(request.meta).get(SHUTDOWN_LOCK_META, "")
+    if not since or (request.is_probe and result.rc in (PENDING_RC, Rc.NOT_RUNNING)):
+        return ""
+    return since if request.action == "stop" and result.rc == Rc.OK else "0"
 
 
 def pending_history_entries(request: OperationRequest, node: str, now_s: int) -> tuple[LrmRscOp, ...]:

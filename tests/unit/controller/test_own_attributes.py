@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 from lxml import etree
 
+from standfast.base.releases import FEATURE_SET
 from standfast.controller.node_effects import WriteJournalData
 from tests.unit.controller.node_rig import Host, Rig, options
 
@@ -78,7 +79,7 @@ def test_rejoining_replica_keeps_the_promotion_score_that_the_primary_set_for_it
 def test_rebooted_host_has_no_transient_attributes(pair: Rig) -> None:
     pair.restart_manager("n2", is_node_started=False)
     pair.run(2)
-    assert attributes(pair, "n1", 2) == {}
+    assert attributes(pair, "n1", 2) == {"#feature-set": FEATURE_SET}
 
 
 STATEFUL = (
@@ -185,4 +186,4 @@ def test_node_attributes_are_restored_after_a_slow_disk_delays_the_nodes_announc
     assert attributes(pair, "n1", 2) == {}
     pair.disk_done("n2")
     pair.run(2)
-    assert attributes(pair, "n1", 2) == {"pingd": "100", SCORE: "1000"}
+    assert attributes(pair, "n1", 2) == {"pingd": "100", SCORE: "1000", "#feature-set": FEATURE_SET}

@@ -116,6 +116,8 @@ def build_executor_request(
     """Build the executor request for a resource operation of the transition graph."""
     standard, provider, kind = action.agent
     meta = _meta_attributes(action)
+    if action.shutdown_lock_s:
+        meta[lrm_rsc_op.SHUTDOWN_LOCK_META] = str(action.shutdown_lock_s)
     agent = Agent(AgentClass(standard), provider, kind)
     return OperationRequest(
         resource=action.resource,

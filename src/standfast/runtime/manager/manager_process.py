@@ -175,7 +175,9 @@ class ManagerProcessRunner:
         self._services = ServiceHealthChecker(self._handle_manager_event)
         self._cloud = CloudWorkerConnection(self._loop, self._handle_manager_event, self._log)
         self._remote = RemoteConnections(self._loop, self._handle_manager_event)
-        self._perform_manager_effects(self._node.start(fx.Now(time.monotonic_ns() // 1000, int(time.time()))))
+        self._perform_manager_effects(
+            self._node.start(fx.Now(time.monotonic_ns() // 1000, int(time.time()), time.localtime().tm_gmtoff))
+        )
 
         tasks = [
             asyncio.create_task(
@@ -238,7 +240,7 @@ class ManagerProcessRunner:
 
     def _handle_manager_event(self, event: fx.NodeInput) -> None:
         try:
-            effects = self._node.step(fx.Now(time.monotonic_ns() // 1000, int(time.time())), event)
+            effects = self._node.step(fx.Now(time.monotonic_ns() // 1000, int(time.time()), time.localtime().tm_gmtoff), event)
             self._perform_manager_effects(effects)
         except Exception as bug:
             what = "the manager hit an internal error and is restarting"
