@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from standfast.base.byte_reader import Malformed
@@ -21,6 +22,10 @@ from standfast.history.history_entries import (
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+HISTORY_WAIT_S_MAX = 5.0
+"""How long a command waits for the entries of other members. After a member has joined, they take about this long."""
+HISTORY_POLL_INTERVAL_S = 0.5
 
 
 class HistoryExcerpt(NamedTuple):
@@ -53,6 +58,14 @@ def read_history_excerpt(call: Callable[..., dict[str, Any]], since_us: int = 0,
         return HistoryExcerpt(_read_history_database(path, since_us, limit))
     entries = tuple(entry for data in reply["entries"] if (entry := _read_entry_or_none(entry_from_json, data)) is not None)
     return HistoryExcerpt(entries, tuple(reply.get("on_their_way", ())), tuple(reply.get("out_of_reach", ())))
+
+
+def read_merged_history(call: Callable[..., dict[str, Any]], since_us: int = 0, limit: int = ENTRIES_MAX) -> HistoryExcerpt:
+    """Fetch the history like `read_history_excerpt`, but wait briefly for entries that are on their way."""
+    until_s = time.monotonic() + HISTORY_WAIT_S_MAX
+    while (excerpt := read_history_excerpt(call, since_us, limit)).on_their_way and time.monotonic() < until_s:
+        time.sleep(HISTORY_POLL_INTERVAL_S)
+    return excerpt
 
 
 def _read_history_database(path: str, since_us: int, limit: int) -> tuple[Entry, ...]:

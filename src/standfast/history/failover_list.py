@@ -1,5 +1,8 @@
 """Derives failovers, outages and their metrics from the stored history entries of all members.
 
+An outage lasts from when a resource last ran anywhere until it runs again. The history, the drill, the web page and the exporter
+all take that figure from `outages`.
+
 The results depend only on the history, so they are the same on every member and after a restart. history_observer.py records
 each member's own measurements, and history_text.py formats the results.
 """
@@ -72,29 +75,39 @@ class Failover:
         """Return an identifier that, unlike `number`, does not change when more failovers happen."""
         return f"{self.entry.node}:{self.entry.number}"
 
+    @property
+    def is_restart(self) -> bool:
+        return self.source == self.target
+
     def as_json(self) -> dict[str, Any]:
         facts = {name: value for name, value in self.entry.facts.items() if name not in ("from", "resource")}
         who = {"number": self.number, "id": self.id, "at_us": self.entry.at_us}
         return {**who, "resource": self.resource, "from": self.source, "to": self.target, **facts}
 
 
-def failovers(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover, ...]:
-    """Return all failovers in the history, oldest first.
+def outages(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover, ...]:
+    """Return all outages that have ended, oldest first and without numbers.
 
-    This includes failovers that no single node recorded, and that show only when the entries of several nodes are combined.
+    This includes outages that no single node recorded, and that show only when the entries of several nodes are combined.
     """
-    found = [entry for entry in replay_placements(entries).entries if entry.kind == "taken" and _has_measured_outage(entry.facts)]
-    return tuple(_failover_from_entry(entry, len(found) - place) for place, entry in enumerate(found))
+    starts = (entry for entry in replay_placements(entries).entries if entry.kind == "taken")
+    return tuple(_failover_from_entry(entry) for entry in starts if _has_measured_outage(entry.facts))
+
+
+def failovers(entries: Iterable[Entry] | PlacementReconstructor) -> tuple[Failover, ...]:
+    """Return the numbered outages, oldest first. A restart in place that somebody asked for is not among them."""
+    found = [each for each in outages(entries) if not (each.is_restart and each.cause == MOVED)]
+    return tuple(replace(each, number=len(found) - place) for place, each in enumerate(found))
 
 
 def _has_measured_outage(facts: Mapping[str, Any]) -> bool:
     return isinstance(facts.get("unserved_ms"), int | float) and all(isinstance(facts.get(n), str) for n in ("from", "resource"))
 
 
-def _failover_from_entry(entry: Entry, number: int) -> Failover:
+def _failover_from_entry(entry: Entry) -> Failover:
     facts = entry.facts
     address, cause = str(facts.get("address", "")), str(facts.get("cause", ""))
-    return Failover(number, entry, facts["resource"], address, cause, facts["from"], entry.node, float(facts["unserved_ms"]))
+    return Failover(0, entry, facts["resource"], address, cause, facts["from"], entry.node, float(facts["unserved_ms"]))
 
 
 def count_incidents(all_failovers: Iterable[Failover]) -> int:
@@ -172,7 +185,7 @@ def downtime_of_addresses(
     where = replay_placements(history)
     entries = where.entries
     first_us = max(since_us, entries[0].at_us if entries else until_us)
-    found = [failover for failover in failovers(where) if since_us <= failover.entry.at_us < until_us]
+    found = [failover for failover in outages(where) if since_us <= failover.entry.at_us < until_us]
     ends = {name: served for name, served in where.resources.items() if served.cause != MOVED}
     names = {str(e.facts["resource"]): str(e.facts["address"]) for e in entries if e.kind == "taken" and e.facts.get("address")}
     result = []
@@ -204,6 +217,8 @@ class ReplayedResourceState:
     - `is_double` means that the resource runs on both sides of a partition.
     - `is_clone` means that the resource has several instances, so that stopping one is not an outage.
     - `fenced` is the node that was fenced while it ran the resource.
+    - `has_failed_to_recover` means that a start or a stop has failed during the current outage.
+    - `loss` is the view in which the resource's node was lost, until the resource next starts or stops.
     """
 
     on: dict[str, None] = field(default_factory=dict)
@@ -214,6 +229,8 @@ class ReplayedResourceState:
     is_double: bool = False
     is_clone: bool = False
     fenced: str = ""
+    has_failed_to_recover: bool = False
+    loss: Entry | None = None
 
 
 def replay_placements(entries: Iterable[Entry] | PlacementReconstructor) -> PlacementReconstructor:
@@ -297,6 +314,7 @@ class PlacementReconstructor:
                 state.ended, state.cause = self._loss_views[node], LOST
 
     def _on_resource_started(self, entry: Entry, state: ReplayedResourceState) -> Entry:
+        entry = self._with_whole_outage(entry, state)
         facts = entry.facts
         source = facts.get("from")
         state.is_clone |= facts.get("cause") == "started" and not facts.get("address") and not state.on.keys() <= {entry.node}
@@ -308,18 +326,44 @@ class PlacementReconstructor:
             more = {"from": other, "cause": PARTED, "unserved_ms": 0.0, "basis": f"{other} kept serving it"}
             entry = replace(entry, facts={name: value for name, value in facts.items() if name != "phases"} | more)
         else:
-            if source is None and state.ended is not None and not state.on and not state.is_clone:
-                is_merge = abs(
-                    state.ended.at_us - self._merged_us
-                ) < SIMULTANEOUS_EVENTS_GAP_US_MAX and not self._is_stop_for_node_shutdown(state.ended)
-                entry = _start_entry_with_outage(entry, state.ended, HEALED if is_merge else state.cause, state.fenced)
             state.on.pop(str(source), None)
             state.is_double = False
 
         state.on[entry.node] = None
         state.shown_on, state.ended, state.fenced = entry.node, None, ""
+        state.has_failed_to_recover = False
+        state.loss = None
         state.address = str(facts.get("address", state.address))
         return entry
+
+    def _with_whole_outage(self, start: Entry, state: ReplayedResourceState) -> Entry:
+        """Return the entry of a start, with the outage according to all nodes if its own node has not seen all of it.
+
+        A node's own measurement is preferred, because it needs only one clock. But a node that was absent or has restarted
+        has no measurement, or takes a failed attempt at recovery for the beginning of the outage.
+        """
+        own_ms = start.facts["unserved_ms"] if _has_measured_outage(start.facts) else None
+        if state.is_clone or (own_ms is not None and not state.has_failed_to_recover):
+            return start
+        whole = self._outage_in_merged_record(start, state)
+        if not whole or (own_ms is not None and own_ms >= whole["unserved_ms"]):
+            return start
+        return replace(
+            start, facts={name: value for name, value in start.facts.items() if name not in ("phases", "reason")} | whole
+        )
+
+    def _outage_in_merged_record(self, start: Entry, state: ReplayedResourceState) -> dict[str, Any]:
+        """Return the facts of the outage that `start` ends, or none if the resource may have kept running."""
+        if state.loss is not None and len(state.on) == 1:
+            (holder,) = state.on
+            return _outage_since_node_loss(start, state.loss, holder)
+        if state.ended is None or state.on:
+            return {}
+        if state.cause == LOST:
+            return _outage_since_node_loss(start, state.ended, state.fenced) if state.fenced else {}
+        is_near_merge = abs(state.ended.at_us - self._merged_us) < SIMULTANEOUS_EVENTS_GAP_US_MAX
+        is_healing = is_near_merge and not (state.has_failed_to_recover or self._is_stop_for_node_shutdown(state.ended))
+        return _outage_since_stop(start, state.ended, HEALED if is_healing else state.cause)
 
     def _is_stop_for_node_shutdown(self, entry: Entry) -> bool:
         """Return True if the history entry records that a node stopped a resource because the node was shutting down.
@@ -345,16 +389,19 @@ class PlacementReconstructor:
             self._merged_us = view.at_us
         elif not left:
             return
-        gone = {node for node in left if node not in members}
+        # A node that has recorded the same loss from its side was only cut off. Its own entries say what it has stopped.
+        cut_off = {node for node in left if _is_any_time_near(self._losses.get((node, view.node), ()), view.at_us)}
+        gone = {*left} - {*members} - cut_off
         for resource, served in self.resources.items() if gone else ():
             if served.ended is None and served.on and served.on.keys() <= gone:
                 served.ended, served.cause = view, LOST
+                served.loss = view
                 self._lost[resource] = served
         for resource, served in tuple(self._lost.items()):
             if served.ended is None or served.cause != LOST:
                 del self._lost[resource]
             elif not served.on.keys().isdisjoint(members):
-                served.ended = None  # The lost node is back and was running the resource all along.
+                served.ended = None  # The lost node is back. Unless a start follows, it has run the resource all along.
                 del self._lost[resource]
 
 
@@ -393,8 +440,11 @@ def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *
         # The resource was stopped for a planned move but then failed to start, so the outage now counts as a failure.
         why = {"reason": entry.facts.get("reason", "")}
         state.ended, state.cause = replace(state.ended, facts={**state.ended.facts, **why}), FAILED
+    if state.ended is not None and not _shows_resource_stopped(entry):
+        state.has_failed_to_recover = True
     if entry.node not in state.on or not _shows_resource_stopped(entry):
         return
+    state.loss = None
     del state.on[entry.node]
     if not state.on and state.ended is None:
         state.ended, state.cause = entry, MOVED if entry.kind == "released" else FAILED
@@ -407,26 +457,22 @@ def _on_resource_stopped_or_failed(entry: Entry, state: ReplayedResourceState, *
         )
 
 
-def _start_entry_with_outage(entry: Entry, stop_entry: Entry, cause: str, fenced_node: str) -> Entry:
-    """Return a copy of `entry`, the history entry of a resource's start, that also says how long the resource was down.
+def _outage_since_node_loss(start: Entry, view: Entry, lost_node: str) -> dict[str, Any]:
+    silent_ms = _silence_before_node_loss_ms(view, lost_node)
+    basis = f"from the view without {lost_node} to the service here"
+    if silent_ms:
+        basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST].format(node=lost_node)
+    return {"from": lost_node, "cause": LOST, "unserved_ms": round(silent_ms + _gap_ms(view, start), 1), "basis": basis}
 
-    The outage is measured from `stop_entry`, and `cause` says why it happened. This is needed if the starting node did not
-    record the outage itself. That node may have missed or forgotten the stop, or the fencing of `fenced_node`.
-    """
-    if cause == LOST and not fenced_node:
-        return entry
-    gap_ms = max(0, entry.at_us - stop_entry.at_us) / US_PER_MS
-    basis = f"from its end on {stop_entry.node} to the service on {entry.node}, by the clocks of both"
-    if cause == LOST:
-        silent_ms = _silence_before_node_loss_ms(stop_entry, fenced_node)
-        basis = f"from the view without {fenced_node} to the service here"
-        if silent_ms:
-            basis = OUTAGE_MEASUREMENT_TEXT_BY_CAUSE[LOST].format(node=fenced_node)
-        more = {"from": fenced_node, "cause": LOST, "unserved_ms": round(silent_ms + gap_ms, 1), "basis": basis}
-        return replace(entry, facts={**entry.facts, **more})
-    reason = {"reason": stop_entry.facts["reason"]} if cause == FAILED and stop_entry.facts.get("reason") else {}
-    more = {"from": stop_entry.node, "cause": cause, "unserved_ms": round(gap_ms, 1), "basis": basis, **reason}
-    return replace(entry, facts={**entry.facts, **more})
+
+def _outage_since_stop(start: Entry, stop: Entry, cause: str) -> dict[str, Any]:
+    basis = f"from its end on {stop.node} to the service on {start.node}, by the clocks of both"
+    reason = {"reason": stop.facts["reason"]} if cause == FAILED and stop.facts.get("reason") else {}
+    return {"from": stop.node, "cause": cause, "unserved_ms": round(_gap_ms(stop, start), 1), "basis": basis, **reason}
+
+
+def _gap_ms(earlier: Entry, later: Entry) -> float:
+    return max(0, later.at_us - earlier.at_us) / US_PER_MS
 
 
 def history_metrics(history: Sequence[Entry] | PlacementReconstructor, now_us: int) -> Iterator[MetricSample]:

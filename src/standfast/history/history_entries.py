@@ -23,6 +23,8 @@ kinds from later releases.
 | drill-move | drill, service, with [service], from, to, arrived, took_ms, probes [{probe, silent_ms?, answers, pause_ms}] |
 | drill | drill, result, reason, began_s, ended_s, seen_from, moved, longest_ms?, away {service: node}, left_out {service: why} |
 
+Both kinds of a drill's entries may have `outage {resource, unserved_ms}`, the longest outage that the moves have caused.
+
 `on` names the remote node on which the event happened. Such an entry is recorded by the member that holds its connection.
 """
 

@@ -110,6 +110,8 @@ def _describe_takeover(node: str, facts: EntryFacts) -> str:
         case "node-lost", _ if facts.get("reason") == MANAGER_UNRESPONSIVE_REASON:
             how = f"not served for {gap}" if facts["unserved_ms"] else "it was not stopped there"
             return f"{node} took over {resource} from {source}, whose manager did not answer: {how}"
+        case "node-lost", True:
+            return f"{resource} is served again on {node}, which had been lost: not served for {gap}"
         case "node-lost", _:
             return f"{node} took over {resource} from {source}, which was lost: not served for {gap}"
         case "failed", True:
@@ -169,8 +171,8 @@ def _describe_manager_start(node: str, facts: EntryFacts) -> str:
 
 
 def describe_drill_client_outages(move: EntryFacts) -> str:
-    """Describe the outage that each test client saw while a drill (a planned test failover) moved a service."""
-    said = []
+    """Describe the longest outage that a drill's move has caused according to the history, and what each probe saw."""
+    said = [_describe_drill_outage(move["outage"])] if move.get("outage") else []
     for probe in move["probes"]:
         if probe["silent_ms"] is None:
             noticed = "not measured, it never answered"
@@ -180,6 +182,10 @@ def describe_drill_client_outages(move: EntryFacts) -> str:
             noticed = f"still no answer after {format_duration(probe['silent_ms'])}"
         said.append(f"{probe['probe']}: {noticed}")
     return "; ".join(said) or "not measured: it has no failover IP, and no --probe was given"
+
+
+def _describe_drill_outage(outage: EntryFacts) -> str:
+    return f"{outage['resource']} was {format_outage_phrase(outage['unserved_ms'])}"
 
 
 def _describe_drill_move(node: str, facts: EntryFacts) -> str:
@@ -195,13 +201,17 @@ def describe_drill_result(facts: EntryFacts) -> str:
         away = [f"; {name} stays on {node}" if node else f"; {name} is not running" for name, node in facts["away"].items()]
         back = "; everything is back where it was" if facts["moved"] and not away else ""
         return f"drill ENDED EARLY: {facts['reason']}{''.join(away)}{back}"
+    outage = f"; at worst, {_describe_drill_outage(facts['outage'])}" if facts.get("outage") else ""
     if facts.get("unmeasured"):
         why = f"{facts['seen_from']} was the target and answered its own probes; run the drill on another node"
-        return f"drill made {facts['moved']} moves, and everything is back where it was, but no client was measured: {why}"
+        done = f"drill made {facts['moved']} moves, and everything is back where it was"
+        return f"{done}, but no client was measured: {why}{outage}"
     longest_ms = facts["longest_ms"]
     noticed = f"no answer for {format_duration(longest_ms)} at most" if longest_ms else "every probe was answered"
-    seen = "no client was measured" if longest_ms is None else f"seen from {facts['seen_from']}, {noticed}"
-    return f"drill passed: {facts['moved']} moves, and everything is back where it was; {seen}"
+    seen = "; no client was measured" if longest_ms is None else f"; seen from {facts['seen_from']}, {noticed}"
+    if outage and longest_ms is not None and longest_ms <= facts["outage"]["unserved_ms"]:
+        seen = ""  # An address answers pings before its service runs, so the shorter figure would mislead.
+    return f"drill passed: {facts['moved']} moves, and everything is back where it was{outage}{seen}"
 
 
 _SENTENCES: dict[str, Callable[[str, EntryFacts], str]] = {

@@ -30,7 +30,7 @@ from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Severity, error
 from standfast.client.daemon_connection import engine_status
-from standfast.client.history_source import read_history
+from standfast.client.history_source import HISTORY_WAIT_S_MAX, read_history
 from standfast.client.local_files import selected_cib_file
 from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.xml_text import build_attribute_update_xml, permanent_attribute_location
@@ -53,6 +53,7 @@ from standfast.diagnosis.failover_drill import (
 )
 from standfast.diagnosis.failure_proof import HOST
 from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRING_CODE
+from standfast.history.failover_list import outages
 from standfast.history.history_entries import truncate_for_entry
 from standfast.history.history_text import describe_drill_client_outages, describe_drill_result, format_table
 from standfast.shell.command_table import parse_command_options, split_output_option, usage_error
@@ -248,6 +249,7 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
         if obstacles := _test_readiness_and_plan_drill(session, services)[1]:
             return _complete_and_record_report(session, report, DrillFinished(REFUSED, "; ".join(obstacles), {}))
 
+    counted = {each.id for each in outages(read_history(session.cluster.call))}
     machine = Drill(trips, seen.question.root, report["drill"], probes)
     with _queue_termination_signals() as signals, contextlib.closing(ServiceProber()) as client:
         while True:
@@ -258,11 +260,38 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
                     own = [trip.service for trip in trips if trip.target == report["seen_from"]]
                     report["unmeasured"] = [service for service in own if service in reached]
                     return _complete_and_record_report(session, report, effect)
+                # The way back after a failed move must not wait for the history.
+                is_served = effect.facts["arrived"] and not any(
+                    each["silent_ms"] and not each["answers"] for each in effect.facts["probes"]
+                )
+                effect.facts["outage"] = _longest_new_outage(session, seen, effect.facts, counted) if is_served else None
                 report["moves"].append(effect.facts)
                 _record_in_history(session, "drill-move", {"drill": report["drill"], **effect.facts})
                 noticed = describe_drill_client_outages(effect.facts) if effect.facts["arrived"] else "did not arrive"
                 _print_progress(session, "  {service}: {from} -> {to}: ".format_map(effect.facts) + noticed)
             time.sleep(POLL_INTERVAL_S)
+
+
+def _longest_new_outage(session: CommandContext, snapshot: ClusterSnapshot, move: Json, counted: set[str]) -> Json | None:
+    """Return the longest outage that the history records for a move, and add the ids of all new outages to `counted`.
+
+    A drill does not connect to the services' ports unasked. MariaDB, for one, blocks a host that keeps hanging up.
+    """
+    services = [top for top in snapshot.situation.resources if top.id in (move["service"], *move["with"])]
+    moved = {part.id for part in all_primitives(top for top in services if top.kind != "clone") if part.nodes}
+    until_s = time.monotonic() + HISTORY_WAIT_S_MAX
+    while True:
+        try:
+            new = [each for each in outages(read_history(session.cluster.call)) if each.id not in counted]
+        except Refused:
+            return None
+        # The target's entries take a moment to arrive. Without all of them, the longest outage could be missing.
+        if moved <= {each.resource for each in new} or time.monotonic() > until_s:
+            break
+        time.sleep(POLL_INTERVAL_S)
+    counted.update(each.id for each in new)
+    longest = max((each for each in new if each.resource in moved), key=lambda each: each.unserved_ms, default=None)
+    return None if longest is None else {"resource": longest.resource, "unserved_ms": longest.unserved_ms}
 
 
 def _advance_drill(
@@ -451,6 +480,7 @@ def _complete_and_record_report(session: CommandContext, report: Json, result: D
     silences = [probe["silent_ms"] for move in moves for probe in move["probes"] if probe["silent_ms"] is not None]
     report |= {"result": result.result, "reason": truncate_for_entry(result.reason), "away": dict(result.away)}
     report |= {"ended_s": int(session.now_s()), "moved": len(moves), "longest_ms": max(silences, default=None)}
+    report["outage"] = max(filter(None, (move["outage"] for move in moves)), key=lambda each: each["unserved_ms"], default=None)
     _record_in_history(session, "drill", {name: value for name, value in report.items() if name != "moves"})
     return report
 

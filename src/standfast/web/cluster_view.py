@@ -145,6 +145,8 @@ class ClusterView:
     """The recent events as (formatted time, sentence), newest first."""
     in_maintenance: bool
     has_record: bool
+    down_since_us: tuple[tuple[str, int], ...] = ()
+    """The resources that should run and are down now, each with the beginning of its outage."""
     proof: str = ""
     is_at_risk: bool = False
     """True if a service is predicted to suffer should a host fail. The field `proof` describes the prediction for the user."""
@@ -211,9 +213,17 @@ def build_cluster_view(sources: ViewApiReplies, clock: TimeFormatter) -> Cluster
         ),
         in_maintenance=cluster_option(situation, "maintenance-mode") == "true",
         has_record=sources.entries is not None,
+        down_since_us=tuple(_current_outages(services, record)),
         proof=failure_prediction_line(status),
         is_at_risk=any(kind == "host" for kind, *_ in (status.get("proof") or {}).get("harms", ())),
     )
+
+
+def _current_outages(services: Sequence[ServiceView], replay: PlacementReconstructor) -> Iterator[tuple[str, int]]:
+    for service in services:
+        state = replay.resources.get(service.id, ReplayedResourceState())
+        if service.tone == BAD and (began := state.ended or state.loss):
+            yield service.id, began.at_us
 
 
 def _address_views(

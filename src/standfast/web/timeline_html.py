@@ -1,7 +1,7 @@
 """Renders the web page's timeline of failovers.
 
 Each failover IP has a horizontal bar, coloured by the node that held the IP and marked at each failover. All other resources
-share one more bar.
+share one more bar, which shows when any of them was down.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
-from standfast.base.ids import US_PER_S
+from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.history.failover_list import Failover, count_incidents
 from standfast.history.history_entries import MOVED
 from standfast.history.history_text import CAUSE_LABELS, format_outage_phrase
@@ -19,6 +19,7 @@ from standfast.web.page_frame import Html, element, join_html, page_url, side_no
 
 SHOWN_ADDRESSES_MAX = 3
 """The most failover IPs shown in the header and on the timeline. The service list shows all of them."""
+SHARED_LANE_NAME = "other services"
 FAILOVER_MARKERS_MAX = 200
 NODE_COLOUR_COUNT = 6
 """page.css defines this many colours for nodes."""
@@ -63,7 +64,7 @@ class TimeAxis:
 
 def render_timeline(view: ClusterView, range_name: str = "") -> Html:
     """Render the timeline for a key of TIMELINE_RANGES. Any other `range_name` selects the range automatically."""
-    if not view.has_record or not (view.addresses or view.failovers):
+    if not view.has_record or not (view.addresses or view.failovers or view.down_since_us):
         return element("section", id="timeline", hidden=True)
     if range_name not in TIMELINE_RANGES:
         range_name = _automatic_range_name(view)
@@ -75,13 +76,19 @@ def render_timeline(view: ClusterView, range_name: str = "") -> Html:
 
     lanes = {ip.address: list(_render_ip_location_segments(ip, axis, colours)) for ip in addresses}
     lane_names = {ip.id: ip.address for ip in addresses}
+    outages = [(each.resource, each.began_us, each.entry.at_us) for _, each in failovers[:FAILOVER_MARKERS_MAX]]
+    outages += [(name, since_us, view.now_us) for name, since_us in view.down_since_us[:FAILOVER_MARKERS_MAX]]
+    if shared := [_render_outage(*each, axis) for each in outages if each[0] not in lane_names]:
+        lanes[SHARED_LANE_NAME] = [_render_bar(view.recorded_from_us, view.now_us, axis, "up", "no outage"), *shared]
     unplanned_on_top = sorted(failovers[:FAILOVER_MARKERS_MAX], key=lambda each: each[1].cause != MOVED)
     for when, failover in unplanned_on_top:
-        lane = lanes.setdefault(lane_names.get(failover.resource, "other services"), [])
+        lane = lanes[lane_names.get(failover.resource, SHARED_LANE_NAME)]
         lane.append(_render_failover_marker(when, failover, axis))
 
-    incidents = count_incidents(each for _, each in failovers)
-    heading = element("h2", f"Last {chosen.label}: {incidents or 'no'} failover{'s' * (incidents != 1)}")
+    moves = count_incidents(each for _, each in failovers if not each.is_restart)
+    restarts = count_incidents(each for _, each in failovers) - moves
+    more = f", {restarts} restart{'s' * (restarts != 1)}" if restarts > 0 else ""
+    heading = element("h2", f"Last {chosen.label}: {moves or 'no'} failover{'s' * (moves != 1)}{more}")
     rows = [join_html([element("span", name), element("svg", *parts, class_="lane")]) for name, parts in lanes.items()]
     ticks = (element("span", text) for text in (f"{chosen.label} ago", f"{chosen.midpoint_label} ago", "now"))
     holders = {span.node for ip in addresses for span in ip.spans if span.until_us > axis.from_us}
@@ -122,6 +129,18 @@ def _render_ip_location_segments(ip: FailoverIpView, axis: TimeAxis, colours: Ma
         yield element("rect", element("title", span.node), class_=colours.get(span.node), **place)
         if width >= LABELLED_SEGMENT_WIDTH_PERCENT_MIN:
             yield element("foreignObject", element("div", element("span", span.node)), **place)
+
+
+def _render_outage(resource: str, from_us: int, until_us: int, axis: TimeAxis) -> Html:
+    return _render_bar(from_us, until_us, axis, "down", f"{resource}: {format_outage_phrase((until_us - from_us) / US_PER_MS)}")
+
+
+def _render_bar(from_us: int, until_us: int, axis: TimeAxis, style: str, tooltip: str) -> Html:
+    left = axis.position_percent(from_us)
+    width = max(0.0, axis.position_percent(until_us) - left)
+    return element(
+        "rect", element("title", tooltip), x=f"{left:.2f}%", width=f"{width:.2f}%", y="30%", height="70%", class_=style
+    )
 
 
 def _render_failover_marker(when: str, failover: Failover, axis: TimeAxis) -> Html:

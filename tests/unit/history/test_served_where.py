@@ -207,3 +207,43 @@ def test_restarting_one_clone_instance_is_not_an_outage() -> None:
         (38.0, "b", "taken", db),
     )
     assert failovers(back) == ()
+
+
+@pytest.mark.parametrize("own", [{"cause": "started"}, {"cause": "failed", "from": "a", "unserved_ms": 71.0}])
+def test_outage_counts_from_the_first_failure_even_if_the_new_holder_was_absent_then(own: dict[str, Any]) -> None:
+    failed_start = {**VIP, "operation": "start", "rc": 1}
+    entries = record(
+        *BEGINNING,
+        (4.0, "a", "view", view("a", left=("b",))),
+        (4.1, "b", "view", view("b", left=("a",))),
+        (10.0, "a", "failed", {**VIP, "operation": "monitor", "rc": 7}),
+        (10.2, "a", "failed", failed_start),
+        (29.0, "b", "view", {**view("a", "b"), "joined": ("a",)}),
+        (29.9, "a", "failed", failed_start),
+        (30.0, "b", "taken", {**VIP, **own}),
+    )
+    assert [(f.cause, f.source, f.unserved_ms) for f in failovers(entries)] == [("failed", "a", 20_000.0)]
+
+
+@pytest.mark.parametrize("new_holder", ["a", "b"])
+def test_outage_counts_from_the_loss_of_a_host_if_the_service_starts_only_after_its_reboot(new_holder: str) -> None:
+    entries = record(
+        *BEGINNING,
+        (10.0, "b", "view", view("b", left=("a",))),
+        (68.0, "a", "begun", {}),
+        (69.0, "b", "view", {**view("a", "b"), "joined": ("a",)}),
+        (70.0, new_holder, "taken", {**VIP, "cause": "started"}),
+    )
+    assert [(f.cause, f.source, f.unserved_ms) for f in failovers(entries)] == [("node-lost", "a", 60_000.0)]
+
+
+def test_wrong_clock_does_not_lengthen_an_outage_that_one_node_has_seen_whole() -> None:
+    taken = {**VIP, "cause": "moved", "from": "a", "unserved_ms": 50.0}
+    (failover,) = failovers(record(*BEGINNING, (10.0, "a", "released", VIP), (70.0, "b", "taken", taken)))
+    assert failover.unserved_ms == 50.0
+
+
+def test_requested_restart_is_planned_downtime_but_no_failover() -> None:
+    entries = record(*BEGINNING, (10.0, "a", "released", VIP), (12.0, "a", "taken", VIP))
+    assert failovers(entries) == ()
+    assert downtime_of_addresses(entries, 0, 20 * S)[0].planned_s == 2.0

@@ -138,7 +138,9 @@ def test_history_slo_prints_availability_and_downtime_per_address() -> None:
         ("out_of_reach", "recent events of test-node-1 may be missing, because this node has lost contact"),
     ],
 )
-def test_incomplete_history_prints_a_notice_except_in_json(field: str, said: str) -> None:
+def test_incomplete_history_prints_a_notice_except_in_json(field: str, said: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("standfast.client.history_source.HISTORY_WAIT_S_MAX", 0.0)
+
     class Apart(Recording):
         def verb_history(self, request: dict[str, Any]) -> dict[str, Any]:
             return {**super().verb_history(request), field: ["test-node-1"]}

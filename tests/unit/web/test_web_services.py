@@ -178,6 +178,14 @@ def test_overview_shows_the_active_node_and_a_timeline_of_the_last_day(page: Pag
     assert re.findall(r'href="/failover/([\w-]+):', timeline) == ["node-2", "node-1"], "the loss is drawn last, on top"
 
 
+def test_timeline_shows_the_outage_of_a_service_and_does_not_count_its_restart_as_a_failover(page: PageRig) -> None:
+    facts = {"resource": "web", "from": "node-1", "cause": "failed", "unserved_ms": 30_000.0}
+    page.cluster.entries.append(entry("taken", int(time.time() - 60) * 1_000_000, "node-1", **facts))
+    timeline = section_of(page.ask("GET", "/?range=10m")[2], "timeline")
+    assert "Last 10 minutes: no failovers, 1 restart" in timeline
+    assert re.search(r'width="5.00%"[^>]*class="down"><title>web: not served for 30', timeline)
+
+
 def test_maintenance_mode_preview_warns_that_there_will_be_no_failover(page: PageRig) -> None:
     text = words(page.ask("GET", "/preview?action=maintain-all")[2])
     assert "What will happen ▲ There is no failover" in text

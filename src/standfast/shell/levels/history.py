@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, Report, error
 from standfast.base.unknown_names import NODE, RESOURCE, did_you_mean
-from standfast.client.history_source import HistoryExcerpt, read_history_excerpt
+from standfast.client.history_source import HistoryExcerpt, read_merged_history
 from standfast.history.failover_list import (
     Failover,
     downtime_of_addresses,
@@ -380,7 +380,7 @@ class HistoryLevel(Level):
         The start time of that limit is not applied here, because the meaning of an entry depends on earlier entries. Print a
         notice if some entries may be missing, unless the output is JSON.
         """
-        record = read_history_excerpt(self.cluster.call)
+        record = read_merged_history(self.cluster.call)
         if not is_json and (missing := _incompleteness_notice(record)):
             self.output.info(missing)
         return tuple(entry for entry in record.entries if entry.at_us <= self._to_us) if self._to_us else record.entries
