@@ -19,7 +19,7 @@ SAFETY_CORE = {
     "lease": (
         "engine/embedded/membership_lease.py",
         "engine/embedded/lost_nodes.py",
-        "controller/coordinator/late_member_start_delay.py",
+        "controller/coordinator/action_holds.py",
         "controller/coordinator/lost_host_start_delay.py",
         "controller/coordinator/openstack_start_gate.py",
     ),

@@ -49,7 +49,7 @@ class Cluster:
             stopped_us = stopped_us or (0 if host in running else after_us)
             started_us = started_us or (after_us if any(node != host for node in running) else 0)
         coordinator = self.world.machines[min(self.world.hosts.keys() - {host})]
-        until_us = coordinator.host.to_simulation_time_us(coordinator.node.controller._role._stop_wait.until_us)
+        until_us = coordinator.host.to_simulation_time_us(coordinator.node.controller._role.holds.lost_hosts.until_us)
         self.waits_ms.append((until_us - begun_us) // US_PER_MS)
         self.do(f"rejoin {host}")
         return stopped_us // US_PER_MS, started_us // US_PER_MS

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.controller.coordinator.coordinator_election import CoordinatorRole
+from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from tests.sim.runs.choose_configuration import LONG_TOKENS_MS, QUORUM_OPTIONS, RESOURCES, choose_varied_plan
 from tests.sim.runs.fault_commands import FaultCommands
 from tests.sim.runs.run_plan import read

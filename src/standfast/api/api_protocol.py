@@ -55,6 +55,7 @@ STATUS_FIELDS = (
     "without_journal",  # Maps each node that cannot write to its disk to the reason, which is known only for the replying node.
     "without_engine",  # True if the replying node has stopped waiting for its engine, and acts as a lone node without quorum.
     "without_manager",  # The names of the members whose manager is hung or not running.
+    "held",  # The actions that the coordinator holds back, each with the fields of HeldAction (base/holds.py).
     # This field lists the configuration changes that were discarded when network partitions merged again.
     # Each item has an id, a text and a remedy.
     "conflicts",

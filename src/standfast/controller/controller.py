@@ -29,7 +29,7 @@ from standfast.cib.apply_change import ChangeOutcome
 from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, manager_messages, node_effects, outgoing_messages
-from standfast.controller.coordinator.coordinator_election import CoordinatorRole
+from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
 from standfast.controller.node.local_node import LocalNode
@@ -146,9 +146,9 @@ class Controller:
         said = event.event if isinstance(event, node_effects.EngineEvent) else None
         if not isinstance(said, MembershipConfirmed | MessagesBecameStable | CongestionChanged):
             self._out.add(
-                *self._openstack.refresh(now.us, self.cib, self._out.propose, self._role.cloud_wait.starts_awaiting_openstack)
+                *self._openstack.refresh(now.us, self.cib, self._out.propose, self._role.holds.cloud.starts_awaiting_openstack)
             )
-            self._role.release_delayed_starts()
+            self._role.review_holds()
         return self._out.take_effects()
 
     def _dispatch(self, event: Input) -> None:
@@ -170,7 +170,7 @@ class Controller:
             case FencingJobFinished(ran):
                 self._role.fencing.on_local_job_finished(ran)
             case ReportBlockedPorts() | ReportAddressOwners() | AddressesInUseElsewhere():
-                self._role.cloud_wait.on_cloud_report(event)
+                self._role.holds.cloud.on_cloud_report(event)
             case TimerFired(outgoing_messages.BROADCAST_TIMER_NAME):
                 self._out.flush()
             case TimerFired(outgoing_messages.REPLY_DEADLINE_TIMER_NAME):
@@ -213,7 +213,7 @@ class Controller:
                 self.managers.set_quorum(quorum)
                 self._node.on_quorum_changed(quorate=quorum.quorate)
                 self._step_cib_replica(cib_effects.QuorumChanged(quorum.quorate, self.managers.members_required_to_save_change))
-                self._role.claim_role()
+                self._role.election.claim_role()
             case ClientAbsent(_, _, node):
                 self._on_manager_absent(node)
             case NodesDeclaredLost():
@@ -276,7 +276,7 @@ class Controller:
         self._out.journals.on_manager_absent(node)
         self._node.on_manager_absent(node)
         self._step_cib_replica(cib_effects.MemberAbsent(node))
-        self._role.on_present_managers_changed()
+        self._role.election.on_present_managers_changed()
 
     def _on_engine_lost(self, reason: str) -> None:
         quorum = self.managers.quorum
@@ -332,7 +332,7 @@ class Controller:
             # Drop this claim to the coordinator role, because it is outdated: for example, a manager has joined since.
             # If the outdated claim came from this node, send a new claim.
             if is_mine:
-                self._role.claim_role()
+                self._role.election.claim_role()
             return True
         if message.view != view and message.all_attachments[0].is_valid_only_in_sent_view:
             self._discard_message_from_old_view(message)
@@ -490,6 +490,8 @@ class Controller:
                 self._role.on_merge_finished(sender, event)
             case manager_messages.TransitionProgress(transition, state, count, reason):
                 self._out.publish_event("transition", number=transition, state=state, actions=count, reason=reason)
+            case manager_messages.ActionsHeld(actions):
+                self._role.holds.on_published(sender, actions)
             case manager_messages.AwaitSettled(token):
                 self._role.register_idle_waiter(sender, token)
             case manager_messages.ClusterSettled(asker, token):

@@ -13,6 +13,7 @@ import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
+from standfast.base.holds import HeldAction
 from standfast.base.ids import NodeId
 from standfast.base.operations import OperationRequest
 from standfast.fencing.fencing_effects import FencingJob, FencingJobResult, FencingRecord
@@ -170,6 +171,12 @@ class TransitionProgress(msgspec.Struct, frozen=True, tag="step"):
     reason: str
 
 
+class ActionsHeld(msgspec.Struct, frozen=True, tag="held"):
+    """The coordinator's list of the actions that it holds back, for the status. It replaces the previous list."""
+
+    actions: tuple[HeldAction, ...]
+
+
 class AwaitSettled(msgspec.Struct, frozen=True, tag="await"):
     """A request to be notified when the cluster is idle. The coordinator replies with ClusterSettled and the same `token`."""
 
@@ -233,12 +240,13 @@ ManagerEvent = (
     | NewCoordinator
     | MergeFinished
     | TransitionProgress
+    | ActionsHeld
     | AwaitSettled
     | ClusterSettled
     | FencingEvent
 )
 
-MINIMUM_LEVEL: dict[type, int] = {MergeFinished: 4}
+MINIMUM_LEVEL: dict[type, int] = {MergeFinished: 4, ActionsHeld: 5}
 """Maps a message type to the protocol level that a manager must support to decode it (base/releases.py).
 
 Types that every release can decode are not listed.

@@ -11,6 +11,7 @@ from dataclasses import asdict, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from standfast.base.holds import HeldAction
 from standfast.base.primitive_settings import fencing_devices
 from standfast.base.quoting import quoted
 from standfast.base.report import warning
@@ -34,6 +35,7 @@ WHAT_IF_ANALYSIS_CPU_S_MAX = 60.0
 COMMIT_ANALYSIS_CPU_S_MAX = 3.0
 """The CPU time limit for the failure analysis before a commit. It is short, because the user is waiting."""
 FAULT_TOLERANCE_WARNINGS_SHOWN_MAX = 5
+HELD_ACTIONS_SHOWN_MAX = 5
 _FIELDS_OMITTED_FROM_JSON = (
     "edit", "brief", "deletes_constraint", "guarded_command", "failure", "without_details",
     "predicate", "plural", "is_promoted", "is_interrupted",
@@ -90,6 +92,7 @@ def explain_resource_placement(
         lines += [explanation.sentence(), *_remedy_lines(explanation), *(_score_lines(explanation) if is_full else [])]
     if not time_text:
         lines += _pending_fencing_lines(session, root)
+        lines += [f"  {action.sentence()}" for action in _held_actions(session, root, name)]
         lines += _openstack_hint(found, root)
     session.output.write("\n".join(lines))
     return True
@@ -108,6 +111,21 @@ def _pending_fencing_lines(session: CommandContext, root: etree._Element) -> lis
     lines = [f"  Nothing that may still run on {name} starts elsewhere before it is fenced." for name in unclean]
     lines += [f"  Fencing: {describe_fencing_record(record, records, is_full=False)}" for record in wanted]
     return lines + [f"  If you know that {name} is down: crm node clearstate {quoted(name)}" for name in unclean]
+
+
+def _held_actions(session: CommandContext, root: etree._Element, name: str) -> list[HeldAction]:
+    """Return the held actions of the resource `name` and its members.
+
+    If it has none, return all held actions, because the resource may be ordered after one of them.
+    """
+    from standfast.cib.element_lookup import is_history_entry_of_any_resource, resource_ids_affected_by_cleanup
+
+    if selected_cib_file():
+        return []
+    held = [HeldAction(**fields) for fields in session.cluster.status().get("held", ())]
+    members = resource_ids_affected_by_cleanup(root, name, whole=False)
+    own = [action for action in held if is_history_entry_of_any_resource(action.resource, members)]
+    return (own or held)[:HELD_ACTIONS_SHOWN_MAX]
 
 
 def _openstack_hint(explanations: Sequence[Explanation], root: etree._Element) -> list[str]:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from standfast.base.holds import HeldAction
 from standfast.base.ids import NodeId
 from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.repeats import repeats
@@ -160,3 +161,31 @@ def test_configuration_change_takes_effect_while_a_start_waits_for_openstack() -
     rig.gone.clear()
     rig.configure("n2", "crm_config", options(openstack_mode="pairs"))
     rig.until(5, "n2")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("option", ["stop_all_resources", "maintenance_mode"])
+def test_held_start_never_runs_if_one_change_ends_both_its_hold_and_its_plan(option: str) -> None:
+    rig = up()
+    rig.is_hung = True
+    rig.kill(1)
+    rig.run(5)
+    rig.gone.clear()
+    rig.ran.clear()
+    rig.configure("n2", "crm_config", options(openstack_mode="pairs", **{option: "true"}))
+    rig.run(5)
+    assert rig.ran == []
+    assert rig.ask("n3", "status")["held"] == []
+
+
+def test_status_on_every_node_says_why_a_start_is_held() -> None:
+    rig = up()
+    rig.is_hung = True
+    rig.kill(1)
+    rig.run(5)
+    for node in ("n2", "n3"):
+        (held,) = rig.ask(node, "status")["held"]
+        assert held["reason"] == "cloud-not-ready"
+        assert (
+            HeldAction(**held).sentence() == f"The start of vip on n2 is held until OpenStack blocks {IP} on n1, which is lost."
+        )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
-from standfast.controller.coordinator import coordinator_election
+from standfast.controller.coordinator import coordinator_role
 from standfast.openstack.openstack_effects import HttpFault, HttpReply
 from tests.unit.controller.node_rig import VIP, options
 from tests.unit.controller.openstack_rig import IP, CloudRig
@@ -42,7 +42,7 @@ def test_no_openstack_call_is_made_when_no_cloud_is_configured() -> None:
 
 def test_failover_with_allowed_address_pairs_makes_no_openstack_call_and_is_not_slower(monkeypatch: pytest.MonkeyPatch) -> None:
     """OpenStack clusters use no direct handover, so the cluster without a cloud is compared without one too."""
-    monkeypatch.setattr(coordinator_election, "DIRECT_HANDOVER_PROTOCOL_LEVEL", NEWEST_PROTOCOL_LEVEL + 1)
+    monkeypatch.setattr(coordinator_role, "DIRECT_HANDOVER_PROTOCOL_LEVEL", NEWEST_PROTOCOL_LEVEL + 1)
     times = []
     for has_cloud in (False, True):
         rig = up() if has_cloud else CloudRig()

@@ -15,7 +15,7 @@ from standfast.cib.change_format import Change, Operation, OpKind, Origin, encod
 from standfast.cib.cib_document import Cib, Version
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import node_effects as fx
-from standfast.controller.coordinator.coordinator_election import SchedulerProcessClient, hypothetical_node_loss_cib_changes
+from standfast.controller.coordinator.scheduler_client import SchedulerProcessClient, hypothetical_node_loss_cib_changes
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from tests.unit.controller.manager_queries import managers

@@ -12,11 +12,10 @@ from standfast.cib.cib_document import Cib
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.controller.coordinator.openstack_start_gate import (
     CLUSTER_ID_WRITE_RETRY_INTERVAL_US,
-    START_DELAY_US_MAX,
+    INDEFINITE_WAIT_US,
     CloudStartGate,
     DesiredCloudStateTracker,
 )
-from standfast.controller.coordinator.planning_loop import DelayedStartCancelled
 from standfast.openstack.openstack_effects import ReportBlockedPorts
 from standfast.scheduler.plan_result import ActionKind
 
@@ -35,26 +34,25 @@ def output() -> SimpleNamespace:
 
 def start(number: int, node: str, agent: tuple[str, str, str], ip: str = "192.0.2.100") -> SimpleNamespace:
     fields = {"id": number, "kind": ActionKind.RSC_OP, "operation": "start", "resource": "it", "node": node, "agent": agent}
-    return SimpleNamespace(action=SimpleNamespace(**fields, uses_builtin_ipaddr2=agent == FAILOVER_IP, attributes=(("ip", ip),)))
+    return SimpleNamespace(**fields, uses_builtin_ipaddr2=agent == FAILOVER_IP, attributes=(("ip", ip),))
 
 
 @pytest.mark.parametrize(("expected", "waits"), [("member", True), ("down", False)])
 def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_up(expected: str, waits: bool) -> None:
     managers = SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,)), is_node_state_current=lambda _node: True)
-    wait = StartDelayAfterHostLoss(None, managers, output())
+    wait = StartDelayAfterHostLoss(managers, output())
     wait.on_view_installed(US_PER_S)
 
-    assert (
-        wait.delay_start_if_needed(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy"))) is waits
-    )
+    hold = wait.find_hold(etree.fromstring(CIB.format(expected)), start(1, "n1", ("ocf", "heartbeat", "Dummy")))
+    assert (hold is not None) is waits
 
 
 def test_newer_start_of_an_ip_replaces_the_older_one_that_waits_for_openstack() -> None:
-    wait = CloudStartGate(None, output())
+    wait = CloudStartGate(output())
     root = etree.fromstring(CIB.format("member"))
 
-    assert wait.delay_start_if_needed(root, start(1, "n1", FAILOVER_IP))
-    assert wait.delay_start_if_needed(root, start(2, "n2", FAILOVER_IP))
+    assert wait.find_hold(root, start(1, "n1", FAILOVER_IP))
+    assert wait.find_hold(root, start(2, "n2", FAILOVER_IP))
 
     assert wait.starts_awaiting_openstack == (("192.0.2.100", "n2"),)
 
@@ -72,69 +70,66 @@ def test_cluster_id_is_written_again_if_the_first_write_was_lost() -> None:
 
 
 def test_starts_of_two_addresses_on_different_nodes_can_both_wait_for_openstack() -> None:
-    gate = CloudStartGate(None, output())
+    gate = CloudStartGate(output())
     root = etree.fromstring(CIB.format("member"))
 
-    gate.delay_start_if_needed(root, start(1, "n1", FAILOVER_IP))
-    gate.delay_start_if_needed(root, start(2, "n2", FAILOVER_IP, "192.0.2.101"))
+    gate.find_hold(root, start(1, "n1", FAILOVER_IP))
+    gate.find_hold(root, start(2, "n2", FAILOVER_IP, "192.0.2.101"))
 
     assert gate.starts_awaiting_openstack == (("192.0.2.100", "n1"), ("192.0.2.101", "n2"))
 
 
 def test_ip_start_waits_for_openstack_again_when_the_same_node_is_lost_a_second_time() -> None:
-    gate = CloudStartGate(None, output())
+    gate = CloudStartGate(output())
     all_online = etree.fromstring(CIB.format("member").replace("exclusive", "fenced"))
     for state in all_online.iter("node_state"):
         state.attrib.update({"in_ccm": "true", "crmd": "online"})
     n2_lost = deepcopy(all_online)
     n2_lost.find("status/node_state[@uname='n2']").set("in_ccm", "false")
     gate.on_cloud_report(ReportBlockedPorts((("n2", "192.0.2.100"),)))
-    gate.release_due_starts(n2_lost)
-    assert not gate.delay_start_if_needed(n2_lost, start(1, "n1", FAILOVER_IP))
+    gate.drop_outdated_state(n2_lost)
+    assert not gate.find_hold(n2_lost, start(1, "n1", FAILOVER_IP))
 
-    gate.release_due_starts(all_online)
+    gate.drop_outdated_state(all_online)
 
-    assert gate.delay_start_if_needed(n2_lost, start(2, "n1", FAILOVER_IP))
+    assert gate.find_hold(n2_lost, start(2, "n1", FAILOVER_IP))
 
 
 def test_ip_start_that_waits_for_openstack_is_logged_once_even_if_it_is_replanned() -> None:
     out, reports = output(), []
     out.log = reports.append
-    gate = CloudStartGate(None, out)
+    gate = CloudStartGate(out)
     root = etree.fromstring(CIB.format("member"))
 
     for number in (1, 2):
-        gate.delay_start_if_needed(root, start(number, "n1", FAILOVER_IP))
+        gate.find_hold(root, start(number, "n1", FAILOVER_IP))
 
     assert [report.code for report in reports] == ["openstack.held"]
 
 
 @pytest.mark.parametrize(("count", "ip"), [(1, "192.0.2.300"), (1001, "192.0.2.100")])
-def test_ip_starts_that_wait_for_openstack_are_all_cancelled_after_the_timeout(count: int, ip: str) -> None:
+def test_ip_starts_that_wait_for_openstack_stay_held_but_stop_keeping_the_cluster_busy(count: int, ip: str) -> None:
     out, reports = output(), []
     out.log = reports.append
-    gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: True, is_transition_aborting=False), out)
+    gate = CloudStartGate(out)
     root = etree.fromstring(CIB.format("member"))
     for number in range(count):
-        assert gate.delay_start_if_needed(root, SimpleNamespace(key=number, action=start(number, "n1", FAILOVER_IP, ip).action))
+        assert gate.find_hold(root, start(number, "n1", FAILOVER_IP, ip))
     assert len(reports) == 1
 
-    out.now.us = START_DELAY_US_MAX
-    feedback = gate.release_due_starts(root)
+    out.now.us = INDEFINITE_WAIT_US
 
-    assert [type(each) for each in feedback] == [DelayedStartCancelled] * count
+    assert gate.find_hold(root, start(0, "n1", FAILOVER_IP, ip)).is_indefinite
 
 
 def test_obsolete_ip_starts_that_wait_for_openstack_do_not_accumulate() -> None:
     out = output()
-    gate = CloudStartGate(SimpleNamespace(is_action_in_progress=lambda _key: False), out)
+    gate = CloudStartGate(out)
     kept = """<resources><primitive id="kept" class="ocf" provider="heartbeat" type="IPaddr2"><instance_attributes id="a">
     <nvpair id="ip" name="ip" value="192.0.2.0"/></instance_attributes></primitive></resources>"""
     root = etree.fromstring(CIB.format("member").replace("<resources/>", kept))
     for number in range(50):
-        action = start(number, "n1", FAILOVER_IP, f"192.0.2.{number}").action
-        assert gate.delay_start_if_needed(root, SimpleNamespace(key=number, action=action))
-        assert gate.release_due_starts(root) == ()
-        gate.check()
+        assert gate.find_hold(root, start(number, "n1", FAILOVER_IP, f"192.0.2.{number}"))
+        gate.drop_outdated_state(root)
 
     assert gate.starts_awaiting_openstack == (("192.0.2.0", "n1"), ("192.0.2.49", "n1"))

@@ -9,7 +9,6 @@ from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
 from standfast.controller.coordinator.openstack_start_gate import CloudStartGate
-from standfast.controller.coordinator.planning_loop import DelayedStartReleased
 from standfast.openstack.openstack_effects import AddressesInUseElsewhere
 
 VIP = "172.16.0.100"
@@ -20,18 +19,15 @@ CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id
 def test_address_used_elsewhere_in_the_cloud_is_not_started_until_it_is_free() -> None:
     said: list[Any] = []
     out: Any = SimpleNamespace(now=SimpleNamespace(us=0), log=said.append, add=lambda _wake: None)
-    coordinator: Any = SimpleNamespace(is_action_in_progress=lambda _key: True, is_transition_aborting=False)
-    wait = CloudStartGate(coordinator, out)
-    action = SimpleNamespace(id=1, operation="start", agent=FAILOVER_IP, node="a", resource="vip", attributes=(("ip", VIP),))
-    start: Any = SimpleNamespace(key="k", action=action)
+    wait = CloudStartGate(out)
+    start: Any = SimpleNamespace(id=1, operation="start", agent=FAILOVER_IP, node="a", resource="vip", attributes=(("ip", VIP),))
     root = etree.fromstring(CIB.format(cloud="lab"))
 
-    assert not wait.delay_start_if_needed(root, start), "in mode pairs a start waits for nothing"
+    assert not wait.find_hold(root, start), "in mode pairs a start waits for nothing"
     wait.on_cloud_report(AddressesInUseElsewhere(((VIP, "port p belongs to project neighbours"),)))
-    assert wait.delay_start_if_needed(root, start)
+    assert wait.find_hold(root, start)
     assert "port p belongs to project neighbours" in said[0].what
-    assert not wait.delay_start_if_needed(etree.fromstring(CIB.format(cloud="")), start), "without a cloud nothing is known of it"
+    assert not wait.find_hold(etree.fromstring(CIB.format(cloud="")), start), "without a cloud nothing is known of it"
 
-    assert wait.release_due_starts(root) == ()
     wait.on_cloud_report(AddressesInUseElsewhere())
-    assert wait.release_due_starts(root) == (DelayedStartReleased(start),)
+    assert not wait.find_hold(root, start)

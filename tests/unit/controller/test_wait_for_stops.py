@@ -9,8 +9,8 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
+from standfast.base.holds import Hold, HoldReason
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
-from standfast.controller.coordinator.planning_loop import DelayedStartCancelled, DelayedStartReleased
 from standfast.scheduler.plan_result import Action, ActionKind
 
 CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id="o-p" name="no-quorum-policy" value="{policy}"/>
@@ -24,8 +24,7 @@ def fake(**attributes: Any) -> Any:
 
 
 def start(agent: tuple[str, str, str] = DUMMY, operation: str = "start") -> Any:
-    action = Action(7, ActionKind.RSC_OP, operation, f"svc_{operation}_0", "b", "2", "svc", agent, 0, (), ())
-    return fake(key="k", action=action)
+    return Action(7, ActionKind.RSC_OP, operation, f"svc_{operation}_0", "b", "2", "svc", agent, 0, (), ())
 
 
 def cib(policy: str = "stop", expected: str = "member") -> Any:
@@ -36,50 +35,35 @@ class Setting:
     """A partition of nodes 2 and 3. The lost node 1 may still run services until the clock reads 1000 microseconds."""
 
     def __init__(self, *flags: str, is_state_current: bool = True) -> None:
-        self.woken: list[Any] = []
-        self.out = fake(now=fake(us=10), add=self.woken.append)
-        self.coordinator = fake(is_action_in_progress=lambda _key: True, is_transition_aborting=False)
+        self.out = fake(now=fake(us=10))
         managers = fake(view=fake(members=(2, 3)), quorum=fake(flags=flags), is_node_state_current=lambda _node: is_state_current)
-        self.wait = StartDelayAfterHostLoss(self.coordinator, managers, self.out)
+        self.wait = StartDelayAfterHostLoss(managers, self.out)
         self.wait.until_us = 1000
 
 
 @pytest.mark.parametrize("operation", ["start", "promote"])
 def test_service_start_is_delayed_until_the_lost_host_must_have_stopped_its_services(operation: str) -> None:
     setting, held = Setting(), start(operation=operation)
-    assert setting.wait.delay_start_if_needed(cib(), held)
-    assert [wake.at_us for wake in setting.woken] == [1000]
-    assert setting.wait.release_due_starts() == ()
+    assert setting.wait.find_hold(cib(), held) == Hold(HoldReason.LOST_HOST_MAY_RUN_IT, "a", 1000)
     setting.out.now.us = 1000
-    assert setting.wait.release_due_starts() == (DelayedStartReleased(held),)
-    assert setting.wait.release_due_starts() == ()
-    assert not setting.wait.delay_start_if_needed(cib(), start())
+    assert not setting.wait.find_hold(cib(), held)
 
 
 def test_stops_failover_ips_and_fence_devices_do_not_wait_for_a_lost_host() -> None:
     wait = Setting().wait
-    assert not wait.delay_start_if_needed(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
-    assert not wait.delay_start_if_needed(cib(), start(("stonith", "", "fence_ipmilan")))
-    assert not wait.delay_start_if_needed(cib(), start(operation="stop"))
-    assert not wait.delay_start_if_needed(cib(expected="down"), start()), "it was fenced, or has left in order"
+    assert not wait.find_hold(cib(), start(FAILOVER_IP)), "who takes an address asks for it"
+    assert not wait.find_hold(cib(), start(("stonith", "", "fence_ipmilan")))
+    assert not wait.find_hold(cib(), start(operation="stop"))
+    assert not wait.find_hold(cib(expected="down"), start()), "it was fenced, or has left in order"
 
 
 def test_start_waits_for_a_host_that_only_an_outdated_cib_shows_as_down() -> None:
-    assert Setting(is_state_current=False).wait.delay_start_if_needed(cib(expected="down"), start())
+    assert Setting(is_state_current=False).wait.find_hold(cib(expected="down"), start())
 
 
 def test_start_is_not_delayed_if_the_quorum_rules_let_the_lost_host_keep_its_services() -> None:
-    assert not Setting().wait.delay_start_if_needed(cib("ignore"), start())
-    assert not Setting("2Node", "Quorate").wait.delay_start_if_needed(cib(), start())
-
-
-def test_delayed_start_is_withdrawn_when_the_transition_is_aborted() -> None:
-    setting = Setting()
-    assert setting.wait.delay_start_if_needed(cib(), start())
-    setting.coordinator.is_transition_aborting = True
-    (given_back,) = setting.wait.release_due_starts()
-    assert isinstance(given_back, DelayedStartCancelled)
-    assert setting.wait.release_due_starts() == ()
+    assert not Setting().wait.find_hold(cib("ignore"), start())
+    assert not Setting("2Node", "Quorate").wait.find_hold(cib(), start())
 
 
 @pytest.mark.parametrize("flags", [(), ("2Node", "Quorate")])
@@ -88,14 +72,11 @@ def test_isolated_host_takes_over_no_service_even_if_quorum_is_ignored(flags: tu
     setting, held = Setting(*flags), start(operation="promote")
     setting.wait.until_us = 0
     setting.wait.set_isolated(is_cut_off=True)
-    assert not setting.wait.delay_start_if_needed(cib("ignore", expected="down"), start()), "nobody else can run it"
-    assert not setting.wait.delay_start_if_needed(cib("ignore"), start(FAILOVER_IP))
-    assert setting.wait.delay_start_if_needed(cib("ignore"), held)
-    setting.wait.check()
-    assert setting.wait.release_due_starts() == ()
+    assert not setting.wait.find_hold(cib("ignore", expected="down"), start()), "nobody else can run it"
+    assert not setting.wait.find_hold(cib("ignore"), start(FAILOVER_IP))
+    assert setting.wait.find_hold(cib("ignore"), held) == Hold(HoldReason.HOST_IS_ISOLATED, "a")
     setting.wait.set_isolated(is_cut_off=False)  # The host hears a peer again, but their common view is not installed yet.
-    assert setting.wait.release_due_starts() == ()
-    setting.wait.check()
-    (wake,) = setting.woken
-    setting.out.now.us = wake.at_us
-    assert setting.wait.release_due_starts() == (DelayedStartReleased(held),)
+    hold = setting.wait.find_hold(cib("ignore"), held)
+    assert hold is not None
+    setting.out.now.us = hold.recheck_us
+    assert not setting.wait.find_hold(cib("ignore"), held)

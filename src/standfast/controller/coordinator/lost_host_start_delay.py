@@ -1,23 +1,13 @@
-"""Without fencing, delays resource starts until a lost host has had time to stop its services.
-
-A delayed start belongs to the running transition and counts as in progress. If the plan changes, the start is withdrawn.
-"""
+"""Without fencing, delays resource starts until a lost host has had time to stop its services."""
 
 from __future__ import annotations
 
 from lxml.etree import _Element as Element
 
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
-from standfast.base.effects import SetTimer
+from standfast.base.holds import Hold, HoldReason
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.controller import cib_queries
-from standfast.controller.coordinator.planning_loop import (
-    Coordinator,
-    CoordinatorFeedback,
-    DelayedStartCancelled,
-    DelayedStartReleased,
-    ExecuteAction,
-)
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import PresentManagers
 from standfast.scheduler.plan_result import Action, ActionKind
@@ -49,15 +39,11 @@ class StartDelayAfterHostLoss:
     run everything. A replica that was promoted there would diverge, and would need a full resynchronization. When the
     carrier returns, the cluster layer keeps reporting the isolation for as long as a switch port may block. That wait ends early
     if the address keeper gets an answer on the link and no peer is heard.
-
-    Invariant (`check`): a start is delayed only until the reported deadline, or while this host is isolated.
     """
 
-    def __init__(self, coordinator: Coordinator, managers: PresentManagers, out: OutgoingMessages) -> None:
-        self._coordinator = coordinator
+    def __init__(self, managers: PresentManagers, out: OutgoingMessages) -> None:
         self._managers = managers
         self._out = out
-        self._held: dict[int, ExecuteAction] = {}
         self.until_us = 0
         self._is_cut_off = False
         self._forwarding_since_us: int | None = None
@@ -76,8 +62,6 @@ class StartDelayAfterHostLoss:
         """
         if self._is_cut_off and not is_cut_off:
             self._rejoin_until_us = self._out.now.us + START_DELAY_AFTER_RECONNECT_US_MAX
-            if self._held:
-                self._out.add(SetTimer(self._rejoin_until_us, "stop-wait"))
         self._is_cut_off = is_cut_off
 
     def set_link_carries_traffic(self, *, is_forwarding: bool) -> None:
@@ -86,8 +70,6 @@ class StartDelayAfterHostLoss:
         After a link comes back up, that is known as soon as any host answers on it.
         """
         self._forwarding_since_us = self._out.now.us if is_forwarding else None
-        if self._held:
-            self._set_timer_for_delayed_starts()
 
     @property
     def _is_isolated(self) -> bool:
@@ -104,53 +86,31 @@ class StartDelayAfterHostLoss:
             return self._is_cut_off
         return not WAIT_FOR_PEERS_AFTER_RECONNECT_US <= self._out.now.us - self._forwarding_since_us <= SWITCH_PORT_SETTLING_US
 
-    def _set_timer_for_delayed_starts(self) -> None:
-        """Set the timer at which the delayed resource starts may go ahead.
-
-        No timer is set while this host is cut off and no other host has answered on its link. The starts then wait for the
-        network to return, not for time to pass.
-        """
-        due_us = max(self.until_us, self._rejoin_until_us)
-        if self._is_cut_off and self._forwarding_since_us is not None:
-            due_us = max(due_us, self._forwarding_since_us + WAIT_FOR_PEERS_AFTER_RECONNECT_US)
-        elif self._is_cut_off:
-            return
-        self._out.add(SetTimer(max(due_us, self._out.now.us), "stop-wait"))
+    @property
+    def _isolation_recheck_us(self) -> int | None:
+        """Return when this host may stop counting as isolated, or None if that needs the network to return first."""
+        times_us = [self._rejoin_until_us]
+        if self._forwarding_since_us is not None:
+            times_us.append(self._forwarding_since_us + WAIT_FOR_PEERS_AFTER_RECONNECT_US)
+        return min((at_us for at_us in times_us if at_us > self._out.now.us), default=None)
 
     @property
     def _is_isolated_or_rejoining(self) -> bool:
         return self._is_isolated or self._out.now.us < self._rejoin_until_us
 
-    def delay_start_if_needed(self, root: Element, start: ExecuteAction) -> bool:
-        """Delay a resource start if it must wait, and return True if it was delayed.
+    def find_hold(self, root: Element, action: Action) -> Hold | None:
+        """Return why `action` must wait for a missing host, or None if it need not."""
+        if not is_service_start_or_promote(action):
+            return None
+        if self._may_unreachable_host_be_serving(root):
+            return Hold(HoldReason.HOST_IS_ISOLATED, self._missing_names(root), self._isolation_recheck_us)
+        if self._may_lost_host_be_stopping(root):
+            return Hold(HoldReason.LOST_HOST_MAY_RUN_IT, self._missing_names(root), self.until_us)
+        return None
 
-        A delayed start is queued until `release_due_starts` releases or withdraws it.
-        """
-        if not is_service_start_or_promote(start.action):
-            return False
-        if not self._may_lost_host_be_stopping(root) and not self._may_unreachable_host_be_serving(root):
-            return False
-        self._held[start.action.id] = start
-        self._set_timer_for_delayed_starts()
-        return True
-
-    def release_due_starts(self) -> tuple[CoordinatorFeedback, ...]:
-        """Release the starts whose delay is over, and withdraw those whose transition was aborted."""
-        out: list[CoordinatorFeedback] = []
-        for number, start in list(self._held.items()):
-            if not self._coordinator.is_action_in_progress(start.key):
-                del self._held[number]
-            elif self._coordinator.is_transition_aborting:
-                del self._held[number]
-                out.append(DelayedStartCancelled(number, f"{start.action.resource} is replanned before it has started"))
-            elif self._out.now.us >= self.until_us and not self._is_isolated_or_rejoining:
-                del self._held[number]
-                out.append(DelayedStartReleased(start))
-        return tuple(out)
-
-    def check(self) -> None:
-        assert all(number == start.action.id for number, start in self._held.items())
-        assert not self._held or self._is_cut_off or max(self.until_us, self._rejoin_until_us) > 0
+    def _missing_names(self, root: Element) -> str:
+        names = dict(cib_queries.configured_nodes(root))
+        return ", ".join(names[node] for node in self._missing_nodes(root) if not self._is_known_to_be_down(root, node))
 
     def _would_lost_hosts_keep_services(self, root: Element) -> bool:
         """Return True if a missing host would keep its services running without quorum, so that waiting for it is pointless."""

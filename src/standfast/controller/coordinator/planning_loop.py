@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from types import MappingProxyType
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer
+from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_S
 from standfast.base.report import LogReport, Report, notice, warning
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
@@ -20,9 +21,11 @@ from standfast.controller.coordinator.overlapping_transitions import (
 )
 from standfast.controller.coordinator.running_transition import (
     AbandonedTransitions,
+    HoldRule,
     RunningTransition,
     TransitionState,
     can_overlap_next_transition,
+    never_hold,
     renew_deadlines,
     resource_operations_of,
     result_deadline_us,
@@ -112,26 +115,8 @@ class FencingFailed:
     later: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class DelayedStartReleased:
-    """Tells the coordinator that a resource start, which was held back on purpose, may now be executed."""
-
-    start: ExecuteAction
-
-
-@dataclass(frozen=True, slots=True)
-class DelayedStartCancelled:
-    """Tells the coordinator that a resource start, which was held back on purpose, will not be executed."""
-
-    action_id: int
-    reason: str
-
-
-CoordinatorFeedback = PlanAgain | FencingFailed | DelayedStartReleased | DelayedStartCancelled
-"""Messages to the coordinator about fencing and about delayed starts.
-
-They come from fencing_actions.py, lost_host_start_delay.py and openstack_start_gate.py.
-"""
+CoordinatorFeedback = PlanAgain | FencingFailed
+"""Messages to the coordinator from fencing_actions.py."""
 
 Effect = RequestPlan | ExecuteAction | LogReport | TransitionProgress | SetTimer
 
@@ -147,9 +132,10 @@ class Coordinator:
     from an earlier transition.
     """
 
-    def __init__(self, uuid: str) -> None:
+    def __init__(self, uuid: str, find_hold: HoldRule = never_hold) -> None:
         """Create an idle coordinator. `uuid` identifies this manager process, and is part of each transition key."""
         self.uuid = uuid
+        self._find_hold = find_hold
         self.state = CoordinatorState.IDLE
         self.plan: Plan | None = None
         self._run: RunningTransition | None = None
@@ -290,7 +276,7 @@ class Coordinator:
         self._number += 1
         self._stopped.clear()
         limits = TransitionLimits(graph.batch_limit, graph.migration_limit, at_a_time)
-        self._run = RunningTransition(graph, self._number, self.uuid, limits)
+        self._run = RunningTransition(graph, self._number, self.uuid, limits, self._find_hold)
         self.state = CoordinatorState.RUNNING
         # If the scheduler has planned only the first part of the work, request another plan after this transition.
         # That is unnecessary while operations of an earlier transition are running, because their end triggers a plan.
@@ -360,12 +346,14 @@ class Coordinator:
         self._run.on_action_failed(action_id, reason)
         return (LogReport(warning("controller.action-failed", reason)), *self._continue_transition(now_us))
 
-    def suspend_action_deadline(self, action_id: int) -> None:
-        """Suspend the deadline of a start action that is being delayed on purpose, so that the delay does not time it out."""
-        self._deadline_us.pop(action_id, None)
+    def review_holds(self, now_us: int) -> tuple[Effect, ...]:
+        """Start the held actions whose wait is over."""
+        if self._run is None or not self._run.review_holds():
+            return ()
+        return self._continue_transition(now_us)
 
     def on_action_feedback_or_replan(self, now_us: int, feedback: CoordinatorFeedback) -> tuple[Effect, ...]:
-        """Handle feedback about a fencing action or a delayed start, or a request to replan."""
+        """Handle feedback about a fencing action, or a request to replan."""
         match feedback:
             case PlanAgain(reason):
                 return self.on_cluster_changed(now_us, reason)
@@ -375,14 +363,6 @@ class Coordinator:
                 if later and self.state is not CoordinatorState.IDLE:
                     self._schedule_replan_no_later_than(now_us + FENCING_RETRY_INTERVAL_US)
                 return self.on_action_failed(now_us, action_id, reason)
-            case DelayedStartReleased(start):
-                assert self._run is not None
-                self._deadline_us[start.action.id] = result_deadline_us(now_us, self._run, start.action)
-                return (start, *self._set_next_timer(now_us))
-            case DelayedStartCancelled(action_id, reason):
-                assert self._run is not None
-                self._run.on_action_failed(action_id, reason)
-                return self._continue_transition(now_us)
 
     def replan_after_transition(self, reason: str) -> None:
         """Request a new plan after the running transition ends, without aborting that transition."""
@@ -390,9 +370,13 @@ class Coordinator:
             self._replan_reason = self._replan_reason or reason
 
     @property
-    def is_transition_aborting(self) -> bool:
-        """Return True if the running transition was aborted and is waiting for its last actions to finish."""
-        return self._run is not None and self._run.state is TransitionState.ENDING
+    def held_actions(self) -> Iterable[tuple[Action, Hold]]:
+        return () if self._run is None else self._run.held_actions
+
+    @property
+    def _is_waiting_for_events(self) -> bool:
+        """Return True if there is nothing to do, or only held actions."""
+        return self.state is CoordinatorState.SETTLED or (self._run is not None and self._run.has_only_held_actions)
 
     def find_start_waiting_only_for(self, stop: Action) -> Action | None:
         """Return the running transition's start action whose only unfinished prerequisite is the action `stop`, or None."""
@@ -410,6 +394,7 @@ class Coordinator:
             out += self._request_plan(now_us, self._replan_reason or "the pause after many plans is over")
 
         if self._run is not None:
+            self._run.review_holds()
             for action_id in [i for i, at_us in self._deadline_us.items() if now_us >= at_us]:
                 del self._deadline_us[action_id]
                 reason = f"action {action_id} of transition {self._number} was not answered in time"
@@ -425,8 +410,8 @@ class Coordinator:
             out.append(LogReport(warning("controller.action-lost", reason, "its node did not answer within the timeout")))
             out += self.on_cluster_changed(now_us, reason)
 
-        if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
-            out += self._request_plan(now_us, "periodic recheck")
+        if self._is_waiting_for_events and self._recheck_at_us is not None and now_us >= self._recheck_at_us:
+            out += self.on_cluster_changed(now_us, "periodic recheck")
         if not out:
             out += self._set_next_timer(now_us)
         return tuple(out)
@@ -434,7 +419,9 @@ class Coordinator:
     @property
     def is_cluster_idle(self) -> bool:
         """Return True if no plan is being computed or executed, and no earlier operation is in progress."""
-        return self.state in (CoordinatorState.IDLE, CoordinatorState.SETTLED) and not self._earlier.awaited_operations
+        if self._earlier.awaited_operations or not all(hold.is_indefinite for _, hold in self.held_actions):
+            return False
+        return self.state is CoordinatorState.IDLE or self._is_waiting_for_events
 
     @property
     def operations_of_earlier_transitions(self) -> tuple[Action, ...]:
@@ -589,9 +576,10 @@ class Coordinator:
 
     def _set_next_timer(self, now_us: int) -> tuple[Effect, ...]:
         times = [*self._deadline_us.values(), *self._earlier.deadlines_us]
+        times += [hold.recheck_us for _, hold in self.held_actions if hold.recheck_us is not None]
         if self._run is not None and self._can_abandon_transition:
             times.append(self._last_progress_us + self._run.replan_delay_after_abort_us)
-        if self.state is CoordinatorState.SETTLED and self._recheck_at_us is not None:
+        if self._is_waiting_for_events and self._recheck_at_us is not None:
             times.append(self._recheck_at_us)
         if self.state is CoordinatorState.HOLDING:
             times.append(self._request_times_us[-1] + PLAN_BURST_WINDOW_US)

@@ -4,12 +4,13 @@ plan replaces their graph.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import field
 from enum import Enum, auto
 
 from standfast.base.cib_values import INFINITY
 from standfast.base.dataclass import dataclass
+from standfast.base.holds import Hold
 from standfast.base.ids import US_PER_MS, US_PER_S
 from standfast.controller.coordinator.batch_and_migration_limits import TransitionLimits
 from standfast.controller.manager_messages import OperationEnded
@@ -27,6 +28,13 @@ class TransitionState(Enum):
 
 
 FINAL_TRANSITION_STATES = (TransitionState.COMPLETE, TransitionState.ABORTED)
+
+HoldRule = Callable[[Action], Hold | None]
+"""Returns why an action must not start now, or None if it may (action_holds.py)."""
+
+
+def never_hold(_action: Action) -> None:
+    return None
 
 
 def resource_operations_of(actions: Iterable[Action]) -> frozenset[tuple[str, str, str]]:
@@ -60,14 +68,16 @@ class RunningTransition:
     - An action starts at most once, and only after all its inputs have succeeded. For a post notification, they
       need only have ended.
     - An action that an abort has cancelled is never ready.
-    - The transition is over exactly when no action is in progress and none can start.
+    - The transition is over exactly when no action is in progress or held, and none can start.
     - An action that waits only for capacity is in `_ready` or `_throttled`.
+    - A held action has not started, and uses no capacity.
     """
 
     graph: Graph
     number: int
     uuid: str
     limits: TransitionLimits = field(default_factory=TransitionLimits)
+    find_hold: HoldRule = never_hold
     state: TransitionState = TransitionState.RUNNING
     abort_reason: str = ""
     is_paused: bool = False
@@ -80,6 +90,7 @@ class RunningTransition:
     _started: set[int] = field(default_factory=set)
     _ready: list[int] = field(default_factory=list)
     _throttled: list[int] = field(default_factory=list)
+    _held: dict[int, Hold] = field(default_factory=dict)
     _after_failure: set[int] = field(default_factory=set)
 
     def __post_init__(self) -> None:
@@ -93,7 +104,7 @@ class RunningTransition:
                 self._followers.setdefault(needed, []).append(action.id)
 
     def start_ready_actions(self) -> tuple[Action, ...]:
-        """Start and return all actions that are ready and within the limits, in the order in which they became ready.
+        """Start and return all actions that are ready, within the limits and not held, in the order in which they became ready.
 
         Pseudo actions complete immediately and are not returned. The exception is the fencing of a guest node, which must be
         recorded in the CIB.
@@ -115,16 +126,37 @@ class RunningTransition:
                 if not self.limits.may_start(action):
                     self._throttled.append(action_id)
                     continue
+                is_instant = action.kind is ActionKind.PSEUDO and not action.downed
+                if not is_instant and (hold := self.find_hold(action)):
+                    if self.state is TransitionState.RUNNING:  # After an abort, the next plan decides about the action.
+                        self._held[action_id] = hold
+                    continue
                 self._started.add(action_id)
                 self._in_flight[action_id] = action
                 self.limits.acquire_capacity(action)
-                if action.kind is ActionKind.PSEUDO and not action.downed:
+                if is_instant:
                     self._mark_action_succeeded(action_id)
                 else:
                     out.append(action)
 
         self._finish_if_nothing_can_run()
         return tuple(out)
+
+    def review_holds(self) -> bool:
+        """Ask again why each held action must wait, and make it ready if it need not. Return True if any answer has changed."""
+        before = self._held
+        self._held = {action_id: hold for action_id in before if (hold := self.find_hold(self._by_id[action_id]))}
+        self._ready += [action_id for action_id in before if action_id not in self._held]
+        return self._held != before
+
+    @property
+    def held_actions(self) -> Iterator[tuple[Action, Hold]]:
+        return ((self._by_id[action_id], hold) for action_id, hold in self._held.items())
+
+    @property
+    def has_only_held_actions(self) -> bool:
+        """Return True if nothing is in progress, and nothing can start before a hold ends."""
+        return bool(self._held) and not (self._in_flight or self._ready)
 
     def key(self, action: Action) -> TransitionKey:
         return TransitionKey(action.id, self.number, target_rc(action), self.uuid)
@@ -184,6 +216,7 @@ class RunningTransition:
             self._abort_priority = priority
             self._ready = [action_id for action_id in self._ready if not self._is_cancelled(action_id)]
             self._throttled = [action_id for action_id in self._throttled if not self._is_cancelled(action_id)]
+        self._held.clear()
 
     @property
     def unstarted_operations(self) -> frozenset[tuple[str, str, str]]:
@@ -193,6 +226,8 @@ class RunningTransition:
     @property
     def has_only_notifies_in_flight(self) -> bool:
         """Return True if the transition is running and every action in progress is a notification."""
+        if self.has_only_held_actions:
+            return False
         return self.state is TransitionState.RUNNING and all(action.operation == "notify" for action in self._in_flight.values())
 
     @property
@@ -220,7 +255,7 @@ class RunningTransition:
 
     def check(self) -> None:
         assert set(self._in_flight) <= self._started, "an action is in flight that was never started"
-        ready = self._ready + self._throttled
+        ready = [*self._ready, *self._throttled, *self._held]
         assert len(set(ready) - self._started) == len(ready), "an action is ready twice, or was started already"
         assert not any(self._is_cancelled(action_id) for action_id in ready), "an action is ready, and the abort stops it"
         for action_id in sorted(self._started):
@@ -268,7 +303,7 @@ class RunningTransition:
         return action_id in self._after_failure or action.priority < self._abort_priority or self._abort_priority >= INFINITY
 
     def _finish_if_nothing_can_run(self) -> None:
-        if self.is_over or self._in_flight:
+        if self.is_over or self._in_flight or self._held:
             return
         if self.state is TransitionState.ENDING:
             self.state = TransitionState.ABORTED
@@ -448,8 +483,7 @@ def renew_deadlines(now_us: int, run: RunningTransition, deadline_us: dict[int, 
 def can_overlap_next_transition(actions: tuple[Action, ...], deadline_us: Mapping[int, int]) -> bool:
     """Return True if a new transition may begin while `actions` of the old one are still running.
 
-    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions and delayed starts
-    have no such entry.
+    Each action must be a resource agent operation with an entry in `deadline_us`. Fencing actions have none.
     """
     return all(
         action.kind is ActionKind.RSC_OP and action.operation not in _CIB_CHANGING_OPERATIONS and action.id in deadline_us

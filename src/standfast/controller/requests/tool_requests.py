@@ -30,7 +30,7 @@ from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.cib.restricted_change import permitted_operations
 from standfast.controller import cib_queries, status_records
-from standfast.controller.coordinator.coordinator_election import CoordinatorRole
+from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.manager_messages import ForgetResourceHistory, RelayRemoteNodeCommand
 from standfast.controller.node.local_node import LocalNode
 from standfast.controller.node_effects import AskPlan, ClientRequested, FailureProofUpdated
@@ -261,6 +261,7 @@ class ApiRequest:
                 "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
                 "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
                 "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
+                "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
                 "proof": None if self.is_restricted else self._tools.proof,
             }
         )

@@ -1,0 +1,419 @@
+"""Connects the planning loop (`Coordinator`) to the rest of the controller, while this node is the coordinator.
+
+The planning loop is a state machine that only this module drives. Its inputs are new plans, operation results and fencing
+results. Its outputs are plan requests, commands to nodes and CIB changes, which this module carries out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from standfast.agents.ip.ip_effects import ClusterLinkState, TakeoverExpected
+from standfast.base.effects import SetTimer
+from standfast.base.ids import US_PER_MS, NodeId
+from standfast.base.releases import LOWEST_PROTOCOL_LEVEL, UNSUPPORTED_RELEASES
+from standfast.base.report import LogReport, Refused, error, warning
+from standfast.cib.apply_change import ChangeOutcome
+from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.controller import cib_queries, manager_messages, status_records
+from standfast.controller.coordinator import action_requests, planning_loop
+from standfast.controller.coordinator.action_holds import ActionHolds
+from standfast.controller.coordinator.coordinator_election import CoordinatorElection
+from standfast.controller.coordinator.fencing_actions import FencingActions
+from standfast.controller.coordinator.overlapping_transitions import FENCING_OPERATION, delays_only_ordered_resources
+from standfast.controller.coordinator.pending_clone_starts import with_waits_for_starting_clones
+from standfast.controller.coordinator.planning_loop import Coordinator, CoordinatorState
+from standfast.controller.coordinator.prepared_takeover import PreparedTakeover
+from standfast.controller.coordinator.scheduler_client import SchedulerProcessClient
+from standfast.controller.node import fail_counts, keeper_policy
+from standfast.controller.node_effects import PlanMade
+from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
+from standfast.engine.engine_contract import NodesDeclaredLost
+from standfast.scheduler.plan_result import Action, ActionKind, Plan
+
+ACTIONS_PER_LOG_LINE_MAX = 5
+"""The maximum number of actions that are listed in one log line."""
+
+DIRECT_HANDOVER_PROTOCOL_LEVEL = 4
+"""The lowest cluster protocol version in which two nodes can hand a failover IP over directly to each other."""
+
+
+class CoordinatorRole:
+    """Makes this node the coordinator (Pacemaker's DC) when it is elected, and then executes the actions that are planned.
+
+    Invariant (`check`): the planning loop (`Coordinator`) is idle unless this node is the coordinator.
+    """
+
+    def __init__(
+        self, identity: LocalNodeIdentity, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages
+    ) -> None:
+        self._cluster_name = identity.cluster_name
+        self._managers = managers
+        self._replica = replica
+        self._out = out
+        self.election = CoordinatorElection(identity.cluster_name, managers, replica, out)
+        self.holds = ActionHolds(managers, replica, out)
+        self._coordinator = Coordinator(identity.boot, self.holds.find_hold)
+        self.scheduler = SchedulerProcessClient(identity.name, identity.cluster_name, managers, replica, out)
+        self.takeover = PreparedTakeover(managers, replica, out)
+        self.fencing = FencingActions(identity.boot, managers, replica, out, self._coordinator.is_action_in_progress)
+        self._settled_waiters: list[tuple[NodeId, int]] = []
+        self._logged_cycles: tuple[str, ...] = ()
+
+    # ---- Taking and losing the role ----
+
+    def on_manager_present(self, sender: NodeId, present: manager_messages.ManagerPresent) -> None:
+        """Register a manager that has announced itself, unless its release is too old.
+
+        Corosync and etcd do not check versions, so the manager's version is checked here.
+        """
+        if present.level < LOWEST_PROTOCOL_LEVEL:
+            old = UNSUPPORTED_RELEASES.get(present.level, "0.1.0")
+            what = f"the manager on {present.name} is excluded: it runs release {old}"
+            remedy = "stop the cluster there, install the release of the other nodes, and start it again"
+            self._out.log(error("controller.old-release", what, f"{old} is compatible only with releases up to 0.3.0", remedy))
+            return
+        release = ManagerSoftwareVersion(present.level, present.release)
+        self._managers.mark_present(sender, present.name, release, present.at_a_time, present.start)
+        if sender in self._managers.present_node_ids:
+            self._managers.merge.on_manager_present(present, is_late=self._managers.coordinator is not None)
+        if sender == self._managers.coordinator:
+            self._managers.coordinator = None  # The coordinator's manager has restarted and lost its role.
+        if self._managers.is_coordinator:
+            # The current plan treats the sender as offline, so it may start services that run there.
+            self.on_cluster_changed(f"the manager of {present.name} has joined")
+        self.election.on_present_managers_changed()
+
+    def on_new_coordinator(self, sender: NodeId) -> None:
+        """Handle a NewCoordinator message, by which `sender` claims or confirms the coordinator role."""
+        before = self._managers.coordinator
+        self._managers.set_coordinator(sender)
+        if self._managers.is_coordinator:
+            self._feed_back_to_planning_loop(self.fencing.on_became_coordinator())
+            if before != sender:
+                self._perform_effects(self._coordinator.on_became_coordinator(self._out.now.us))
+            else:
+                self.on_cluster_changed("the membership has changed")
+        else:  # Another node is the coordinator now, so give up the role in case this node had it.
+            self.fencing.on_coordinator_role_lost()
+            self._out.drop_queued_commands()
+            self._perform_effects(self._coordinator.on_coordinator_role_lost())
+            self._managers.merge.on_other_node_became_coordinator(self._replica.cib)
+        if before != self._managers.coordinator:
+            self.fencing.resend_pending_to_new_coordinator()
+            for token in self._out.answers.idle_waiter_request_ids:
+                self._out.propose(event=manager_messages.AwaitSettled(token))
+
+    def on_merge_finished(self, sender: NodeId, finished: manager_messages.MergeFinished) -> None:
+        """Record that the coordinator has stopped all duplicates, unless its notice is older than the latest merge."""
+        managers = self._managers
+        # After a membership change, an old notice arrives before its sender can claim the coordinator role again.
+        if sender != managers.coordinator or managers.is_coordinator:
+            return
+        if not managers.is_present_manager_missing_from(finished.present):
+            managers.merge.on_cluster_idle()
+
+    def abandon_plan(self) -> None:
+        """Abandon the current plan, because this node has lost its membership or the members are resynchronizing the CIB."""
+        self._out.drop_queued_commands()
+        self._perform_effects(self._coordinator.on_cib_resync_started())
+
+    # ---- Events for the coordinator ----
+
+    def on_cluster_changed(self, reason: str, *, is_status: bool = False) -> None:
+        self._perform_effects(self._coordinator.on_cluster_changed(self._out.now.us, reason, is_status=is_status))
+
+    def restore_members_missing_from_cib(self, outcome: ChangeOutcome) -> bool:
+        """Put cluster members back into the CIB if a change removed them from the node list or the status section.
+
+        Return True if such a repair was proposed. It must come before the next plan, because a plan without nodes neither
+        stops nor starts anything.
+        """
+        if not self._managers.is_coordinator:
+            return False
+        root = self._replica.cib.root
+        if outcome.has_status_changes and (unseen := status_records.restore_member_states(root, self._managers)):
+            what = "the new status lacks members of the cluster: they were added back"
+            why = f"version {outcome.after}"
+            self._out.log(warning("controller.states-repaired", what, why))
+            self._out.propose(unseen)
+            return True
+        if not outcome.has_configuration_changes:
+            return False
+        lacking = status_records.repair_node_list(root, self._managers)
+        if not lacking:
+            return False
+        what = "the new configuration lacks members of the cluster, or has them under other ids: they were added back"
+        remedy = "to remove a node that is gone for good: crm node delete NODE"
+        self._out.log(warning("controller.members-repaired", what, f"the change that led to version {outcome.after}", remedy))
+        self._out.propose((*lacking, *status_records.update_builtin_cluster_options(root, self._cluster_name)))
+        return True
+
+    def on_takeover_expected(self, suspicion_number: int) -> None:
+        """Prepare to take over the failover IPs of a peer that has stopped responding but is not yet declared down.
+
+        `suspicion_number` tells this silence of the peer from earlier ones. Prepare only if the cluster is idle, because
+        resource operations in progress could delay the start of those IPs.
+        """
+        if self._coordinator.is_cluster_idle:
+            self.takeover.on_takeover_expected(suspicion_number)
+
+    def on_plan_made(self, event: PlanMade) -> None:
+        """Handle a plan that the scheduler process has computed.
+
+        Normally the plan goes to the planning loop for execution. A negative request number means that a command-line tool
+        asked for the plan, so it is sent to that tool instead.
+        """
+        if event.address_starts is not None:
+            self.takeover.on_planned_ip_starts(event.number, event.address_starts)
+            return
+        made = self.scheduler.on_reply(event)
+        if made is None:
+            return
+        if made.number < 0:
+            answers = self._out.answers.on_plan_made(made.number, made.situation or made.plan, made.fault)
+            # Send status replies without waiting for pending disk writes, because users need them most when the disk is slow.
+            self._out.answer(answers, at_once=made.only_situation)
+            return
+
+        now = self._out.now
+        if made.plan is not None and made.plan.is_first_part:
+            for report in made.plan.notices:
+                self._out.log(report)
+        else:
+            self.fencing.on_plan_made(made.plan)
+            self._warn_about_ordering_cycles(made.plan)
+            due = (
+                *status_records.update_remote_maintenance_flags(made.plan),
+                *status_records.repair_remote_node_list(self._replica.cib.root),
+            )
+            if due:
+                self._out.propose(due, expected=True)
+            if ahead := status_records.correct_future_timestamps(self._replica.cib.root, now.wall_s):
+                self._out.propose(ahead)
+
+        limit = cib_queries.node_action_limit_and_load_threshold(self._replica.cib.root)[0]
+        at_a_time = self._managers.action_limits
+        if limit:
+            at_a_time = dict.fromkeys(self._managers.names.values(), limit)
+        busy = [
+            action.resource
+            for action in self._coordinator.operations_of_earlier_transitions
+            if delays_only_ordered_resources(action)
+        ]
+        unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
+        recheck_us = cib_queries.recheck_interval_ms(self._replica.cib.root) * US_PER_MS
+        plan = made.plan
+        if plan is not None:
+            plan = with_waits_for_starting_clones(
+                plan, self._replica.cib.root, self._coordinator.operations_of_earlier_transitions
+            )
+        self._perform_effects(
+            self._coordinator.on_plan_made(
+                now.us, now.wall_s, made.number, plan, made.fault, at_a_time, unordered, recheck_us=recheck_us
+            )
+        )
+
+    def _warn_about_ordering_cycles(self, plan: Plan | None) -> None:
+        """Warn about actions that the plan omits because of an ordering cycle, unless the last plan had the same cycles."""
+        before = self._logged_cycles
+        if plan:
+            self._logged_cycles = tuple(report.what for report in plan.notices if report.code == "scheduler.circle")
+        if self._logged_cycles and self._logged_cycles != before:
+            more = ""
+            if len(self._logged_cycles) > ACTIONS_PER_LOG_LINE_MAX:
+                more = f", and {len(self._logged_cycles) - ACTIONS_PER_LOG_LINE_MAX} more"
+            what = "a part of the plan can't be carried out, because its actions wait for each other"
+            remedy = "remove one of the order constraints between them, or stop and start these resources by hand"
+            self._out.log(
+                warning("controller.circle", what, "; ".join(self._logged_cycles[:ACTIONS_PER_LOG_LINE_MAX]) + more, remedy)
+            )
+
+    def on_operation_ended(self, note: manager_messages.OperationEnded, remote: str = "") -> None:
+        """Handle an operation result on the coordinator: update the fail count and continue the transition.
+
+        `remote` names the remote node if the operation ran on one.
+        """
+        if not self._managers.is_coordinator:
+            return
+        if fail_counts.counts_as_failure(note):
+            name = remote or self._managers.name(note.node)
+            root = self._replica.cib.root
+            now_s = self._out.now.wall_s
+            is_ignored = self._coordinator.ignores_failure(note)
+            self._out.propose(
+                fail_counts.fail_count_update_operations(root, remote or note.node, name, note, now_s, is_ignored=is_ignored)
+            )
+        if note.action == "stop" and note.resource in cib_queries.remote_nodes(self._replica.cib.root):
+            self._coordinator.replan_after_transition(
+                f"the connection to {note.resource} was closed, and its resources may start elsewhere"
+            )
+        self._perform_effects(self._coordinator.on_operation_ended(self._out.now.us, note))
+
+    def on_action_done(self, action_id: int) -> None:
+        """Mark an action of the plan as complete, after the cluster has delivered the message that carries the action out."""
+        self._perform_effects(self._coordinator.on_action_done(self._out.now.us, action_id))
+
+    def on_fencing_event(self, sender: NodeId, event: manager_messages.FencingEvent) -> None:
+        self._feed_back_to_planning_loop(self.fencing.on_event(sender, event))
+
+    def on_nodes_lost(self, event: NodesDeclaredLost) -> None:
+        """Handle a report about unreachable nodes: which of them may be fenced, and whether this host itself is cut off."""
+        self.holds.lost_hosts.set_isolated(is_cut_off=bool(event.cut_off))
+        self._feed_back_to_planning_loop(self.fencing.on_nodes_lost(event))
+
+    def on_address_keeper_event(self, event: TakeoverExpected | ClusterLinkState) -> None:
+        if isinstance(event, TakeoverExpected):
+            self.on_takeover_expected(event.suspicion)
+        else:
+            self.holds.lost_hosts.set_link_carries_traffic(is_forwarding=event.is_forwarding)
+
+    def review_holds(self) -> None:
+        """Start the held actions whose wait is over, and publish the rest. The controller calls this after each event."""
+        self.holds.cloud.drop_outdated_state(self._replica.cib.root)
+        if self._managers.coordinator is None:
+            self.holds.shown = ()
+        elif self._managers.is_coordinator:
+            if effects := self._coordinator.review_holds(self._out.now.us):
+                self._perform_effects(effects)
+            self.holds.publish(self._coordinator.held_actions)
+
+    def on_timer(self, timer: str) -> None:
+        """Handle the expiry of the timer named `timer`.
+
+        Some timers have no case here. They only wake the controller, which checks the deadlines of deferred requests
+        after every event.
+        """
+        match timer:
+            case "coordinator":
+                self._perform_effects(self._coordinator.on_timer(self._out.now.us))
+            case "fence-requests":
+                self._feed_back_to_planning_loop(self.fencing.on_timer())
+            case "fence-deadtime" if self._managers.is_coordinator:
+                self._feed_back_to_planning_loop([planning_loop.PlanAgain("nodes that were never seen may now be fenced")])
+            case "fence-late" if self._managers.is_coordinator and self._managers.unannounced_members:
+                self._feed_back_to_planning_loop([planning_loop.PlanAgain("a member has not reported in time")])
+            case "prepare-plans" if self._coordinator.is_cluster_idle:
+                self.takeover.on_plans_precomputed(self.scheduler.precompute_failover_plans())
+            case "node":
+                self.election.claim_role_if_due()
+
+    # ---- Waiting for the cluster to become idle ----
+
+    def register_idle_waiter(self, requester: NodeId, request_id: int) -> None:
+        """Register a client on node `requester` that waits for the cluster to become idle."""
+        self._settled_waiters.append((requester, request_id))
+        self._notify_idle_waiters()
+
+    def on_view_installed(self, stopping_until_us: int) -> None:
+        """Handle a change of the cluster membership.
+
+        `stopping_until_us` is the time until which a host that has dropped out may still be stopping its services.
+
+        Clients that wait for an idle cluster are forgotten here, because their nodes register them again after the change.
+        """
+        self._settled_waiters.clear()
+        self.holds.lost_hosts.on_view_installed(stopping_until_us)
+        self.fencing.on_view_installed()
+
+    def _notify_idle_waiters(self) -> None:
+        if self._managers.is_coordinator and self._coordinator.is_cluster_idle:
+            for asker, token in self._settled_waiters:
+                self._out.propose(event=manager_messages.ClusterSettled(asker, token))
+            self._settled_waiters.clear()
+
+    # ---- Performing the coordinator's decisions ----
+
+    def _feed_back_to_planning_loop(self, feedback: Iterable[planning_loop.CoordinatorFeedback]) -> None:
+        for one in feedback:
+            self._perform_effects(self._coordinator.on_action_feedback_or_replan(self._out.now.us, one))
+
+    def _perform_effects(self, effects: tuple[planning_loop.Effect, ...]) -> None:
+        for effect in effects:
+            match effect:
+                case planning_loop.RequestPlan(number):
+                    self.scheduler.request_plan(number, keep=True)
+                case planning_loop.ExecuteAction():
+                    self._execute_action(effect)
+                case LogReport(report):
+                    self._out.log(report)
+                case planning_loop.TransitionProgress(number, state, count, reason):
+                    due: tuple[status_records.StatusChange, ...] = ()
+                    if state == "complete":
+                        due = status_records.repair_remote_node_list(self._replica.cib.root)
+                    event = manager_messages.TransitionProgress(number, state, count, reason)
+                    self._out.propose(due, event=event, expected=bool(due))
+                case SetTimer(at_us):
+                    self._out.add(SetTimer(at_us, "coordinator"))
+
+        if self._coordinator.state is not CoordinatorState.IDLE and self._coordinator.is_cluster_idle:
+            self._finish_merge()
+        self._notify_idle_waiters()
+
+    def _finish_merge(self) -> None:
+        """Stop searching for duplicates, and notify the other nodes, which would search again if they became the coordinator."""
+        managers = self._managers
+        if not managers.merge.is_under_way:
+            return
+        managers.merge.on_cluster_idle()
+        if len(managers.members) > 1 and managers.level >= manager_messages.MINIMUM_LEVEL[manager_messages.MergeFinished]:
+            self._out.propose(event=manager_messages.MergeFinished(managers.present_node_ids))
+
+    def _execute_action(self, start: planning_loop.ExecuteAction) -> None:
+        action = start.action
+        # The only pseudo-action that reaches this method is the fencing of a guest node.
+        # The guest's VM or container is already stopped, so the fencing only needs to be recorded in the CIB.
+        if action.kind is ActionKind.PSEUDO:
+            records = status_records.mark_guests_fenced(action.downed)
+            self._out.propose(records, expected=True, action=action.id)
+            return
+        if action.operation == FENCING_OPERATION:
+            self._feed_back_to_planning_loop(self.fencing.execute_action(action, start.key))
+            return
+        # `handover` lets a failover IP start without ARP probes, because its stop on another node is confirmed.
+        # Do not skip the probes while a host that recently dropped out may still hold the address.
+        handover = start.handover and self._out.now.us >= self.holds.lost_hosts.until_us
+        try:
+            router = self._managers.present_node_id_by_name(action.router_node)
+            is_restart = keeper_policy.is_stop_part_of_ip_restart(action, self._coordinator.plan)
+            prepared = action_requests.prepare_action(
+                action,
+                start.key,
+                self._out.now.wall_s,
+                handover=handover,
+                is_restart=is_restart,
+                router=router,
+                successor=self._direct_handover_target_node(action),
+            )
+        except Refused as refusal:
+            self._perform_effects(self._coordinator.on_action_failed(self._out.now.us, action.id, str(refusal)))
+            return
+        done = action.id if prepared.completes_on_delivery else 0
+        # Clearing a fail count may let the resource run on the node again, so that CIB change must trigger a new plan.
+        opens_nodes = action.operation == "clear_failcount"
+        self._out.propose(prepared.operations, order=prepared.order, expected=not opens_nodes, action=done)
+
+    def _direct_handover_target_node(self, stop: Action) -> int:
+        """Return the id of the node to which the action `stop` may hand its failover IP directly, or 0 if there is none.
+
+        In a direct handover, the old and the new node agree between themselves on the moment of the move
+        (agents/ip/direct_handover.py). The start on the new node must follow the stop at once, and must not probe for address
+        conflicts. OpenStack rules a direct handover out, because a start there may have to wait for the cloud.
+        """
+        if stop.operation != "stop" or not stop.uses_builtin_ipaddr2 or self._managers.level < DIRECT_HANDOVER_PROTOCOL_LEVEL:
+            return 0
+        if self._out.now.us < self.holds.lost_hosts.until_us or cib_queries.openstack_mode(self._replica.cib.root):
+            return 0
+        start = self._coordinator.find_start_waiting_only_for(stop)
+        if start is None or start.node == stop.node or not start.uses_builtin_ipaddr2:
+            return 0
+        is_unchanged = action_requests.resource_parameters(start) == action_requests.resource_parameters(stop)
+        return int(start.node_id) if is_unchanged and start.node_id.isdecimal() else 0
+
+    def check(self) -> None:
+        self._coordinator.check()
+        self.fencing.check()
+        self.takeover.check()
+        is_idle = self._coordinator.state is CoordinatorState.IDLE
+        assert is_idle or self._managers.is_coordinator, "a plan, and another node coordinates"
