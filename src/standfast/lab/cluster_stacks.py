@@ -276,6 +276,8 @@ class Keepalived(Stack):
     """
     is_real_time = False
     """True to run keepalived with the same real-time priority as Standfast's engine."""
+    instance_settings = ""
+    """The lines that are added to the VRRP instance."""
 
     @classmethod
     def missing(cls) -> str:
@@ -334,6 +336,7 @@ vrrp_instance V {{
   virtual_ipaddress {{
     {VIP}/32 dev eth0
   }}
+  {self.instance_settings}
 }}
 """
         host.write("/etc/keepalived/keepalived.conf", text.encode())
