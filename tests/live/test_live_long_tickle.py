@@ -14,7 +14,7 @@ from standfast.lab.cluster_stacks import ON_ENGINES
 from standfast.lab.lab_network import CLIENT_IP, VIP, Lab, wait_until
 from standfast.lab.namespaces import Space
 from standfast.lab.outage_measurements import NAMES
-from standfast.runtime.tickle.client_tickler import CONNECTION_SCAN_INTERVAL_S
+from standfast.sharing.shared_connections import CONNECTION_SCAN_INTERVAL_US
 from tests.live.idle_connections import PORT, VIP6, ServingPair, known_connections, takeover_s
 
 pytestmark = [pytest.mark.live, pytest.mark.slow, pytest.mark.thorough]
@@ -144,7 +144,7 @@ def test_connections_are_reset_after_a_failover_on_each_external_engine(engine):
 def test_failover_resets_no_connections_if_the_tickle_connections_parameter_is_false(pair):
     pair.start(parameters="tickle_connections=false")
     clients = pair.connect(VIP, 10)
-    time.sleep(4 * CONNECTION_SCAN_INTERVAL_S)
+    time.sleep(4 * CONNECTION_SCAN_INTERVAL_US / 1e6)
     assert known_connections(pair.second) == {}
     pair.crash(pair.first)
     wait_until("the takeover", pair.second.holds, 30)

@@ -17,10 +17,13 @@ class Timer(StrEnum):
 
     ADDRESS_RECHECK = "awaited-starts"
     CLOUD = "cloud"
+    CONNECTION_SCAN = "connection-scan"
+    CONNECTION_UPDATE = "connection-update"
     ENGINE_GRACE = "engine-grace"
     EXECUTOR = "executor"
     FENCING = "fencing"
     REMOTE = "remote"
+    SECRETS = "secrets"
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_reasons import ReasonCode
+from standfast.base.secret_values import SECRET_FILE_PLACEHOLDER
 
 STARTING_ACTIONS = ("start", "promote", "migrate_to", "migrate_from")
 """Operations that make a service run on a new node or in a new role."""
@@ -249,3 +250,17 @@ class StartMayBeRetried:
 
     resource: str
     reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class SecretsAwaited:
+    """Reports the start or the end of a short wait for secrets from other nodes (sharing/shared_secrets.py).
+
+    A node that returns probes its resources at once. Without a wait, an agent would run with an outdated secret, or fail.
+    """
+
+    is_waiting: bool = False
+
+    def delays(self, parameters: tuple[tuple[str, str], ...]) -> bool:
+        """Return True if an agent with these parameters must not start yet."""
+        return self.is_waiting and any(value == SECRET_FILE_PLACEHOLDER for _, value in parameters)

@@ -42,6 +42,13 @@ class SecretVersion(NamedTuple):
         return self.digest == DELETED_SECRET_DIGEST
 
 
+class SecretInventory(NamedTuple):
+    """The secrets of one node. The `unexplained` ones have a value that no command in this cluster has set, and no version."""
+
+    versions: dict[SecretParameterId, SecretVersion]
+    unexplained: tuple[SecretParameterId, ...] = ()
+
+
 def _is_valid_file_name(text: str) -> bool:
     return (
         text.isprintable()

@@ -24,6 +24,7 @@ from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudI
 from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.scheduler.plan_result import Action, Plan
+from standfast.sharing.sharing_effects import SharingEvent, SharingRequest
 
 Json = dict[str, Any]
 
@@ -149,6 +150,7 @@ HelperEvent = (
     | CloudIdentityReceived
     | ConnectionEvent
     | ManagerRepliedToTool
+    | SharingEvent
 )
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
 DiskEvent = DiskFailed | DiskRecovered | SetNodeAttribute
@@ -258,7 +260,7 @@ class ExitManager(Struct, frozen=True):
 ProcessEffect = RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent
 CloudCall = CallCloudApi | ReadCloudIdentity
 SchedulerRequest = Document | Follow | PreparePlans | AskPlan
-OutboundRequest = CloudCall | ProbeTcpService | ConnectionEffect | ForwardToolRequestToManager
+OutboundRequest = CloudCall | ProbeTcpService | ConnectionEffect | ForwardToolRequestToManager | SharingRequest
 NodeEffect = (
     ToEngine
     | ToKeeper

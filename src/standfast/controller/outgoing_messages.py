@@ -34,6 +34,9 @@ from standfast.fencing.fencing_effects import (
 )
 from standfast.openstack.openstack_node import CloudInput
 from standfast.remote.remote_effects import RemoteInput
+from standfast.sharing.sharing_effects import (
+    ListSecrets,
+)
 
 CIB_MESSAGE_PREFIX = b"C"
 """The first byte of a broadcast that replicates the CIB. All other broadcasts start with MANAGER_MESSAGE_PREFIX."""
@@ -56,6 +59,7 @@ Effect = (
     | RemoteInput
     | KeeperRequest
     | CloudInput
+    | ListSecrets
     | RunFencingJob
     | CancelUnstartedFencingJob
     | FencingApproved

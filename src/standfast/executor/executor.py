@@ -12,6 +12,7 @@
   running. Otherwise a monitor could see a half-demoted service and report a failure. The plan restarts them afterwards
   (Pacemaker's do_lrm_rsc_op).
 * A stop cancels queued starts, promotes and reloads, and abandons a native start that is still in progress.
+* An operation that needs a secret stays in its queue while secrets are in transit (SecretsAwaited).
 * A monitor that gets no answer is retried (monitor_retries.py).
 * On a cluster node, a start that had to wait in the queue is not run, because the host may have been frozen meanwhile without
   its clock showing it. The start is returned (DelayedStartsDropped) and resubmitted once the cluster has confirmed it
@@ -40,6 +41,7 @@ from standfast.base.operations import (
     Rc,
     RunAgent,
     RunNativeOperation,
+    SecretsAwaited,
 )
 from standfast.base.report import LogReport, Refused, Report, error, notice, warning
 from standfast.executor import agent_environment, agent_timeouts, exit_status
@@ -135,6 +137,7 @@ class Executor:
         self._devices = StartedFenceDevices()
         self._agents = MetadataCache(RESOURCES_MAX if asks_agents else 0)
         self._started = StartParameterCache(RESOURCES_MAX)
+        self._secrets = SecretsAwaited()
         self._armed_us: int | None = None
         self._now_us = 0
         self._wall_s = 0
@@ -209,6 +212,8 @@ class Executor:
             case SetActionLimits(node_action_limit, load_threshold):
                 self._limit.node_action_limit = node_action_limit
                 self._limit.load_threshold = load_threshold
+            case SecretsAwaited():
+                self._secrets = event
             case NativeOperationDone():
                 self._on_native_operation_done(event)
             case NativeResourceStateChanged():
@@ -442,7 +447,9 @@ class Executor:
         ready = []
         for queue in self._agenda.ready.values():
             due = (job for job in queue.waiting if job.due_us <= self._now_us)
-            ready.append((queue, min(due, key=lambda job: job.sort_key)))
+            job = min(due, key=lambda job: job.sort_key)
+            if not self._secrets.delays(job.request.parameters):
+                ready.append((queue, job))
 
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].sort_key))
         room = {True: self._parallel_max, False: self._limit.current_limit(self._now_us)}

@@ -18,6 +18,7 @@ from standfast.base.operations import (
     RunAgent,
     RunId,
     RunNativeOperation,
+    SecretsAwaited,
 )
 from standfast.base.report import LogReport
 from standfast.executor.agent_metadata import AgentMetadata
@@ -95,6 +96,7 @@ ExecutorInput = (
     | NativeOperationDone
     | NativeResourceStateChanged
     | SetActionLimits
+    | SecretsAwaited
     | TimerFired
 )
 

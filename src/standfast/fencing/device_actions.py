@@ -24,7 +24,7 @@ from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, Timer
 from standfast.base.fencing_configuration import ParameterPairs, last_error_line
-from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner
+from standfast.base.operations import AgentExited, KillAgent, RunAgent, RunId, RunOwner, SecretsAwaited
 from standfast.base.report import LogReport, Refused, error, notice, warning
 from standfast.fencing import failure_reasons, fencing_delay, fencing_devices, watchdog_fencing
 from standfast.fencing.fencing_effects import (
@@ -238,6 +238,7 @@ class FencingJobRunner:
         self._abilities: dict[str, AgentCapabilities] = {}
         self._done: dict[str, FencingJobResult] = {}
         self._next_run = 1
+        self._secrets = SecretsAwaited()
         self._now_us = 0
         self._armed_us: int | None = None
         self._out: list[RunnerEffect] = []
@@ -254,6 +255,8 @@ class FencingJobRunner:
                 self._on_fencing_approval_reply(self._works.get(name), event)
             case AgentExited():
                 self._on_agent_exited(event)
+            case SecretsAwaited():
+                self._secrets = event
             case _:
                 self._armed_us = None
         self._run_timers()
@@ -305,6 +308,8 @@ class FencingJobRunner:
     def _start_queued_jobs(self) -> None:
         busy = Counter(work.job.device for work in self._works.values() if work.stage is not FencingJobStage.QUEUED)
         for work in list(self._works.values()):
+            if self._secrets.delays(work.job.parameters):
+                continue
             device = work.job.device
             if work.stage is FencingJobStage.QUEUED and busy[device] < fencing_devices.concurrent_action_limit(
                 work.job.parameters

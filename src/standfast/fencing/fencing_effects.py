@@ -13,6 +13,7 @@ from standfast.base.operations import (
     AgentExited,
     KillAgent,
     RunAgent,
+    SecretsAwaited,
 )
 from standfast.base.report import LogReport
 
@@ -176,7 +177,9 @@ class FencingDenied:
 RequestInput = (
     FenceRequested | FencingJobResultReceived | FencingExecutorNodesChanged | NodesRejoining | NodeConfirmedDown | TimerFired
 )
-RunnerInput = RunFencingJob | CancelUnstartedFencingJob | FencingApproved | FencingDenied | AgentExited | TimerFired
+RunnerInput = (
+    RunFencingJob | CancelUnstartedFencingJob | FencingApproved | FencingDenied | AgentExited | SecretsAwaited | TimerFired
+)
 
 # ---- effects --------------------------------------------------------------------------------------------------------
 

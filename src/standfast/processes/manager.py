@@ -27,15 +27,25 @@ from standfast.base.operations import (
     NativeResourceStateChanged,
     RunNativeOperation,
     RunOwner,
+    SecretsAwaited,
     StartMayBeRetried,
 )
 from standfast.base.releases import NEWEST_PROTOCOL_LEVEL
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller.controller import Controller
 from standfast.controller.node.keeper_requests import KeeperRequestTracker
-from standfast.controller.node_effects import EngineEvent, EngineLost, KeeperConnected, NodeEffect, NodeInput, Now, ToEngine
+from standfast.controller.node_effects import (
+    EngineEvent,
+    EngineLost,
+    KeeperConnected,
+    NodeEffect,
+    NodeInput,
+    Now,
+    ToEngine,
+    ToKeeper,
+)
 from standfast.controller.present_managers import LocalNodeIdentity
-from standfast.engine.engine_contract import LeaveCluster, ViewInstalled
+from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, LeaveCluster, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.engine_outage import EngineOutageHandler
 from standfast.executor import executor_effects as ex
@@ -47,6 +57,14 @@ from standfast.openstack import openstack_effects as cloud
 from standfast.openstack import openstack_node as openstack
 from standfast.remote import remote_effects as remote
 from standfast.remote.remote_nodes import RemoteConnectionResources
+from standfast.sharing import connection_exchange, secret_exchange
+from standfast.sharing.shared_connections import SharedConnections
+from standfast.sharing.shared_secrets import SharedSecrets
+from standfast.sharing.sharing_effects import (
+    ConnectionsScanned,
+    ListSecrets,
+    SecretsAccessed,
+)
 
 INTERNAL_EVENTS_PER_INPUT_MAX = 10_000
 """The maximum number of internal events that one input may cause. Exceeding it means an endless loop, which is a bug."""
@@ -61,6 +79,8 @@ class Part(Enum):
     HEALTH_CHECKS = auto()
     REMOTE = auto()
     CLOUD = auto()
+    SECRETS = auto()
+    CONNECTIONS = auto()
 
 
 _PART_BY_TIMER: dict[str, Part] = {
@@ -68,6 +88,9 @@ _PART_BY_TIMER: dict[str, Part] = {
     Timer.FENCING: Part.FENCING,
     Timer.REMOTE: Part.REMOTE,
     Timer.CLOUD: Part.CLOUD,
+    Timer.SECRETS: Part.SECRETS,
+    Timer.CONNECTION_SCAN: Part.CONNECTIONS,
+    Timer.CONNECTION_UPDATE: Part.CONNECTIONS,
 }
 _PART_BY_RUN_OWNER = {
     RunOwner.EXECUTOR: Part.EXECUTOR,
@@ -82,6 +105,8 @@ _INPUT_TYPES_BY_PART = {
     Part.HEALTH_CHECKS: CheckInput,
     Part.REMOTE: remote.RemoteInput,
     Part.CLOUD: openstack.CloudInput,
+    Part.SECRETS: SecretsAccessed | ListSecrets,
+    Part.CONNECTIONS: ConnectionsScanned | ToKeeper,
 }
 
 _INTERNAL_EFFECTS = (
@@ -100,6 +125,7 @@ _INTERNAL_EFFECTS = (
     | remote.RemoteInput
     | remote.RemoteNodeEvent
     | StartMayBeRetried
+    | ListSecrets
 )
 """The effect types that are routed to another part of the manager instead of to the runtime."""
 
@@ -119,6 +145,7 @@ class ManagerStartupSettings:
     - `engine_grace_ms` is how long the embedded engine may be gone before this node stops its resources. It is 0 for Corosync
       and etcd, whose connections handle outages themselves.
     - `configured_nodes` holds the id and name of each node in corosync.conf.
+    - `has_encrypted_links` is False for Corosync and etcd, which may send or store messages in clear text.
     """
 
     id: NodeId
@@ -134,12 +161,13 @@ class ManagerStartupSettings:
     is_node_started: bool = False
     engine_grace_ms: int = 1000
     configured_nodes: tuple[tuple[NodeId, str], ...] = ()
+    has_encrypted_links: bool = True
     newest_level: int = NEWEST_PROTOCOL_LEVEL
     """The highest protocol level that this node supports. Simulations lower it to imitate an older release."""
 
 
 class ManagerEventRouter:
-    """Routes events between the manager's parts: controller, executor, fencing, health checks, remote nodes and OpenStack."""
+    """Routes events between the manager's parts, which `Part` lists."""
 
     def __init__(self, settings: ManagerStartupSettings, replica: ReplicatedCib) -> None:
         """Create the manager's parts. `replica` holds the CIB that was recovered from disk."""
@@ -169,6 +197,8 @@ class ManagerEventRouter:
         )
         self._keeper = KeeperRequestTracker(self.controller)
         self._outage = EngineOutageHandler(settings.id, settings.engine_grace_ms, settings.configured_nodes)
+        self._secrets = SharedSecrets(settings.id, self.controller.managers.name, is_encrypted=settings.has_encrypted_links)
+        self.connections = SharedConnections(settings.id)
         self._checks = HealthChecks(base_environment(agents))
         self.remote = RemoteConnectionResources(self.controller.was_fenced, self.controller.is_banned_by_failed_start)
         self.openstack = openstack.OpenStackNodeMachine(int(hashlib.sha256(settings.boot.encode()).hexdigest()[:16], 16))
@@ -181,7 +211,10 @@ class ManagerEventRouter:
     def step(self, now: Now, event: NodeInput) -> tuple[NodeEffect, ...]:
         """Handle one event and all internal events that it causes. Return the effects for the runtime."""
         match event:
-            case NativeOperationDone() | NativeResourceStateChanged() | KeeperConnected() | TimerFired(Timer.ADDRESS_RECHECK):
+            case NativeOperationDone() | NativeResourceStateChanged():
+                tickles = self.connections.step(now.us, event)
+                return self._process_internal_events(now, (*tickles, *self._keeper.step(now.us, event)))
+            case KeeperConnected() | TimerFired(Timer.ADDRESS_RECHECK):
                 return self._process_internal_events(now, self._keeper.step(now.us, event))
             case EngineLost() if self._outage.has_single_node_view:
                 return self._outage.on_engine_lost(now.us)
@@ -212,6 +245,8 @@ class ManagerEventRouter:
         self.executor.check()
         self.fencing.check()
         self._checks.check()
+        self._secrets.check()
+        self.connections.lists.check()
         self._outage.check()
         self.remote.check()
         self.openstack.check()
@@ -228,11 +263,12 @@ class ManagerEventRouter:
                 self._route_effect(effect, waiting, out)
             if not waiting:
                 return tuple(out)
-            effects = self._dispatch_to_component(now, waiting.popleft())
+            event = waiting.popleft()
+            effects = [effect for part in self._parts_for_event(event) for effect in self._step_part(part, now, event)]
         raise AssertionError(f"more than {INTERNAL_EVENTS_PER_INPUT_MAX} events out of one")
 
-    def _dispatch_to_component(self, now: Now, event: Any) -> tuple[object, ...]:
-        match self._part_for_event(event):
+    def _step_part(self, part: Part, now: Now, event: Any) -> Iterable[object]:
+        match part:
             case Part.EXECUTOR:
                 return self.executor.step(now.us, now.wall_s, event)
             case Part.FENCING:
@@ -243,14 +279,31 @@ class ManagerEventRouter:
                 return self.remote.step(now.us, now.wall_s, event)
             case Part.CLOUD:
                 return self.openstack.step(now.us, event)
+            case Part.SECRETS:
+                return self._secrets.step(now.us, _unwrapped(event))
+            case Part.CONNECTIONS:
+                return self.connections.step(now.us, _unwrapped(event))
             case Part.CONTROLLER:
                 return self.controller.step(now, event)
+
+    def _parts_for_event(self, event: object) -> tuple[Part, ...]:
+        """Return the parts that get `event`, in order. Only the engine's events and SecretsAwaited go to several."""
+        match event:
+            case EngineEvent(ViewInstalled()):
+                return Part.SECRETS, Part.CONNECTIONS, Part.CONTROLLER
+            case EngineEvent(BroadcastDelivered(payload=payload)) if payload.startswith(secret_exchange.SECRET_MESSAGE_PREFIX):
+                return Part.SECRETS, Part.CONTROLLER
+            case EngineEvent(BroadcastDelivered(payload=payload)) if payload.startswith(connection_exchange.MESSAGE_PREFIX):
+                return Part.CONNECTIONS, Part.CONTROLLER
+            case EngineEvent():
+                return (Part.CONTROLLER,)
+            case SecretsAwaited():
+                return Part.EXECUTOR, Part.FENCING
+        return (self._part_for_event(event),)
 
     def _part_for_event(self, event: object) -> Part:
         """Return the part that handles `event`. The controller gets every event that no other part has asked for."""
         match event:
-            case EngineEvent():  # Nearly all events are of this type, so it is tested first.
-                return Part.CONTROLLER
             case TimerFired(name):
                 return _PART_BY_TIMER.get(name, Part.CONTROLLER)
             case AgentExited(run):
@@ -265,6 +318,11 @@ class ManagerEventRouter:
         match effect:
             case ToEngine(request) if self._outage.has_single_node_view and not isinstance(request, LeaveCluster):
                 events.extend(EngineEvent(answer.event) for answer in self._outage.on_request(request))
+            case Broadcast():
+                self._route_effect(ToEngine(effect), events, out)
+            case ToKeeper():
+                out.append(effect)
+                events.append(effect)
             case ToClient(event):
                 events.append(EngineEvent(event))
             case RunNativeOperation(_, operation) if operation.agent.parts in _PART_BY_NATIVE_AGENT:
@@ -272,9 +330,17 @@ class ManagerEventRouter:
             case CancelNativeOperation(run) if self._checks.is_run_in_progress(run) or self.remote.is_operation_pending(run):
                 events.append(effect)
             case _ if isinstance(effect, _ADDRESS_KEEPER_EFFECTS):
-                out += self._keeper.messages_for_keeper(effect)
+                for message in self._keeper.messages_for_keeper(effect):
+                    self._route_effect(message, events, out)
             case _ if isinstance(effect, _INTERNAL_EFFECTS):
                 events.append(effect)
             case _:
                 # The cast is safe, because every effect that no part of the manager handles is an I/O effect.
                 out.append(cast(NodeEffect, effect))
+
+
+def _unwrapped(event: object) -> Any:
+    """Return the message from the engine or to the keeper that `event` carries, or `event` itself if it carries none."""
+    if isinstance(event, EngineEvent):
+        return event.event
+    return event.request if isinstance(event, ToKeeper) else event

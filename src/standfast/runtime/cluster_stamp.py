@@ -38,8 +38,12 @@ class ClusterIdentityFile:
 
     def is_cluster_destroyed(self) -> bool:
         """Return True if cib.xml was deleted, and this host now has a different cluster key or cluster name than was recorded."""
+        return self.has_changed() and not os.path.lexists(self.cib_file)
+
+    def has_changed(self) -> bool:
+        """Return True if the cluster's key or name differs from the one with which the manager last ran."""
         stored, present = self._stored_digest(), self._current_digest()
-        return stored is not None and present is not None and stored != present and not os.path.lexists(self.cib_file)
+        return stored is not None and present is not None and stored != present
 
     def update(self) -> None:
         """Store the digest of the cluster's current name and key, if it differs from the stored digest.

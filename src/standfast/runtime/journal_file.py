@@ -21,6 +21,7 @@ from pathlib import Path
 
 from standfast.base.report import Refused, Report, error
 
+JOURNAL_FILE_NAME = "journal"
 PRIVATE_FILE_MODE = 0o600
 PRIVATE_FOLDER_MODE = 0o700
 JOURNAL_PREALLOCATED_BYTES = 4 << 20

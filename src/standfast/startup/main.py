@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING
 from standfast.base.agent_names import OWN_FENCE_AGENTS
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import NodeId
-from standfast.base.report import Refused, Report, Severity, notice
+from standfast.base.report import Refused, Report, Severity, notice, warning
 from standfast.client import local_files
 from standfast.config.authkey_check import parse_inline_key
 from standfast.config.cluster_config import ClusterConfig, DeviceConfig, NodeConfig
@@ -46,7 +46,7 @@ from standfast.host.node_lock import hold_node_lock, refuse_if_remote_daemon_run
 from standfast.host.process_priority import raise_process_priority
 from standfast.runtime import local_host, supervisor
 from standfast.runtime.cluster_stamp import ClusterIdentityFile
-from standfast.runtime.journal_file import make_folder
+from standfast.runtime.journal_file import JOURNAL_FILE_NAME, make_folder
 from standfast.runtime.late_signals import run_then_disarm_signals
 from standfast.runtime.local_host import (
     add_missing_environment_variables,
@@ -260,6 +260,7 @@ def _run_engine_once(startup: StartupConfig) -> int | None:
     log.report(end.report)
     if end.report.code == "engine.removed":
         log.report(archive_files_of_removed_node((startup.paths.config, *(() if keys is None else (keys.path, keys.next)))))
+        _settle_secrets(startup, log.report, is_removed=True)
     log.close()
     if end.newer_file is not None:
         return None
@@ -380,6 +381,7 @@ def _run_manager(startup: StartupConfig) -> int:
     boot = uuid.uuid4()
     log = SubsystemLogger(startup.config.logging, "CRM")
     settings = _node_settings(startup, str(boot), read_orphaned_operations(left), log.report)
+    _settle_secrets(startup, log.report, is_node_started=settings.is_node_started)
     cib_copy = _build_cib_file_copy(startup, log.report)
     if cib_copy is not None and not settings.is_node_started:
         cib_copy.apply_pcs_restore_or_destroy()
@@ -433,9 +435,28 @@ def _cluster_identity_digest_file(startup: StartupConfig) -> ClusterIdentityFile
     )
 
 
+def _settle_secrets(
+    startup: StartupConfig, on_report: Callable[[Report], None], *, is_removed: bool = False, is_node_started: bool = False
+) -> None:
+    """Decide whether the secrets on this host belong to its cluster. Call this when a manager starts, and after a removal."""
+    from standfast.host.secret_ledger import SecretLedger
+
+    ledger = SecretLedger(startup.paths.state_dir)
+    stamp = None if is_node_started else _cluster_identity_digest_file(startup)
+    try:
+        if stamp is not None and (is_removed or stamp.is_cluster_destroyed()):
+            if report := ledger.set_all_aside():
+                on_report(report)
+        elif stamp is not None and stamp.has_changed():
+            ledger.forget_versions()
+        if startup.config.own.engine == "embedded":
+            ledger.adopt_earlier_secrets(was_member=(startup.paths.state_dir / JOURNAL_FILE_NAME).exists())
+    except OSError as fault:
+        on_report(warning("secret.not-stored", "this host's secrets cannot be put in order", str(fault), "repair the disk"))
+
+
 def _build_cib_file_copy(startup: StartupConfig, on_report: Callable[[Report], None]) -> CibFileCopy | None:
     from standfast.runtime.manager.cib_file_copy import CibFileCopy
-    from standfast.runtime.manager.manager_process import JOURNAL_FILE_NAME
 
     stamp = _cluster_identity_digest_file(startup)
     return None if stamp is None else CibFileCopy(stamp, startup.paths.state_dir / JOURNAL_FILE_NAME, on_report)
@@ -476,6 +497,7 @@ def _node_settings(
         left_operations=inherited_operations,
         agents=_agent_settings(startup),
         is_node_started=local_host.has_node_started_marker(startup.paths.run_dir),
+        has_encrypted_links=startup.config.own.engine == "embedded",
         engine_grace_ms=_engine_restart_wait_ms(startup.config),
         configured_nodes=tuple(build_configured_nodes(startup).names.items()),
         standby_at_start=local_host.standby_value_at_start(startup.paths.run_dir, os.environ, on_report),

@@ -13,16 +13,16 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.controller import manager_messages
-from standfast.controller.exchange import connection_exchange
-from standfast.controller.exchange.connection_exchange import (
+from standfast.engine.engine_contract import View, ViewId
+from standfast.sharing import connection_exchange
+from standfast.sharing.connection_exchange import (
     CONNECTIONS_SENT_TO_PEERS_MAX,
     STORED_CONNECTIONS_MAX,
     ListsRequest,
     ListUpdate,
     TcpConnectionListExchange,
 )
-from standfast.controller.exchange.served_addresses import ServedAddress, ServedAddressTracker
-from standfast.engine.engine_contract import View, ViewId
+from standfast.sharing.served_addresses import ServedAddress, ServedAddressTracker
 
 IP, IP6 = "172.16.0.100", "fd00::100"
 HOLDER, STANDBY = NodeId(1), NodeId(2)

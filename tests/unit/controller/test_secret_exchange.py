@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import shutil
 from pathlib import Path
 from random import Random
 
@@ -13,7 +14,11 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.ids import NodeId
 from standfast.base.secret_versions import SECRET_FILE_NAME_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
 from standfast.controller import manager_messages
-from standfast.controller.exchange.secret_exchange import (
+from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
+from standfast.host import secret_files, secret_ledger
+from standfast.host.secret_files import SecretMissing, read_secret
+from standfast.host.secret_ledger import SecretLedger
+from standfast.sharing.secret_exchange import (
     SECRET_SEND_ATTEMPTS_MAX,
     SecretBatch,
     SecretExchange,
@@ -22,9 +27,6 @@ from standfast.controller.exchange.secret_exchange import (
     decode,
     encode,
 )
-from standfast.engine.engine_contract import PAYLOAD_BYTES_MAX
-from standfast.host import secret_files
-from standfast.host.secret_files import SecretMissing, delete_secret, read_secret, write_secret
 
 SECOND_US = 1_000_000
 KEY = SecretParameterId("db", "password")
@@ -36,23 +38,23 @@ def _without_fsync(monkeypatch):
 
 
 class Member:
-    """A node with its files, used in the same way as in runtime/manager/share_secrets.py."""
+    """A node with its files, used in the same way as in sharing/shared_secrets.py."""
 
     def __init__(self, node, top: Path, *, is_encrypted=True):
         self.node = NodeId(node)
         self.folder = top / str(node)
         self.exchange = SecretExchange(self.node, is_encrypted=is_encrypted)
+        self.ledger = SecretLedger(top / f"state-{node}", self.folder)
         self.is_disk_full = False
+        self.reports = []
 
     def send(self, now_us):
-        self.exchange.on_secret_files_read(now_us, secret_files.stored_secret_versions(self.folder))
+        self.exchange.on_secret_files_read(now_us, self.ledger.inventory())
         if announcement := self.exchange.take_due_version_announcement(now_us):
             yield encode(announcement, self.node, 1)
         if keys := self.exchange.secrets_to_broadcast(now_us):
             yield encode(
-                SecretBatch(
-                    tuple(SecretInTransit(key, *secret_files.read_secret_with_version(self.folder, key)) for key in keys)
-                ),
+                SecretBatch(tuple(SecretInTransit(key, *self.ledger.read(key)) for key in keys)),
                 self.node,
                 1,
             )
@@ -64,7 +66,7 @@ class Member:
             self.exchange.on_announcement(now_us, sender, message)
         elif not self.is_disk_full:
             for value in self.exchange.values_to_store(message):
-                secret_files.store_secret_version(self.folder, value.key, value.version, value.data)
+                self.reports.append(self.ledger.receive(str(sender), value.key, value.version, value.data))
 
     def value(self, key=KEY):
         try:
@@ -104,16 +106,16 @@ def write_as_pacemaker(member, value):
 @pytest.mark.parametrize("seed", range(8))
 def test_last_change_of_each_secret_wins_after_random_partitions(seed, tmp_path, monkeypatch):
     random = Random(seed)
-    monkeypatch.setattr(secret_files.time, "time_ns", itertools.count(10**9, 10**6).__next__)
+    monkeypatch.setattr(secret_ledger.time, "time_ns", itertools.count(10**9, 10**6).__next__)
     members = [Member(node, tmp_path) for node in range(1, random.randint(2, 4) + 1)]
     network, expected = Network(), {}
     for turn in range(8):
-        key, folder = SecretParameterId("db", random.choice("abc")), random.choice(members).folder
+        key, ledger = SecretParameterId("db", random.choice("abc")), random.choice(members).ledger
         expected[key] = random.choice((None, f"value {turn}", f"value {turn}"))
         if expected[key] is None:
-            delete_secret(folder, *key)
+            ledger.delete(key)
         else:
-            write_secret(folder, *key, expected[key])
+            ledger.set(key, expected[key])
         network.join(random.sample(members, random.randint(1, len(members))), random.randint(1, 3), lambda: random.random() < 0.3)
     losses = iter([random.random() < 0.5 for _ in range(6)])
     network.join(members, 25, lambda: next(losses, False))
@@ -122,11 +124,11 @@ def test_last_change_of_each_secret_wins_after_random_partitions(seed, tmp_path,
     assert network.run(members) == []
 
 
-@pytest.mark.parametrize("file", ["db/password", "db/password.sign", ".versions/db/password"])
+@pytest.mark.parametrize("file", ["db/password", "db/password.sign", "../state-1/secret-ledger/db/password"])
 @pytest.mark.parametrize("damage", ["truncate", "garble", "delete"])
 def test_damaged_secret_is_fetched_from_a_peer(file, damage, tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
-    write_secret(one.folder, *KEY, "hush-hush")
+    one.ledger.set(KEY, "hush-hush")
     network = Network()
     network.join(members)
     path = one.folder / file
@@ -144,29 +146,78 @@ def test_secret_written_by_pacemaker_is_copied_only_to_nodes_that_have_no_value_
     one, two, three = members = [Member(node, tmp_path) for node in (1, 2, 3)]
     write_as_pacemaker(one, "first")
     write_as_pacemaker(two, "second")
+    for member in members:
+        member.ledger.adopt_earlier_secrets(was_member=False)
     network = Network()
     network.join(members)
     assert [member.value() for member in members] == ["first", "second", "first"]
     assert three.exchange.conflicts() == (KEY,)
-    write_secret(two.folder, *KEY, "second")
+    two.ledger.set(KEY, "second")
     network.run(members)
     assert [member.value() for member in members] == ["second"] * 3
     assert three.exchange.conflicts() == ()
 
 
-def test_secret_overwritten_by_pacemakers_tool_replaces_the_old_value_on_all_nodes(tmp_path):
+@pytest.mark.parametrize("current", ["current", None])
+@pytest.mark.parametrize("has_versions", [False, True])
+def test_unpacked_backup_is_set_aside_and_reported(current, has_versions, tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
-    write_secret(one.folder, *KEY, "old")
+    one.ledger.set(KEY, current) if current else one.ledger.delete(KEY)
     network = Network()
     network.join(members)
-    write_as_pacemaker(two, "new")
-    network.run(members)
-    assert (one.value(), two.value()) == ("new", "new")
+    other_cluster = Member(9, tmp_path)
+    other_cluster.ledger.set(KEY, "foreign") if has_versions else write_as_pacemaker(other_cluster, "foreign")
+    shutil.copytree(other_cluster.folder, two.folder, dirs_exist_ok=True)
+    assert b"foreign" not in b"".join(network.run(members))
+    assert (one.value(), two.value()) == (current, current)
+    assert read_secret(tmp_path / "set-aside-2/replaced", *KEY) == "foreign"
+    assert two.reports[-1].code == "secret.set-aside"
+
+
+@pytest.mark.parametrize("route", ["removed", "new key", "state deleted"])
+def test_host_from_another_cluster_changes_deletes_and_adds_nothing(route, tmp_path):
+    one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
+    token, extra = SecretParameterId("db", "token"), SecretParameterId("db", "extra")
+    for key in (KEY, token):
+        one.ledger.set(key, "production")
+    for key in (KEY, extra):
+        two.ledger.set(key, "test")
+    two.ledger.delete(token)
+    if route == "state deleted":
+        shutil.rmtree(tmp_path / "state-2")
+    else:
+        two.ledger.set_all_aside() if route == "removed" else two.ledger.forget_versions()
+    two.ledger.adopt_earlier_secrets(was_member=route != "state deleted")
+    Network().join(members)
+    assert {member.value(key) for member in members for key in (KEY, token)} == {"production"}
+    assert one.value(extra) is None
+    assert one.exchange.unexplained_by_member() == ({} if route == "removed" else {2: (extra,)})
+
+
+def test_versions_of_release_0_5_0_are_adopted_once(tmp_path):
+    one = Member(1, tmp_path)
+    write_as_pacemaker(one, "kept")
+    digest = hashlib.md5(b"kept").hexdigest()
+    (one.folder / ".versions/db").mkdir(parents=True)
+    for stamp in (7, 9):
+        (one.folder / ".versions/db/password").write_text(f"{stamp} {digest}\n")
+        (one.folder / ".versions/db/gone").write_text(f"{stamp} deleted\n")
+        one.ledger.adopt_earlier_secrets(was_member=True)
+        assert one.ledger.inventory().versions == {KEY: (7, digest), ("db", "gone"): (7, "deleted")}
+
+
+def test_value_in_transit_does_not_undo_a_later_command(tmp_path):
+    one = Member(1, tmp_path)
+    one.ledger.set(KEY, "first")
+    in_transit = one.ledger.read(KEY)
+    one.ledger.set(KEY, "second")
+    one.ledger.receive("2", KEY, *in_transit)
+    assert one.value() == "second"
 
 
 def test_secret_and_its_digest_are_never_sent_if_cluster_traffic_is_unencrypted(tmp_path):
     one, two = members = [Member(node, tmp_path, is_encrypted=False) for node in (1, 2)]
-    write_secret(one.folder, *KEY, "hush-hush")
+    one.ledger.set(KEY, "hush-hush")
     sent = b"".join(Network().join(members))
     assert b"hush-hush" not in sent
     assert hashlib.md5(b"hush-hush").hexdigest().encode() not in sent
@@ -175,7 +226,7 @@ def test_secret_and_its_digest_are_never_sent_if_cluster_traffic_is_unencrypted(
 
 def test_sending_a_secret_is_given_up_if_the_member_cannot_store_it(tmp_path):
     one, two = members = [Member(1, tmp_path), Member(2, tmp_path)]
-    write_secret(one.folder, *KEY, "hush-hush")
+    one.ledger.set(KEY, "hush-hush")
     two.is_disk_full = True
     network = Network()
     assert sum(b"hush-hush" in payload for payload in network.join(members, 60)) == SECRET_SEND_ATTEMPTS_MAX

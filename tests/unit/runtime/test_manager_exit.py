@@ -27,7 +27,6 @@ LAST_EFFECTS = (
 OTHER_PARTS = (
     "JsonLineServer",
     "HistoryRecorder",
-    "ClientTickler",
     "OperationProcesses",
     "CloudWorkerConnection",
 )
@@ -38,12 +37,8 @@ async def serve_forever(*_: object) -> None:
 
 
 def idle_part(*_: object, **__: object) -> Any:
-    coroutines = {name: mock.AsyncMock() for name in ("stop", "close", "scan_connections_periodically")}
+    coroutines = {name: mock.AsyncMock() for name in ("stop", "close")}
     return mock.Mock(serve=serve_forever, receive_agent_exits=serve_forever, **coroutines)
-
-
-def idle_secrets(*_: object) -> Any:
-    return mock.Mock(sync_secrets_forever=serve_forever)
 
 
 def requests_until_exit(journal: SlowJournal, disk_stall_s: float | None) -> list[object]:
@@ -71,7 +66,7 @@ def requests_until_exit(journal: SlowJournal, disk_stall_s: float | None) -> lis
             asyncio.get_running_loop().call_later(disk_stall_s, journal.allowed.release, 2)
         await runner.run()
 
-    replaced = dict.fromkeys(OTHER_PARTS, idle_part) | {"SecretSynchronizer": idle_secrets}
+    replaced = dict.fromkeys(OTHER_PARTS, idle_part)
     with mock.patch.multiple(manager_process, JournalFile=lambda _: journal, readiness_settings=mock.Mock(), **replaced):
         asyncio.run(run())
     return sent_before_close

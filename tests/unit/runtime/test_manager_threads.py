@@ -11,11 +11,15 @@ from standfast.agents.check.health_checks import SetNodeAttribute
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.cib.journal import JournalPayload, encode_record
 from standfast.host.secret_files import write_secret
+from standfast.host.secret_ledger import SecretLedger
 from standfast.runtime.cluster_stamp import ClusterIdentityFile
 from standfast.runtime.manager import manager_process
 from standfast.runtime.manager.cib_file_copy import CibFileCopy
+from standfast.runtime.manager.secret_access import SecretAccess
+from standfast.sharing.sharing_effects import (
+    AccessSecrets,
+)
 from tests.unit.runtime.test_cib_file_copy import cib_with
-from tests.unit.runtime.test_share_secrets import pair
 
 WAIT_S_MAX = 10
 
@@ -41,13 +45,16 @@ def run_while_lookups_hang(coroutines, is_done):
     asyncio.run(run())
 
 
-def test_secret_reaches_the_other_node_while_name_lookups_hang(tmp_path):
-    write_secret(tmp_path / "1", "db", "password", "MARK")
-    log = []
+def test_secrets_are_read_while_name_lookups_hang(tmp_path):
+    write_secret(tmp_path / "secrets", "db", "password", "MARK")
+    answers = []
 
-    run_while_lookups_hang([each.sync_secrets_forever() for each in pair(tmp_path, log)], lambda: log)
+    async def read():
+        SecretAccess(SecretLedger(tmp_path, tmp_path / "secrets"), answers.append).perform(AccessSecrets())
 
-    assert [report.as_one_line() for report in log] == ["received the secret password of db from 1"]
+    run_while_lookups_hang([read()], lambda: answers)
+
+    assert answers[0].inventory.unexplained == (("db", "password"),)
 
 
 def test_cib_xml_is_written_while_name_lookups_hang(tmp_path):

@@ -51,6 +51,7 @@ def session(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CommandContext:
     for module in (level_corosync, cluster_members):
         monkeypatch.setattr(module, "CONFIG_FILE", str(tmp_path / "corosync.conf"))
     monkeypatch.setattr(cluster_members, "DEFAULT_AUTHKEY_PATH", str(tmp_path / "authkey"))
+    monkeypatch.setattr(cluster_members.secret_files, "FOLDER", tmp_path / "secrets")
     monkeypatch.setattr(cluster_members, "STATE_DIR", str(tmp_path / "state"))
     return CommandContext(Output(is_interactive=False, environment={}), RunningCluster(nobody))  # type: ignore[arg-type]
 

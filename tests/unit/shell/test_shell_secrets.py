@@ -17,6 +17,11 @@ from tests.unit.shell.shell_rig import SESSION, Shell
 IN_CIB = "resources//primitive[@id='ha-vip']/instance_attributes/nvpair[@name='password']"
 
 
+@pytest.fixture(autouse=True)
+def _own_state_dir(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> None:
+    monkeypatch.setattr(resource_secrets, "STATE_DIR", tmp_path_factory.mktemp("state"))
+
+
 @pytest.fixture
 def elsewhere(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Fake the remote commands and file copies, and return the list that records them."""
@@ -156,6 +161,13 @@ def test_doctor_reports_a_secret_that_is_missing_or_differs_between_nodes(
     held = {f"test-node-{node}": [["ha-vip", "password"]] if node in holders else [] for node in "12"}
     shell.manager.secrets = {"is_shared": True, "held": held, "conflicts": conflicts}
     assert [each.headline for each in secret_findings(shell.session, shell.manager.cib.root)] == headlines
+
+
+def test_doctor_reports_a_secret_that_no_command_has_set(shell: Shell, elsewhere, tmp_path: Path) -> None:
+    ResourceSecrets(shell.session, tmp_path).set("ha-vip", "password", "hush")
+    shell.manager.secrets |= {"held": {"test-node-1": []}, "unexplained": {"test-node-1": [["ha-vip", "password"]]}}
+    (finding,) = secret_findings(shell.session, shell.manager.cib.root)
+    assert finding.headline == "the secret password of ha-vip on test-node-1 was not set in this cluster"
 
 
 PLANTED = """primitive db ocf:pacemaker:Dummy params fake="postgres://app:MARK1@127.0.0.1/db" replication_passwd=MARK2 \\

@@ -1,1 +1,1 @@
-"""Data that the managers exchange outside the CIB: secrets, open TCP connections and log lines."""
+"""The log lines that the managers exchange on request."""

@@ -23,6 +23,7 @@ from standfast.controller import cib_queries, status_records
 from standfast.controller.coordinator import action_requests
 from standfast.controller.coordinator.fencing_actions import effective_fencing_config
 from standfast.controller.manager_messages import AwaitSettled, ClearFencingHistory, FencingRequested
+from standfast.controller.node_effects import ReplyToClient
 from standfast.controller.present_managers import ABSENT_MANAGER_SOFTWARE_VERSION
 from standfast.controller.requests import tool_calls
 from standfast.controller.requests.pending_answers import Json
@@ -30,6 +31,9 @@ from standfast.controller.requests.tool_requests import ApiRequest, HandlersByVe
 from standfast.fencing.fencing_devices import usable_devices
 from standfast.fencing.fencing_topology import fencing_levels_for_target
 from standfast.scheduler.plan_result import Plan
+from standfast.sharing.sharing_effects import (
+    ListSecrets,
+)
 
 DURATION_ARGUMENT_S_MAX = 24 * 3600.0
 
@@ -53,6 +57,11 @@ def _handle_cib_apply(request: ApiRequest) -> None:
 
 def _handle_status(request: ApiRequest) -> None:
     request.plan(request.status, only_situation=True)
+
+
+def _handle_secrets(request: ApiRequest) -> None:
+    request.require_admin("list the secrets")
+    request.out.add(ListSecrets(lambda fields: ReplyToClient(*request.asker.success_reply(**fields), at_once=True)))
 
 
 def _handle_plan(request: ApiRequest) -> None:
@@ -238,6 +247,7 @@ VERBS: HandlersByVerb = {
     "plan": _handle_plan,
     "releases": _handle_node_releases_query,
     "resource.cleanup": _handle_resource_cleanup,
+    "secrets": _handle_secrets,
     "status": _handle_status,
     "tool.call": tool_calls.execute_tool_call,
     "wait": _handle_wait_until_idle,

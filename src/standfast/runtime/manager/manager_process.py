@@ -28,18 +28,15 @@ from standfast.agents.ip.ip_effects import LateLeaseRenewalCount
 from standfast.api.permissions import is_allowed_for_monitoring
 from standfast.base.durations import DurationHistogram
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.exit_codes import EXIT_INSUFFICIENT_PRIVILEGES
 from standfast.base.ids import NODES_MAX, NodeId
 from standfast.base.node_attributes import DISK_FULL_ATTRIBUTE
 from standfast.base.operations import KillAgent, RunAgent
 from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Report, error, warning
-from standfast.cib import access_control_lists
 from standfast.cib.journal import JOURNAL_BYTES_MAX, recover_newest_record
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.client.local_files import is_disk_full
 from standfast.controller import node_effects as fx
-from standfast.controller.exchange.secret_exchange import SecretExchange
 from standfast.controller.node import node_commands
 from standfast.diagnosis.failover_drill import is_drill_or_cleanup_due
 from standfast.engine.engine_contract import ClientEvent, EngineReportLogged, LeaveCluster
@@ -48,24 +45,20 @@ from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
 from standfast.host.host_interfaces import capture_engine_traffic
 from standfast.host.sbd_host import read_watcher_state
-from standfast.openstack.openstack_effects import CallCloudApi
-from standfast.openstack.openstack_node import ReadCloudIdentity
+from standfast.host.secret_ledger import SecretLedger
 from standfast.processes.manager import ManagerEventRouter
 from standfast.remote.remote_effects import (
-    CloseConnection,
     ConnectionEffect,
     ManagerRepliedToTool,
-    OpenConnection,
-    WriteToConnection,
 )
 from standfast.remote.tool_sessions import ForwardToolRequestToManager
 from standfast.runtime.agents.agent_runner import AgentRunner
 from standfast.runtime.agents.operation_processes import OperationProcesses
 from standfast.runtime.agents.service_checks import ServiceHealthChecker
-from standfast.runtime.api_server import Caller, Json, JsonLineServer, failure, success
+from standfast.runtime.api_server import Caller, Json, JsonLineServer, success
 from standfast.runtime.cloud_worker_connection import CloudWorkerConnection
 from standfast.runtime.dedicated_thread import DedicatedThread
-from standfast.runtime.journal_file import JournalFile, read_file, write_file
+from standfast.runtime.journal_file import JOURNAL_FILE_NAME, JournalFile, read_file, write_file
 from standfast.runtime.keeper.address_keeper_connection import Answer as KeeperAnswer
 from standfast.runtime.keeper.address_keeper_connection import KeeperConnection
 from standfast.runtime.manager import scheduler_process as planning
@@ -75,9 +68,10 @@ from standfast.runtime.manager.proof_process import FailureSimulationJob
 from standfast.runtime.manager.readiness_process import ReadinessTestJob, readiness_settings
 from standfast.runtime.manager.record_history import HistoryRecorder
 from standfast.runtime.manager.resource_log_requests import ResourceLogServer
-from standfast.runtime.manager.share_secrets import SecretSynchronizer
+from standfast.runtime.manager.secret_access import SecretAccess
 from standfast.runtime.remote_tls import RemoteConnections
 from standfast.runtime.tickle.client_tickler import ClientTickler
+from standfast.sharing.sharing_effects import AccessSecrets, ScanConnections, TickleConnections
 
 SAVED_DISCARDED_CIBS_MAX = 20
 SBD_POLL_INTERVAL_S = 5.0
@@ -92,7 +86,6 @@ DRILL_POLL_S, DRILL_RETRY_S = 10.0, 300.0
 DISK_SPACE_POLL_INTERVAL_S = 5.0
 PACKET_CAPTURE_CACHE_TTL_S = 15.0
 """How long the result of a packet capture is shown on the web page. A new capture starts after a third of this time."""
-JOURNAL_FILE_NAME = "journal"
 JOURNAL_WAIT_AT_EXIT_S_MAX = 5.0
 """How long an exiting manager waits for the journal, so that its last messages are sent before the node leaves the cluster."""
 
@@ -151,11 +144,8 @@ class ManagerProcessRunner:
         )
         self._history = HistoryRecorder(node, (state_dir, run_dir), cluster_layer.say, on_report)
         self._proof = FailureSimulationJob(proof_command, self._handle_manager_event, on_report)
-        local = node.controller.identity.id
-        # Only Standfast's embedded engine is known to encrypt the cluster's messages; Corosync and etcd may not.
-        exchange = SecretExchange(local, is_encrypted=not passes_on_membership)
-        self._secrets = SecretSynchronizer(exchange, local, cluster_layer.say, node.controller.managers.name, on_report)
-        self._tickler = ClientTickler(local, cluster_layer.say, on_report)
+        self._secrets = SecretAccess(SecretLedger(state_dir), self._handle_manager_event)
+        self._tickler = ClientTickler(self._handle_manager_event, on_report)
         readiness = readiness_settings(node.settings, run_dir, state_dir)
         self._readiness = ReadinessTestJob(readiness, self._cib_if_synced, self._handle_manager_event, on_report)
         self._late_renewals = 0
@@ -195,8 +185,6 @@ class ManagerProcessRunner:
             asyncio.create_task(self._monitor_sbd_daemon(), name="watcher"),
             asyncio.create_task(self._monitor_disk_space(), name="disk"),
             asyncio.create_task(self._run_drills_when_due(), name="drills"),
-            asyncio.create_task(self._secrets.sync_secrets_forever(), name="secrets"),
-            asyncio.create_task(self._tickler.scan_connections_periodically(), name="connections"),
         ]
         if self._cib_copy is not None:
             tasks.append(asyncio.create_task(self._cib_copy.keep_file_up_to_date(), name="cib-copy"))
@@ -211,6 +199,7 @@ class ManagerProcessRunner:
             await self._send_last_engine_requests()
             return last_effect
         finally:
+            self._tickler.close()
             self._proof.stop()
             self._readiness.stop()
             await self._cluster_layer.close()
@@ -263,25 +252,14 @@ class ManagerProcessRunner:
                     self._send_api_reply(effect)
                 case fx.ToKeeper(request):
                     self._keeper.send(request)
-                    self._tickler.on_keeper_request(request)
                 case RunAgent() | RunSystemdJob() | WatchInheritedProcess() | KillAgent():
-                    self._perform_agent_effect(effect)
+                    self._processes.perform(effect)
                 case SetTimer():
                     self._set_timer(effect)
                 case fx.WriteJournalData():
                     self._write_to_journal(effect)
                 case fx.AskPlan() | fx.Document() | fx.Follow() | fx.PreparePlans():
                     self._planner.send(effect)
-                case (
-                    CallCloudApi()
-                    | ReadCloudIdentity()
-                    | ProbeTcpService()
-                    | OpenConnection()
-                    | WriteToConnection()
-                    | CloseConnection()
-                    | ForwardToolRequestToManager()
-                ):
-                    self._send_outbound_request(effect)
                 case LogReport(report):
                     self._log(report)
                 case fx.SaveDroppedCib(name, data):
@@ -289,6 +267,8 @@ class ManagerProcessRunner:
                 case fx.ExitManager():
                     if not self._stopped.done():
                         self._stopped.set_result(effect)
+                case _:
+                    self._send_outbound_request(effect)
 
     def _send_engine_request(self, effect: fx.ToEngine) -> None:
         if isinstance(effect.request, LeaveCluster):  # ExitManager always follows this request.
@@ -296,17 +276,13 @@ class ManagerProcessRunner:
         else:
             self._journal.run_after_writes_synced(effect, partial(self._cluster_layer.say, effect.request))
 
-    def _perform_agent_effect(self, effect: RunAgent | RunSystemdJob | WatchInheritedProcess | KillAgent) -> None:
-        if isinstance(effect, RunAgent):
-            self._secrets.run_agent_when_secrets_ready(effect, partial(self._processes.perform, effect))
-            return
-        if isinstance(effect, KillAgent):
-            self._secrets.start_delayed_agent_before_kill(effect)
-        self._processes.perform(effect)
-
     def _send_outbound_request(self, request: fx.OutboundRequest) -> None:
         if isinstance(request, ProbeTcpService):
             self._services.start_check(request)
+        elif isinstance(request, AccessSecrets):
+            self._secrets.perform(request)
+        elif isinstance(request, ScanConnections | TickleConnections):
+            self._tickler.perform(request)
         elif isinstance(request, ConnectionEffect):
             self._remote.perform(request)
         elif isinstance(request, ForwardToolRequestToManager):
@@ -413,8 +389,6 @@ class ManagerProcessRunner:
         if self._membership is not None and self._membership.on_event(event):
             # Send the new membership to the address keeper process first, because the manager's own handling is slower.
             self._keeper.send(self._membership.current)
-        self._secrets.on_engine_event(event)
-        self._tickler.on_engine_event(event)
         self._resource_logs.on_engine_event(event)
         self._handle_manager_event(fx.EngineEvent(event))
 
@@ -435,7 +409,6 @@ class ManagerProcessRunner:
         elif isinstance(answer, EngineReportLogged):
             self._history.on_report(answer.report)
         else:
-            self._tickler.on_keeper_answer(answer)
             self._handle_manager_event(answer)
 
     async def _serve_helper_and_exit_if_it_dies(
@@ -457,8 +430,6 @@ class ManagerProcessRunner:
             self._wire.on_capture_request(request, lambda wire: self._api.send(caller.connection, success(request, wire=wire)))
         elif request["verb"] == "resource.log":
             self._resource_logs.on_api_request(caller, request, self._api.send)
-        elif request["verb"] == "secrets":
-            self._on_secrets_request(caller, request)
         elif request["verb"] == "node.figures":
             self._api.send(caller.connection, success(request, **self._metrics()))
         else:
@@ -466,20 +437,10 @@ class ManagerProcessRunner:
                 fx.ClientRequested(caller.connection, caller.uid, caller.gid, request, caller.user, caller.groups)
             )
 
-    def _on_secrets_request(self, caller: Caller, request: Json) -> None:
-        if access_control_lists.is_restricted_by_acls(
-            self._node.controller.cib.root, access_control_lists.Caller(caller.user, caller.groups)
-        ):
-            why = "with enable-acl only root and hacluster may list the secrets"
-            denied = error("cib.denied", "Permission denied", why, "ask an administrator")
-            self._api.send(caller.connection, failure(request, denied, exit_code=EXIT_INSUFFICIENT_PRIVILEGES))
-        else:
-            self._secrets.reply_when_synced(lambda state: self._api.send(caller.connection, success(request, **state)))
-
     def _metrics(self) -> Json:
         return {
             "late_renewals": self._late_renewals,
-            "known_connections": self._tickler.connection_counts_by_address(),
+            "known_connections": self._node.connections.lists.stored_connection_counts(),
             "waiting_operations": self._node.executor.throttled_resource_count,
             "journal_writes": self._journal.durations.as_json(),
         }

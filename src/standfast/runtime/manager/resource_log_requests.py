@@ -150,7 +150,9 @@ class ResourceLogServer:
 
     def _read_lines(self, names: Sequence[str], secrets_in_cib: Sequence[str]) -> tuple[str, ...]:
         lines = _last_lines_of_file(self._log_file) if self._log_file else _last_lines_of_journal()
-        return resource_log.last_lines_mentioning(lines, names, [*secrets_in_cib, *_stored_secret_values(self._secrets_folder)])
+        return resource_log.last_lines_mentioning(
+            lines, names, [*secrets_in_cib, *secret_files.intact_secrets(self._secrets_folder).values()]
+        )
 
 
 def _last_lines_of_file(path: str) -> list[str]:
@@ -169,14 +171,6 @@ def _last_lines_of_journal() -> list[str]:
     except (OSError, subprocess.SubprocessError) as fault:
         raise OSError("corosync.conf names no log file, and journalctl shows no log") from fault
     return done.stdout.decode(errors="replace").splitlines()
-
-
-def _stored_secret_values(folder: Path) -> list[str]:
-    values = []
-    for key in secret_files.stored_secret_versions(folder):
-        with contextlib.suppress(secret_files.SecretMissing):
-            values.append(secret_files.read_secret(folder, *key))
-    return values
 
 
 def _unreadable_log_error(node: str, reason: str, exit_code: int = 1) -> Refused:

@@ -18,34 +18,22 @@ from collections.abc import Callable, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from standfast.agents.ip.ip_effects import KeeperAnswer, KeeperRequest
-from standfast.base.byte_reader import Malformed
-from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged
+from standfast.base.ids import US_PER_S
 from standfast.base.report import Report, notice, warning
-from standfast.controller.exchange import connection_exchange
-from standfast.controller.exchange.connection_exchange import (
-    CONNECTIONS_SENT_TO_PEERS_MAX,
-    LIST_UPDATE_INTERVAL_US_MIN,
-    TcpConnectionListExchange,
-)
-from standfast.controller.exchange.served_addresses import ServedAddress, ServedAddressTracker
-from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, ClientEvent, ViewInstalled
 from standfast.runtime.dedicated_thread import DedicatedThread
 from standfast.runtime.local_host import inherit_main_thread_priority
 from standfast.runtime.tickle.open_connections import connection_counters, list_open_connections
 from standfast.runtime.tickle.tickle_sender import send_tickles
+from standfast.sharing.connection_exchange import (
+    CONNECTIONS_SENT_TO_PEERS_MAX,
+)
+from standfast.sharing.served_addresses import ServedAddress
+from standfast.sharing.sharing_effects import (
+    ConnectionsScanned,
+    ScanConnections,
+    TickleConnections,
+)
 
-CONNECTION_SCAN_INTERVAL_S = 1.5
-"""How often this node lists the client TCP connections to its failover IPs.
-
-A connection is sent to the other nodes once it has appeared in two lists in a row.
-"""
-CONNECTION_SCAN_CPU_SHARE_MAX = 0.02
-"""The fraction of one CPU that may be spent on listing the TCP connections to failover IPs.
-
-A host with very many connections lists them less often.
-"""
 PAUSES_BEFORE_TICKLE_ROUNDS_S = (0.0, 1.0, 4.0, 15.0, 1.0)
 """The pause before each repetition of the tickle ACKs that are sent to all clients after a takeover.
 
@@ -68,20 +56,16 @@ Fewer connections take only milliseconds, so an extra thread would not help.
 class ClientTickler:
     """Resets the dead TCP connections of clients after a failover IP has moved to this node, by sending tickle ACKs.
 
-    It also sends the other nodes the list of connections to this node's failover IPs, so that they can do the same. It learns
-    which IPs this node holds from the messages between the manager and the address keeper process.
+    It also lists the connections to this node's failover IPs. sharing/shared_connections.py decides when to do either.
 
     All methods run on the manager's event loop.
     """
 
-    def __init__(self, local: NodeId, broadcast: Callable[[Broadcast], None], log: Callable[[Report], None]) -> None:
-        self._local = local
-        self._broadcast = broadcast
+    def __init__(self, on_scanned: Callable[[ConnectionsScanned], None], log: Callable[[Report], None]) -> None:
+        self._on_scanned = on_scanned
         self._log = log
-        self._exchange = TcpConnectionListExchange(local)
-        self._served = ServedAddressTracker()
-        self._view_seq = 0
-        self._send_timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+        self._scanning: asyncio.Task[None] | None = None
         self._tickling: dict[str, asyncio.Task[None]] = {}
         self._scan_thread = DedicatedThread("connections")
         self._last_scan: tuple[object, dict[str, set[bytes]]] = (None, {})
@@ -91,83 +75,48 @@ class ClientTickler:
         """
         self._reported_codes: set[str] = set()
 
-    def connection_counts_by_address(self) -> dict[str, int]:
-        """Return, for each failover IP, how many client TCP connections this node would reset if it took over that IP now."""
-        return self._exchange.stored_connection_counts()
+    def perform(self, request: ScanConnections | TickleConnections) -> None:
+        if self._is_closed:
+            return
+        if isinstance(request, ScanConnections):
+            self._scanning = asyncio.create_task(self._answer_scan(request), name="connections")
+            return
+        address = request.address
+        if (task := self._tickling.pop(address.ip, None)) is not None:
+            task.cancel()
+        if request.dead:
+            self._tickling[address.ip] = asyncio.create_task(self._send_tickle_acks(address, request.dead), name="tickle")
 
-    def on_keeper_request(self, request: KeeperRequest) -> None:
-        self._on_addresses_changed(self._served.on_ip_operation_request(request))
+    def close(self) -> None:
+        self._is_closed = True
+        self._scan_thread.close(wait=False)
+        for task in filter(None, (self._scanning, *self._tickling.values())):
+            task.cancel()
 
-    def on_keeper_answer(self, answer: KeeperAnswer) -> None:
-        if isinstance(answer, NativeOperationDone | NativeResourceStateChanged):
-            self._on_addresses_changed(self._served.on_ip_result_or_state_change(answer))
+    # ---- Scanning ----
 
-    def on_engine_event(self, event: ClientEvent) -> None:
-        match event:
-            case ViewInstalled(view=view):
-                self._view_seq = view.id.seq
-                self._exchange.on_view(view)
-            case BroadcastDelivered(sender=sender, payload=payload) if payload.startswith(connection_exchange.MESSAGE_PREFIX):
-                with contextlib.suppress(Malformed):
-                    self._exchange.on_message(sender, connection_exchange.decode(payload))
-                if self._send_timer is None:
-                    loop = asyncio.get_running_loop()
-                    self._send_timer = loop.call_later(LIST_UPDATE_INTERVAL_US_MIN / US_PER_S, self._on_send_timer)
+    async def _answer_scan(self, request: ScanConnections) -> None:
+        self._on_scanned(await self._scan_tcp_connections(frozenset(request.ips)))
 
-    async def scan_connections_periodically(self) -> None:
-        """List the TCP connections to this node's failover IPs and send them to the other nodes, repeatedly until cancelled."""
-        used_s = 0.0
-        try:
-            while True:
-                await asyncio.sleep(max(CONNECTION_SCAN_INTERVAL_S, used_s / CONNECTION_SCAN_CPU_SHARE_MAX))
-                used_s = await self._scan_tcp_connections() if self._exchange.ips_to_scan else 0.0
-                self._broadcast_connections_if_due()
-        finally:
-            self._scan_thread.close(wait=False)
-            for task in self._tickling.values():
-                task.cancel()
-
-    # ---- Sharing ----
-
-    async def _scan_tcp_connections(self) -> float:
-        """List the open TCP connections to this node's failover IPs, and return the CPU seconds that this took."""
-        ips, counters = frozenset(self._exchange.ips_to_scan), connection_counters()
+    async def _scan_tcp_connections(self, ips: frozenset[str]) -> ConnectionsScanned:
+        counters = connection_counters()
         last_state, found = self._last_scan
         if counters is not None and (ips, counters) == last_state:
-            self._exchange.on_connections_scanned(found)
-            return 0.0
+            return ConnectionsScanned(found)
         try:
             found, used_s = await self._scan_thread.call(_list_connections_and_measure_cpu, tuple(ips))
         except Exception as fault:
             what = "the TCP connections of the failover IPs cannot be listed"
             why = f"{fault}; after a crash of this node, idle clients will wait for their own timeouts"
             self._report_once(warning("tickle.scan", what, why, "load the kernel module: modprobe tcp_diag"))
-            return 0.0
+            return ConnectionsScanned(None)
         if sum(map(len, found.values())) > CONNECTIONS_SENT_TO_PEERS_MAX:
             what = f"the failover IPs on this node have more than {CONNECTIONS_SENT_TO_PEERS_MAX} TCP connections"
             self._report_once(notice("tickle.limit", what, "after a crash, the others will wait for their own timeouts"))
         self._last_scan = ((ips, counters), found)
-        self._exchange.on_connections_scanned(found)
-        return used_s
-
-    def _on_send_timer(self) -> None:
-        self._send_timer = None
-        self._broadcast_connections_if_due()
-
-    def _broadcast_connections_if_due(self) -> None:
-        if (message := self._exchange.take_due_message(time.monotonic_ns() // 1000)) is not None:
-            self._broadcast(Broadcast(connection_exchange.encode(message, self._local, self._view_seq)))
+        return ConnectionsScanned(found, int(used_s * US_PER_S))
 
     # ---- Tickling ----
-
-    def _on_addresses_changed(self, changes: Sequence[tuple[ServedAddress, bool]]) -> None:
-        for address, is_up in changes:
-            if (task := self._tickling.pop(address.ip, None)) is not None:
-                task.cancel()
-            if not is_up:
-                self._exchange.on_address_down(address.ip)
-            elif dead := self._exchange.on_address_up(address.ip):
-                self._tickling[address.ip] = asyncio.create_task(self._send_tickle_acks(address, dead), name="tickle")
 
     async def _send_tickle_acks(self, address: ServedAddress, connections: Set[bytes]) -> None:
         """Send several rounds of tickle ACKs to the clients of `connections` (see PAUSES_BEFORE_TICKLE_ROUNDS_S).

@@ -1,7 +1,7 @@
 """Lists the open TCP connections to failover IPs, whose clients are sent a tickle ACK after a failover.
 
 The list covers this host's own sockets, and the connections that the host forwards by DNAT.
-controller/exchange/connection_exchange.py defines how a connection is encoded. The functions block, so they run in a thread.
+sharing/connection_exchange.py defines how a connection is encoded. The functions block, so they run in a thread.
 """
 
 from __future__ import annotations

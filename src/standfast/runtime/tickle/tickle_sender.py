@@ -21,10 +21,10 @@ import threading
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from standfast.controller.exchange.connection_exchange import ENCODED_TCP_PORT_PAIR_BYTES
 from standfast.runtime.tickle.netlink_dumps import netlink_socket, packed_ip
 from standfast.runtime.tickle.next_hops import LOCAL_NEXT_HOP, NextHop, neighbour_macs, next_hop, resolve_neighbours
 from standfast.runtime.tickle.tickle_packets import build_tickle_packets_for_clients
+from standfast.sharing.connection_exchange import ENCODED_TCP_PORT_PAIR_BYTES
 
 NEIGHBOUR_POLL_DELAYS_S = (0.0, 0.002, 0.01, 0.05)
 """How long to pause before each check of whether the kernel has learned the MAC addresses of the clients' next hops.

@@ -4,7 +4,7 @@ A secret's value is stored in a file on each node, and the CIB only refers to it
 has the value before the CIB refers to it.
 The nodes' cluster managers normally transfer the value. It is copied over ssh instead if they run an older release, or if the
 cluster runs on Corosync or etcd.
-host/secret_files.py reads and writes the files.
+host/secret_ledger.py reads and writes the files.
 """
 
 from __future__ import annotations
@@ -26,17 +26,16 @@ from standfast.base.exit_codes import (
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused, error, notice, warning
 from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId
-from standfast.client.local_files import selected_cib_file
+from standfast.client.local_files import STATE_DIR, selected_cib_file
 from standfast.host.secret_files import (
     CIB_PLACEHOLDER,
     FOLDER,
     SecretChecksumMismatch,
     SecretMissing,
-    delete_secret,
+    intact_secrets,
     read_secret,
-    stored_secret_versions,
-    write_secret,
 )
+from standfast.host.secret_ledger import SecretLedger
 from standfast.shell.command_context import CommandContext
 from standfast.shell.editing import configuration_attributes as attributes
 from standfast.shell.hosts.other_nodes import NodeResult, copy_file_to_nodes, run_command_on_nodes
@@ -53,6 +52,7 @@ class ResourceSecrets:
         """
         self._session = session
         self._folder = folder
+        self._ledger = SecretLedger(Path(STATE_DIR), folder)
         self._uses_cib = uses_cib
 
     def set(self, owner: str, name: str, value: str) -> None:
@@ -108,12 +108,7 @@ class ResourceSecrets:
 
     def sync(self) -> bool:
         """Copy all secrets of this host to the other online nodes. Return False if some node will not get them."""
-        with self._raise_file_errors_as_refused():
-            values = {key: read_secret(self._folder, *key) for key in self._local_secrets()}
-        return not self._store_secrets_on_all_nodes(values)
-
-    def _local_secrets(self) -> list[SecretParameterId]:
-        return [key for key, version in stored_secret_versions(self._folder).items() if not version.is_deleted]
+        return not self._store_secrets_on_all_nodes(intact_secrets(self._folder))
 
     def _value_in_cib(self, resource: str, name: str) -> str | None:
         """Return the parameter's value in the CIB, or None. Raise Refused (exit code 105) if the resource does not exist."""
@@ -137,7 +132,7 @@ class ResourceSecrets:
         if len(value.encode(errors="surrogateescape")) > SECRET_BYTES_MAX:
             what = f"the value of {name} is longer than {SECRET_BYTES_MAX} bytes"
             raise Refused(error("secret.limit", what, "", "keep it in a file that the agent reads"), exit_code=EXIT_USAGE)
-        if len({key, *self._local_secrets()}) > SECRETS_MAX:
+        if len({key, *intact_secrets(self._folder)}) > SECRETS_MAX:
             what = f"this node already has {SECRETS_MAX} secrets"
             raise Refused(error("secret.limit", what, "", "cibsecret delete RESOURCE PARAMETER"), exit_code=EXIT_CONFIG)
         self._store_secrets_on_all_nodes({key: value})
@@ -148,7 +143,7 @@ class ResourceSecrets:
         # Receive the other nodes' versions first, so that the value written here gets a higher number than all of them.
         self._wait_for_secret_exchange()
         with self._raise_file_errors_as_refused():
-            files = [file for key, value in values.items() for file in write_secret(self._folder, *key, value)]
+            files = [file for key, value in values.items() for file in self._ledger.set(key, value)]
         if not files:
             return ()
         state = self._wait_for_secret_exchange()
@@ -169,7 +164,7 @@ class ResourceSecrets:
     def _delete_files(self, resource: str, name: str) -> None:
         self._wait_for_secret_exchange()
         with self._raise_file_errors_as_refused():
-            quoted_files = " ".join(shlex.quote(str(file)) for file in delete_secret(self._folder, resource, name))
+            quoted_files = " ".join(shlex.quote(str(file)) for file in self._ledger.delete(SecretParameterId(resource, name)))
         state = self._wait_for_secret_exchange()
         served = list(state["held"]) if state["is_shared"] else []
 

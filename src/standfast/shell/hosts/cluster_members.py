@@ -29,7 +29,9 @@ from standfast.client.local_files import CONFIG_FILE, STATE_DIR
 from standfast.config.cluster_config import DEFAULT_AUTHKEY_PATH, DEFAULT_FIRST_LINK_PORT, NodeConfig
 from standfast.config.corosync_conf_edit import KILL_REASON_NODE_REMOVED, find_node, without_node
 from standfast.crm_language.configuration_check import split_brain_warning
+from standfast.host import secret_files
 from standfast.host.sbd_host import is_watcher_running
+from standfast.host.secret_ledger import SecretLedger
 from standfast.joining.join_exchange import JoinClient
 from standfast.joining.join_messages import JoinPackage, JoinRequest
 from standfast.joining.join_token import DEFAULT_TOKEN_TTL_S, JoinToken, parse_token
@@ -124,6 +126,8 @@ def write_config_and_start(session: CommandContext, corosync_conf: str, authkey:
     tell which cluster the key belongs to.
     """
     stop_leftover_daemons()
+    if has_manager_ever_run():
+        _set_secrets_aside(session)
     _back_up_old_state(session)
     try:
         public = 0o644 if authkey else 0o600  # Without an authkey file, corosync.conf contains the key, so only root may read it.
@@ -167,6 +171,15 @@ def _write_file_atomically(path: str, data: bytes, mode: int) -> None:
         file.flush()
         os.fsync(file.fileno())
     os.replace(aside, path)
+
+
+def _set_secrets_aside(session: CommandContext) -> None:
+    try:
+        report = SecretLedger(Path(STATE_DIR), secret_files.FOLDER).set_all_aside()
+    except OSError as fault:
+        raise unwritable_file_error(fault.filename, fault, "this requires root: use sudo") from fault
+    if report is not None:
+        session.output.info(report.what)
 
 
 def _back_up_old_state(session: CommandContext) -> None:
@@ -245,6 +258,7 @@ def join_cluster(session: CommandContext, token_file: str, member: str = "", *, 
     request = JoinRequest(_read_or_create_host_id(), name, tuple(map(str, own_networks())), is_replacing, 0)
     package = _request_join(token, request)
     session.output.write(f"The cluster has accepted {package.node}.")
+    _set_secrets_aside(session)
     write_config_and_start(session, package.corosync_conf, package.authkey)
     return _finish_join(session)
 

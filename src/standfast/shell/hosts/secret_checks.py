@@ -41,6 +41,13 @@ def _findings_for_secret(state: Mapping[str, Any], resource: str, name: str) -> 
     cleanup = f"crm resource cleanup {quoted(resource)}"
     lacking = sorted(node for node, keys in state["held"].items() if [resource, name] not in keys)
     holders = sorted(state["held"].keys() - lacking)
+    unexplained = sorted(node for node, keys in state.get("unexplained", {}).items() if [resource, name] in keys)
+    if unexplained and not holders:
+        what = f"{secret} on {', '.join(unexplained)} was not set in this cluster"
+        why = "its file comes from a backup, another cluster or another tool, so no other node gets it"
+        advice = Advice(f"set it again, or accept all files of {unexplained[0]} with cibsecret sync there", (set_again,))
+        yield Finding.from_advice(what, why, advice, resource, unexplained[0])
+        return
     if [resource, name] in state["conflicts"]:
         why = "the nodes have different values, and neither is known to be newer"
         yield Finding.from_advice(f"{secret} differs between the nodes", why, Advice(commands=(set_again,)), resource)

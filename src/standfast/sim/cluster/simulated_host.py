@@ -29,6 +29,13 @@ from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.executor import executor_effects as ex
 from standfast.processes.keeper import AddressKeeper, KeeperEffect, KeeperInput, ManagerLost
 from standfast.processes.manager import ManagerEventRouter, ManagerStartupSettings
+from standfast.sharing.sharing_effects import (
+    AccessSecrets,
+    ConnectionsScanned,
+    ScanConnections,
+    SecretStore,
+    TickleConnections,
+)
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_kernel import DiskFault, PendingWrite, SimulatedDisk, SimulatedKernel
 from standfast.sim.cluster.simulated_processes import (
@@ -38,6 +45,7 @@ from standfast.sim.cluster.simulated_processes import (
     SimulatedScheduler,
     manager_cpu_cost_us,
 )
+from standfast.sim.cluster.simulated_secrets import SimulatedSecrets
 from standfast.sim.seeded_random import SeededRandom
 from standfast.sim.simulated_engine import EngineHost, SimulationWorld
 
@@ -293,7 +301,8 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
 class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
     """Simulates a host's resource manager process, and owns the host's simulated kernel, disk, agents and address keeper.
 
-    `units` maps systemd unit names to resource ids.
+    `units` maps systemd unit names to resource ids. `tcp_connections` holds the clients' open connections by failover IP, and
+    `tickled` the dead ones that this host is ending.
 
     Invariants: `node` is not None exactly while the process runs. As in production, messages that follow a journal write
     (`WriteJournalData`) are held back until that write is on disk.
@@ -306,6 +315,9 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
         self.disk = SimulatedDisk(SeededRandom(world.seed, f"journal {host.id}"))
         self.agents = SimulatedAgents(world.at, self._on_agent_exited)
         self.units: dict[str, str] = {}
+        self.secrets: SecretStore = SimulatedSecrets()
+        self.tcp_connections: dict[str, frozenset[bytes]] = {}
+        self.tickled: dict[str, frozenset[bytes]] = {}
         self.keeper = SimulatedKeeper(self)
         self.scheduler = SimulatedScheduler()
         self.node: ManagerEventRouter | None = None
@@ -445,13 +457,24 @@ class SimulatedHost(SimulatedProcess[fx.NodeInput, fx.NodeEffect]):
                 self.tell(report)
             case fx.ToKeeper(request):
                 self.keeper.deliver_soon(request)
-            case ProbeTcpService(run):  # Service health checks always succeed in the simulation.
-                self.handle_or_queue_event(CheckResult(run, is_good=True))
             case RunAgent() | ex.RunSystemdJob() | ex.WatchInheritedProcess() | KillAgent():
                 self._perform_agent_effect(effect)
             case fx.ExitManager(exit_code, _):
                 self.end()
                 self.world.on_manager_exit(self.id, exit_code)
+            case _:
+                self._perform_outbound_request(effect)
+
+    def _perform_outbound_request(self, request: fx.NodeEffect) -> None:
+        match request:
+            case ProbeTcpService(run):  # Service health checks always succeed in the simulation.
+                self.handle_or_queue_event(CheckResult(run, is_good=True))
+            case AccessSecrets():
+                self.deliver_soon(request.perform(self.secrets))
+            case ScanConnections():
+                self.deliver_soon(ConnectionsScanned(dict(self.tcp_connections)))
+            case TickleConnections(address, dead):
+                self.tickled[address.ip] = frozenset(dead)
 
     def _perform_agent_effect(self, effect: RunAgent | ex.RunSystemdJob | ex.WatchInheritedProcess | KillAgent) -> None:
         match effect:

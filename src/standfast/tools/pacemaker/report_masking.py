@@ -14,7 +14,7 @@ from standfast.base.secret_values import (
     masked_value,
     secret_values_in,
 )
-from standfast.host.secret_files import FOLDER, read_secret_with_version, stored_secret_versions
+from standfast.host.secret_files import FOLDER, intact_secrets
 
 _START_TAG_PATTERN = re.compile(r"""(<[\w-]+(?:\s+[\w:.-]+="[^"]*")+\s*/?>)""")
 _XML_ATTRIBUTE_PATTERN = re.compile(r'([\w:.-]+)="([^"]*)"')
@@ -28,8 +28,7 @@ The other attributes hold ids and keywords, which must stay intact so that crm_s
 
 def stored_secrets() -> list[str]:
     """Return the values of this node's resource secrets. Only root can read them."""
-    found = (read_secret_with_version(FOLDER, key) for key in stored_secret_versions(FOLDER))
-    return [stored[1].decode(errors="replace") for stored in found if stored is not None]
+    return [value.encode(errors="surrogateescape").decode(errors="replace") for value in intact_secrets(FOLDER).values()]
 
 
 class ReportSecretMasker:

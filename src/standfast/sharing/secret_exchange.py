@@ -6,13 +6,11 @@ value is kept here.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 import msgspec
 
 from standfast.base.byte_reader import Malformed
 from standfast.base.ids import US_PER_S, NodeId
-from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretParameterId, SecretVersion
+from standfast.base.secret_versions import SECRET_BYTES_MAX, SECRETS_MAX, SecretInventory, SecretParameterId, SecretVersion
 from standfast.base.side_messages import PiggybackedMessageCodec
 
 RESEND_INTERVAL_US = 5 * US_PER_S
@@ -27,16 +25,19 @@ SECRETS_PER_BATCH_MAX = 8
 ANNOUNCEMENT_TIMEOUT_US = 3 * US_PER_S
 """How long to wait for the other members to announce which secrets they have. A member with an older release never does."""
 SECRET_TIMESTAMP_US_MAX = 2**62
+_UNKNOWN_VERSION = SecretVersion(0, "")
 
 
 class SecretVersionList(msgspec.Struct, frozen=True, tag="announcement"):
     """A message that lists the names and versions of the sender's secrets, without their values.
 
-    If `asks` is True, every other member replies with its own list.
+    If `asks` is True, every other member replies with its own list. `unexplained` is only for `crm doctor`: the sender counts
+    as lacking those secrets. Release 0.5.0 ignores that field.
     """
 
     versions: tuple[tuple[SecretParameterId, SecretVersion], ...]
     asks: bool = False
+    unexplained: tuple[SecretParameterId, ...] = ()
 
 
 class SecretInTransit(msgspec.Struct, frozen=True):
@@ -71,7 +72,7 @@ def decode(payload: bytes) -> Message:
             raise Malformed("secrets", "a value is too long")
         versions = tuple((value.key, value.version) for value in message.values)
     else:
-        versions = message.versions
+        versions = (*message.versions, *((key, _UNKNOWN_VERSION) for key in message.unexplained))
     if len(versions) > SECRETS_MAX:
         raise Malformed("secrets", "too many secrets")
     if not all(key.is_valid and 0 <= version.stamp_us < SECRET_TIMESTAMP_US_MAX for key, version in versions):
@@ -94,6 +95,7 @@ class SecretExchange:
         self.is_encrypted = is_encrypted
         self._members: tuple[NodeId, ...] = ()
         self._versions: dict[NodeId, dict[SecretParameterId, SecretVersion]] = {local: {}}
+        self._unexplained: dict[NodeId, tuple[SecretParameterId, ...]] = {local: ()}
         self._awaited: dict[NodeId, None] = {}
         self._awaited_until_us = 0
         self._announce_us: int | None = None
@@ -116,6 +118,7 @@ class SecretExchange:
         self._members = members
         stayed = [node for node in members if node not in joined]
         self._versions = {node: known for node, known in self._versions.items() if node in stayed or node == self._local}
+        self._unexplained = {node: self._unexplained[node] for node in self._versions}
         self._awaited = {node: None for node in self._awaited if node in members}
         if joined:
             self.request_version_announcements(now_us)
@@ -128,14 +131,14 @@ class SecretExchange:
         self._asks = True
         self._sent.clear()
 
-    def on_secret_files_read(self, now_us: int, versions: Mapping[SecretParameterId, SecretVersion]) -> None:
+    def on_secret_files_read(self, now_us: int, inventory: SecretInventory) -> None:
         """Record the versions of this node's intact secrets, and announce them if they have changed."""
-        if self.is_encrypted:
-            own = dict(versions)
-        else:
-            own = {key: SecretVersion(0, "") for key, version in versions.items() if not version.is_deleted}
-        if own != self._versions[self._local]:
-            self._versions[self._local] = own
+        if not self.is_encrypted:
+            # The files then arrive over ssh, without versions. Only their presence counts.
+            present = [key for key, version in inventory.versions.items() if not version.is_deleted]
+            inventory = SecretInventory(dict.fromkeys((*present, *inventory.unexplained), _UNKNOWN_VERSION))
+        if inventory != (self._versions[self._local], self._unexplained[self._local]):
+            self._versions[self._local], self._unexplained[self._local] = inventory
             self._announce_us = now_us
 
     def on_announcement(self, now_us: int, sender: NodeId, message: SecretVersionList) -> None:
@@ -150,6 +153,7 @@ class SecretExchange:
         if sender not in self._members:
             return
         self._versions[sender] = dict(message.versions)
+        self._unexplained[sender] = message.unexplained
         self._awaited.pop(sender, None)
         self._sent = {key: sent for key, sent in self._sent.items() if self._is_needed_by_another_node(key)}
         if message.asks:
@@ -171,7 +175,7 @@ class SecretExchange:
         if self._announce_us is None or now_us < self._announce_us or len(self._members) < 2:
             return None
         self._announce_us = now_us + RESEND_INTERVAL_US
-        return SecretVersionList(tuple(self._versions[self._local].items()), self._asks)
+        return SecretVersionList(tuple(self._versions[self._local].items()), self._asks, self._unexplained[self._local])
 
     def secrets_to_broadcast(self, now_us: int) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose values this node must broadcast now."""
@@ -214,6 +218,15 @@ class SecretExchange:
             node: tuple(key for key, version in known.items() if not version.is_deleted and not _is_older(version, newest[key]))
             for node, known in self._versions.items()
         }
+
+    def unexplained_by_member(self) -> dict[NodeId, tuple[SecretParameterId, ...]]:
+        """Map members to their secrets that no command in this cluster has set. Members without any are omitted."""
+        return {node: keys for node, keys in self._unexplained.items() if keys}
+
+    @property
+    def announcement_deadline_us(self) -> int:
+        """The time at which this node stops waiting for the other members' lists, or 0 if it has them all."""
+        return self._awaited_until_us if self._awaited else 0
 
     def conflicts(self) -> tuple[SecretParameterId, ...]:
         """Return the secrets whose newest timestamp belongs to different values on different members."""
