@@ -28,23 +28,31 @@ _RTM_DELADDR = 21
 _RTMGRP_ADDRESSES = 0x10 | 0x100
 _SO_RCVBUFFORCE = 33
 _BUFFER_BYTES = 32 << 20
+_QUIET_S = 0.005
 
 
 def follow_announcements(mac: bytes, addresses: set[bytes], timeout_s: float) -> None:
     link = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
     link.bind(("eth0", _ETH_P_ALL))
     pings = {address: mac + link.getsockname()[4] + _echo_request(address) for address in addresses}
+    unanswered: dict[bytes, bytes] = {}
 
     def answering_address(frame: bytes) -> bytes:
         if frame[6:12] != mac:
             return b""
-        if ping := pings.get(_announced_address(frame)):
-            link.send(ping)
+        if (announced := _announced_address(frame)) in pings:
+            unanswered[announced] = pings.pop(announced)
+            link.send(unanswered[announced])
         address = _echo_reply_source(frame)
-        pings.pop(address, None)
+        unanswered.pop(address, None)
         return address
 
-    _record(link, answering_address, addresses, timeout_s)
+    def repeat_pings() -> None:
+        # The kernel accepts packets for a new IPv6 address a moment after the address can be announced.
+        for ping in unanswered.values():
+            link.send(ping)
+
+    _record(link, answering_address, addresses, timeout_s, repeat_pings)
 
 
 def watch_removals(addresses: set[bytes], timeout_s: float) -> None:
@@ -58,13 +66,21 @@ def watch_removals(addresses: set[bytes], timeout_s: float) -> None:
     _record(netlink, removed_address, addresses, timeout_s)
 
 
-def _record(source: socket.socket, address_in: Callable[[bytes], bytes], addresses: set[bytes], timeout_s: float) -> None:
+def _record(
+    source: socket.socket,
+    address_in: Callable[[bytes], bytes],
+    addresses: set[bytes],
+    timeout_s: float,
+    on_quiet: Callable[[], None] = lambda: None,
+) -> None:
     source.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
     sys.stdout.write("ready\n")
     times_s: dict[bytes, float] = {}
     end_s = time.monotonic() + timeout_s
     while len(times_s) < len(addresses) and time.monotonic() < end_s:
-        if select.select([source], [], [], 1)[0] and (address := address_in(source.recv(128))) in addresses:
+        if not select.select([source], [], [], _QUIET_S)[0]:
+            on_quiet()
+        elif (address := address_in(source.recv(128))) in addresses:
             times_s.setdefault(address, time.monotonic())
     time.sleep(0.5)  # Printing and exiting must not take a processor from a move that is still under way.
     sys.stdout.write(json.dumps({str(ip_address(address)): at_s for address, at_s in times_s.items()}))

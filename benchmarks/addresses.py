@@ -178,13 +178,13 @@ def _instrument(space: Space, case: Case, *arguments: object) -> Iterator[dict[s
 def missed_goals(results: dict[Case, Figures]) -> Iterator[str]:
     """Yield a sentence for each goal that `results` miss."""
     for case, ours in results.items():
-        if case.shape == PEER:
-            continue
         title = f"{case.size} IPv{case.family} addresses, {case.shape}"
-        theirs = results[case._replace(shape=PEER)]
-        single = results.get(case._replace(size=1))
         if ours.lost_while_idle or math.inf in (ours.cut_s, ours.move_s):
             yield f"{title}: addresses were lost"
+        if case.shape == PEER:
+            continue
+        theirs = results[case._replace(shape=PEER)]
+        single = results.get(case._replace(size=1))
         for subject, figure, baseline, ratios_max in (
             ("power cut", ours.cut_s, theirs.cut_s, CUT_RATIO_MAX),
             ("planned move", ours.move_s, theirs.move_s, MOVE_RATIO_MAX),
