@@ -69,6 +69,7 @@ LACKS = (
     package("keepalived", r"keepalived", "keepalived haproxy"),
     package("spin", r"\bspin\b", "spin gcc"),
     package("nginx", r"nginx", "nginx-light"),
+    package("BIRD", r"BIRD", "bird2"),
     package("dnsmasq", r"dnsmasq", "dnsmasq-base busybox"),
     package("fuser or modprobe", r"fuser|modprobe", "psmisc kmod"),
     package("corosync-qnetd", r"qnetd|pk12util", "corosync-qnetd corosync-qdevice libnss3-tools"),
