@@ -278,7 +278,11 @@ class LeaveCluster(Struct, frozen=True):
     """Request: leave the cluster gracefully, notifying the other nodes immediately, and then stop the engine."""
 
 
-ClientRequest = AttachManager | Broadcast | Alive | LeaveCluster
+class DetachManager(Struct, frozen=True):
+    """Request: close the connection to a hung engine, and connect again. The manager's end of the connection carries it out."""
+
+
+ClientRequest = AttachManager | Broadcast | Alive | LeaveCluster | DetachManager
 
 
 # ---- status for corosync-cfgtool, corosync-quorumtool and corosync-cmapctl --------------------------------------------

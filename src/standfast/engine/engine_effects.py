@@ -270,6 +270,10 @@ class CheckLinks(Struct, frozen=True):
     """Effect: check whether any local network link has a carrier. The runtime replies with LinkCheckResult."""
 
 
+class KillManager(Struct, frozen=True):
+    """Effect: kill the connected manager, which hangs. Its supervisor starts a new one."""
+
+
 class ToClient(Struct, frozen=True):
     """Effect: send an event to the manager."""
 
@@ -385,6 +389,7 @@ EngineEffect = (
     | ConfChangeSettled
     | ReadConfFileForPeer
     | PeerFileReceived
+    | KillManager
     | HaltEngine
 )
 

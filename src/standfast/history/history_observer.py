@@ -56,6 +56,7 @@ RECORDED_NOTICE_CODES = (
     "config.changed",
     "config.confirmed",
     "controller.stopped",
+    "engine.blip",
     "engine.unsteady",
     "ip.adopted",
     "openstack.back",

@@ -14,10 +14,11 @@ from lxml.etree import _Element as Element
 
 from standfast.base.agent_names import FENCE_WATCHDOG, effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.exit_codes import EXIT_TIMEOUT
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration
-from standfast.base.ids import NodeId
+from standfast.base.ids import US_PER_MS, NodeId
 from standfast.base.quoting import quoted
 from standfast.base.report import LogReport, Refused, error, warning
 from standfast.base.unknown_names import no_such_node
@@ -43,13 +44,8 @@ from standfast.executor.lrm_rsc_op import TransitionKey
 from standfast.fencing import failure_reasons, fencing_effects, watchdog_fencing
 from standfast.fencing.fencing_effects import FencingPhase
 from standfast.fencing.fencing_requests import MANUAL_CONFIRMATION_DELEGATE, Requests, operation_id_of_job
+from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.plan_result import Action, Plan
-
-STARTUP_FENCING_DELAY_US = 20_000_000
-"""How long after startup the cluster waits before it fences a node that has never joined (Pacemaker's dc-deadtime).
-
-Such a node may still be starting.
-"""
 
 GRAPH, CLIENT = "graph", "client"
 PLANNED_FENCING_CLIENT = "pacemaker-controld"
@@ -96,7 +92,7 @@ class FencingActions:
         self._failures: dict[str, int] = {}
         self._against_this_node: set[str] = set()
         self._open_requests: dict[int, FencingRequested] = {}
-        self._deadtime_ends_us: int | None = None
+        self._first_plan_us: int | None = None
         self._last_coordinator: NodeId | None = None
         self._is_blocked_by_other_fencing = False
         self._feedback: list[CoordinatorFeedback] = []
@@ -108,8 +104,8 @@ class FencingActions:
 
         Also add to the fencing history the successful jobs that a previous coordinator node assigned but did not record.
         """
-        if self._deadtime_ends_us is None:
-            self._deadtime_ends_us = self._out.now.us + STARTUP_FENCING_DELAY_US
+        if self._first_plan_us is None:
+            self._first_plan_us = self._out.now.us
         if plan is None:
             return
         self._requests.configuration = effective_fencing_config(plan.fencing, self._replica.cib.root)
@@ -215,12 +211,11 @@ class FencingActions:
         is_unseen = action.node_id.isdecimal() and not cib_queries.expected_node_state(
             self._replica.cib.root, NodeId(int(action.node_id))
         )
-        if self._deadtime_ends_us is not None and self._out.now.us < self._deadtime_ends_us and is_unseen:
-            self._out.add(SetTimer(self._deadtime_ends_us, "fence-deadtime"))
-            reason = (
-                f"{action.node} has not been seen yet, and may be starting: "
-                f"it is not fenced before {STARTUP_FENCING_DELAY_US // 10**6} s"
-            )
+        deadtime_ms = interval_ms(option_value(self._replica.cib.root, "dc-deadtime", self._out.now))
+        deadtime_ends_us = (self._first_plan_us or 0) + deadtime_ms * US_PER_MS
+        if is_unseen and self._out.now.us < deadtime_ends_us:
+            self._out.add(SetTimer(deadtime_ends_us, "fence-deadtime"))
+            reason = f"{action.node} has not been seen yet, and may be starting: it is not fenced before {deadtime_ms / 1000:g} s"
             return (FencingFailed(action.id, reason, again=False),)
         if action.node_id in map(str, self._members_awaiting_manager_start()):
             self._out.add(SetTimer(self._managers.join_announcement_deadline_us, "fence-late"))

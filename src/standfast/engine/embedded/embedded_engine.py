@@ -61,6 +61,7 @@ from standfast.engine.engine_effects import (
     EngineEffect,
     EngineInput,
     KeysReloaded,
+    KillManager,
     LinkCheckResult,
     OperatorCommand,
     OperatorInput,
@@ -329,9 +330,8 @@ class Engine:
         self.on_quorum_changed(self._quorum.on_timer(now_us))
         self.on_quorum_changed(self._third_vote.on_timer(now_us))
         deadline_us = self._client.deadline_us
-        if deadline_us is not None and now_us >= deadline_us and self._client.on_event(now_us, ManagerEvent.EXPIRED):
-            self._output.set_manager_absent(absent=True)
-            self._announce_manager_absent(now_us)
+        if deadline_us is not None and now_us >= deadline_us:
+            self._on_manager_overdue(now_us)
 
         self._advance_graceful_leave(now_us)
         self._operator.run_timers(now_us)
@@ -696,6 +696,15 @@ class Engine:
                 self._output.set_manager_absent(absent=False)
             case LeaveCluster():
                 self.leave(now_us)
+
+    def _on_manager_overdue(self, now_us: int) -> None:
+        if self._patience.is_needed and self._client.begin_replacement(now_us):
+            why = f"it has not answered for {self._times.manager_silence_ms // 1000} s"
+            self._output.log(warning("engine.manager-hangs", "the manager hangs: replacing it", why))
+            self._output.add_effect(KillManager())
+        elif self._client.on_event(now_us, ManagerEvent.EXPIRED):
+            self._output.set_manager_absent(absent=True)
+            self._announce_manager_absent(now_us)
 
     def _announce_manager_absent(self, now_us: int) -> None:
         try:

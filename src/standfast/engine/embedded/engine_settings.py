@@ -126,6 +126,8 @@ class EngineTimeouts:
     manager_silence_ms: int = 30_000
     promised_ms: int = 0
     has_old_peers: bool = False
+    is_patient: bool = False
+    """True if `promised_ms` comes from patience.py and not from corosync.conf."""
     has_early_takeover: bool = False
     """True if this node checks by ARP whether a silent peer's failover IPs are free before the peer is declared down.
 
@@ -309,6 +311,9 @@ class EngineTimeouts:
         engine_hang_us_max = max(frozen_step_down_us, DEFAULT_MEMBERSHIP_LEASE_MS * US_PER_MS + self.grace_us)
         frozen_takeover_us = with_drift_margin_us(engine_hang_us_max) + SERVICE_STOP_ALLOWANCE_US
         fencing_us = max(SILENCE_BEFORE_FENCING_US_MIN, with_drift_margin_us(frozen_step_down_us) + SERVICE_STOP_ALLOWANCE_US)
+        if self.is_patient:
+            # The timeout has already outlasted a blip, and a host that is fenced needs no time to stop its services.
+            fencing_us = with_drift_margin_us(self.bound_us_max) + self.heartbeat_us
         self._store_derived_timeouts(
             step_down_us=step_down_us,
             frozen_step_down_us=frozen_step_down_us,
@@ -340,11 +345,13 @@ class EngineTimeouts:
 
     def with_patience(self) -> EngineTimeouts:
         """Return the timeouts of a cluster with services or fencing. A timeout that corosync.conf sets is kept."""
-        return replace(self, promised_ms=self.promised_ms or PATIENT_TIMEOUT_MS)
+        return self if self.promised_ms else self.at_least_patient()
 
     def at_least_patient(self) -> EngineTimeouts:
         """Return timeouts that also cover a node which is patient because it has not got the current corosync.conf."""
-        return replace(self, promised_ms=max(self.promised_ms, PATIENT_TIMEOUT_MS), has_old_peers=False)
+        if self.promised_ms >= PATIENT_TIMEOUT_MS:
+            return self
+        return replace(self, promised_ms=PATIENT_TIMEOUT_MS, is_patient=True, has_old_peers=False)
 
     def check(self) -> None:
         assert self.bound_us_min <= self.learned_us_max <= self.frozen_us_max
@@ -356,8 +363,8 @@ class EngineTimeouts:
         assert with_drift_margin_us(self.step_down_us) + SERVICE_STOP_ALLOWANCE_US <= self.takeover_us
         assert with_drift_margin_us(self.engine_hang_us_max) + SERVICE_STOP_ALLOWANCE_US <= self.frozen_takeover_us
         assert self.takeover_us <= self.frozen_takeover_us
-        assert self.takeover_us <= self.fencing_us <= self.fencing_us_max
-        assert with_drift_margin_us(self.grace_us) <= self.takeover_us
+        assert self.bound_us_max < self.fencing_us <= self.fencing_us_max
+        assert with_drift_margin_us(self.grace_us) <= min(self.takeover_us, self.fencing_us)
 
 
 def timeouts_from_config(config: ClusterConfig) -> EngineTimeouts:

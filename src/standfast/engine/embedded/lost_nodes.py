@@ -216,7 +216,8 @@ class LostNodeTracker:
             return max(since_us, silent_us)
         # With a long timeout, a missing node keeps feeding its SBD watchdog for a while.
         # Do not fence the node until that time has passed since its last contact with any member.
-        return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0))
+        head_start_us = max(0, waits.takeover_us - waits.fencing_us)
+        return max(since_us, silent_us, self._fencing_us_min.get(peer.node, 0) - head_start_us)
 
     def _notify_manager(self, output: StepOutput) -> None:
         news = NodesDeclaredLost(self._lost, self.cut_off)

@@ -3,6 +3,9 @@
 A crashed manager must reconnect quickly, or other nodes take over its resources. A manager that is connected but busy gets
 a longer timeout. So does a manager that restarts on purpose (an upgrade or `systemctl restart`), because that can take long
 on a slow host.
+
+Nothing would stop the services of a hung manager while other nodes start them. Such a manager is therefore killed first, and its
+successor adopts the services as after a crash.
 """
 
 from __future__ import annotations
@@ -19,6 +22,9 @@ IDLE_MANAGER_CONFIRMATION_INTERVAL_US = 1_400 * US_PER_MS
 
 With the default timeouts, an idle manager gets every fourth of these events.
 """
+
+MANAGER_KILL_INTERVAL_US_MIN = 600 * US_PER_S
+"""A hung manager is killed at most this often, so that a manager which is merely very slow can finish its work."""
 
 CONFIRMATIONS_BEFORE_IDLE = 3
 """How many MembershipConfirmed events the manager gets after any other event, before it counts as idle.
@@ -65,6 +71,7 @@ class ManagerLiveness:
         self.times = times
         self.presence = ManagerPresence.NEVER
         self.deadline_us: int | None = None
+        self._next_kill_us = 0
 
     @property
     def is_attached(self) -> bool:
@@ -100,6 +107,14 @@ class ManagerLiveness:
             ):
                 self._set_presence(ManagerPresence.ABSENT)
         return self.is_absent and not was_absent
+
+    def begin_replacement(self, now_us: int) -> bool:
+        """Return True if the overdue manager is to be killed. Its successor then gets as much time as after a crash."""
+        if self.presence is not ManagerPresence.HERE or now_us < self._next_kill_us:
+            return False
+        self._next_kill_us = now_us + MANAGER_KILL_INTERVAL_US_MIN
+        self.on_event(now_us, ManagerEvent.LOST)
+        return True
 
     def on_disconnect(self, now_us: int, log: Callable[[Report], None], *, is_restart: bool) -> None:
         """Start the timeout within which the manager must reconnect, now that its connection has closed.

@@ -44,6 +44,7 @@ from standfast.engine.engine_effects import (
     EngineInput,
     HaltEngine,
     KeysReloaded,
+    KillManager,
     LinkCheckResult,
     NodeNamesResolved,
     OperatorCommand,
@@ -71,7 +72,7 @@ from standfast.runtime.engine.join_host import AuthkeyFiles, JoinServerIo
 from standfast.runtime.engine.own_address_conflicts import AddressWatch
 from standfast.runtime.engine.reachable_hosts import PING_COOKIE_BYTES, PingSocket, enable_freebind, isolation_reason
 from standfast.runtime.journal_file import write_file
-from standfast.runtime.manager.engine_connection import HangDetectingWriter, peer_pid
+from standfast.runtime.manager.engine_connection import HangDetectingWriter, kill_peer_process, peer_pid
 from standfast.runtime.supervisor import has_restart_marker
 
 
@@ -310,7 +311,7 @@ class EngineProcessRunner:
                     self._send_datagram(effect)
                 case SetTimer():
                     get_running_heartbeat_loop().direct.set_timer(effect.at_us / 1e6, self._on_timer)
-                case ToKeeper() | ToClient():
+                case ToKeeper() | ToClient() | KillManager():
                     self._send_to_local_process(effect)
                 case SendPing():
                     self._send_ping(effect)
@@ -483,9 +484,12 @@ class EngineProcessRunner:
                 self._client, self._client_wants_reports = None, False
                 self._step_engine(ClientGone(has_restart_marker(self._ring_path.parent)))
 
-    def _send_to_local_process(self, effect: ToClient | ToKeeper) -> None:
+    def _send_to_local_process(self, effect: ToClient | ToKeeper | KillManager) -> None:
         if isinstance(effect, ToKeeper):
             self._send_to_address_keepers(effect.membership)
+        elif isinstance(effect, KillManager):
+            if self._client is not None:
+                kill_peer_process(self._client, "sf-manager")
         else:
             self._send_to_manager(engine_protocols.encode_event(effect.event))
 

@@ -22,7 +22,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.message_frames import FrameBuffer
 from standfast.base.report import Report, Severity, warning
 from standfast.engine import engine_protocols
-from standfast.engine.engine_contract import AttachManager, ClientRequest, CongestionChanged, LeaveCluster
+from standfast.engine.engine_contract import AttachManager, ClientRequest, CongestionChanged, DetachManager, LeaveCluster
 from standfast.engine.engine_protocols import MEMBERSHIP_CODEC, ConfirmedMembership
 from standfast.runtime.manager.cluster_layer_connection import DisconnectCallback, EventCallback
 
@@ -94,6 +94,9 @@ class EngineConnection:
     def say(self, request: ClientRequest) -> None:
         if self._writer is None:
             return
+        if isinstance(request, DetachManager):
+            self._writer.transport.abort()
+            return
         if isinstance(request, LeaveCluster) and self._leaving_supervisor_pidfd is None:
             self._leaving_supervisor_pidfd = _open_engine_supervisor_pidfd(self._writer)
         self._writer.write(engine_protocols.encode_request(request))
@@ -159,6 +162,16 @@ def peer_pid(writer: asyncio.StreamWriter) -> int:
     return int(struct.unpack("3i", credentials)[0])
 
 
+def kill_peer_process(writer: asyncio.StreamWriter, name: str) -> int:
+    """Kill the process at the other end of a Unix socket if it is called `name`. Return its pid, or 0 if nothing was killed."""
+    with contextlib.suppress(OSError):  # The process may have just exited.
+        pid = peer_pid(writer)
+        if Path(f"/proc/{pid}/comm").read_text() == f"{name}\n":
+            os.kill(pid, signal.SIGKILL)
+            return pid
+    return 0
+
+
 KEEPER_HANG_TIMEOUT_S = 0.7
 """The engine kills the address keeper process if the keeper has not read from its socket for this long.
 
@@ -209,10 +222,6 @@ class HangDetectingWriter:
         return int.from_bytes(fcntl.ioctl(line, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
 
     def _drop_hung_reader(self) -> None:
-        pid = peer_pid(self._writer)
-        with contextlib.suppress(OSError):  # Ignore the error that occurs if the process has just exited.
-            if Path(f"/proc/{pid}/comm").read_text() == "sf-keeper\n":
-                os.kill(pid, signal.SIGKILL)
-                what = "the address keeper hangs: replacing it"
-                self._tell(warning("engine.keeper-hangs", what, f"process {pid} is not reading"))
+        if pid := kill_peer_process(self._writer, "sf-keeper"):
+            self._tell(warning("engine.keeper-hangs", "the address keeper hangs: replacing it", f"process {pid} is not reading"))
         self._writer.transport.abort()  # Discard the queued frames, which are stale by now.

@@ -12,6 +12,7 @@ from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Severity
 from standfast.controller import node_effects as fx
 from standfast.engine.engine_contract import ClientEvent
+from standfast.engine.engine_effects import EngineEffect, KillManager
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_host import SimulatedHost
@@ -69,6 +70,12 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
 
     def deliver_to_manager(self, host: EngineHost, event: ClientEvent) -> None:
         self.machines[host.id].on_engine_event(event)
+
+    def _perform_one(self, host: EngineHost, effect: EngineEffect) -> None:
+        if isinstance(effect, KillManager):
+            self.at(0, lambda: self.kill_manager(host.id))
+        else:
+            super()._perform_one(host, effect)
 
     def deliver_to_keeper(self, host: EngineHost, membership: ConfirmedMembership) -> None:
         self.machines[host.id].keeper.on_membership(membership)
