@@ -1,4 +1,4 @@
-"""Makes the cluster manager stop its services while the membership engine on its node is down.
+"""Makes the cluster manager stop its services while the membership engine on its node is down or hangs.
 
 When a node's engine has crashed or was stopped alone, the other nodes take over that node's services. The services must
 therefore stop there first. After a grace period, the manager is given a membership view with only its own node and no quorum.
@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from standfast.base.effects import SetTimer
 from standfast.base.ids import US_PER_MS, NodeId
-from standfast.engine.engine_contract import ClientEvent, ClientRequest, StepDownTerms, ViewInstalled
+from standfast.engine.engine_contract import ClientEvent, ClientRequest, DetachManager, StepDownTerms, ViewInstalled
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.layer_outage import SingleNodeView
 from standfast.engine.view_numbers import encode_view_number_file
@@ -36,6 +36,8 @@ class EngineOutageHandler:
     If other members rely on this node to step down, the engine has said in advance when the period ends (StepDownTerms), and
     that time is binding. Otherwise the period lasts `grace_ms`, and a new engine that is connected gets more time for its view.
 
+    An engine that does not renew its terms in time hangs. Its connection is closed, and the grace period is over at once.
+
     Invariant (`check`): the single-node view exists only after the grace period has started.
     """
 
@@ -51,6 +53,8 @@ class EngineOutageHandler:
         self._is_connected = False
         self._may_run_services = False
         self._terms = StepDownTerms()
+        self._heard_us = 0
+        self._is_hung = False
         self._is_deadline_binding = False
         self._deadline_us: int | None = None
         self._was_extended = False
@@ -83,20 +87,43 @@ class EngineOutageHandler:
             self._deadline_us = min(self._deadline_us, max(now_us, terms.due_us))
         return (SetTimer(max(now_us, self._deadline_us), ENGINE_OUTAGE_GRACE_TIMER),)
 
-    def on_engine_event(self, event: ClientEvent) -> None:
+    def on_engine_event(self, now_us: int, event: ClientEvent) -> tuple[SetTimer, ...]:
         """Record that an engine is connected. If the event installs a view, the engine's outage is over."""
         self._is_connected = True
+        self._heard_us = now_us
         if isinstance(event, StepDownTerms):
             self._terms = event
+            if event.hung_us and self._deadline_us is None:
+                self._was_extended = False
+                return (SetTimer(self._hang_deadline_us, ENGINE_OUTAGE_GRACE_TIMER),)
         elif isinstance(event, ViewInstalled):
             self._may_run_services = True
             self._last_view_seq = event.view.id.seq
             self._names = dict(event.names)
             self._deadline_us = None
             self._lone_partition = None
+            self._is_hung = False
+        return ()
 
-    def on_timer(self, now_us: int) -> tuple[SetTimer | ToClient, ...]:
+    @property
+    def _hang_deadline_us(self) -> int:
+        # A manager that is working off a backlog reads old terms, and must get the chance to read the newer ones.
+        return max(self._terms.hung_us, self._heard_us + MANAGER_STALL_THRESHOLD_US)
+
+    def _detach_from_hung_engine(self, now_us: int) -> tuple[SetTimer | DetachManager, ...]:
+        if now_us < self._hang_deadline_us:
+            return (SetTimer(self._hang_deadline_us, ENGINE_OUTAGE_GRACE_TIMER),)
+        if now_us > self._hang_deadline_us + MANAGER_STALL_THRESHOLD_US and not self._was_extended:
+            self._was_extended = True
+            return (SetTimer(now_us + MANAGER_STALL_THRESHOLD_US, ENGINE_OUTAGE_GRACE_TIMER),)
+        self._deadline_us = now_us
+        self._is_deadline_binding = self._is_hung = True
+        return (DetachManager(),)
+
+    def on_timer(self, now_us: int) -> tuple[SetTimer | ToClient | DetachManager, ...]:
         """Install the single-node view if no engine has reported a view by the end of the grace period."""
+        if self._deadline_us is None and self._terms.hung_us:
+            return self._detach_from_hung_engine(now_us)
         if self.has_single_node_view or self._deadline_us is None or now_us < self._deadline_us:
             return ()
         if self._is_connected and not self._is_deadline_binding:
@@ -112,6 +139,8 @@ class EngineOutageHandler:
             self._local, votes, self._names, encode_view_number_file(self._last_view_seq), tells_along=True
         )
         state = "has not rejoined the cluster" if self._is_connected else "is not running"
+        if self._is_hung:
+            state = "hangs"
         why = f"the engine {state}, and other nodes may take over: stopping the resources here"
         effects = self._lone_partition.install_single_node_view(why)
         return tuple(effect for effect in effects if isinstance(effect, ToClient))

@@ -45,7 +45,14 @@ from standfast.controller.node_effects import (
     ToKeeper,
 )
 from standfast.controller.present_managers import LocalNodeIdentity
-from standfast.engine.engine_contract import Broadcast, BroadcastDelivered, LeaveCluster, ViewInstalled
+from standfast.engine.engine_contract import (
+    Broadcast,
+    BroadcastDelivered,
+    DetachManager,
+    LeaveCluster,
+    StepDownTerms,
+    ViewInstalled,
+)
 from standfast.engine.engine_effects import ToClient
 from standfast.engine.engine_outage import EngineOutageHandler
 from standfast.executor import executor_effects as ex
@@ -236,7 +243,9 @@ class ManagerEventRouter:
         effects: tuple[NodeEffect, ...] = ()
         if self._outage.has_single_node_view and isinstance(event.event, ViewInstalled):
             effects = self._process_internal_events(now, (), EngineLost("the engine is back"))
-        self._outage.on_engine_event(event.event)
+        effects += self._outage.on_engine_event(now.us, event.event)
+        if isinstance(event.event, StepDownTerms):
+            return effects
         return (*effects, *self._process_internal_events(now, (), event))
 
     def check(self) -> None:
@@ -323,6 +332,8 @@ class ManagerEventRouter:
             case ToKeeper():
                 out.append(effect)
                 events.append(effect)
+            case DetachManager():
+                out.append(ToEngine(effect))
             case ToClient(event):
                 events.append(EngineEvent(event))
             case RunNativeOperation(_, operation) if operation.agent.parts in _PART_BY_NATIVE_AGENT:

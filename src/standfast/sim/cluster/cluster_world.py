@@ -11,8 +11,8 @@ from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import US_PER_MS, US_PER_S, NodeId
 from standfast.base.report import Report, Severity
 from standfast.controller import node_effects as fx
-from standfast.engine.engine_contract import ClientEvent
-from standfast.engine.engine_effects import EngineEffect, KillManager
+from standfast.engine.engine_contract import ClientEvent, DetachManager
+from standfast.engine.engine_effects import EngineEffect, EngineInput, KillManager, Requested
 from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.sim.cluster.network_segment import NetworkSegment
 from standfast.sim.cluster.simulated_host import SimulatedHost
@@ -70,6 +70,13 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
 
     def deliver_to_manager(self, host: EngineHost, event: ClientEvent) -> None:
         self.machines[host.id].on_engine_event(event)
+
+    def give(self, node: NodeId, event: EngineInput) -> None:
+        if isinstance(event, Requested) and isinstance(event.request, DetachManager):
+            self.detach(node)
+            self.machines[node].engine_ended()
+        else:
+            super().give(node, event)
 
     def _perform_one(self, host: EngineHost, effect: EngineEffect) -> None:
         if isinstance(effect, KillManager):
