@@ -45,14 +45,14 @@ def test_one_of_two_holders_yields_in_maintenance_even_after_a_restart(steps: tu
     assert not is_leased(cluster, holder)
 
 
-def test_address_is_leased_again_after_a_restart_in_node_maintenance() -> None:
+def test_address_is_leased_again_only_when_node_maintenance_ends() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 n1 true", 1000, "stop 1", 3000, "start 1", 3000)
     assert holders(cluster) == [1]
     assert cluster.world.invariants.counts.takeovers == 1
-    assert is_leased(cluster, 1)
+    assert not is_leased(cluster, 1)
 
-    cluster.play("isolate 1", 5000)
+    cluster.play("maintenance 1 n1 false", 2000, "isolate 1", 5000)
 
     assert holders(cluster) in ([2], [3])
 
@@ -60,11 +60,28 @@ def test_address_is_leased_again_after_a_restart_in_node_maintenance() -> None:
 def test_address_that_a_stopped_node_in_maintenance_kept_through_a_cut_has_one_holder_after_its_start() -> None:
     cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
     cluster.play("maintenance 1 n1 true", 1000, "stop 1", 1000, "isolate 1", 3000, "rejoin 1", 8000)
-    assert holders(cluster) == [1, 2]
+    assert holders(cluster) == [1]
 
     cluster.play("start 1", 4000)
 
-    assert len(holders(cluster)) == 1
+    assert holders(cluster) == [1]
+
+
+@pytest.mark.parametrize("fault", [("isolate 1", "rejoin 1"), ("carrier 1 off", "carrier 1 on 0")], ids=["cut", "carrier"])
+def test_address_stays_on_a_node_in_maintenance_through_a_fault(fault: tuple[str, str]) -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+
+    cluster.play("maintenance 1 n1 true", 1000, fault[0], 4000, fault[1], 4000, "maintenance 1 n1 false", 2000)
+
+    assert holders(cluster) == [1]
+
+
+def test_address_that_is_deleted_by_hand_on_a_node_in_maintenance_stays_deleted() -> None:
+    cluster = Cluster(1, QUIET, ClusterSettings(nodes=3))
+
+    cluster.play("maintenance 1 n1 true", 1000, "delete-address 1", 4000)
+
+    assert holders(cluster) == []
 
 
 def test_address_that_a_node_kept_when_it_was_stopped_in_maintenance_starts_nowhere_else() -> None:

@@ -5,24 +5,19 @@ In all functions, `root` is a validated `cib` element.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 
 from lxml.etree import _Element as Element
 
-from standfast.base import cib_values
 from standfast.base.agent_names import REMOTE_CONNECTION_AGENT
-from standfast.base.durations import interval_ms
 from standfast.base.ids import NodeId
 from standfast.base.nvpair_sets import merge_attribute_sets
-from standfast.base.primitive_settings import agent_of, meta_attributes_of
+from standfast.base.primitive_settings import agent_of
 from standfast.cib import element_lookup
-from standfast.executor.load_throttling import parse_action_limit
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
 from standfast.openstack import wanted_addresses
-from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
+from standfast.scheduler.cluster_options import option_value
 
-_PERCENTAGE_PATTERN = re.compile(r"\s*(\d{1,6}(?:\.\d+)?)\s*%?\s*$")
 RESOURCE_TAGS = ("primitive", "group", "clone", "master", "bundle", "template")
 
 
@@ -32,17 +27,6 @@ def cluster_option(root: Element, name: str, default: str) -> str:
     For options that the scheduler also reads, use `option_value` instead.
     """
     return element_lookup.option_value_in_section(root, "crm_config", name) or default
-
-
-def recheck_interval_ms(root: Element) -> int:
-    """Return cluster-recheck-interval, where 0 means never. An invalid value yields the default."""
-    return interval_ms(option_value(root, "cluster-recheck-interval"))
-
-
-def node_action_limit_and_load_threshold(root: Element) -> tuple[int, float]:
-    """Return node-action-limit (0 means not set) and load-threshold (in percent). Invalid values yield the defaults."""
-    threshold = _PERCENTAGE_PATTERN.match(cluster_option(root, "load-threshold", ""))
-    return parse_action_limit(cluster_option(root, "node-action-limit", "")), float(threshold[1]) if threshold else 80.0
 
 
 def configured_nodes(root: Element) -> tuple[tuple[NodeId, str], ...]:
@@ -105,11 +89,6 @@ def expected_node_state(root: Element, node: NodeId) -> str:
     return state.get("expected", "")
 
 
-def may_keep_resources_without_quorum(root: Element) -> bool:
-    """Return True if `no-quorum-policy` lets running resources keep running without quorum."""
-    return option_value(root, "no-quorum-policy") in QUORUM_POLICIES_THAT_KEEP_RESOURCES
-
-
 def may_start_resources_without_quorum(root: Element) -> bool:
     """Return True if `no-quorum-policy` is "ignore", which lets resources start without quorum."""
     return option_value(root, "no-quorum-policy") == "ignore"
@@ -167,28 +146,6 @@ def _defines_remote_node(resource: Element, node_name: str) -> bool:
     if own == node_name:
         return agent_of(resource) == REMOTE_CONNECTION_AGENT
     return any(pair.get("value") == node_name for pair in resource.iterfind("meta_attributes/nvpair[@name='remote-node']"))
-
-
-def unmanaged_resources(root: Element, node: NodeId) -> tuple[str, ...]:
-    """Return the ids of the resources that are unmanaged or in maintenance on `node`, and so do not move if it leaves.
-
-    Settings that depend on a rule are ignored. Maintenance set with `crm_attribute -l reboot` is ignored too: it ends when the
-    node leaves, and other nodes then start the resources.
-    """
-    all_of_them = is_node_in_maintenance(root, node) or option_value(root, "maintenance-mode") == "true"
-    found = root.iterfind("configuration/resources//primitive")
-    return tuple(each.get("id", "") for each in found if all_of_them or not _is_managed(each))
-
-
-def is_node_in_maintenance(root: Element, node: NodeId) -> bool:
-    """Return True if the node's permanent attribute `maintenance` is set."""
-    own = root.find(f"configuration/nodes/node[@id='{node}']")
-    return own is not None and cib_values.is_true(element_lookup.nvpair_value(own, "maintenance") or "")
-
-
-def _is_managed(primitive: Element) -> bool:
-    meta = meta_attributes_of(primitive)
-    return cib_values.is_true(meta.get("is-managed", "true")) and not cib_values.is_true(meta.get("maintenance", "false"))
 
 
 def resource_histories(root: Element) -> Iterator[tuple[NodeId | str, str, bool]]:

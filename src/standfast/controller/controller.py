@@ -32,6 +32,7 @@ from standfast.controller import cib_queries, manager_messages, node_effects, ou
 from standfast.controller.coordinator.coordinator_role import CoordinatorRole
 from standfast.controller.coordinator.openstack_start_gate import DesiredCloudStateTracker
 from standfast.controller.manager_messages import ManagerEvent, ManagerMessage
+from standfast.controller.node.keeper_policy import KeeperPolicy
 from standfast.controller.node.local_node import LocalNode
 from standfast.controller.outgoing_messages import Effect, OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
@@ -52,6 +53,7 @@ from standfast.engine.engine_contract import (
 )
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.executor_effects import DelayedStartsDropped, Result, SetActionLimits
+from standfast.executor.load_throttling import parse_action_limit
 from standfast.fencing.fencing_effects import FencingJobFinished, RequestFencingApproval
 from standfast.openstack import wanted_addresses
 from standfast.openstack.openstack_effects import AddressesInUseElsewhere, ReportAddressOwners, ReportBlockedPorts
@@ -62,6 +64,7 @@ from standfast.remote.remote_effects import (
     RemoteNodeDisconnected,
     RemoteOperationFinished,
 )
+from standfast.scheduler.settings import SettingsCache
 
 _AgentEvent = Result | DelayedStartsDropped | SetNodeAttribute | StartMayBeRetried | FencingJobFinished | RequestFencingApproval
 _CloudEvent = PublishCloudIdentity | ReportBlockedPorts | ReportAddressOwners | AddressesInUseElsewhere
@@ -87,6 +90,8 @@ class Controller:
         self._out = out
         self._role = CoordinatorRole(identity, managers, replica, out)
         self._node = LocalNode(identity, managers, replica, out, self._role.fencing)
+        self._settings = SettingsCache()
+        self._keeper_policy = KeeperPolicy(managers, replica, out)
         self._tools = ToolRequestDispatcher(self._node, self._role, replica, out, VERBS)
         self._repeated = OverwrittenChangeReplay(identity.name, managers, replica, out, self._step_cib_replica)
         self._openstack = DesiredCloudStateTracker(identity, managers)
@@ -136,6 +141,7 @@ class Controller:
         if self._node.is_stopped:
             return ()
         self._out.now = now
+        self._renew_settings()
         self._dispatch(event)
         self._tools.retry_deferred_requests()
         if not self._node.is_stopped:
@@ -150,6 +156,13 @@ class Controller:
             )
             self._role.review_holds()
         return self._out.take_effects()
+
+    def _renew_settings(self) -> None:
+        settings = self._settings.at(self.cib, self._out.now)
+        if settings is not self.managers.settings:
+            self.managers.settings = settings
+            load_percent = float(settings.option("load-threshold").partition("%")[0])
+            self._out.add(SetActionLimits(parse_action_limit(settings.option("node-action-limit")), load_percent))
 
     def _dispatch(self, event: Input) -> None:
         match event:
@@ -195,18 +208,18 @@ class Controller:
     def _on_engine_event(self, event: object) -> None:
         match event:
             case BroadcastDelivered(view, seq, sender, payload):
-                self._node.maintenance_confirmation.on_message_delivered(seq)
+                self._keeper_policy.confirmation.on_message_delivered(seq)
                 self._on_message_delivered(view.seq, seq, sender, payload)
             case MessagesBecameStable(view, seq):
                 self._out.answers.on_messages_received_by_all(self._out.now.us, view.seq, seq, is_agreed=self.is_cib_synced)
                 self._node.orders.on_messages_received_by_all(seq)
-                self._node.maintenance_confirmation.on_messages_stable(seq)
+                self._keeper_policy.confirmation.on_messages_stable(seq)
                 self._node.rejoining.on_messages_stable(seq)
                 if self._out.answers.is_awaiting_save_confirmations:
                     self._out.set_reply_deadline_timer()
             case MembershipConfirmed():
-                self._out.add(node_effects.ToEngine(Alive(self._node.ignores_quorum)))
-                self._node.send_policy_to_address_keeper()
+                self._out.add(node_effects.ToEngine(Alive(self.managers.settings.starts_resources_without_quorum)))
+                self._keeper_policy.send_if_changed()
             case ViewInstalled():
                 self._on_view_installed(event)
             case QuorumChanged(quorum):
@@ -241,7 +254,7 @@ class Controller:
 
         self._out.journals.reset()
         self._role.on_view_installed(event.stopping_until_us)
-        self._node.maintenance_confirmation.on_view_installed()
+        self._keeper_policy.confirmation.on_view_installed()
         self._node.drop_unconfirmed_commands()
         # Discard the messages whose CIB change was still unapplied when the membership changed.
         # The CIB that the new members agree on will not contain those changes.
@@ -360,6 +373,7 @@ class Controller:
 
     def _step_cib_replica(self, event: cib_effects.ReplicaInput) -> None:
         effects = self._replica.step(event)
+        self._renew_settings()
         # Save the CIB change to disk first, because each outgoing message says which CIB version this node has saved.
         for effect in effects:
             if isinstance(effect, cib_effects.AppendToJournal | cib_effects.Rewrite):
@@ -387,7 +401,6 @@ class Controller:
         self._out.skip_used_message_numbers()
         if synced.gave_way:
             self._out.answer(self._out.answers.on_cib_replaced())
-        self._out.add(SetActionLimits(*cib_queries.node_action_limit_and_load_threshold(self.cib.root)))
         if self._out.answers.take_due_journal_write_request(self._out.now.us, at_once=True):
             self._out.send(None, asks=True)
         self._node.announce_presence()
@@ -423,8 +436,6 @@ class Controller:
         if outcome.changed:
             self._role.scheduler.on_change_applied(outcome, message.change)
             self._node.on_cib_changed(message.change, is_mine=is_mine, is_status=outcome.has_status_changes)
-        if is_configuration:
-            self._out.add(SetActionLimits(*cib_queries.node_action_limit_and_load_threshold(self.cib.root)))
         if is_mine and self.managers.view is not None:
             place = (self.managers.view.id.seq, seq)
             self._out.answers.on_change_applied(message.number, place, outcome.after, changed_configuration=is_configuration)

@@ -18,6 +18,7 @@ from standfast.base.report import Report
 from standfast.controller.node_effects import Now
 from standfast.controller.rejoin.merge import Merge, merges_partitions
 from standfast.engine.engine_contract import NodesDeclaredLost, Quorum, View
+from standfast.scheduler.settings import Settings
 
 CLOCK_JUMP_THRESHOLD_S = 5
 """A wall clock that jumps by at least this many seconds counts as reset. Smaller differences may be message latency."""
@@ -139,6 +140,8 @@ class PresentManagers:
     _present_since_merge: set[NodeId] = field(default_factory=set)
     """The nodes whose managers have announced themselves since the last merge."""
     clocks: HostClocks = field(default_factory=HostClocks)
+    settings: Settings = field(default_factory=Settings.defaults)
+    """The settings by which the managers act. The controller renews them when the CIB changes or time passes."""
     merge: Merge = field(default_factory=Merge)
 
     def install(self, now_us: int, view: View, quorum: Quorum) -> None:

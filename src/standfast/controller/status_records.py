@@ -38,8 +38,13 @@ from standfast.controller.present_managers import PresentManagers
 from standfast.engine.layer_outage import NO_CLUSTER_LAYER_FLAG
 from standfast.executor.lrm_rsc_op import DEGRADED_EXIT_CODES, LrmRscOp
 from standfast.fencing.watchdog_fencing import WATCHDOG_RESET_TIME_ATTRIBUTE
-from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE, option_value
+from standfast.scheduler.cluster_options import (
+    IN_MAINTENANCE_FLAG,
+    OUT_OF_CLUSTER_ATTRIBUTE,
+    PENDING_SINCE_ATTRIBUTE,
+)
 from standfast.scheduler.plan_result import Plan
+from standfast.scheduler.settings import Settings
 
 NodeKey = NodeId | str
 """A node's id in the CIB: a number, or the name of a remote node."""
@@ -483,7 +488,7 @@ def update_remote_maintenance_flags(plan: Plan | None) -> tuple[Operation, ...]:
 # ---- Membership and cluster options ----
 
 
-def record_membership(root: Element, managers: PresentManagers, cluster_name: str) -> tuple[Operation, ...]:
+def record_membership(root: Element, managers: PresentManagers, cluster_name: str, now_s: int) -> tuple[Operation, ...]:
     """Return the operations with which the coordinator records membership, quorum and its own id in the CIB."""
     out = list(repair_node_list(root, managers))
     names = [managers.names.get(node) for node in managers.members]
@@ -497,7 +502,7 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
             )  # The node was fenced, yet the CIB shows it as online again, so mark it as fenced once more.
         elif node not in managers.present_node_ids and not cib_queries.is_offline(root, node, member=member):
             expected = cib_queries.expected_node_state(root, node)
-            if not (option_value(root, "fencing-enabled") == "true" or cib_queries.openstack_mode(root) == "fenced"):
+            if not (managers.settings.option("fencing-enabled") == "true" or cib_queries.openstack_mode(root) == "fenced"):
                 # Fencing is off, so a lost node may still be running, and its `expected` state in the CIB must stay as it is.
                 # DRBD's fence-peer handler would mistake expected="down" for a clean shutdown.
                 if member or not expected:
@@ -506,10 +511,24 @@ def record_membership(root: Element, managers: PresentManagers, cluster_name: st
             # A node that was never seen gets no node_state element, so that the startup-fencing option applies to it.
             elif expected:
                 out += mark_manager_offline(node, name, member=member, expected=expected)
+                if member and managers.settings.duration_ms("node-pending-timeout"):
+                    out.append(set_node_state(node, name, **{PENDING_SINCE_ATTRIBUTE: str(now_s)}))
 
     quorate = managers.quorum is not None and managers.quorum.quorate
     out.append(Operation(OpKind.MODIFY, "cib", xml=xml_element_text("cib", have_quorum=int(quorate), dc_uuid=managers.local)))
     return (*out, *_update_out_of_cluster_attribute(root, managers), *update_builtin_cluster_options(root, cluster_name))
+
+
+def update_member_maintenance_flags(root: Element, settings: Settings) -> Iterator[Operation]:
+    """Yield the operations that record which cluster nodes keep their resources if they go offline.
+
+    A node that is already offline gets no flag, because its resources may have been started elsewhere.
+    """
+    for state in root.xpath("status/node_state[not(@remote_node='true')]"):
+        is_flagged = state.get(IN_MAINTENANCE_FLAG) == "1"
+        is_due = state.get("id") in settings.nodes_in_maintenance and (is_flagged or state.get("crmd") == "online")
+        if is_due != is_flagged:
+            yield set_node_state(state.get("id"), state.get("uname", ""), **{IN_MAINTENANCE_FLAG: str(int(is_due))})
 
 
 def _update_out_of_cluster_attribute(root: Element, managers: PresentManagers) -> Iterator[Operation]:

@@ -26,6 +26,13 @@ OUT_OF_CLUSTER_ATTRIBUTE = "out-of-cluster"
 
 Such a node stops its resources even with no-quorum-policy=ignore.
 """
+IN_MAINTENANCE_FLAG = "node_in_maintenance"
+"""The attribute of a `node_state` that is "1" if the node's maintenance began while it was online, and has not ended since."""
+PENDING_SINCE_ATTRIBUTE = "pending-since"
+"""The attribute of a `node_state` with the time since which the node is a member without a manager.
+
+Pacemaker 3 writes that time into `in_ccm`, where scripts for Pacemaker 2.1 expect a boolean.
+"""
 
 
 class Role(IntEnum):

@@ -8,16 +8,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from lxml import etree
 
-from standfast.base.ids import NodeId
+from standfast.base.configuration_reader import LocalTime
 from standfast.base.node_attributes import failing_checks_by_node
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.compat.sbd_times import sbd_fence_devices
-from standfast.controller.cib_queries import unmanaged_resources
 from standfast.history.history_observer import failover_ips_by_resource, resource_facts_of
 from standfast.openstack.wanted_addresses import configured_addresses
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import walk_resources
 from standfast.scheduler.plan import unpack
+from standfast.scheduler.settings import Settings
 
 DUMMY = 'class="ocf" provider="heartbeat" type="Dummy"'
 VALUES = ("true", "No", "yes")
@@ -66,7 +66,7 @@ def test_primitive_settings_match_those_that_the_scheduler_computes(seed: int) -
     found = [one for one in walk_resources(cluster.resources) if not one.children]
     primitives = {each.get("id"): each for each in root.iter("primitive")}
 
-    assert set(unmanaged_resources(root, NodeId(1))) == {one.xml_id for one in found if not one.managed}
+    assert set(Settings(root, LocalTime(0)).unmanaged_resources(1)) == {one.xml_id for one in found if not one.managed}
     for one in found:
         assert rsc_params(cluster, one, None) == parameters_of(primitives[one.xml_id])
         assert one.agent == agent_of(primitives[one.xml_id])

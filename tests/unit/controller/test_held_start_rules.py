@@ -18,6 +18,7 @@ from standfast.controller.coordinator.openstack_start_gate import (
 )
 from standfast.openstack.openstack_effects import ReportBlockedPorts
 from standfast.scheduler.plan_result import ActionKind
+from standfast.scheduler.settings import Settings
 
 QUORUM = SimpleNamespace(quorate=True, flags=(), is_sole=False, votes=2, expected_votes=3)
 CIB = """<cib admin_epoch="0" epoch="1" num_updates="0"><configuration><crm_config>
@@ -39,7 +40,12 @@ def start(number: int, node: str, agent: tuple[str, str, str], ip: str = "192.0.
 
 @pytest.mark.parametrize(("expected", "waits"), [("member", True), ("down", False)])
 def test_service_start_waits_for_a_missing_node_only_if_that_node_may_still_be_up(expected: str, waits: bool) -> None:
-    managers = SimpleNamespace(quorum=QUORUM, view=SimpleNamespace(members=(1,)), is_node_state_current=lambda _node: True)
+    managers = SimpleNamespace(
+        settings=Settings.defaults(),
+        quorum=QUORUM,
+        view=SimpleNamespace(settings=Settings.defaults(), members=(1,)),
+        is_node_state_current=lambda _node: True,
+    )
     wait = StartDelayAfterHostLoss(managers, output())
     wait.on_view_installed(US_PER_S)
 
@@ -58,7 +64,7 @@ def test_newer_start_of_an_ip_replaces_the_older_one_that_waits_for_openstack() 
 
 
 def test_cluster_id_is_written_again_if_the_first_write_was_lost() -> None:
-    managers = SimpleNamespace(quorum=QUORUM, coordinator=1, is_coordinator=True)
+    managers = SimpleNamespace(settings=Settings.defaults(), quorum=QUORUM, coordinator=1, is_coordinator=True)
     updates = DesiredCloudStateTracker(SimpleNamespace(name="n1", boot="0123456789"), managers)
     cib = Cib.parse_trusted(CIB.format("member").encode())
     writes = []

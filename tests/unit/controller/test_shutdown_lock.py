@@ -58,7 +58,7 @@ def test_refresh_on_the_stopped_node_lifts_the_lock(fencing: str) -> None:
     assert cluster.nodes_of("db") == "n3"
 
 
-@pytest.mark.parametrize("fencing", [FENCING], ids=["fenced"])
+@pytest.mark.parametrize("fencing", ["", FENCING], ids=["unfenced", "fenced"])
 def test_resources_of_a_lost_node_are_not_locked(fencing: str) -> None:
     cluster = locking("n2", fencing)
     cluster.lose("n2")

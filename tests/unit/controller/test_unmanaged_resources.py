@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from lxml import etree
 
-from standfast.base.ids import NodeId
-from standfast.controller.cib_queries import unmanaged_resources
+from standfast.base.configuration_reader import LocalTime
 from standfast.scheduler.plan import cluster_status_from_cib
+from standfast.scheduler.settings import Settings
 from tests.unit.controller.node_rig import served
 
 META = "<meta_attributes id='{0}-m'><nvpair id='{0}-p' name='{1}' value='{2}'/></meta_attributes>"
@@ -27,7 +27,9 @@ CIB = """<cib><configuration>
 
 def said(**texts: str) -> tuple[str, ...]:
     empty = dict.fromkeys(("alone", "group", "inner", "defaults"), "")
-    return unmanaged_resources(etree.fromstring(CIB.format(**{"mode": "false", "node": "false", **empty, **texts})), NodeId(1))
+    return Settings(
+        etree.fromstring(CIB.format(**{"mode": "false", "node": "false", **empty, **texts})), LocalTime(0)
+    ).unmanaged_resources(1)
 
 
 @pytest.mark.parametrize(
@@ -57,7 +59,7 @@ def test_controller_and_scheduler_agree_on_whether_a_node_is_in_maintenance(valu
         <resources><primitive id="web" class="ocf" provider="heartbeat" type="Dummy"/></resources><constraints/></configuration>
         <status><node_state id="1" uname="n1" in_ccm="true" crmd="online" join="member" expected="member"/></status></cib>"""
     )
-    assert bool(unmanaged_resources(root, NodeId(1))) == cluster_status_from_cib(root, 0).nodes[0].maintenance
+    assert bool(Settings(root, LocalTime(0)).unmanaged_resources(1)) == cluster_status_from_cib(root, 0).nodes[0].maintenance
 
 
 @pytest.mark.parametrize(("lifetime", "holder"), [("forever", "n1"), ("reboot", "n2")])

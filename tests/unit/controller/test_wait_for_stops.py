@@ -9,9 +9,11 @@ import pytest
 from lxml import etree
 
 from standfast.base.agent_names import FAILOVER_IP
+from standfast.base.configuration_reader import LocalTime
 from standfast.base.holds import Hold, HoldReason
 from standfast.controller.coordinator.lost_host_start_delay import StartDelayAfterHostLoss
 from standfast.scheduler.plan_result import Action, ActionKind
+from standfast.scheduler.settings import Settings
 
 CIB = """<cib><configuration><crm_config><cluster_property_set id="o"><nvpair id="o-p" name="no-quorum-policy" value="{policy}"/>
 </cluster_property_set></crm_config><nodes><node id="1" uname="a"/><node id="2" uname="b"/><node id="3" uname="c"/></nodes>
@@ -37,6 +39,7 @@ class Setting:
     def __init__(self, *flags: str, is_state_current: bool = True) -> None:
         self.out = fake(now=fake(us=10))
         managers = fake(view=fake(members=(2, 3)), quorum=fake(flags=flags), is_node_state_current=lambda _node: is_state_current)
+        managers.settings = Settings.defaults()
         self.wait = StartDelayAfterHostLoss(managers, self.out)
         self.wait.until_us = 1000
 
@@ -62,7 +65,9 @@ def test_start_waits_for_a_host_that_only_an_outdated_cib_shows_as_down() -> Non
 
 
 def test_start_is_not_delayed_if_the_quorum_rules_let_the_lost_host_keep_its_services() -> None:
-    assert not Setting().wait.find_hold(cib("ignore"), start())
+    ignoring = Setting().wait
+    ignoring._managers.settings = Settings(cib("ignore"), LocalTime(0))
+    assert not ignoring.find_hold(cib("ignore"), start())
     assert not Setting("2Node", "Quorate").wait.find_hold(cib(), start())
 
 

@@ -12,11 +12,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from lxml import etree
 
+from standfast.base.configuration_reader import LocalTime
 from standfast.cib.element_lookup import option_value_in_section
-from standfast.controller.cib_queries import may_keep_resources_without_quorum
 from standfast.scheduler.cluster_model import Cluster
 from standfast.scheduler.cluster_options import option_value
 from standfast.scheduler.flags_and_policies import QuorumPolicy
+from standfast.scheduler.settings import Settings
 from standfast.scheduler.unpack.unpack_cluster_options import unpack_options_and_defaults
 
 SCORES = (None, "0", "5", "-3", "+7", "INFINITY", "-INFINITY", "12abc", "high")
@@ -55,7 +56,9 @@ def test_option_value_function_returns_the_same_values_as_the_scheduler_reads(se
         name: cluster.raw_options.get(name) for name in NAMES
     }
     assert {name: option_value(root, name) for name in cluster.options} == cluster.options
-    assert may_keep_resources_without_quorum(root) == (cluster.policy in (QuorumPolicy.IGNORE, QuorumPolicy.FREEZE))
+    assert Settings(root, LocalTime(0)).keeps_resources_without_quorum == (
+        cluster.policy in (QuorumPolicy.IGNORE, QuorumPolicy.FREEZE)
+    )
 
 
 @pytest.mark.parametrize("tag", ["cib", "configuration"])

@@ -65,5 +65,5 @@ class CoordinatorElection:
             and not self._is_waiting_for_managers
         )
         if managers.is_coordinator or is_next:
-            records = status_records.record_membership(self._replica.cib.root, managers, self._cluster_name)
+            records = status_records.record_membership(self._replica.cib.root, managers, self._cluster_name, self._out.now.wall_s)
             self._out.propose(records, event=manager_messages.NewCoordinator(managers.present_node_ids), expected=True)

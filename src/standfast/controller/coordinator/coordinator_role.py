@@ -30,6 +30,7 @@ from standfast.controller.node_effects import PlanMade
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, ManagerSoftwareVersion, PresentManagers
 from standfast.engine.engine_contract import NodesDeclaredLost
+from standfast.executor.load_throttling import parse_action_limit
 from standfast.scheduler.plan_result import Action, ActionKind, Plan
 
 ACTIONS_PER_LOG_LINE_MAX = 5
@@ -99,7 +100,7 @@ class CoordinatorRole:
             self.fencing.on_coordinator_role_lost()
             self._out.drop_queued_commands()
             self._perform_effects(self._coordinator.on_coordinator_role_lost())
-            self._managers.merge.on_other_node_became_coordinator(self._replica.cib)
+            self._managers.merge.on_other_node_became_coordinator(self._managers.settings)
         if before != self._managers.coordinator:
             self.fencing.resend_pending_to_new_coordinator()
             for token in self._out.answers.idle_waiter_request_ids:
@@ -186,6 +187,7 @@ class CoordinatorRole:
             self._warn_about_ordering_cycles(made.plan)
             due = (
                 *status_records.update_remote_maintenance_flags(made.plan),
+                *status_records.update_member_maintenance_flags(self._replica.cib.root, self._managers.settings),
                 *status_records.repair_remote_node_list(self._replica.cib.root),
             )
             if due:
@@ -193,7 +195,7 @@ class CoordinatorRole:
             if ahead := status_records.correct_future_timestamps(self._replica.cib.root, now.wall_s):
                 self._out.propose(ahead)
 
-        limit = cib_queries.node_action_limit_and_load_threshold(self._replica.cib.root)[0]
+        limit = parse_action_limit(self._managers.settings.option("node-action-limit"))
         at_a_time = self._managers.action_limits
         if limit:
             at_a_time = dict.fromkeys(self._managers.names.values(), limit)
@@ -203,7 +205,7 @@ class CoordinatorRole:
             if delays_only_ordered_resources(action)
         ]
         unordered = cib_queries.resources_with_no_ordering_to(self._replica.cib.root, busy)
-        recheck_us = cib_queries.recheck_interval_ms(self._replica.cib.root) * US_PER_MS
+        recheck_us = self._managers.settings.duration_ms("cluster-recheck-interval") * US_PER_MS
         plan = made.plan
         if plan is not None:
             plan = with_waits_for_starting_clones(
@@ -243,7 +245,9 @@ class CoordinatorRole:
             now_s = self._out.now.wall_s
             is_ignored = self._coordinator.ignores_failure(note)
             self._out.propose(
-                fail_counts.fail_count_update_operations(root, remote or note.node, name, note, now_s, is_ignored=is_ignored)
+                fail_counts.fail_count_update_operations(
+                    root, self._managers.settings, remote or note.node, name, note, now_s, is_ignored=is_ignored
+                )
             )
         if note.action == "stop" and note.resource in cib_queries.remote_nodes(self._replica.cib.root):
             self._coordinator.replan_after_transition(

@@ -112,14 +112,14 @@ class StartDelayAfterHostLoss:
         names = dict(cib_queries.configured_nodes(root))
         return ", ".join(names[node] for node in self._missing_nodes(root) if not self._is_known_to_be_down(root, node))
 
-    def _would_lost_hosts_keep_services(self, root: Element) -> bool:
+    def _would_lost_hosts_keep_services(self) -> bool:
         """Return True if a missing host would keep its services running without quorum, so that waiting for it is pointless."""
         quorum = self._managers.quorum
-        return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or cib_queries.may_keep_resources_without_quorum(root)
+        return quorum is None or TWO_NODE_QUORUM_FLAG in quorum.flags or self._managers.settings.keeps_resources_without_quorum
 
     def _may_lost_host_be_stopping(self, root: Element) -> bool:
         """Return True if a missing host may be about to stop services that it still runs."""
-        if self._out.now.us >= self.until_us or self._would_lost_hosts_keep_services(root):
+        if self._out.now.us >= self.until_us or self._would_lost_hosts_keep_services():
             return False
         return not all(self._is_known_to_be_down(root, node) for node in self._missing_nodes(root))
 

@@ -260,7 +260,7 @@ class DesiredCloudStateTracker:
         self._config_without_cloud = None
 
         # A partition that starts addresses without quorum (no-quorum-policy=ignore) must update the cloud too.
-        may_act = quorum is not None and (quorum.quorate or cib_queries.may_start_resources_without_quorum(root))
+        may_act = quorum is not None and (quorum.quorate or self._managers.settings.starts_resources_without_quorum)
         coordinates = self._managers.is_coordinator and may_act
         if desired is not None and not wanted_addresses.cluster_property(root, wanted_addresses.ID):
             if coordinates:

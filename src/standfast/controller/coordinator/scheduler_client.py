@@ -57,7 +57,7 @@ class SchedulerProcessClient:
         managers = self._managers
         request = AskPlan(request_number, self._out.now.wall_s, None, keep, only_situation)
         if keep:
-            managers.merge.on_plan_requested(self._replica.cib)
+            managers.merge.on_plan_requested(managers.settings)
         if keep and managers.merge.is_under_way:
             request = msgspec.structs.replace(
                 request,
@@ -160,11 +160,12 @@ def hypothetical_node_loss_cib_changes(
             continue
         for quorum in _quorum_after_node_loss(managers.quorum, len(managers.view.members)):
             would = PresentManagers(managers.local)
+            would.settings = managers.settings
             would.install(0, replace(managers.view, members=rest), quorum)
             for node in rest:
                 would.mark_present(node, managers.name(node), managers.releases[node])
             try:
-                out.append(encode_change(Change(status_records.record_membership(root, would, cluster_name), origin)))
+                out.append(encode_change(Change(status_records.record_membership(root, would, cluster_name, 0), origin)))
             except Refused:
                 continue
 

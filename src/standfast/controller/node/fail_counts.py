@@ -14,7 +14,7 @@ from standfast.controller import cib_queries
 from standfast.controller.manager_messages import OperationEnded
 from standfast.controller.status_records import LAST_FAILURE_PREFIX, NodeKey, set_transient_attribute
 from standfast.executor import lrm_rsc_op
-from standfast.scheduler.cluster_options import option_value
+from standfast.scheduler.settings import Settings
 
 _OPERATIONS_WHOSE_FAILURE_COUNTS = frozenset({"start", "stop", "promote", "demote"})
 """The non-recurring operations whose failure increases the fail count. A failed recurring operation always increases it.
@@ -38,7 +38,14 @@ def counts_as_failure(ended: OperationEnded) -> bool:
 
 
 def fail_count_update_operations(
-    root: Element, node: NodeKey, node_name: str, ended: OperationEnded, now_s: int, *, is_ignored: bool = False
+    root: Element,
+    settings: Settings,
+    node: NodeKey,
+    node_name: str,
+    ended: OperationEnded,
+    now_s: int,
+    *,
+    is_ignored: bool = False,
 ) -> tuple[Operation, ...]:
     """Return the CIB operations that increase a fail count and set the last-failure time, as Pacemaker's controller does.
 
@@ -47,7 +54,7 @@ def fail_count_update_operations(
     """
     fatal = ended.action == "stop"
     if ended.action == "start":
-        fatal = option_value(root, "start-failure-is-fatal") == "true"
+        fatal = settings.option("start-failure-is-fatal") == "true"
     operation = f"{ended.resource}#{ended.action}_{ended.interval_ms}"
     old = cib_queries.transient_attribute(root, node, f"fail-count-{operation}") or "0"
     count = "INFINITY"

@@ -5,17 +5,23 @@ That is which IPs are unmanaged, which must stay on one node together, and wheth
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from lxml.etree import _Element as Element
 
 from standfast.agents.ip.ip_effects import KeeperClusterSettings
 from standfast.agents.ip.ipaddr2_parameters import parse_ip_only
-from standfast.base.cib_values import INFINITY, is_false, parse_score
-from standfast.base.ids import NodeId
-from standfast.base.primitive_settings import meta_attributes_of, uses_builtin_ipaddr2
-from standfast.controller import cib_queries
+from standfast.base.configuration_reader import LocalTime
+from standfast.cib import element_lookup
+from standfast.cib.replicated_cib import ReplicatedCib
+from standfast.controller.outgoing_messages import OutgoingMessages
+from standfast.controller.present_managers import CLOCK_JUMP_THRESHOLD_S, PresentManagers
+from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG
 from standfast.scheduler.plan_result import Action, Plan
+from standfast.scheduler.settings import Settings, SettingsCache
 
-_NO_NODE = NodeId(0)
+NODE_MAINTENANCE_PROTOCOL_LEVEL = 5
+"""The lowest protocol level at which no coordinator takes over from a node that was lost in maintenance."""
 
 
 class MaintenanceConfirmation:
@@ -51,56 +57,63 @@ class MaintenanceConfirmation:
         return self._stable_seq >= self._awaited_seq
 
 
-def address_keeper_settings(root: Element) -> KeeperClusterSettings:
-    """Return the cluster settings that the address keeper (the process that holds the failover IPs) needs.
+class KeeperPolicy:
+    """Keeps the address keeper up to date with the settings that concern failover IPs.
 
-    They list the unmanaged failover IPs, which the keeper never lets expire. An IP is not listed merely because its node is in
-    maintenance. If that node is lost, another node starts the IP, so it must still expire on the lost node.
+    Invariant: an address is without a lease, or is kept without quorum, only while every member's scheduler would agree. Clocks
+    differ, so a date rule grants either by the slowest clock, and withdraws it by the fastest.
     """
-    primitives = root.iterfind("configuration/resources//primitive")
-    addresses = {each.get("id", ""): each for each in primitives if uses_builtin_ipaddr2(each)}
-    unmanaged: tuple[str, ...] = ()
-    if addresses:
-        unmanaged = tuple(name for name in cib_queries.unmanaged_resources(root, _NO_NODE) if name in addresses)
-    groups = _colocated_addresses(root, addresses) if len(addresses) > 1 else ()
-    return KeeperClusterSettings(cib_queries.may_keep_resources_without_quorum(root), unmanaged, groups)
+
+    def __init__(self, managers: PresentManagers, replica: ReplicatedCib, out: OutgoingMessages) -> None:
+        self.confirmation = MaintenanceConfirmation()
+        self._managers = managers
+        self._replica = replica
+        self._out = out
+        self._by_slowest_clock = SettingsCache()
+        self._by_fastest_clock = SettingsCache()
+        self._sent = KeeperClusterSettings(is_allowed=False)
+
+    def send_if_changed(self) -> None:
+        """Send the policy to the keeper if it has changed. This runs several times a second."""
+        early, late = self._settings_by_slowest_and_fastest_clock()
+        policy = replace(self._sent, is_allowed=early.keeps_resources_without_quorum and late.keeps_resources_without_quorum)
+        # Until the CIB is synchronized it may be outdated, so keep the previous unmanaged addresses and groups.
+        if self._replica.is_synced:
+            policy = replace(policy, groups=late.colocated_addresses)
+            unmanaged = tuple(sorted(self._unmanaged_addresses(early) & self._unmanaged_addresses(late)))
+            if self.confirmation.confirm_unmanaged_addresses(unmanaged) or set(unmanaged) <= set(policy.unmanaged or ()):
+                policy = replace(policy, unmanaged=unmanaged)
+        if policy != self._sent:
+            self._sent = policy
+            self._out.add(policy)
+
+    def _settings_by_slowest_and_fastest_clock(self) -> tuple[Settings, Settings]:
+        managers, now, cib = self._managers, self._out.now, self._replica.cib
+        if not managers.settings.depends_on_time:
+            return managers.settings, managers.settings
+        offsets_s = [0, *(managers.clocks.wall_clock_offset_s(now, node) for node in managers.members)]
+        slowest = LocalTime(now.wall_s + min(offsets_s) - CLOCK_JUMP_THRESHOLD_S, now.utc_offset_s)
+        fastest = LocalTime(now.wall_s + max(offsets_s) + CLOCK_JUMP_THRESHOLD_S, now.utc_offset_s)
+        return self._by_slowest_clock.at(cib, slowest), self._by_fastest_clock.at(cib, fastest)
+
+    def _unmanaged_addresses(self, settings: Settings) -> set[str]:
+        node, view = str(self._managers.local), self._managers.view
+        if node not in settings.nodes_in_maintenance or view is None or view.level < NODE_MAINTENANCE_PROTOCOL_LEVEL:
+            return set(settings.unmanaged_addresses)
+        # The other nodes spare a lost node's resources only once its maintenance is recorded in the status. A merge may drop
+        # that record for a moment, which is no reason to take an address back under management.
+        state = element_lookup.node_state(self._replica.cib.root, node)
+        if state is not None and state.get(IN_MAINTENANCE_FLAG) == "1":
+            return set(settings.addresses)
+        return set(settings.addresses).intersection(self._sent.unmanaged or ()).union(settings.unmanaged_addresses)
 
 
-def resources_in_node_maintenance_only(root: Element, node: NodeId) -> tuple[str, ...]:
-    """Return the ids of the resources that are unmanaged on `node` only because that node is in maintenance."""
-    if not cib_queries.is_node_in_maintenance(root, node):
-        return ()
-    everywhere = set(cib_queries.unmanaged_resources(root, _NO_NODE))
-    return tuple(name for name in cib_queries.unmanaged_resources(root, node) if name not in everywhere)
-
-
-def _colocated_addresses(root: Element, addresses: dict[str, Element]) -> tuple[tuple[str, ...], ...]:
-    """Return the sets of failover IPs that groups and mandatory colocations tie to one node, directly or indirectly."""
-    ties = [
-        [group.get("id", ""), *(member.get("id", "") for member in group.iterfind("primitive"))]
-        for group in root.iterfind("configuration/resources/group")
-        if not is_false(meta_attributes_of(group).get("collocated", ""))
-    ]
-    # A clone runs on many nodes, so two addresses that are colocated with it need not share a node.
-    # Only a colocation with the clone's promoted instance ties the addresses together.
-    clones = (each for each in root.iterfind("configuration/resources/*") if each.tag in ("clone", "master"))
-    cloned = {each.get("id") for clone in clones for each in clone.iter()}
-    for constraint in root.iterfind("configuration/constraints/rsc_colocation"):
-        if (parse_score(constraint.get("score")) or 0) < INFINITY or constraint.get("node-attribute"):
-            continue
-        sides = [(constraint.get(side), constraint.get(f"{side}-role")) for side in ("rsc", "with-rsc")]
-        for resource_set in constraint.iterfind("resource_set"):
-            if not is_false(resource_set.get("sequential", "")):
-                sides += [(member.get("id"), resource_set.get("role")) for member in resource_set]
-        ties.append([name for name, role in sides if name and (name not in cloned or role in ("Promoted", "Master"))])
-
-    sets: dict[str, set[str]] = {}
-    for tie in ties:
-        merged = set(tie).union(*(sets.get(name, ()) for name in tie))
-        sets.update(dict.fromkeys(merged, merged))
-    distinct = {id(each): each for each in sets.values()}.values()
-    groups = (tuple(sorted(each & addresses.keys())) for each in distinct)
-    return tuple(sorted(group for group in groups if len(group) > 1))
+def address_keeper_settings(root: Element) -> KeeperClusterSettings:
+    """Return the part of the keeper's policy that is the same on all nodes."""
+    settings = Settings(root, LocalTime(0))
+    return KeeperClusterSettings(
+        settings.keeps_resources_without_quorum, settings.unmanaged_addresses, settings.colocated_addresses
+    )
 
 
 def is_stop_part_of_ip_restart(stop: Action, plan: Plan | None) -> bool:

@@ -33,9 +33,7 @@ from standfast.base.operations import (
 )
 from standfast.cib import element_lookup
 from standfast.cib.document_choice import Configuration, configuration_epochs
-from standfast.controller.cib_queries import unmanaged_resources
 from standfast.controller.controller import Controller
-from standfast.controller.node.keeper_policy import resources_in_node_maintenance_only
 from standfast.controller.node.unwatched_addresses import UnwatchedAddresses
 from standfast.controller.node_effects import KeeperConnected, ToKeeper
 from standfast.openstack import wanted_addresses
@@ -174,7 +172,6 @@ class KeeperRequestTracker:
             return
         # Use the list that the keeper has, which can lag behind the CIB. The keeper leases every address that is not on it.
         unmanaged = self._policy.unmanaged or ()
-        unmanaged += resources_in_node_maintenance_only(self._controller.cib.root, self._controller.identity.id)
         yield from map(ToKeeper, self._unwatched.take_watch_requests(unmanaged))
 
     def _unwatch_deleted_addresses(self, new_policy: KeeperClusterSettings) -> Iterator[ToKeeper]:
@@ -201,7 +198,7 @@ class KeeperRequestTracker:
         if (
             is_configured
             and controller.is_running_on_another_node(resource)
-            and resource not in unmanaged_resources(root, controller.identity.id)
+            and resource not in controller.managers.settings.unmanaged_resources(controller.identity.id)
         ):
             yield ToKeeper(RunIpOperation(0, resource, "remove-copy", (("ip", address),), 0))
 

@@ -10,12 +10,11 @@ then commands it to leave.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from enum import Enum, auto
 
 from standfast import __version__
 from standfast.agents.check.health_checks import SetNodeAttribute
-from standfast.agents.ip.ip_effects import AddressesRevoked, KeeperClusterSettings, LeaveAddressesUp, RunIpOperation
+from standfast.agents.ip.ip_effects import AddressesRevoked, LeaveAddressesUp, RunIpOperation
 from standfast.base.cluster_status import RESTARTED_MANAGER_ORIGIN
 from standfast.base.exit_codes import EXIT_CONFIG
 from standfast.base.ids import NodeId
@@ -23,7 +22,6 @@ from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE, format_fail
 from standfast.base.operations import STARTING_ACTIONS, OperationRequest, StartMayBeRetried
 from standfast.base.report import Report, error, notice, warning
 from standfast.cib.change_format import Operation
-from standfast.cib.cib_document import Cib
 from standfast.cib.replicated_cib import ReplicatedCib
 from standfast.controller import cib_queries, node_effects, status_records
 from standfast.controller.coordinator import action_requests
@@ -41,7 +39,6 @@ from standfast.controller.manager_messages import (
     StopNode,
 )
 from standfast.controller.node import node_commands
-from standfast.controller.node.keeper_policy import MaintenanceConfirmation, address_keeper_settings
 from standfast.controller.node.own_status import LocalOperationHistory, OwnAttributeBackup
 from standfast.controller.outgoing_messages import OutgoingMessages
 from standfast.controller.present_managers import LocalNodeIdentity, PresentManagers
@@ -118,10 +115,6 @@ class LocalNode:
         The other nodes may have acted since then, so such work must not start any more.
         """
 
-        self._keeper_policy = KeeperClusterSettings(is_allowed=False)
-        self.maintenance_confirmation = MaintenanceConfirmation()
-        self.ignores_quorum = False
-        self._policy_read_from: tuple[Cib, int, bool] | None = None
         self._phase = _Phase.RUNNING
         self._asked_to_stop_s = 0
 
@@ -242,38 +235,6 @@ class LocalNode:
             clocks.on_timestamp(now, own.id, now.wall_s, is_own=True)
             self._out.propose((status_records.set_node_state(own.id, own.name),), expected=True)
 
-    def send_policy_to_address_keeper(self) -> None:
-        """Send the cluster settings that concern failover IPs to the address keeper, if they have changed.
-
-        The quorum state is not among them, because the address keeper gets it from the cluster layer. This method runs several
-        times a second, so it reads the configuration only after a change.
-        """
-        cib = self._replica.cib
-        read_from = (cib, cib.configurations, self._replica.is_synced)
-        if self._policy_read_from == read_from:
-            return
-        self._policy_read_from = read_from
-        self.ignores_quorum = cib_queries.may_start_resources_without_quorum(cib.root)
-        policy = address_keeper_settings(cib.root)
-        # Until the CIB is synchronized it may be outdated, so keep the previous unmanaged addresses and groups.
-        if not self._replica.is_synced:
-            policy = replace(self._keeper_policy, is_allowed=policy.is_allowed)
-        else:
-            policy = self._without_unconfirmed_maintenance(policy)
-        if policy != self._keeper_policy:
-            self._keeper_policy = policy
-            self._out.add(policy)
-
-    def _without_unconfirmed_maintenance(self, policy: KeeperClusterSettings) -> KeeperClusterSettings:
-        """Return `policy` with the previous unmanaged addresses if it adds one that other members may not know of yet."""
-        unmanaged = policy.unmanaged or ()
-        previous = self._keeper_policy.unmanaged
-        is_confirmed = self.maintenance_confirmation.confirm_unmanaged_addresses(unmanaged)
-        if is_confirmed or set(unmanaged) <= set(previous or ()):
-            return policy
-        self._policy_read_from = None  # Try again at the next call.
-        return replace(policy, unmanaged=previous)
-
     def _build_own_attribute_update(self, key: str, value: str) -> Operation:
         return status_records.set_transient_attribute(self.identity.id, self.identity.name, key, value)
 
@@ -379,7 +340,7 @@ class LocalNode:
             self._mark_pending_work_as_stale()
 
     def on_quorum_changed(self, *, quorate: bool) -> None:
-        if quorate or self.ignores_quorum:
+        if quorate or self.managers.settings.starts_resources_without_quorum:
             self.rejoining.on_allowed_to_start_services()
 
     def on_manager_absent(self, node: NodeId) -> None:
@@ -581,7 +542,7 @@ class LocalNode:
 
     def _release_addresses(self, reason: str) -> None:
         """Release the failover IPs. Unmanaged ones stay up, because no other node would start them."""
-        if unmanaged := cib_queries.unmanaged_resources(self._replica.cib.root, self.identity.id):
+        if unmanaged := self.managers.settings.unmanaged_resources(self.identity.id):
             self._out.add(LeaveAddressesUp(unmanaged))
         self._out.add(AddressesRevoked(reason))
 

@@ -352,8 +352,8 @@ class RemoteNodeRelay:
                 is_removed = not cib_queries.is_remote_node_configured(root, node)
                 self._out.propose(status_records.mark_remote_offline(node, is_removed=is_removed), expected=True)
             case RemoteHostStopping(node):
-                is_ours = self._managers.view is not None and node not in cib_queries.unmanaged_resources(
-                    root, self._managers.local
+                is_ours = self._managers.view is not None and node not in self._managers.settings.unmanaged_resources(
+                    self._managers.local
                 )
                 if is_ours:
                     stops = status_records.set_transient_attribute(node, node, "shutdown", str(self._out.now.wall_s))

@@ -1,8 +1,7 @@
 """Tells the address keeper about failover IPs that are up on this node in maintenance.
 
 The keeper learns of an address from its start, or from its first recurring monitor. Neither runs in maintenance. A keeper
-that was started in maintenance would therefore not notice a second holder. If only the node is in maintenance, the address
-would also stay without a lease, although the other nodes take over when this one is lost.
+that was started in maintenance would therefore not notice a second holder.
 
 Conversely, the keeper must forget an unmanaged address whose resource is deleted. It would otherwise conclude that maintenance
 has ended, and lease the address.

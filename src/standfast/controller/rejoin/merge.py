@@ -7,17 +7,12 @@ demoted but not restarted.
 
 from __future__ import annotations
 
-from standfast.base.cib_values import is_true
-from standfast.base.ids import NodeId
-from standfast.cib.cib_document import Cib
-from standfast.controller import cib_queries
 from standfast.controller.manager_messages import ManagerPresent
 from standfast.engine.engine_contract import View
+from standfast.scheduler.settings import Settings
 
-_NO_NODE = NodeId(0)
-
-UnmanagedResource = tuple[NodeId, str]
-"""A node and the id of a resource that is unmanaged there. The node is 0 if the resource is unmanaged on all nodes."""
+UnmanagedResource = tuple[str, str]
+"""A node and the id of a resource that is unmanaged there. The node is "" if the resource is unmanaged on all nodes."""
 
 
 def merges_partitions(view: View) -> bool:
@@ -41,7 +36,7 @@ class Merge:
         self._is_under_way = False
         self._announcements: dict[str, ManagerPresent] = {}
         self._unmanaged: frozenset[UnmanagedResource] = frozenset()
-        self._examined_epochs: tuple[int, int] | None = None
+        self._examined: Settings | None = None
 
     @property
     def is_under_way(self) -> bool:
@@ -69,19 +64,18 @@ class Merge:
         self._announcements[present.name] = present
         self._is_under_way |= is_late or present.came_with == 0
 
-    def on_other_node_became_coordinator(self, cib: Cib) -> None:
+    def on_other_node_became_coordinator(self, settings: Settings) -> None:
         """Remember which resources are unmanaged, in case this node coordinates when they are managed again."""
         if self._is_under_way:
-            self._examined_epochs = None
-            self._unmanaged = _unmanaged_resources(cib)
+            self._examined = None
+            self._unmanaged = _unmanaged_resources(settings)
 
-    def on_plan_requested(self, cib: Cib) -> None:
-        """Examine the CIB that is about to be planned, and resume the merge if a resource that it skipped is managed again."""
-        epochs = cib.version.admin_epoch, cib.version.epoch
-        if not self._is_under_way and (not self._unmanaged or epochs == self._examined_epochs):
+    def on_plan_requested(self, settings: Settings) -> None:
+        """Examine the settings of the next plan, and resume the merge if a resource that it skipped is managed again."""
+        if not self._is_under_way and (not self._unmanaged or settings is self._examined):
             return
-        self._examined_epochs = epochs
-        unmanaged = _unmanaged_resources(cib)
+        self._examined = settings
+        unmanaged = _unmanaged_resources(settings)
         self._is_under_way |= not self._unmanaged <= unmanaged
         if self._is_under_way:
             self._unmanaged = unmanaged
@@ -90,10 +84,5 @@ class Merge:
         self._is_under_way = False
 
 
-def _unmanaged_resources(cib: Cib) -> frozenset[UnmanagedResource]:
-    nodes = [_NO_NODE]
-    for pair in cib.root.iterfind("configuration/nodes/node/instance_attributes/nvpair[@name='maintenance']"):
-        node_id = next(pair.iterancestors("node")).get("id", "")
-        if node_id.isdecimal() and is_true(pair.get("value", "")):
-            nodes.append(NodeId(int(node_id)))
-    return frozenset((node, resource) for node in nodes for resource in cib_queries.unmanaged_resources(cib.root, node))
+def _unmanaged_resources(settings: Settings) -> frozenset[UnmanagedResource]:
+    return frozenset((node, name) for node in ("", *settings.nodes_in_maintenance) for name in settings.unmanaged_resources(node))

@@ -19,7 +19,7 @@ from standfast.base.report import Refused, Report, error, warning
 from standfast.base.side_messages import MANAGER_MESSAGE_PREFIX
 from standfast.cib.cib_document import Version
 from standfast.cib.replicated_cib import NO_RECORD, JournalRecordId, ReplicatedCib
-from standfast.controller import cib_queries, manager_messages
+from standfast.controller import manager_messages
 from standfast.controller.manager_messages import ManagerMessage
 from standfast.controller.node_effects import DiskFailed, ReplyToClient, ToEngine
 from standfast.controller.present_managers import PresentManagers
@@ -548,11 +548,7 @@ class JournalConfirmations:
     def _may_lose_changes_in_merge(self) -> bool:
         """Return True if a CIB change made here could be lost when partitions merge, because this partition lacks quorum."""
         quorum = self._managers.quorum
-        return (
-            quorum is not None
-            and not quorum.quorate
-            and not cib_queries.may_start_resources_without_quorum(self._replica.cib.root)
-        )
+        return quorum is not None and not quorum.quorate and not self._managers.settings.starts_resources_without_quorum
 
     def _has_node_saved_version(self, node: NodeId, version: Version) -> bool:
         record = self._replica.durable_journal_version if node == self._managers.local else self._peer_records.get(node)

@@ -128,6 +128,9 @@ def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: Ord
     first_task = constraint.get("first-action") or "start"
     then_task = constraint.get("then-action") or first_task
     flags = _ordering_flags(kind, first_task, symmetry)
+    restarts = kind == OrderKind.OPTIONAL and then.meta.get("restart-type", "").lower() == "restart"
+    if restarts:  # As in Pacemaker 2.1's handle_restart_type.
+        flags |= Order.FIRST_IMPLIES_THEN
     for task in (first_task, then_task):
         if task not in ORDERABLE_TASKS:
             report_constraint_warning(cluster, constraint, f"Unknown action '{task}' specified in order constraint")
@@ -154,6 +157,8 @@ def _order_resource_pair(cluster: Cluster, constraint: etree._Element, kind: Ord
         return
 
     flags = _ordering_flags(kind, INVERSE_TASKS[first_task], OrderSymmetry.INVERSE)
+    if restarts:
+        flags |= Order.THEN_IMPLIES_FIRST
     order_tasks(cluster, then, INVERSE_TASKS[then_task], first, INVERSE_TASKS[first_task], flags)
 
 

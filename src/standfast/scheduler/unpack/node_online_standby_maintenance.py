@@ -12,7 +12,7 @@ from standfast.base.node_attributes import FAILBACK_AFTER_ATTRIBUTE
 from standfast.base.report import error, notice, warning
 from standfast.scheduler.actions.action_table import fence_node
 from standfast.scheduler.cluster_model import Cluster, Node
-from standfast.scheduler.cluster_options import is_true, ms_to_s, parse_bool
+from standfast.scheduler.cluster_options import PENDING_SINCE_ATTRIBUTE, is_true, ms_to_s, parse_bool
 from standfast.scheduler.flags_and_policies import QuorumPolicy
 from standfast.scheduler.unpack.unpack_nodes import (
     read_node_attributes,
@@ -96,7 +96,7 @@ def _member_since(cluster: Cluster, state: etree._Element) -> int:
         return -1
     flag = parse_bool(value)
     if flag is not None:
-        return cluster.now_s if flag else 0
+        return parse_int_or_default(state.get(PENDING_SINCE_ATTRIBUTE), cluster.now_s) if flag else 0
     when = parse_int(value)
     return -1 if when is None or when < 0 else when
 

@@ -9,7 +9,7 @@ from standfast.base.report import error, notice
 from standfast.scheduler.actions.action_table import fence_node, find_actions, get_or_create_action
 from standfast.scheduler.actions.current_locations import current_node, resource_nodes
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, op_key, primitives
-from standfast.scheduler.cluster_options import Role, is_true, ms_to_s
+from standfast.scheduler.cluster_options import IN_MAINTENANCE_FLAG, Role, is_true, ms_to_s
 from standfast.scheduler.constraints.resource_references import resource_by_id
 from standfast.scheduler.flags_and_policies import OPTIONAL, OnFail, Ticket
 from standfast.scheduler.placement.score_changes import add_location_score
@@ -91,7 +91,7 @@ def _unpack_histories_of_ready_nodes(
             if node.kind == "remote":
                 if not can_unpack_remote_history(cluster, node):
                     continue
-            elif not (cluster.fencing_enabled or cluster.shutdown_lock) and not node.online:
+            elif not (node.online or _does_offline_history_count(cluster, node, state)):
                 continue
         if node.kind == "remote":
             determine_remote_node_online(node)
@@ -101,6 +101,20 @@ def _unpack_histories_of_ready_nodes(
         progress = True
 
     return progress
+
+
+def _does_offline_history_count(cluster: Cluster, node: Node, state: etree._Element) -> bool:
+    """Return False if an offline node is assumed to run nothing, as is usual without fencing.
+
+    Two cases differ from Pacemaker, and both need records that only Standfast writes. A node in maintenance stops nothing, so
+    its resources must start nowhere else. And shutdown-lock does not keep the resources of a crashed node from starting.
+    """
+    if cluster.fencing_enabled or (node.maintenance and state.get(IN_MAINTENANCE_FLAG) == "1"):
+        return True
+    is_recorded_by_standfast = state.get("crm-debug-origin") == "standfast"
+    if cluster.shutdown_lock and is_recorded_by_standfast:
+        return not node.expected_up and bool(state.xpath("lrm/lrm_resources/lrm_resource[@shutdown-lock > 0]"))
+    return cluster.shutdown_lock
 
 
 def _unpack_node_history(cluster: Cluster, node: Node, fast_path_resources: dict[str | None, Resource]) -> None:

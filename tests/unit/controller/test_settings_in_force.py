@@ -1,0 +1,77 @@
+"""Tests that the keeper and the controller follow the same settings as the scheduler, however they are written."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.unit.controller.crm_rig import ADDRESS, FENCING, CrmCluster, service
+
+NOW = "rule date gt 2020-01-01"
+
+
+def is_leased(cluster: CrmCluster) -> bool:
+    (held,) = cluster.host("n1").addresses.values()
+    return held.ends_us is not None
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_managed"),
+    [
+        (f"property window: {NOW} maintenance-mode=true", False),
+        ("property window: rule date lt 2020-01-01 maintenance-mode=true", True),
+        (f"rsc_defaults window: {NOW} is-managed=false", False),
+        (f"{service('app', 'meta $id=off is-managed=false')}\ngroup all vip meta $id-ref=off", False),
+        (f"group all vip meta 2: {NOW} is-managed=true meta 1: is-managed=false", True),
+        ("group all vip meta is-managed=default", True),
+    ],
+)
+def test_address_has_a_lease_exactly_if_the_scheduler_manages_it(lines: str, is_managed: bool) -> None:
+    cluster = CrmCluster(ADDRESS)
+    cluster.define(lines)
+    assert is_leased(cluster) == is_managed
+
+
+def test_lease_is_off_only_well_inside_a_maintenance_window() -> None:
+    cluster = CrmCluster(ADDRESS)
+    cluster.define(f"property window: rule date gt {cluster.date_in(10)} and date lt {cluster.date_in(30)} maintenance-mode=true")
+    seen = []
+    for seconds in (10, 7, 8):
+        cluster.run(seconds)
+        seen.append(is_leased(cluster))
+    assert seen == [True, False, True]
+
+
+def test_address_stays_without_quorum_if_a_rule_sets_the_policy() -> None:
+    cluster = CrmCluster(ADDRESS, f"property window: {NOW} no-quorum-policy=ignore")
+    cluster.lose("n2", "n3")
+    assert cluster.holders() == ["n1"]
+
+
+@pytest.mark.parametrize("leaves", [CrmCluster.lose, CrmCluster.shut_down])
+@pytest.mark.parametrize("release", ["node ready n1", "node clearstate n1"])
+def test_service_of_an_absent_node_in_maintenance_starts_elsewhere_only_when_released(leaves, release: str) -> None:
+    cluster = CrmCluster(service("db", on="n1"))
+    cluster.crm("node maintenance n1")
+    leaves(cluster, "n1")
+    assert len(cluster.calls("start")) == 1
+    assert "crm node ready n1" in cluster.crm("resource why db")
+    cluster.crm(release)
+    assert [call.node for call in cluster.calls("start")] == ["n1", "n2"]
+
+
+def test_service_of_a_node_in_maintenance_starts_elsewhere_after_fencing() -> None:
+    cluster = CrmCluster(FENCING, service("db", on="n1"), "location away switch 100: n2")
+    cluster.crm("node maintenance n1")
+    cluster.lose("n1")
+    assert cluster.nodes_of("db") in ("n2", "n3")
+
+
+@pytest.mark.parametrize("before", ["node ready n1", "node maintenance n1"])
+def test_maintenance_of_a_node_that_was_taken_over_leaves_its_former_service_managed(before: str) -> None:
+    cluster = CrmCluster(service("db", on="n1"))
+    cluster.crm(before)
+    cluster.lose("n1")
+    cluster.crm("node ready n1")
+    cluster.crm("node maintenance n1")
+    cluster.crm("node standby n2")
+    assert cluster.nodes_of("db") == "n3"
