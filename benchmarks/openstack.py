@@ -62,12 +62,13 @@ class Row:
 def rows() -> dict[str, Row]:
     """Return the rows of the result table by key, still without values."""
     found = (
-        Row("cold", "two nodes allowed from cold (crm openstack allow)", "s", 1.0),
+        Row("cold", "two nodes allowed from cold (crm openstack allow)", "s"),
         Row("cold_cpu", "  of that, the command's own CPU", "s"),
         Row("cold_wait", "  of that, waiting for the cloud's replies", "s"),
         Row("cold_calls", "  HTTP requests, token included", "", 10),
         Row("manual", "the manual way: four calls of `openstack`", "s"),
         Row("manual_cpu", "  of that, the commands' own CPU", "s"),
+        Row("cold_ratio", "crm openstack allow, divided by the manual way", "", 1 / 3),
         Row("warm_calls", "one look at a healthy cluster: requests", "", 1),
         Row("erased", "an erased pair is back after", "s", 30.0),
         Row("move_none", "planned move, without OpenStack", "s"),
@@ -102,6 +103,7 @@ class Bench:
             self._tell(f"from cold, {number + 1} of {runs}")
             self._cold()
             self._manual()
+            self._note("cold_ratio", self._table["cold"].values[-1] / self._table["manual"].values[-1])
 
         if is_cold_only:
             return
@@ -218,7 +220,7 @@ def shown(row: Row) -> tuple[str, str, str]:
     """Format the median, range and goal of a row for the table."""
 
     def text(value: float) -> str:
-        return f"{value:.2f} s" if row.unit == "s" else f"{value:g}"
+        return f"{value:.2f} s" if row.unit == "s" else f"{value:.3g}"
 
     if row.median is None:
         return "-", "-", ""

@@ -20,4 +20,4 @@ def test_benchmark_row_without_values_does_not_miss_its_goal() -> None:
 
 def test_openstack_benchmark_goals_have_the_expected_values() -> None:
     goals = {key: row.goal for key, row in rows().items() if row.goal is not None}
-    assert goals == {"cold": 1.0, "cold_calls": 10, "warm_calls": 1, "erased": 30.0, "writes_pairs": 0}
+    assert goals == {"cold_ratio": 1 / 3, "cold_calls": 10, "warm_calls": 1, "erased": 30.0, "writes_pairs": 0}
