@@ -40,6 +40,7 @@ MENU = {
         "docs/databases.md",
         "docs/third-vote.md",
         "docs/two-sites.md",
+        "docs/routed-networks.md",
         "docs/openstack.md",
         "docs/engines.md",
         "packaging/README.md",
