@@ -135,7 +135,7 @@ MEASURES = (
     Measure("busy_started", "  until all of them run", "s"),
     Measure("busy_status", "  the slowest crm_mon meanwhile", "s", 2.0),
     Measure("memory", "memory of a node (PSS)", "MiB", 85.0),
-    Measure("idle", "idle CPU of one core", "%", 1.0),
+    Measure("idle", "idle CPU of one core", "%"),
     Measure("tool", "crm_attribute, start to exit", "s", 0.06),
 )
 FAULTS = ("start", "ipdel", "move", "cut", "busy", "kill", "freeze", "idle")

@@ -28,7 +28,7 @@ import statistics
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -140,7 +140,8 @@ NODES_MAX = 16
 """The most nodes that the benchmark starts, limited by the lab network's addresses and a typical machine's memory."""
 
 NODE_LOSS_FAULT_KINDS = ("silent", "killed")
-NODE_LOSS_GOAL_S = 1.0
+NODE_LOSS_GOALS_S = {"silent": 1.0, "killed": 1.0 + 2 * 0.125}
+"""A killed engine has a second to restart (docs/adr/0027), and must be dropped within two more heartbeats."""
 START_S, NEW_VIEW_S, BACK_S, SETTLE_S = 120.0, 30.0, 120.0, 3.0
 TOKEN_MS, COEFFICIENT_MS, CONSENSUS = 3000, 650, 1.2
 
@@ -171,7 +172,7 @@ def _bench_membership(nodes: int, runs: int, *, is_json: bool) -> int:
     else:
         _print_node_loss_detection_table(rows, nodes)
     return int(
-        any(statistics.median(_node_loss_detection_times_s(rows, fault)) > NODE_LOSS_GOAL_S for fault in NODE_LOSS_FAULT_KINDS)
+        any(statistics.median(_node_loss_detection_times_s(rows, fault)) > goal_s for fault, goal_s in NODE_LOSS_GOALS_S.items())
     )
 
 
@@ -205,14 +206,15 @@ def _node_loss_detection_times_s(rows: list[Row], fault: str) -> list[float]:
 
 def _print_node_loss_detection_table(rows: list[Row], nodes: int) -> None:
     table = Table("one of so many hosts", "is", "median", "worst", "runs", "goal", "Corosync, by its formula")
-    for fault in NODE_LOSS_FAULT_KINDS:
+    for fault, goal_s in NODE_LOSS_GOALS_S.items():
         times = _node_loss_detection_times_s(rows, fault)
         middle, worst = f"{statistics.median(times) * 1000:.0f} ms", f"{max(times) * 1000:.0f} ms"
-        table.add_row(
-            str(nodes), fault, middle, worst, str(len(times)), f"{NODE_LOSS_GOAL_S:g} s", f"{_corosync_detection_s(nodes):.1f} s"
-        )
+        table.add_row(str(nodes), fault, middle, worst, str(len(times)), f"{goal_s:g} s", f"{_corosync_detection_s(nodes):.1f} s")
     Console().print(table)
 
+
+IDLE_CPU_RATIO_MAX = 1.2
+"""The goal for idle CPU use, as a multiple of Pacemaker's. An absolute goal would measure the machine."""
 
 EXIT_GOAL_MISSED = 1
 DEFAULT_RUN_COUNT = 5
@@ -258,7 +260,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     else:
         _print_results(values, kinds, failures)
 
-    misses_goal = any(is_goal_missed(m, values.get((STANDFAST_STACK_NAME, m.key), [])) for m in MEASURES)
+    misses_goal = any(is_goal_missed(m, values.get((STANDFAST_STACK_NAME, m.key), [])) for m in measures_with_goals(values))
     misses_ratio = not all(each.is_goal_met for each in outage_ratios(values))
     return EXIT_GOAL_MISSED if failures or misses_goal or misses_ratio else 0
 
@@ -317,6 +319,14 @@ def run_failover_benchmark(
     return values, failures
 
 
+def measures_with_goals(values: MeasuredOutages) -> Sequence[Measure]:
+    """Return the benchmark's measures. Idle CPU use has a goal only if Pacemaker's was measured in the same run."""
+    peer_percent = median(values.get(("pacemaker", "idle")) or [None])
+    if peer_percent is None:
+        return MEASURES
+    return [replace(each, goal=IDLE_CPU_RATIO_MAX * peer_percent) if each.key == "idle" else each for each in MEASURES]
+
+
 def is_goal_missed(measure: Measure, values: Sequence[float | None]) -> bool:
     """Return True if the median exceeds the goal, or if the service never recovered. Return False if nothing was measured."""
     if measure.goal is None or not values:
@@ -342,7 +352,7 @@ def failover_results_as_json(values: MeasuredOutages, failures: list[str], missi
             "goal": m.goal if stack == STANDFAST_STACK_NAME else None,
             "reached": None if m.goal is None or stack != STANDFAST_STACK_NAME else not is_goal_missed(m, found),
         }
-        for m in MEASURES
+        for m in measures_with_goals(values)
         for stack in ALL_STACKS
         if (found := values.get((stack, m.key)))
     ]
@@ -397,7 +407,9 @@ def _print_results(values: MeasuredOutages, stack_classes: list[type[Stack]], fa
 
 
 def _all_stacks_table(values: MeasuredOutages, stack_classes: list[type[Stack]]) -> Table:
-    measures = [m for m in MEASURES if m.key in (*FAULTS_IN_TURNS, "idle") and any(key == m.key for _, key in values)]
+    measures = [
+        m for m in measures_with_goals(values) if m.key in (*FAULTS_IN_TURNS, "idle") and any(key == m.key for _, key in values)
+    ]
     table = Table("stack, tolerated silence", *(m.title for m in measures), title="Defaults and tuned: medians (all values)")
     for kind in stack_classes if measures else ():
         table.add_row(kind.title, *(_format_median_and_values(m, values.get((kind.name, m.key), [])) for m in measures))
@@ -405,7 +417,7 @@ def _all_stacks_table(values: MeasuredOutages, stack_classes: list[type[Stack]])
 
 
 def _outage_ratios_table(values: MeasuredOutages) -> Table:
-    titles = {m.key: m.title for m in MEASURES}
+    titles = {m.key: m.title for m in measures_with_goals(values)}
     table = Table("outage", "tolerated silence", "ratio", "goal", "", title="Standfast's median divided by keepalived's")
     for each in outage_ratios(values):
         ratio = "-" if each.ratio is None else f"{each.ratio:.2f}"
@@ -430,7 +442,7 @@ def _default_settings_results_table(values: MeasuredOutages, stack_classes: list
         table.add_column(kind.title)
     table.add_column("goal", justify="right", no_wrap=True)
     table.add_column("", no_wrap=True)
-    for m in MEASURES:
+    for m in measures_with_goals(values):
         if not any((kind.name, m.key) in values for kind in stack_classes):
             continue
         ours = values.get((STANDFAST_STACK_NAME, m.key), [])

@@ -220,3 +220,9 @@ def test_idle_costs_are_measured_once_in_each_run(
     monkeypatch.setattr(bench_failover, "idle_run", lambda *_: {"standfast": {"memory": next(memory_mib)}})
     values, _ = bench_failover.run_failover_benchmark([Standfast], frozenset({"idle"}), BusyHost(), runs)
     assert values == {("standfast", "memory"): expected}
+
+
+@pytest.mark.parametrize(("pacemaker", "reached"), [([1.2], True), ([1.0], False), ([], None)])
+def test_idle_cpu_use_is_judged_against_pacemakers_in_the_same_run(pacemaker: list[float], reached: bool | None) -> None:
+    values = {("standfast", "idle"): [1.3], ("pacemaker", "idle"): pacemaker}
+    assert bench_failover.failover_results_as_json(values, [], {}, 1)["results"][0]["reached"] is reached
