@@ -23,7 +23,7 @@ from standfast.compat.sbd_times import watchdog_timeout_s
 from standfast.config.cluster_config import COROSYNC_TOKEN_COEFFICIENT_MS, ClusterConfig
 from standfast.config.service_defaults import SbdSettings
 from standfast.crm_language.configuration_check import needs_dlm
-from standfast.diagnosis import migration_state
+from standfast.diagnosis import migration_history, migration_state
 from standfast.scheduler.verify_configuration import verify_cib
 
 COROSYNC_DEFAULT_TOKEN_MS = 3000
@@ -73,7 +73,7 @@ def check_migration_to_standfast(facts: MigrationCheckInput) -> list[Report]:
     if faults:
         # Do not run the scheduler on an invalid configuration, because it would only repeat these errors.
         return [*found, *faults]
-    return [*found, *_cluster_state_findings(facts)]
+    return [*found, *_cluster_state_findings(facts), *_history_findings(facts, is_carried_over=True)]
 
 
 def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
@@ -83,6 +83,7 @@ def check_migration_to_pacemaker(facts: MigrationCheckInput) -> list[Report]:
         *_standfast_only_feature_findings(facts),
         *_sbd_findings(facts),
         *_cluster_state_findings(facts),
+        *_history_findings(facts, is_carried_over=False),
     ]
 
 
@@ -304,6 +305,21 @@ def _cluster_state_findings(facts: MigrationCheckInput) -> Iterator[Report]:
         remedy = "when it does, grant them again and repeat the command"
         yield warning("migrate.tickets", f"tickets are not carried over: {_format_name_list(granted)}", why, remedy)
     yield from _placement_change_findings(facts)
+
+
+def _history_findings(facts: MigrationCheckInput, *, is_carried_over: bool) -> Iterator[Report]:
+    """Report the failures and unprobed resources. Only Standfast's cluster members can take over their history."""
+    kept: list[str] = []
+    lost: list[str] = []
+    for state, history in migration_history.undiscoverable_histories(facts.cib, facts.now_s, facts.utc_offset_s):
+        names = kept if is_carried_over and not migration_history.is_remote(state) else lost
+        names.append(f"{history.id} on {state.get('uname')}")
+    if kept:
+        yield notice("migrate.history", f"failed or unprobed resources keep their state: {_format_name_list(kept)}")
+    if lost:
+        what = f"the state of failed or unprobed resources is lost: {_format_name_list(lost)}"
+        why = "if that changes the plan, the move ends in maintenance mode"
+        yield warning("migrate.history", what, why, "clean them up or stop them first")
 
 
 def _placement_change_findings(facts: MigrationCheckInput) -> Iterator[Report]:

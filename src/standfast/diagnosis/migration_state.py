@@ -7,7 +7,8 @@ The nodes coordinate only through the CIB, because Pacemaker could not carry oth
 2. Each node saves the CIB, stops the old software, and starts the new software with an empty CIB.
 3. Each node restores its transient attributes, and then publishes the version of its saved CIB in SAVED_CIB_VERSION_ATTRIBUTE.
 4. When all nodes have done so, the node with the newest CIB loads it. Each node that sees that CIB deletes its attribute.
-5. When these attributes are gone and the probes have found everything in place, any node ends maintenance mode. That node
+   Standfast also gets the history that probes cannot replace (migration_history.py).
+5. When these attributes are gone and the plan after the probes equals the checked one, any node ends maintenance mode. That node
    also deletes the marker.
 
 Every step follows from what the CIB shows, so a node can repeat its command at any point.
@@ -15,17 +16,22 @@ Every step follows from what the CIB shows, so a node can repeat its command at 
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterator
 from copy import deepcopy
+from dataclasses import replace
+from typing import NamedTuple
 
 from lxml import etree
 from lxml.etree import _Element as Element
 
 from standfast.base.cib_values import parse_int_or_default
+from standfast.base.cluster_status import ResourceStatus
 from standfast.base.primitive_settings import fencing_devices
 from standfast.cib.element_lookup import node_state, option_value_in_section
 from standfast.scheduler.cluster_options import OUT_OF_CLUSTER_ATTRIBUTE, QUORUM_POLICIES_THAT_KEEP_RESOURCES, option_value
 from standfast.scheduler.plan import cluster_status_from_cib, schedule
-from standfast.scheduler.plan_result import ActionKind, Change
+from standfast.scheduler.plan_result import Change
 
 MIGRATION_MARKER_OPTION = "standfast-migration"
 END_MAINTENANCE_AFTER_MIGRATION = "ends-maintenance"
@@ -39,6 +45,8 @@ MAINTENANCE_MODE_OPTION = "maintenance-mode"
 QUORUM_POLICY_OPTION = "no-quorum-policy"
 SAVED_QUORUM_POLICY_OPTION = "standfast-migration-policy"
 """The cluster option that saves the original no-quorum-policy, which is temporarily set to freeze during the migration."""
+CHECKED_PLAN_OPTION = "standfast-migration-plan"
+"""The cluster option that holds the `CheckedPlan` during the migration."""
 
 _BOOTSTRAP_OPTIONS_SET_ID = "cib-bootstrap-options"
 _NODE_ATTRIBUTES_NOT_MIGRATED = frozenset(
@@ -46,12 +54,56 @@ _NODE_ATTRIBUTES_NOT_MIGRATED = frozenset(
 )
 """The transient node attributes that are not copied in a migration, because they only concern the cluster software being left."""
 _NON_DISRUPTIVE_CHANGE_VERBS = ("Start", "Promote")
-"""The scheduler's actions that interrupt no service.
-
-Once all resources have been probed, a start or promotion only concerns a service that was down already.
-"""
+"""The scheduler's actions that interrupt no service."""
 
 Version = tuple[int, int]
+
+
+class CheckedPlan(NamedTuple):
+    """The `changes` that the migration check has announced for the end of maintenance mode.
+
+    `remote` names the connections to remote nodes, and the resources that run there. The new cluster software can probe those
+    resources only after maintenance mode, so until then it plans to start them.
+    """
+
+    changes: list[str]
+    remote: list[str]
+
+    @classmethod
+    def compute(cls, cib: Element, now_s: int, utc_offset_s: int) -> CheckedPlan:
+        status = cluster_status_from_cib(cib, now_s)
+        nodes = {node.name for node in status.nodes if node.kind != "member"}
+        remote = cls([], sorted({*nodes, *_resources_running_on(nodes, status.resources)}))
+        return remote._replace(changes=remote._comparable(changes_if_maintenance_ends(cib, now_s, utc_offset_s)))
+
+    @classmethod
+    def stored_in(cls, cib: Element) -> CheckedPlan | None:
+        """Return the plan in CHECKED_PLAN_OPTION, or None if the old cluster was not running and so could not be checked."""
+        text = option_value_in_section(cib, "crm_config", CHECKED_PLAN_OPTION)
+        if text is None:
+            return None
+        changes, _, remote = text.partition("|")
+        return cls([change for change in changes.split(";") if change], remote.split())
+
+    def option_text(self) -> str:
+        return f"{';'.join(self.changes)}|{' '.join(self.remote)}"
+
+    def differences(self, changes: list[Change]) -> list[str]:
+        """Describe what the plan `changes` would do, or not do, against the check's word."""
+        planned, checked = Counter(self._comparable(changes)), Counter(self.changes)
+        return [*(planned - checked), *(f"not {change}" for change in checked - planned)]
+
+    def _comparable(self, changes: list[Change]) -> list[str]:
+        # The instances of an anonymous clone are numbered anew after the probes.
+        unnumbered = [replace(change, subject=change.subject.partition(":")[0]) for change in changes]
+        return sorted(format_planned_change(change) for change in unnumbered if change.subject not in self.remote)
+
+
+def _resources_running_on(nodes: set[str], resources: tuple[ResourceStatus, ...]) -> Iterator[str]:
+    for resource in resources:
+        if nodes.intersection(resource.nodes):
+            yield resource.id.partition(":")[0]
+        yield from _resources_running_on(nodes, resource.children)
 
 
 def migration_marker(cib: Element) -> str:
@@ -141,10 +193,10 @@ def node_with_newest_saved_cib(version_by_node: dict[str, Version]) -> str:
     return max(sorted(version_by_node), key=version_by_node.__getitem__)
 
 
-def build_cib_for_new_stack(saved: Element, empty: Element) -> Element:
+def build_cib_for_new_stack(saved: Element, empty: Element, status: Element) -> Element:
     """Return the CIB to load into the new cluster software, made from the CIB `saved` of the old one.
 
-    The result is in maintenance mode, has MIGRATION_MARKER_OPTION set, and has an empty status section. `empty` is the new
+    The result is in maintenance mode, has MIGRATION_MARKER_OPTION set, and has the section `status`. `empty` is the new
     software's current CIB. The result takes its `dc-version` from `empty`, and has a higher epoch than both.
     """
     cib = deepcopy(saved)
@@ -153,7 +205,7 @@ def build_cib_for_new_stack(saved: Element, empty: Element) -> Element:
     if software := option_value_in_section(empty, "crm_config", "dc-version"):
         _set_option(cib, "dc-version", software)
     etree.strip_elements(cib, "status")
-    etree.SubElement(cib, "status")
+    cib.append(status)
     admin_epoch, epoch = max(version(saved), version(empty))
     cib.set("admin_epoch", str(admin_epoch))
     cib.set("epoch", str(epoch + 1))
@@ -167,15 +219,6 @@ def pending_operations(cib: Element) -> list[str]:
         for entry in state.iterfind("lrm/lrm_resources/lrm_resource/lrm_rsc_op[@op-status='-1']"):
             if entry.get("interval", "0") == "0":
                 found.append(f"{entry.get('operation_key')} on {state.get('uname')}")
-    return found
-
-
-def missing_probes(cib: Element, now_s: int, utc_offset_s: int) -> list[str]:
-    """Return the probes that the cluster has yet to run, as `RESOURCE on NODE`."""
-    found = []
-    for action in schedule(cib, now_s, utc_offset_s).graph.actions:
-        if action.kind is ActionKind.RSC_OP and action.operation == "monitor" and action.interval_ms == 0:
-            found.append(f"{action.resource} on {action.node}")
     return found
 
 

@@ -19,7 +19,7 @@ digests are those of Pacemaker 2.1.5. A result for the resource RSC creates or r
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from lxml.etree import _Element as Element
 
@@ -38,6 +38,8 @@ from standfast.executor.exit_status import is_filesystem_write_test
 UNRECORDED_OPERATIONS = frozenset({"cancel", "delete", "notify", "meta-data", "validate-all"})
 """Operations that are not recorded in the history (Pacemaker's controld_action_is_recordable)."""
 
+MIGRATED_CALL_ID = 0
+"""The call id of the entries that come from Pacemaker. They sort before those of the executor, which counts from 1."""
 READ_ONLY_ACTIONS = frozenset({"monitor", "status", "notify"})
 """Operations that do not change the resource's state, and therefore do not cancel its recurring operations."""
 
@@ -308,3 +310,12 @@ _INVALID_XML_CHARS = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U
 def _escape_xml_attribute(value: str) -> str:
     """Escape `value` for a double-quoted XML attribute. Characters that XML 1.0 forbids become U+FFFD."""
     return escape_xml(_INVALID_XML_CHARS.sub("�", value))
+
+
+def migrated_history(root: Element, node_id: int) -> Iterator[tuple[str, tuple[str, str, str], dict[str, LrmRscOp]]]:
+    """Yield the resource, the agent and the entries by id of each history that a migration has brought for the node."""
+    state = f"status/node_state[@id='{node_id}']"
+    for resource in root.iterfind(f"{state}/lrm/lrm_resources/lrm_resource/lrm_rsc_op[@call-id='{MIGRATED_CALL_ID}']/.."):
+        agent = (resource.get("class", ""), resource.get("provider", ""), resource.get("type", ""))
+        entries = [LrmRscOp(tuple(({"id": ""} | dict(entry.items())).items())) for entry in resource.iterfind("lrm_rsc_op")]
+        yield resource.get("id", ""), agent, {entry.id: entry for entry in entries}

@@ -139,3 +139,12 @@ def test_cib_xml_that_cannot_be_updated_is_deleted_and_the_error_is_reported_onc
     obstacle.rmdir()
     assert host.start() == "second"
     assert host.file.read_bytes() == cib_with("second")
+
+
+def test_previous_configurations_continue_pacemakers_series_of_checkpoints(host: Host) -> None:
+    host.file.with_name("cib.last").write_text("99")
+    host.file.with_name("cib-0.raw.sig").write_text("the signature of an older checkpoint")
+    for resource in ("second", "second", "third"):
+        host.configure(resource)
+    checkpoints = {path.name: path.read_bytes() for path in host.file.parent.glob("cib-*")}
+    assert checkpoints == {"cib-99.raw": cib_with("first"), "cib-0.raw": cib_with("second")}

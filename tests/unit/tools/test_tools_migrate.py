@@ -14,7 +14,7 @@ from standfast.config.parse_corosync_conf import parse_config
 from standfast.config.service_defaults import SbdSettings
 from standfast.diagnosis import migration_state as state
 from standfast.diagnosis.migration_check import MigrationCheckInput, check_migration_to_pacemaker, check_migration_to_standfast
-from standfast.tools.migrate import command, move
+from standfast.tools.migrate import command, move, stacks
 from standfast.tools.migrate.stacks import ClusterStack
 
 NOW_S = 1_787_480_000
@@ -160,6 +160,9 @@ class CibStack(ClusterStack):
             self.options_at_stop = (self.option(state.MAINTENANCE_MODE_OPTION), self.option(state.QUORUM_POLICY_OPTION))
         self.is_up = False
 
+    def parts_started_at_boot(self) -> None:
+        return None
+
     def state_files(self) -> list[Path]:
         return []
 
@@ -191,7 +194,7 @@ class CibStack(ClusterStack):
 
 @pytest.fixture
 def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CibStack:
-    for name in ("UNFINISHED_MIGRATION_CIB_PATH", "FINISHED_MIGRATION_CIB_PATH", "SAVED_CIB_STATUS_PATH"):
+    for name in ("UNFINISHED_MIGRATION_CIB_PATH", "FINISHED_MIGRATION_CIB_PATH", "SAVED_CIB_STATUS_PATH", "STARTS_AT_BOOT_PATH"):
         monkeypatch.setattr(move, name, tmp_path / f"{name}.xml")
     monkeypatch.setattr(move, "stored_pacemaker_cib", lambda: None)
     monkeypatch.setattr(move, "POLL_INTERVAL_S", 0)
@@ -234,3 +237,70 @@ def test_migration_keeps_maintenance_mode_on_if_ending_it_would_stop_a_resource(
         move.NodeMigration(CibStack(running_cib(), is_up=True), target, reboot, 5).run()
     assert refused.value.exit_code == 107
     assert (target.option(state.MAINTENANCE_MODE_OPTION), target.option(state.QUORUM_POLICY_OPTION)) == ("true", "stop")
+
+
+def test_migration_keeps_maintenance_mode_on_if_ending_it_would_start_what_the_check_did_not_announce(target: CibStack) -> None:
+    target.root.find("status//lrm_rsc_op").set("rc-code", "7")
+    with pytest.raises(Refused, match=r"would Start web \(node1\)"):
+        move.NodeMigration(CibStack(running_cib(), is_up=True), target, lambda: None, 5).run()
+    assert target.option(state.MAINTENANCE_MODE_OPTION) == "true"
+
+
+def test_migration_ends_maintenance_mode_for_a_start_that_the_check_announced(target: CibStack) -> None:
+    source = CibStack(running_cib(), is_up=True)
+    for stack in (source, target):
+        stack.root.find("status//lrm_rsc_op").set("rc-code", "7")
+    move.NodeMigration(source, target, lambda: None, 5).run()
+    assert target.option(state.MAINTENANCE_MODE_OPTION) == "false"
+
+
+def test_check_says_whether_the_state_of_an_unprobed_resource_is_kept() -> None:
+    found = facts(running_cib(constraints='<rsc_location id="l" rsc="web" node="node1" score="1" resource-discovery="never"/>'))
+    assert "keep their state: web on node1" in command.format_findings(check_migration_to_standfast(found))
+    assert "is lost: web on node1" in command.format_findings(check_migration_to_pacemaker(found))
+    assert "migrate.history" not in codes(facts(running_cib()), Severity.NOTICE)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [("", ""), ("corosync", "standfast-engine"), ("corosync pacemaker", "standfast-engine standfast")],
+)
+def test_new_units_start_at_boot_only_if_the_old_ones_did(before: str, after: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    enabled = set(before.split())
+
+    def systemctl(verb: str, unit: str, **_: bool) -> tuple[int, str]:
+        name = unit.removesuffix(".service")
+        if verb != "is-enabled":
+            {"enable": enabled.add, "disable": enabled.discard}[verb](name)
+        return 0, "enabled" if name in enabled else "disabled"
+
+    monkeypatch.setattr(stacks.node_services, "has_systemd", lambda: True)
+    monkeypatch.setattr(stacks.node_services, "run_systemctl", systemctl)
+    config = facts(running_cib()).config
+    old, new = stacks.Pacemaker(config), stacks.Standfast(config)
+    new.set_start_at_boot(old.parts_started_at_boot())
+    assert enabled == {*before.split(), *after.split()}
+    enabled |= {"corosync", "pacemaker"}  # Debian enables them when they are installed again.
+    old.set_start_at_boot(new.parts_started_at_boot())
+    assert enabled == {*before.split(), *after.split()}
+
+
+@pytest.mark.parametrize(
+    ("engine", "removed", "finding"),
+    [
+        ("embedded", "pacemaker corosync", "apt-get removes pacemaker, corosync"),
+        ("corosync", "pacemaker corosync", "apt-get would also remove corosync"),
+        ("embedded", "pacemaker booth:amd64", "apt-get would also remove booth"),
+    ],
+)
+def test_migration_lets_apt_remove_only_what_it_replaces(engine, removed, finding, tmp_path, monkeypatch) -> None:
+    (tmp_path / "apt-get").write_text(f'#!/bin/sh\n[ $1 = --simulate ] && printf "Remv %s [1.0]\\n" {removed}\n')
+    (tmp_path / "apt-get").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(command.apt_commands, "package_states", str)
+    monkeypatch.setattr(command.apt_commands, "package_name", lambda file: file.removesuffix(".deb"))
+    config = facts(running_cib(), more=f"standfast {{\nengine: {engine}\n}}\n").config
+    packages = command._packages_to_install(stacks.Standfast(config), config, ["standfast.deb", "standfast-engine.deb"])
+    assert ("standfast-engine.deb" in packages) == (engine == "embedded")
+    (report,) = command._package_findings(stacks.Standfast(config), config, packages)
+    assert (report.what, report.severity is Severity.ERROR) == (finding, "also" in finding)

@@ -51,6 +51,11 @@ class LocalOperationHistory:
         """Return the transition keys of the unfinished operations on this node."""
         return frozenset(self._under_way)
 
+    def adopt_migrated_history(self, root: Element, node: NodeId) -> None:
+        """Take over the entries that `standfast migrate` loads before any probe runs (diagnosis/migration_history.py)."""
+        for resource, agent, entries in () if self._agents else lrm_rsc_op.migrated_history(root, node):
+            self._entries[resource], self._agents[resource] = entries, agent
+
     def record_pending(self, request: OperationRequest, node: str, now_s: int) -> None:
         """Store a pending history entry for an operation that is starting (`record-pending`)."""
         self._under_way.add(request.transition_key)
@@ -273,12 +278,14 @@ class OwnAttributeBackup:
     def has_change_marked_this_node_offline(self, root: Element, change: bytes) -> bool:
         """Return True if the CIB no longer shows this node as online after `change`, as after `cibadmin --replace -o status`.
 
-        If the node is still online, refresh the backup of its transient attributes from the CIB `root`.
+        If the node is still online, refresh the backup of its transient attributes from the CIB `root`, and keep any
+        history that the change has brought from Pacemaker.
         """
         if not self._is_written:
             return False
         if self._node not in cib_queries.online_nodes(root):
             return True
+        self._operations.adopt_migrated_history(root, self._node)
         if b"transient_attributes" in change:
             self._refresh_backup(root)
         return False

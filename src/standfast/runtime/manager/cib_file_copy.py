@@ -8,6 +8,8 @@ restore` replaces it, and `cluster destroy` deletes it. When a node starts, it d
     no file, and another key or name  The cluster was destroyed (runtime/cluster_stamp.py). The node starts empty.
     anything else                     The journal stays, and the copy is written again.
 
+Like Pacemaker, the manager keeps the previous versions as cib-N.raw, which `pcs config checkpoint` lists and restores.
+
 No configuration is ever deleted. A replaced journal is kept in a folder `replaced-TIME` of the state directory, also as XML.
 """
 
@@ -44,6 +46,8 @@ from standfast.runtime.journal_file import read_file, write_file
 
 FILE_OWNER = "hacluster"
 DIGESTS_FILE_BYTES_MAX = 4096
+CHECKPOINTS_MAX = 100
+"""The numbers of the checkpoints wrap around here, as in Pacemaker (CIB_SERIES_MAX)."""
 
 WRITE_BATCH_WINDOW_S = 0.05
 """How long the manager waits after a CIB change before it writes cib.xml, so that a burst of changes needs one write.
@@ -186,6 +190,9 @@ class CibFileCopy:
             folder.mkdir(mode=0o750, parents=True)
             _chown_to_hacluster(folder)
         present = read_file(self._path, XML_BYTES_MAX)
+        if present is not None and present.partition(b"<configuration")[2] != xml.partition(b"<configuration")[2]:
+            with contextlib.suppress(OSError, Refused):  # The current copy matters more than a checkpoint.
+                self._keep_as_checkpoint()
         if present is not None and (self._signature.exists() or not self._was_written_by_us(present)):
             kept = self._stamp.state_dir / f"found-{_digest(present)[:8].decode()}.xml"
             write_file(kept, present)
@@ -202,6 +209,18 @@ class CibFileCopy:
             # If the previous cib.xml reappears, the manager then recognizes it as a restored backup.
             write_file(self._digests, _digest(xml))
         self._is_written = True
+
+    def _keep_as_checkpoint(self) -> None:
+        """Link cib.xml to the next cib-N.raw. The link keeps the file's time, by which pcs sorts the checkpoints."""
+        counter = self._path.with_name("cib.last")
+        text = (read_file(counter, DIGESTS_FILE_BYTES_MAX) or b"").strip()
+        number = int(text) % CHECKPOINTS_MAX if text.isdigit() else 0
+        checkpoint = self._path.with_name(f"cib-{number}.raw")
+        for outdated in (checkpoint, checkpoint.with_suffix(".raw.sig")):
+            outdated.unlink(missing_ok=True)
+        os.link(self._path, checkpoint, follow_symlinks=False)
+        write_file(counter, str((number + 1) % CHECKPOINTS_MAX).encode())
+        _chown_to_hacluster(counter)
 
     def _on_write_failed(self, reason: str) -> None:
         """Delete the outdated cib.xml after a failed write, so that a pcs backup cannot save an old configuration."""

@@ -7,11 +7,16 @@ from __future__ import annotations
 
 import shlex
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+
+from standfast.base.report import Report, error, notice
 
 APT_LOCK_TIMEOUT_S = 600
 """How long to wait for another apt-get, such as that of an interrupted migration or an unattended upgrade."""
-STANDFAST_PACKAGES = ("standfast", "standfast-engine")
+ENGINE_PACKAGE = "standfast-engine"
+STANDFAST_PACKAGES = ("standfast", ENGINE_PACKAGE)
+REPLACED_BY_STANDFAST = ("pacemaker", "pacemaker-cli-utils", "pacemaker-remote", "crmsh")
+"""The packages that `standfast` conflicts with (packaging/debian/control). ENGINE_PACKAGE also replaces corosync."""
 
 _NONINTERACTIVE_ENV_PREFIX = "DEBIAN_FRONTEND=noninteractive"
 _APT_OPTIONS = f"-o Dpkg::Options::=--force-confold -o DPkg::Lock::Timeout={APT_LOCK_TIMEOUT_S}"
@@ -29,6 +34,32 @@ def package_states() -> str:
     return subprocess.run(command, check=False, capture_output=True, text=True).stdout
 
 
+def package_name(file: str) -> str:
+    """Return the name of the package in a .deb file, or "" if the file is damaged."""
+    command = ["/usr/bin/dpkg-deb", "--field", file, "Package"]
+    return subprocess.run(command, check=False, capture_output=True, text=True).stdout.strip()
+
+
+def removal_finding(packages: Sequence[str], replaced: Collection[str], states: str) -> Report:
+    """Ask apt-get what installing `packages` would remove. The result is an error if that is more than the `replaced` ones."""
+    command = ["apt-get", "--simulate", "install", *(["--fix-broken"] if _is_dpkg_interrupted(states) else []), *packages]
+    done = subprocess.run(command, check=False, capture_output=True, text=True, errors="replace")
+    remedy = f"see why: {shlex.join(command)}"
+    # apt-get(8) does not translate the lines of a simulation.
+    removed = [line.split()[1].partition(":")[0] for line in done.stdout.splitlines() if line.startswith(("Remv ", "Purg "))]
+    if others := [name for name in removed if name not in replaced]:
+        why = "the move replaces only the cluster software; remove other packages yourself if you no longer need them"
+        return error("migrate.removals", f"apt-get would also remove {', '.join(others)}", why, remedy)
+    # After an interruption, apt-get may refuse to work until `install_command` has repaired the packages.
+    if done.returncode != 0 and not _is_dpkg_interrupted(states):
+        return error("migrate.apt", "apt-get cannot install the packages", " ".join(done.stderr.split()), remedy)
+    return notice("migrate.removals", f"apt-get removes {', '.join(removed) or 'nothing'}")
+
+
+def _is_dpkg_interrupted(states: str) -> bool:
+    return any(line[2:3] == "R" or line[1:2] in _UNFINISHED_DPKG_STATES for line in states.splitlines())
+
+
 def download_command(packages: Sequence[str]) -> str:
     return f"{_APT_INSTALL} -qq --download-only {shlex.join(packages)}"
 
@@ -43,7 +74,6 @@ def install_command(packages: Sequence[str], states: str) -> str:
     in no repository and are not at hand during a migration back to Pacemaker.
     """
     half_unpacked = [line[4:] for line in states.splitlines() if line[2:3] == "R"]
-    is_interrupted = bool(half_unpacked) or any(line[1:2] in _UNFINISHED_DPKG_STATES for line in states.splitlines())
     steps = []
     if own := [name for name in half_unpacked if name in STANDFAST_PACKAGES]:
         steps.append(f"dpkg --remove --force-remove-reinstreq --force-depends {shlex.join(own)}")
@@ -51,5 +81,5 @@ def install_command(packages: Sequence[str], states: str) -> str:
     steps.append(f"{_NONINTERACTIVE_ENV_PREFIX} dpkg --force-confold --configure -a")
     if others := [name for name in half_unpacked if name not in STANDFAST_PACKAGES]:
         steps.append(f"{_APT_INSTALL} --fix-broken --no-remove --reinstall {shlex.join(others)}")
-    steps.append(f"{_APT_INSTALL}{' --fix-broken' if is_interrupted else ''} {shlex.join(packages)}")
+    steps.append(f"{_APT_INSTALL}{' --fix-broken' if _is_dpkg_interrupted(states) else ''} {shlex.join(packages)}")
     return "; ".join(steps)

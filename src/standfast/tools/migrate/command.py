@@ -8,11 +8,12 @@ import pkgutil
 import shutil
 import subprocess
 import sys
-import time
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
 from pathlib import Path
+
+from lxml.etree import _Element as Element
 
 from standfast import scheduler
 from standfast.base.exit_codes import (
@@ -31,7 +32,7 @@ from standfast.client.local_files import CONFIG_FILE
 from standfast.config.cluster_config import COROSYNC_CONF_BYTES_MAX, ClusterConfig
 from standfast.config.parse_corosync_conf import parse_config
 from standfast.diagnosis.migration_check import MigrationCheckInput, check_migration_to_pacemaker, check_migration_to_standfast
-from standfast.diagnosis.migration_state import is_cib_empty
+from standfast.diagnosis.migration_state import CheckedPlan, is_cib_empty
 from standfast.host import sbd_host
 from standfast.host.host_interfaces import local_source_address, resolve_host_name
 from standfast.host.local_processes import corosync_client_names
@@ -39,11 +40,11 @@ from standfast.shell.agent_lookup import cached_metadata
 from standfast.shell.hosts.node_services import has_systemd, run_systemctl
 from standfast.tools.config_check import authkey_faults
 from standfast.tools.migrate import apt_commands
-from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration
+from standfast.tools.migrate.move import UNFINISHED_MIGRATION_CIB_PATH, NodeMigration, wall_time
 from standfast.tools.migrate.stacks import ClusterStack, Pacemaker, Standfast
 
 HELP = """\
-usage: standfast migrate --check [--back]
+usage: standfast migrate --check [PACKAGE.deb... | --back]
        standfast migrate [--timeout SECONDS] PACKAGE.deb... | --install COMMAND
        standfast migrate --back [--timeout SECONDS] [--install COMMAND]
 
@@ -56,7 +57,7 @@ running, but there is no failover until the last node has moved. After an interr
   --timeout SECONDS  how long to wait for the other nodes and for the probes (default 600)
 
 Exit codes: 0 ready or done; 2 (--check) ready, but something behaves differently; 78 blocked, and nothing was changed;
-107 moved, but left in maintenance mode because a resource would be interrupted; 124 gave up waiting.
+107 moved, but left in maintenance mode because the plan is not the checked one; 124 gave up waiting.
 """
 EXIT_READY_WITH_WARNINGS = 2
 DEFAULT_MIGRATION_TIMEOUT_S = 600
@@ -97,8 +98,10 @@ def _run_migration_command(argv: Sequence[str]) -> int:
     target: ClusterStack = Standfast(config)
     if "back" in options:
         source, target = target, source
+    if not options.value("install"):
+        packages = _packages_to_install(target, config, packages)
     if "check" in options:
-        return _check_migration(source, target, config)
+        return _check_migration(source, target, config, packages)
     try:
         return _migrate_node(source, target, config, options.value("install"), packages, timeout_s)
     except OSError as fault:
@@ -106,11 +109,32 @@ def _run_migration_command(argv: Sequence[str]) -> int:
         raise Refused(error("migrate.io", "the move was interrupted", str(fault), remedy), exit_code=EXIT_IO) from None
 
 
-def _check_migration(source: ClusterStack, target: ClusterStack, config: ClusterConfig) -> int:
+def _packages_to_install(target: ClusterStack, config: ClusterConfig, files: Sequence[str]) -> list[str]:
+    """Return what apt-get must install. If the cluster keeps Corosync, no other cluster layer is among it."""
+    keeps_corosync = config.own.engine == "corosync"
+    if isinstance(target, Pacemaker):
+        return list(PACEMAKER_PACKAGES[1:] if keeps_corosync else PACEMAKER_PACKAGES) if has_systemd() else []
+    if keeps_corosync and shutil.which("apt-get"):
+        return [file for file in files if apt_commands.package_name(file) != apt_commands.ENGINE_PACKAGE]
+    return list(files)
+
+
+def _package_findings(target: ClusterStack, config: ClusterConfig, packages: Sequence[str]) -> list[Report]:
+    if not packages or shutil.which("apt-get") is None:
+        return []
+    replaced: tuple[str, ...] = apt_commands.REPLACED_BY_STANDFAST
+    if isinstance(target, Pacemaker):
+        replaced = apt_commands.STANDFAST_PACKAGES
+    elif config.own.engine == "embedded":
+        replaced += ("corosync",)
+    return [apt_commands.removal_finding(packages, replaced, apt_commands.package_states())]
+
+
+def _check_migration(source: ClusterStack, target: ClusterStack, config: ClusterConfig, packages: Sequence[str]) -> int:
     if not source.is_running():
         why = f"{target.title} already runs here" if target.is_running() else "the check needs the running cluster's state"
         raise Refused(error("migrate.not-running", f"{source.title} is not running", why), exit_code=EXIT_DISCONNECTED)
-    findings = _migration_check_findings(source, config)
+    findings = _migration_check_findings(source, source.cib(), config) + _package_findings(target, config, packages)
     say(format_findings(findings))
     severities = {report.severity for report in findings}
     if Severity.ERROR in severities:
@@ -124,41 +148,46 @@ def _migrate_node(
     source: ClusterStack, target: ClusterStack, config: ClusterConfig, install: str, packages: Sequence[str], timeout_s: int
 ) -> int:
     _take_migration_lock()
-    is_back = isinstance(target, Pacemaker)
     download = ""
-    if not install and is_back and has_systemd():
-        packages = PACEMAKER_PACKAGES if config.own.engine == "embedded" else PACEMAKER_PACKAGES[1:]
     if packages:
         if shutil.which("apt-get") is None:
             raise _usage_error("this host has no apt-get", "name the command that replaces the packages: --install COMMAND")
         download = apt_commands.download_command(packages)
         install = apt_commands.install_command(packages, apt_commands.package_states())
+        if config.own.engine == "corosync":
+            # Corosync may have been installed only as Pacemaker's dependency, which a later autoremove would take away.
+            install = f"apt-mark manual corosync; {install}"
     elif not install and has_systemd() and run_systemctl("cat", "standfast.service", is_quiet=True)[0] != 0:
         raise _usage_error("Standfast is not installed, and no package is named", "standfast migrate ./dist/*.deb")
 
-    if source.is_running():
-        is_undoing = UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(source.cib())
-        findings = [] if is_undoing else _migration_check_findings(source, config)
-        say(format_findings([report for report in findings if report.severity is not Severity.NOTICE]))
-        if any(report.severity is Severity.ERROR for report in findings):
-            say(f"This node cannot move to {target.title} yet. Nothing was changed.\n")
-            return EXIT_CONFIG
+    findings = _package_findings(target, config, packages)
+    cib = source.cib() if source.is_running() else None
+    is_undoing = cib is not None and UNFINISHED_MIGRATION_CIB_PATH.exists() and is_cib_empty(cib)
+    if cib is not None and not is_undoing:
+        findings += _migration_check_findings(source, cib, config)
+    say(format_findings([report for report in findings if report.severity is not Severity.NOTICE]))
+    if any(report.severity is Severity.ERROR for report in findings):
+        say(f"This node cannot move to {target.title} yet. Nothing was changed.\n")
+        return EXIT_CONFIG
+    checked = None
+    if cib is not None:
+        checked = CheckedPlan.compute(cib, *wall_time())
         _run_package_command(download, "nothing was changed")
     _import_lazy_modules()
     NodeMigration(
-        source, target, partial(_run_package_command, install, "remove the cause, then repeat this command"), timeout_s
+        source, target, partial(_run_package_command, install, "remove the cause, then repeat this command"), timeout_s, checked
     ).run()
     return 0
 
 
-def _migration_check_findings(source: ClusterStack, config: ClusterConfig) -> list[Report]:
-    now_s = int(time.time())
+def _migration_check_findings(source: ClusterStack, cib: Element, config: ClusterConfig) -> list[Report]:
+    now_s, utc_offset_s = wall_time()
     facts = MigrationCheckInput(
-        cib=source.cib(),
+        cib=cib,
         config=config,
         now_s=now_s,
         has_agent=lambda *agent: cached_metadata(*agent) is not None,
-        utc_offset_s=time.localtime(now_s).tm_gmtoff,
+        utc_offset_s=utc_offset_s,
         key_faults=authkey_faults(config),
         corosync_users=corosync_client_names(),
         sbd=sbd_host.read_settings() if sbd_host.is_watcher_running() else None,

@@ -18,9 +18,10 @@ from lxml.etree import _Element as Element
 
 from standfast.base.exit_codes import EXIT_NO_INPUT, EXIT_TIMEOUT, EXIT_UNSAFE
 from standfast.base.report import Refused, error
+from standfast.diagnosis import migration_history as history
 from standfast.diagnosis import migration_state as state
 from standfast.scheduler.plan_result import Change
-from standfast.tools.migrate.stacks import ClusterStack, parse_cib, stored_pacemaker_cib
+from standfast.tools.migrate.stacks import BootPart, ClusterStack, parse_cib, stored_pacemaker_cib
 
 FOLDER = Path("/var/lib/standfast-migration")
 UNFINISHED_MIGRATION_CIB_PATH = FOLDER / "cib.xml"
@@ -34,6 +35,8 @@ SAVED_CIB_STATUS_PATH = Path("/run/standfast-migration.xml")
 
 The file is in /run, because transient attributes must not survive a reboot.
 """
+STARTS_AT_BOOT_PATH = FOLDER / "starts-at-boot"
+"""The parts of the old cluster software that started at boot. They are saved first, because the packages take them along."""
 POLL_INTERVAL_S = 0.5
 NON_DISRUPTIVE_PLAN_TIMEOUT_S = 30.0
 """How long a migration waits for the new cluster's plan to become harmless, before it gives up ending maintenance mode.
@@ -50,16 +53,25 @@ class NodeMigration:
 
     - `source` is stopped only while the cluster is in maintenance mode, and only after its CIB has been saved to disk.
     - `target` does not start with a configuration that is left over from an earlier run.
-    - Maintenance mode is ended only if that would interrupt no resource.
+    - Maintenance mode is ended only if the plan equals the `checked` one, and interrupts no resource.
+    - `target` starts at boot only if `source` did.
     - No file of either stack is deleted.
     """
 
-    def __init__(self, source: ClusterStack, target: ClusterStack, install: Callable[[], None], timeout_s: float) -> None:
+    def __init__(
+        self,
+        source: ClusterStack,
+        target: ClusterStack,
+        install: Callable[[], None],
+        timeout_s: float,
+        checked: state.CheckedPlan | None = None,
+    ) -> None:
+        self._checked = checked
         self._source = source
         self._target = target
         self._install = install
         self._timeout_s = timeout_s
-        self._disruptive_since_s: float | None = None
+        self._unacceptable_since_s: float | None = None
 
     def run(self) -> None:
         """Carry out the remaining steps of this node's migration. Raise Refused if one fails; running it again is safe."""
@@ -72,6 +84,7 @@ class NodeMigration:
         if UNFINISHED_MIGRATION_CIB_PATH.exists():
             UNFINISHED_MIGRATION_CIB_PATH.replace(FINISHED_MIGRATION_CIB_PATH)
         SAVED_CIB_STATUS_PATH.unlink(missing_ok=True)
+        STARTS_AT_BOOT_PATH.unlink(missing_ok=True)
         if state.is_in_maintenance(self._target.cib()):
             _print_progress(f"{self._target.title} runs the cluster. It stays in maintenance mode, as it was before.")
         else:
@@ -84,15 +97,27 @@ class NodeMigration:
         elif not self._target.is_running():
             # Fail early, before anything is changed: this call raises Refused if there is no CIB to migrate.
             _saved_cib()
+        at_boot = self._parts_started_at_boot()
         self._source.stop()
         _save_pacemaker_cib_if_newer()
 
         if not self._target.is_running():
             _back_up_stale_state_files(self._target)
         self._install()
+        if at_boot is not None:
+            self._target.set_start_at_boot(at_boot)
         if not self._target.is_running():
             _print_progress(f"Starting {self._target.title}")
         self._target.start()
+
+    def _parts_started_at_boot(self) -> set[BootPart] | None:
+        """Return the parts that started at boot before the migration began, or None if that is unknown."""
+        if STARTS_AT_BOOT_PATH.exists():
+            return {part for part in BootPart if part in STARTS_AT_BOOT_PATH.read_text().split()}
+        parts = self._source.parts_started_at_boot()
+        if parts is not None:
+            _write_atomically(STARTS_AT_BOOT_PATH, " ".join(sorted(parts)).encode())
+        return parts
 
     def _put_source_in_maintenance(self) -> None:
         """Put the old cluster into maintenance mode, and save its CIB."""
@@ -103,6 +128,8 @@ class NodeMigration:
             # Keep the CIB file that this unfinished migration saved, because it still holds the real configuration.
             return
         if not state.migration_marker(cib):
+            checked = self._checked or state.CheckedPlan.compute(cib, *wall_time())
+            source.set_option(state.CHECKED_PLAN_OPTION, checked.option_text())
             source.set_option(state.MIGRATION_MARKER_OPTION, state.choose_migration_marker(cib))
         if not state.is_in_maintenance(cib):
             _print_progress("Putting the cluster into maintenance mode: there is no failover until all nodes have moved")
@@ -117,8 +144,8 @@ class NodeMigration:
             why = "a rule, another set of properties or an administrator turned it off again"
             remedy = "keep one maintenance-mode without a rule, then repeat this command"
             raise Refused(error("migrate.managed", "maintenance mode is off", why, remedy), exit_code=EXIT_UNSAFE)
-        _write_cib_atomically(SAVED_CIB_STATUS_PATH, cib)
-        _write_cib_atomically(UNFINISHED_MIGRATION_CIB_PATH, cib)
+        _write_atomically(SAVED_CIB_STATUS_PATH, etree.tostring(cib))
+        _write_atomically(UNFINISHED_MIGRATION_CIB_PATH, etree.tostring(cib))
 
     def _try_to_load_saved_cib(self) -> str:
         """Take the next step towards loading the saved CIB into the new cluster software.
@@ -145,8 +172,14 @@ class NodeMigration:
             return "all nodes to offer their configuration: this command must be running on each"
         loading_node = state.node_with_newest_saved_cib(offers)
         if loading_node == node:
-            target.load(state.build_cib_for_new_stack(saved, cib))
+            target.load(state.build_cib_for_new_stack(saved, cib, self._status_to_carry_over()))
         return f"{loading_node} to load the configuration"
+
+    def _status_to_carry_over(self) -> Element:
+        if not SAVED_CIB_STATUS_PATH.exists():
+            return etree.Element("status")
+        before = parse_cib(SAVED_CIB_STATUS_PATH.read_bytes(), str(SAVED_CIB_STATUS_PATH))
+        return history.status_to_carry_over(before, *wall_time())
 
     def _restore_transient_attributes(self, node: str) -> None:
         if SAVED_CIB_STATUS_PATH.exists():
@@ -166,19 +199,19 @@ class NodeMigration:
         if not state.migration_marker(cib):
             return ""
         if awaited := self._why_resource_states_are_unknown(cib):
-            self._disruptive_since_s = None
+            self._unacceptable_since_s = None
             return awaited
         if policy := state.saved_quorum_policy(cib):
             target.set_option(state.QUORUM_POLICY_OPTION, policy)
             target.delete_option(state.SAVED_QUORUM_POLICY_OPTION)
         if state.migration_marker(cib) == state.END_MAINTENANCE_AFTER_MIGRATION and state.is_in_maintenance(cib):
-            now_s = int(time.time())
-            changes = state.changes_if_maintenance_ends(cib, now_s, time.localtime(now_s).tm_gmtoff)
-            if self._would_interrupt_resources(changes):
+            changes = state.changes_if_maintenance_ends(cib, *wall_time())
+            if self._is_plan_unacceptable(changes, state.CheckedPlan.stored_in(cib)):
                 return "the agents to publish their attributes"
             planned = ", ".join(map(state.format_planned_change, changes)) or "every resource stays where it is"
             _print_progress(f"Ending maintenance mode: {planned}")
             target.set_option(state.MAINTENANCE_MODE_OPTION, "false")
+        target.delete_option(state.CHECKED_PLAN_OPTION)
         target.delete_option(state.MIGRATION_MARKER_OPTION)
         return ""
 
@@ -190,27 +223,29 @@ class NodeMigration:
             return f"{', '.join(absent)} to join {self._target.title}: run the same command on every node"
         if state.saved_cib_version_by_node(cib):
             return "all nodes to see the configuration: this command must be running on each"
-        if state.pending_operations(cib) or state.missing_probes(cib, now_s, time.localtime(now_s).tm_gmtoff):
+        if state.pending_operations(cib) or history.planned_probes(cib, *wall_time()):
             return "the probes of the resources"
         return ""
 
-    def _would_interrupt_resources(self, changes: list[Change]) -> bool:
-        """Return True if ending maintenance mode now would interrupt a resource.
+    def _is_plan_unacceptable(self, changes: list[Change], checked: state.CheckedPlan | None) -> bool:
+        """Return True if ending maintenance mode now would interrupt a resource, or differ from the `checked` plan.
 
         `changes` is what the scheduler would then do. If the result is True, the caller should wait and ask again, because the
         plan may improve once the agents have published their node attributes.
 
         Raise Refused if the plan has not improved in time, after NON_DISRUPTIVE_PLAN_TIMEOUT_S at the latest.
         """
-        disruptive = [state.format_planned_change(change) for change in changes if state.is_disruptive(change)]
-        if not disruptive:
+        objections = [state.format_planned_change(change) for change in changes if state.is_disruptive(change)]
+        if checked is not None:
+            objections = objections or checked.differences(changes)
+        if not objections:
             return False
-        if self._disruptive_since_s is None:
-            self._disruptive_since_s = time.monotonic()
-        if time.monotonic() - self._disruptive_since_s < min(NON_DISRUPTIVE_PLAN_TIMEOUT_S, self._timeout_s / 2):
+        if self._unacceptable_since_s is None:
+            self._unacceptable_since_s = time.monotonic()
+        if time.monotonic() - self._unacceptable_since_s < min(NON_DISRUPTIVE_PLAN_TIMEOUT_S, self._timeout_s / 2):
             return True
         what = f"{self._target.title} runs, but the cluster stays in maintenance mode"
-        why = f"ending it would {', '.join(disruptive)}"
+        why = f"ending it would {', '.join(objections)}"
         remedy = "remove the cause, or accept this with `crm configure property maintenance-mode=false`; then repeat this command"
         raise Refused(error("migrate.disruptive", what, why, remedy), exit_code=EXIT_UNSAFE)
 
@@ -243,6 +278,12 @@ class NodeMigration:
             time.sleep(POLL_INTERVAL_S)
 
 
+def wall_time() -> tuple[int, int]:
+    """Return the time and this host's offset from UTC, both in seconds, for the scheduler's date rules."""
+    now_s = int(time.time())
+    return now_s, time.localtime(now_s).tm_gmtoff
+
+
 def _waiting_message(plural_noun: str, names: list[str]) -> str:
     return f"{plural_noun} to end: {', '.join(names)}" if names else ""
 
@@ -270,7 +311,7 @@ def _save_pacemaker_cib_if_newer() -> None:
     if stored is None or state.is_cib_empty(stored):
         return
     if not UNFINISHED_MIGRATION_CIB_PATH.exists() or state.version(stored) > state.version(_saved_cib()):
-        _write_cib_atomically(UNFINISHED_MIGRATION_CIB_PATH, stored)
+        _write_atomically(UNFINISHED_MIGRATION_CIB_PATH, etree.tostring(stored))
 
 
 def _back_up_stale_state_files(stack: ClusterStack) -> None:
@@ -286,12 +327,12 @@ def _back_up_stale_state_files(stack: ClusterStack) -> None:
         _print_progress(f"Moved {stack.title}'s earlier files to {folder}")
 
 
-def _write_cib_atomically(path: Path, cib: Element) -> None:
-    """Write a CIB atomically. Only root may read it, because it can hold passwords."""
+def _write_atomically(path: Path, data: bytes) -> None:
+    """Write a file atomically. Only root may read it, because a CIB can hold passwords."""
     path.parent.mkdir(mode=0o700, exist_ok=True)
     temporary = path.with_suffix(".new")
     with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-        file.write(etree.tostring(cib))
+        file.write(data)
         file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)

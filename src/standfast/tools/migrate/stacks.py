@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import time
+from enum import StrEnum
 from pathlib import Path
 
 from lxml import etree
@@ -15,8 +16,10 @@ from lxml.etree import _Element as Element
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_TIMEOUT
 from standfast.base.report import Refused, error
+from standfast.client.daemon_connection import Connection
 from standfast.client.local_files import RUN_DIR, STATE_DIR, SYSTEM_SHADOW_FOLDER
 from standfast.config.cluster_config import ClusterConfig
+from standfast.host import secret_files
 from standfast.host.local_processes import pids_by_process_name
 from standfast.host.node_lock import is_node_running
 from standfast.host.unit_overrides import PACEMAKER_DROP_IN_NAME, RUNTIME_DROP_IN_DIR, cluster_controlled_units, write_drop_in
@@ -28,6 +31,13 @@ TOOL_TIMEOUT_S = 60.0
 It is generous because Pacemaker's tools block until a coordinator (DC) is elected, which takes 20 s.
 """
 _SAFE_XML_PARSER = etree.XMLParser(resolve_entities=False, no_network=True, huge_tree=True)
+
+
+class BootPart(StrEnum):
+    """A part of a cluster stack that can be enabled at boot on its own."""
+
+    CLUSTER_LAYER = "cluster-layer"
+    MANAGER = "manager"
 
 
 class ClusterStack:
@@ -50,8 +60,34 @@ class ClusterStack:
         raise NotImplementedError
 
     def start(self) -> None:
-        """Start the stack's daemons, now and at every boot."""
+        """Start the stack's daemons."""
         raise NotImplementedError
+
+    def units(self) -> dict[str, BootPart]:
+        """Return the stack's systemd units, in start order."""
+        raise NotImplementedError
+
+    def parts_started_at_boot(self) -> set[BootPart] | None:
+        """Return the parts whose units are enabled, or None if this host has no such units."""
+        if not node_services.has_systemd():
+            return None
+        states = [
+            (part, node_services.run_systemctl("is-enabled", unit, is_quiet=True)[1]) for unit, part in self.units().items()
+        ]
+        if not any(part is BootPart.MANAGER and state in ("enabled", "enabled-runtime", "disabled") for part, state in states):
+            return None
+        return {part for part, state in states if state == "enabled"}
+
+    def set_start_at_boot(self, parts: set[BootPart]) -> None:
+        """Enable the units of `parts`, and disable the others, which Debian's packages enable when they are installed."""
+        for unit, part in self.units().items():
+            # pacemaker.service requires corosync.service, so an enabled manager has always started its cluster layer too.
+            is_wanted = part in parts or BootPart.MANAGER in parts
+            node_services.control_systemd_unit("enable" if is_wanted else "disable", unit)
+
+    def _start_units(self) -> None:
+        for unit in self.units():
+            node_services.control_systemd_unit("start", unit)
 
     def state_files(self) -> list[Path]:
         """Return the files in which this cluster stack stores its configuration between runs."""
@@ -118,14 +154,17 @@ class Pacemaker(ClusterStack):
     def start(self) -> None:
         if node_services.has_systemd():
             _write_pacemaker_drop_ins()
-            device = ("corosync-qdevice.service",) if self._config.quorum.device is not None else ()
-            _enable_and_start("corosync.service", *device, "pacemaker.service")
+            self._start_units()
             return
         if not pids_by_process_name("corosync"):
             self.call("corosync")
         if not pids_by_process_name("pacemakerd"):
             silent = [(os.POSIX_SPAWN_OPEN, descriptor, os.devnull, os.O_RDWR, 0) for descriptor in (0, 1, 2)]
             os.posix_spawn(f"{self.tools}/pacemakerd", ["pacemakerd"], os.environ, file_actions=silent, setsid=True)
+
+    def units(self) -> dict[str, BootPart]:
+        device = {"corosync-qdevice.service": BootPart.CLUSTER_LAYER} if self._config.quorum.device is not None else {}
+        return {"corosync.service": BootPart.CLUSTER_LAYER, **device, "pacemaker.service": BootPart.MANAGER}
 
     def state_files(self) -> list[Path]:
         return sorted(Path(SYSTEM_SHADOW_FOLDER).glob("cib*"))
@@ -159,17 +198,31 @@ class Standfast(ClusterStack):
 
     def start(self) -> None:
         if node_services.has_systemd():
-            _enable_and_start(*node_services.UNITS_BY_ENGINE[self._config.own.engine])
+            self._start_units()
         elif not self.is_running():
             node_services.start_background_node()
 
+    def units(self) -> dict[str, BootPart]:
+        *layer, manager = node_services.UNITS_BY_ENGINE[self._config.own.engine]
+        return dict.fromkeys(layer, BootPart.CLUSTER_LAYER) | {manager: BootPart.MANAGER}
+
     def state_files(self) -> list[Path]:
-        return sorted(Path(STATE_DIR).glob("*"))
+        return [*sorted(Path(STATE_DIR).glob("*")), *secret_files.FOLDER.glob(secret_files.VERSIONS_FOLDER)]
 
     def load(self, cib: Element) -> None:
         # Replace the whole CIB, not just its configuration section, so that the schema version of `cib` is kept.
         # Pacemaker must still accept that schema version if the user migrates back.
-        self.call("cibadmin", "--replace", "--xml-pipe", stdin=etree.tostring(cib))
+        operations: list[dict[str, object]] = [{"kind": "replace", "xml": etree.tostring(cib, encoding="unicode")}]
+        # The history must arrive in the same change, before any probe. cibadmin cannot do that.
+        for state in cib.iterfind("status/node_state"):
+            xml = etree.tostring(state, encoding="unicode")
+            operations.append({"kind": "modify", "scope": "status", "xml": xml, "allow_create": True})
+        try:
+            with Connection("manager", timeout_s=TOOL_TIMEOUT_S) as manager:
+                manager.call("cib.apply", operations=operations, client="standfast-migrate")
+        except Refused as refused:
+            report = error("migrate.tool", "Standfast did not load the configuration", str(refused))
+            raise Refused(report, exit_code=EXIT_DISCONNECTED) from None
 
 
 def stored_pacemaker_cib() -> Element | None:
@@ -220,9 +273,3 @@ def _write_pacemaker_drop_ins() -> None:
     for unit in cluster_controlled_units(folder):
         write_drop_in(folder, unit, PACEMAKER_DROP_IN_NAME)
     node_services.run_systemctl("daemon-reload")
-
-
-def _enable_and_start(*units: str) -> None:
-    for verb in ("enable", "start"):
-        for unit in units:
-            node_services.control_systemd_unit(verb, unit)
