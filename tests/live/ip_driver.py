@@ -31,6 +31,7 @@ from standfast.agents.ip.ip_effects import (
     NetworkChanged,
     PutAddress,
     ReadNetworkState,
+    RenewAddresses,
     ResetTcpConnections,
     RestoreRoute,
     RunIpOperation,
@@ -45,6 +46,7 @@ from standfast.runtime.keeper.netlink import KernelNetworkIo
 from standfast.runtime.local_host import lock_memory_and_raise_priority
 
 KERNEL = (
+    RenewAddresses,
     PutAddress,
     DropAddress,
     ResetTcpConnections,
@@ -66,7 +68,7 @@ class Driver:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.ips = FailoverIps()
-        self.network = KernelNetworkIo(loop, self.give, lambda report: self.say("report", text=report.as_one_line()))
+        self.network = KernelNetworkIo(loop, self.give_all, lambda report: self.say("report", text=report.as_one_line()))
         self.timer: asyncio.TimerHandle | None = None
         self.confirming = True
         self.is_stall_due = False
@@ -75,6 +77,10 @@ class Driver:
     def say(self, kind: str, **more: Any) -> None:
         sys.stdout.write(json.dumps({"kind": kind, "at": time.monotonic(), **more}) + "\n")
         sys.stdout.flush()
+
+    def give_all(self, events: Any) -> None:
+        for event in events:
+            self.give(event)
 
     def give(self, event: IpInput) -> None:
         now = now_us()
@@ -89,11 +95,13 @@ class Driver:
             self.without_carrier = without_carrier
 
     def perform(self, effect: IpEffect) -> None:
-        if isinstance(effect, PutAddress) and self.is_stall_due:
+        if isinstance(effect, PutAddress | RenewAddresses) and self.is_stall_due:
             self.is_stall_due = False
             time.sleep(2.5)
         if isinstance(effect, KERNEL):
-            self.network.perform(effect)
+            self.network.perform([effect])
+            if isinstance(effect, RenewAddresses):
+                self.say("PutAddress", ip=effect.puts[0].ip)
             if isinstance(effect, PutAddress | DropAddress | AnnounceAddress):
                 self.say(type(effect).__name__, ip=effect.ip)
         elif isinstance(effect, SetTimer):

@@ -433,6 +433,10 @@ class MembershipSummaryTracker:
             return False
         return self._update_record(structs.replace(self.current, has_suspects=has_suspects, suspicion_us=suspicion_us))
 
+    def set_hears_deaf_peer(self, *, hears: bool) -> bool:
+        """Record whether this node hears a node that does not hear it. Return True if that is a change."""
+        return hears != self.current.hears_deaf_peer and self._update_record(structs.replace(self.current, hears_deaf_peer=hears))
+
     def mark_excluded_from_view(self) -> bool:
         """Record that the other nodes have formed a new membership without this node. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, until_us=0, is_left_behind=True))
@@ -537,6 +541,15 @@ class StepOutput:
         That process can then prepare a takeover. It is told only when `has_suspects` changes.
         """
         if self._membership.set_has_suspected_peers(suspicion_us, has_suspects=has_suspects):
+            self._effects.append(ToKeeper(self._membership.current))
+
+    @property
+    def is_split_possible(self) -> bool:
+        return self._membership.current.is_split_possible
+
+    def report_deaf_peer(self, *, is_heard: bool) -> None:
+        """Tell the address keeper if this node begins or ceases to hear a node that does not hear it."""
+        if self._membership.set_hears_deaf_peer(hears=is_heard):
             self._effects.append(ToKeeper(self._membership.current))
 
     def mark_excluded_from_view(self) -> None:

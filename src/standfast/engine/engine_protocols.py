@@ -47,6 +47,7 @@ class ConfirmedMembership(Struct, frozen=True):
     - `has_suspects` is True while a silent peer may be about to be declared down, so that the keeper can prepare a takeover.
       It is set only with two_node or no-quorum-policy=ignore.
     - `suspicion_us` is the shortest time from suspecting a silent peer to declaring it down, or 0 if unknown.
+    - `hears_deaf_peer` is True while a split is possible, and this node hears a node that does not hear it.
     """
 
     until_us: int = 0
@@ -61,6 +62,7 @@ class ConfirmedMembership(Struct, frozen=True):
     has_suspects: bool = False
     suspicion_us: int = 0
     patience_us: int = 0
+    hears_deaf_peer: bool = False
 
 
 MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)

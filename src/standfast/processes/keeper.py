@@ -148,6 +148,8 @@ class AddressKeeper:
         if membership.is_split_possible != self._is_split_possible:
             self._is_split_possible = membership.is_split_possible
             self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible), out)
+        if membership.hears_deaf_peer != before.hears_deaf_peer:
+            self._pass_event_to_failover_ips(now_us, ip.OneWayCutChanged(membership.hears_deaf_peer), out)
         if membership.has_suspects != before.has_suspects:
             self._on_peer_suspicion_changed(now_us, out)
         if 0 < before.member_count < membership.member_count:
@@ -178,7 +180,8 @@ class AddressKeeper:
         If the membership is not confirmed, or the required quorum is missing, only check whether the leases have expired.
         """
         if self._may_hold_addresses(now_us):
-            lease = ip.MayHoldAddressesUntil(self._membership.until_us, self._membership.grace_us)
+            terms = self._membership
+            lease = ip.MayHoldAddressesUntil(terms.until_us, terms.grace_us, terms.patience_us, terms.member_count > 1)
             self._pass_event_to_failover_ips(now_us, lease, out)
         else:
             self._pass_event_to_failover_ips(
@@ -223,6 +226,9 @@ class AddressKeeper:
 
     def _pass_event_to_failover_ips(self, now_us: int, event: ip.IpInput, out: list[KeeperEffect]) -> None:
         for effect in self._ips.step(now_us, event):
+            # A stop for lack of quorum may be undone in a moment. If the address does move, its next holder ends the connections.
+            if isinstance(effect, ip.ResetTcpConnections) and not self._may_hold_addresses(now_us):
+                continue
             if isinstance(effect, NativeOperationDone):
                 self._runs.pop(effect.run, None)
             if isinstance(effect, NativeResourceStateChanged) and not self._has_manager:

@@ -29,6 +29,7 @@ from standfast.agents.ip.ip_effects import (
     PutAddress,
     ReachabilitySurveyDone,
     ReadNetworkState,
+    RenewAddresses,
     ResetTcpConnections,
     Route,
     RunIpOperation,
@@ -183,6 +184,9 @@ class Rig:
                 self.timer = effect.at_us
             case PutAddress():
                 self.put(effect)
+            case RenewAddresses():
+                for put in effect.one_by_one():
+                    self.put(put)
             case DropAddress():
                 self.note(f"drop {effect.ip}/{effect.prefix} on {effect.interface}")
                 self.is_reconfigured = False
@@ -249,7 +253,7 @@ class Rig:
             case SetAddressLabel(ip, _, False):
                 self.labels.pop(ip, None)
             case ListenForClients():
-                self.overheard_ips = effect.ips
+                self.overheard_ips += (effect.ip,)
             case SetArpAndNdpListening() | EnablePromoteSecondaries():
                 pass
 

@@ -1,4 +1,4 @@
-"""Tests for failover IPs on one simulated node: shared neighbour lists, groups, maintenance, interface altnames, labels."""
+"""Tests for failover IPs on one simulated node: overheard clients, groups, maintenance, interface altnames, labels."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ import struct
 from dataclasses import replace
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from lxml import etree
 
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
@@ -22,31 +20,26 @@ from standfast.agents.ip.ip_effects import (
     MajorityChanged,
     MayHoldAddressesUntil,
     Neighbour,
-    NeighbourTableReceived,
     NetworkState,
     PeersChanged,
     PeerSuspected,
     RunIpOperation,
-    ShareWitnesses,
-    SurveyReachability,
     UnmanagedResourcesChanged,
-    WitnessesShared,
 )
-from standfast.agents.ip.isolation_check import IsolationCheck
 from standfast.controller.node.keeper_policy import address_keeper_settings
-from standfast.runtime.keeper import arp_ndp, netlink_messages, witness_frames
-from standfast.runtime.keeper.client_requests import REQUESTS_PER_LISTENING_MAX, ClientRequestListener
+from standfast.runtime.keeper import arp_ndp, netlink_messages, packet_sockets
+from standfast.runtime.keeper.client_requests import REQUESTS_BETWEEN_PAUSES, ClientRequestListener
 from tests.unit.agents_ip.ip_rig import CLIENT, MS, OWN, PEER, SEED, STATICS, VIP, VIP6, Rig, S
 
 CLIENT_IP = "172.16.0.200"
 
 
-def standby(recipient=STATICS[0].ip):
-    """Return a node that knows the client only from the holder, and has just lost its majority."""
+def standby():
+    """Return a node that has only overheard the client, and has just lost its majority."""
     rig = Rig()
     rig.run(10 * MS)
     rig.living = {CLIENT_IP: CLIENT}
-    rig.give(WitnessesShared("eth0", (recipient,), (CLIENT_IP,)))
+    rig.give(ClientOverheard("eth0", CLIENT_IP))
     rig.give(MajorityChanged(is_alone=True))
     return rig
 
@@ -54,6 +47,8 @@ def standby(recipient=STATICS[0].ip):
 @pytest.mark.parametrize("cut_ms", [0, 35, 75, 85, 500, 999, 1_001, 2_500])
 def test_isolated_standby_never_adds_or_announces_the_address(cut_ms):
     rig = standby()
+    if cut_ms >= 1_000:  # Beyond one survey, only the silence of the node's own neighbours counts.
+        rig.known = (Neighbour(CLIENT_IP, CLIENT, 5),)
     rig.cut, rig.stranger, rig.stranger_until = True, PEER, 60 * S
     rig.operate("start")
     rig.run(cut_ms * MS)
@@ -87,7 +82,7 @@ def suspecting(*, holder_answers=False):
     rig.living = {CLIENT_IP: CLIENT}
     rig.stranger, rig.stranger_until = PEER, 60 * S if holder_answers else 0
     rig.operate("monitor", probe=True)
-    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), (CLIENT_IP,)))
+    rig.give(ClientOverheard("eth0", CLIENT_IP))
     rig.give(PeerSuspected(is_suspect=True))
     rig.run(185 * MS)
     return rig
@@ -130,17 +125,10 @@ def test_early_arp_probes_stop_when_the_peer_is_no_longer_suspected():
     assert rig.log == []
 
 
-def test_neighbours_announced_by_another_cluster_do_not_delay_the_start():
-    rig = standby(recipient="172.16.0.77")
-    rig.living = {}
-    rig.operate("start")
-    rig.run(100 * MS)
-    assert rig.is_up
-
-
 def test_isolated_holder_stops_announcing_at_once():
     rig = Rig().started()
-    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), (CLIENT_IP,)))
+    rig.known = (Neighbour(CLIENT_IP, CLIENT, 5),)
+    rig.give(ClientOverheard("eth0", CLIENT_IP))
     rig.cut = True
     rig.give(MajorityChanged(is_alone=True))
     rig.announced.clear()
@@ -148,35 +136,38 @@ def test_isolated_holder_stops_announcing_at_once():
     assert rig.announced == []
 
 
-def standby_of_a_holder_without_neighbours():
-    """Return a node that has started the address after it lost its majority."""
+def test_standby_on_a_silent_network_sends_only_the_first_burst_of_announcements():
     rig = Rig()
     rig.run(10 * MS)
-    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), ()))
-    rig.give(MajorityChanged(is_alone=True))
-    rig.operate("start")
-    rig.run(100 * MS)
-    return rig
-
-
-def test_standby_knowing_no_neighbours_takes_the_address_and_announces_it_once_a_host_answers():
-    rig = standby_of_a_holder_without_neighbours()
-    assert rig.is_up
+    assert takeover_ms(rig) == 80
     rig.run(60 * S)
-    assert rig.announced == []
+    assert len(rig.announced) == 10
     rig.living = {CLIENT_IP: CLIENT}
     rig.run(16 * S)
-    assert rig.announced
+    assert len(rig.announced) > 10
 
 
-@pytest.mark.parametrize("departed", [(), ("172.16.0.201",)])
-@pytest.mark.parametrize("is_probed_first", [True, False])
-def test_standby_announces_at_once_to_a_client_that_the_dead_holder_never_named(departed, is_probed_first):
+@pytest.mark.parametrize("cut_ms", [100, 220, 470, 1_170, 2_570])
+def test_isolated_standby_that_took_the_address_does_not_announce_it_after_the_network_returns(cut_ms):
     rig = Rig()
     rig.run(10 * MS)
-    steps = [lambda: rig.operate("monitor", probe=True), lambda: rig.give(WitnessesShared("eth0", (STATICS[0].ip,), departed))]
-    for step in steps if is_probed_first else reversed(steps):
-        step()
+    rig.known = (Neighbour("172.16.0.20", PEER, 0),)
+    rig.run(2 * S)
+    rig.cut, rig.stranger, rig.stranger_until, rig.living = True, PEER, 60 * S, {"172.16.0.20": PEER}
+    rig.give(MajorityChanged(is_alone=True))
+    rig.operate("start")
+    rig.run(cut_ms * MS)
+    assert rig.is_up
+    rig.cut = False
+    rig.announced.clear()
+    rig.run(3 * S)
+    assert (rig.is_up, rig.announced) == (False, [])
+
+
+def test_standby_announces_at_once_to_the_client_that_it_overheard_last():
+    rig = Rig()
+    rig.run(10 * MS)
+    rig.operate("monitor", probe=True)
     assert rig.overheard_ips == (VIP,)
     rig.quiet = {CLIENT_IP}
     for number in (*range(220, 240), 200):
@@ -187,14 +178,14 @@ def test_standby_announces_at_once_to_a_client_that_the_dead_holder_never_named(
     assert takeover_ms(rig) == 0
 
 
-def test_silence_of_an_overheard_client_does_not_keep_the_standby_from_taking_the_address():
-    rig = Rig()
-    rig.run(10 * MS)
-    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), ()))
-    rig.give(ClientOverheard("eth0", CLIENT_IP))
-    assert takeover_ms(rig) is None
-    rig.run(5 * S)
-    assert rig.is_up
+def test_clients_that_died_with_the_holder_delay_the_takeover_by_only_one_survey():
+    rig = standby()
+    rig.living = {}
+    started_us = rig.now
+    rig.operate("start")
+    rig.run(60 * S)
+    assert rig.announced[0] - started_us == S
+    assert (rig.is_up, rig.changed) == (True, [])
 
 
 def test_isolated_standby_still_does_not_take_the_address_after_a_nodelist_change():
@@ -202,31 +193,11 @@ def test_isolated_standby_still_does_not_take_the_address_after_a_nodelist_chang
     rig.give(PeersChanged(("172.16.0.20", "172.16.0.30")))
     rig.cut = True
     rig.operate("start")
-    rig.run(3 * S)
+    rig.run(990 * MS)
     assert rig.puts == []
 
 
 ETH0 = NetworkState((Interface("eth0", 2, OWN, is_up=True, carrier=True),), STATICS)
-
-
-def test_standby_checks_for_isolation_by_probing_neighbours_that_the_previous_holder_shared():
-    check = IsolationCheck(("172.16.0.20",))
-    for witnesses in ((CLIENT_IP,), ()):
-        check.on_witnesses_shared(0, WitnessesShared("eth0", (STATICS[0].ip,), witnesses), ETH0)
-    assert [survey.ips for survey in check.request_survey_ahead_of_takeover("eth0")] == [(CLIENT_IP,)]
-
-
-@pytest.mark.parametrize(
-    ("after_s", "age_s", "kinds"),
-    [(15, 0, [ShareWitnesses]), (17, 0, []), (0, 299, [ShareWitnesses]), (0, 300, [ShareWitnesses, SurveyReachability])],
-)
-def test_address_holder_shares_recently_seen_neighbours_with_peers_and_probes_idle_ones(after_s, age_s, kinds):
-    check = IsolationCheck(("172.16.0.20",))
-    check.begin_witness_list_update(0, "eth0")
-    effects = check.on_neighbours_read(
-        after_s * S, NeighbourTableReceived("eth0", (Neighbour(CLIENT_IP, CLIENT, age_s),)), ETH0, ()
-    )
-    assert list(map(type, effects)) == kinds
 
 
 @pytest.mark.parametrize(
@@ -255,9 +226,9 @@ def test_listener_reports_a_limited_number_of_requests_for_a_failover_ip_and_no_
     monkeypatch, ip, client_ip, build_request, other_frames
 ):
     wire, receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
-    monkeypatch.setattr(arp_ndp, "open_packet_socket", lambda *_: receiver)
-    monkeypatch.setattr(arp_ndp, "join_solicited_node_group", lambda *_: None)
-    heard = []
+    monkeypatch.setattr(packet_sockets, "open_packet_socket", lambda *_: receiver)
+    monkeypatch.setattr(packet_sockets, "join_solicited_node_groups", lambda *_: None)
+    heard, pauses = [], []
 
     async def send(*frames):
         for frame in frames:
@@ -266,32 +237,20 @@ def test_listener_reports_a_limited_number_of_requests_for_a_failover_ip_and_no_
         await asyncio.sleep(0)
 
     async def overhear():
+        monkeypatch.setattr(asyncio.get_running_loop(), "call_later", lambda _s, *call: pauses.append(call))
         listener = ClientRequestListener(asyncio.get_running_loop(), heard.append, heard.append)
         listener.listen(ETH0.interfaces[0], (ip,))
-        await send(*other_frames, *[build_request(CLIENT, client_ip, ip)] * (REQUESTS_PER_LISTENING_MAX + 1))
-        assert heard == [ClientOverheard("eth0", client_ip)] * REQUESTS_PER_LISTENING_MAX
-        listener.listen(ETH0.interfaces[0], (ip,))
+        await send(*other_frames, *[build_request(CLIENT, client_ip, ip)] * (REQUESTS_BETWEEN_PAUSES + 1))
+        assert heard == [ClientOverheard("eth0", client_ip)] * REQUESTS_BETWEEN_PAUSES
+        ((resume, *arguments),) = pauses
+        resume(*arguments)
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        assert len(heard) == REQUESTS_PER_LISTENING_MAX + 1
+        assert len(heard) == REQUESTS_BETWEEN_PAUSES + 1
         listener.close()
 
     with wire:
         asyncio.run(overhear())
-
-
-def test_neighbour_list_frame_survives_encoding_and_decoding():
-    share = ShareWitnesses("eth0", ("10.0.0.2", "fd00::2"), (CLIENT_IP, "fe80::1"))
-    frame = witness_frames.encode(OWN, share)
-    assert witness_frames.decode("eth1", frame) == WitnessesShared("eth1", share.recipients, share.witnesses)
-    assert witness_frames.decode("eth1", frame[:-1]) is None
-
-
-@given(st.binary(max_size=500))
-def test_neighbour_list_frame_with_arbitrary_contents_is_parsed_or_ignored(tail):
-    header = witness_frames.encode(OWN, ShareWitnesses("eth0", (), ()))[:35]
-    event = witness_frames.decode("eth0", header + tail)
-    assert event is None or len(event.witnesses) <= 8
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import socket
 import struct
 
 import pytest
@@ -13,24 +14,29 @@ from standfast.agents.ip.ip_effects import DropAddress, Interface, Neighbour, Pu
 from standfast.base.byte_reader import Malformed
 from standfast.runtime.keeper import netlink_messages
 from standfast.runtime.keeper.arp_ndp import (
-    BpfInstruction,
     arp_announcements,
-    arp_filter,
     arp_probe,
     arp_request,
     destination_ip_of_frame,
     echo_request,
-    failover_ip_traffic_filter,
     is_arp_reply_made_by_switch,
     nd_advertisement,
     nd_duplicate_address_probe,
-    nd_filter,
     nd_solicitation,
     parse_address_claim,
     parse_sender_ip,
     solicited_node_address,
 )
-from standfast.runtime.keeper.netlink import KernelNetworkCache
+from standfast.runtime.keeper.network_cache import KernelNetworkCache
+from standfast.runtime.keeper.socket_filters import (
+    Program,
+    arp_filter,
+    attach_filter,
+    failover_ip_traffic_filter,
+    nd_claim_filter,
+    nd_filter,
+    netlink_notification_filter,
+)
 
 MAC = bytes.fromhex("020000000001")
 
@@ -97,23 +103,23 @@ def test_arbitrary_frame_is_parsed_or_ignored(data: bytes, kind: bytes) -> None:
     parse_address_claim(data[:12].ljust(12, b"\0") + kind + data[12:])
 
 
-# ---- BPF filters, run by a small interpreter ------------------------------------------------------------------------
+# ---- BPF filters, run by the kernel ---------------------------------------------------------------------------------
 
 
-def run_filter(program: tuple[BpfInstruction, ...], frame: bytes) -> bool:
-    accumulator, at = 0, 0
-    while True:
-        code, yes, no, value = program[at]
-        at += 1
-        if code == 0x06:
-            return value > 0
-        if code == 0x15:
-            at += yes if accumulator == value else no
-        else:
-            size = {0x20: 4, 0x28: 2, 0x30: 1}[code]
-            if value + size > len(frame):
-                return False
-            accumulator = int.from_bytes(frame[value : value + size], "big")
+def passed(program: Program, frames: list[bytes]) -> list[bytes]:
+    wire, receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
+    with wire, receiver:
+        attach_filter(receiver, program)
+        received = []
+        for frame in frames:
+            wire.send(frame)
+            with contextlib.suppress(BlockingIOError):
+                received.append(receiver.recv(256))
+        return received
+
+
+def run_filter(program: Program, frame: bytes) -> bool:
+    return bool(passed(program, [frame]))
 
 
 IPS = ("172.16.0.100", "172.16.0.101", "10.0.0.1")
@@ -130,10 +136,44 @@ def test_arp_filter_passes_only_frames_about_watched_addresses(count: int) -> No
     assert not run_filter(program, bytes(asked))
 
 
-def test_arp_filter_passes_all_frames_if_too_many_addresses_are_watched() -> None:
-    many = tuple(f"10.0.{n // 250}.{n % 250 + 1}" for n in range(400))
-    assert len(arp_filter(many[:50])) == 105
-    assert run_filter(arp_filter(many), arp_probe(MAC, "1.1.1.1"))
+def test_filters_pass_each_of_2000_scattered_addresses_and_drop_other_networks() -> None:
+    many = [f"172.16.{n // 50}.{n % 50 * 5 + n % 3}" for n in range(2000)]
+    frames = [arp_probe(MAC, ip) for ip in many]
+    assert passed(arp_filter(many), [*frames, arp_probe(MAC, "172.16.200.1"), arp_probe(MAC, "1.1.1.1")]) == frames
+    many = [f"fd00::{7 * n + 1:x}" for n in range(2000)]
+    frames = [build(MAC, ip) for ip in many for build in (nd_advertisement, nd_duplicate_address_probe)]
+    others = [nd_advertisement(MAC, "fd00::1:1"), nd_solicitation(MAC, "fe80::1", many[0])]
+    assert passed(nd_claim_filter(many), frames + others) == frames
+
+
+def route_message(protocol: int = 2, *attributes: int, flags: int = 0, network: int = 0) -> bytes:
+    """Return a notification of a route to 10.0.0.0/24 or a later `network` through the link 7, with further `attributes`."""
+    destination = ((10 << 24) + (network << 8)).to_bytes(4)
+    values = [(1, destination), (4, struct.pack("=I", 7)), *((kind, bytes([10, 0, 0, 1])) for kind in attributes)]
+    body = bytes([2, 24, 0, 0, 254, protocol, 253, 1]) + bytes(4) + netlink_messages.pack_attributes(values)
+    return struct.pack("=IHHII", 16 + len(body), netlink_messages.NEWROUTE, flags, 0, 0) + body
+
+
+def test_kernel_drops_notifications_of_own_renewals_and_of_routes_that_the_keeper_ignores() -> None:
+    gateway, source, bgp, static = netlink_messages.RTA_GATEWAY, netlink_messages.RTA_PREFSRC, 186, 4
+    renewal = netlink_messages.build_add_address_request(PUT, 7, netlink_messages.RENEWAL_SEQUENCE)
+    wanted = [route_message(), route_message(static, gateway, source), route_message(static, gateway, flags=0x100)]
+    wanted.append(netlink_messages.build_add_address_request(PUT, 7, 1))
+    unwanted = [route_message(bgp), route_message(bgp, gateway, source), route_message(static, gateway), renewal]
+    assert passed(netlink_notification_filter(0), wanted + unwanted) == wanted
+    assert run_filter(netlink_notification_filter(77), renewal), "another program sent it"
+
+
+def test_route_dump_removes_only_the_routes_that_it_does_not_list_and_the_cache_is_bounded() -> None:
+    picture = KernelNetworkCache()
+    for network in range(1100):
+        picture.apply(netlink_messages.NEWROUTE, route_message(4, network=network))
+    assert picture.apply(netlink_messages.NEWROUTE, route_message(network=2000)), "the kernel's own routes always fit"
+    assert len(picture.routes) == 1025
+    picture.begin_route_dump()
+    picture.apply(netlink_messages.NEWROUTE, route_message(4, network=1))
+    picture.end_route_dump()
+    assert [route.network for route in picture.routes] == ["10.0.1.0/24"]
 
 
 def test_neighbour_discovery_filter_passes_only_solicitations_and_advertisements() -> None:
@@ -184,6 +224,7 @@ def test_netlink_cache_tracks_link_messages_but_ignores_bridge_port_messages() -
     picture = KernelNetworkCache()
     assert picture.apply(netlink_messages.NEWLINK, message(0, 1))
     assert not picture.apply(netlink_messages.NEWLINK, message(0, 1)), "nothing changed"
+    picture.apply(netlink_messages.NEWROUTE, route_message())
     assert not picture.has_stale_routes
     assert picture.apply(netlink_messages.NEWLINK, message(0, 0))
     assert picture.has_stale_routes, "IPv4 routes go without a word"

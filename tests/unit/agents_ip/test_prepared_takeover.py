@@ -9,14 +9,14 @@ from standfast.agents.ip.ip_effects import (
     AddressesRevoked,
     AddressReadyForTakeover,
     ArpOrNdpFrameReceived,
+    ClientOverheard,
     LeaveAddressesUp,
     MajorityChanged,
     PeerDeclaredDown,
     PeerSuspected,
     UnmanagedResourcesChanged,
-    WitnessesShared,
 )
-from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, SEED, STATICS, VIP, Rig, S
+from tests.unit.agents_ip.ip_rig import CLIENT, MS, PEER, SEED, VIP, Rig, S
 
 CLIENT_IP = "172.16.0.200"
 
@@ -28,7 +28,7 @@ def suspecting(*, suspicion_ms=188, waited_ms=None, holder_answers=False, is_cut
     rig.living = {CLIENT_IP: CLIENT}
     rig.stranger, rig.stranger_until = PEER, 60 * S if holder_answers else 0
     rig.operate("monitor", probe=True)
-    rig.give(WitnessesShared("eth0", (STATICS[0].ip,), (CLIENT_IP,)))
+    rig.give(ClientOverheard("eth0", CLIENT_IP))
     rig.cut = is_cut_off
     rig.give(PeerSuspected(is_suspect=True, suspicion_us=suspicion_ms * MS))
     rig.run((waited_ms or suspicion_ms) * MS)

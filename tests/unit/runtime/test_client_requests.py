@@ -6,7 +6,7 @@ import errno
 import os
 
 from standfast.agents.ip.ip_effects import Interface
-from standfast.runtime.keeper import arp_ndp
+from standfast.runtime.keeper import packet_sockets
 from standfast.runtime.keeper.client_requests import ClientRequestListener
 
 
@@ -14,7 +14,7 @@ def test_lasting_failure_to_listen_is_logged_once_for_each_interface(monkeypatch
     def refuse(*_arguments):
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
-    monkeypatch.setattr(arp_ndp, "open_packet_socket", refuse)
+    monkeypatch.setattr(packet_sockets, "open_packet_socket", refuse)
     reports = []
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         listener = ClientRequestListener(loop, lambda _client: None, reports.append)

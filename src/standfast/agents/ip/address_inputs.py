@@ -7,24 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec import Struct
+
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.conflict_detection import ProbeRound
 from standfast.agents.ip.ip_effects import NetworkState, RunIpOperation
 from standfast.agents.ip.ipaddr2_parameters import Parameters
 from standfast.agents.ip.isolation_check import IsolationCheck
+from standfast.agents.ip.link_blips import LinkBlips
 from standfast.base.dataclass import dataclass
 
 RawParameters = tuple[tuple[str, str], ...]
 """A resource's parameters as they are written in the CIB."""
 
 
-@dataclass(frozen=True, slots=True)
-class AddressStepContext:
+class AddressStepContext(Struct, frozen=True):
     """The node-wide facts that each failover IP's state machine needs while it handles one event.
 
     - `grace_s` is added to the lifetime that each address gets in the kernel (see MayHoldAddressesUntil).
     - `is_group_cut_off` says whether another address in the given resource's group has lost its network on this node.
     - `is_split_recent` is True while the cluster may be split, and for DUPLICATE_SEARCH_AFTER_SPLIT_US afterwards.
+    - `address_count` is the number of failover IPs that this node knows of.
     """
 
     now_us: int
@@ -33,9 +36,11 @@ class AddressStepContext:
     grace_s: int
     network: NetworkState
     isolation: IsolationCheck
+    blips: LinkBlips
     unmanaged: frozenset[str]
     is_group_cut_off: Callable[[str], bool]
     is_split_recent: bool
+    address_count: int
 
     @property
     def is_member(self) -> bool:
@@ -132,6 +137,6 @@ class UnwatchDeletedAddress:
 class CheckLeaseExpiry:
     """Tells a failover IP to check whether its lifetime in the kernel (its lease) has run out.
 
-    The state machine gets this check before each of its other inputs. A process that was frozen therefore notices the expiry
-    before it acts.
+    If a lease or deadline has passed, the state machine gets this check before any other input. A process that was frozen
+    therefore notices the expiry before it acts.
     """

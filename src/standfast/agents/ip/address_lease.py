@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable
+
+from standfast.agents.ip.ip_effects import PutAddress, RenewAddresses
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
@@ -15,17 +19,20 @@ EXPIRY_LATENESS_IMPLYING_STALL_US = 300 * US_PER_MS
 """If the expiry of a failover IP's lease is noticed more than this late, the process or the host must have been paused."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Lease:
     """The lifetime of a failover IP in the kernel: `lease_s` seconds, starting at `renewed_us`.
 
     If `lease_s` is 0, the kernel never removes the address. Otherwise the kernel removes it up to 1.25 s after the lifetime
     has ended. The address counts as lost as soon as the lifetime ends, because another node may have probed for it and taken
     it by then.
+
+    `put` is the effect that began the lease, as long as repeating it is all that a renewal takes. Otherwise it is None.
     """
 
     lease_s: int
     renewed_us: int
+    put: PutAddress | None = None
 
     def valid_until_us(self, member_until_us: int) -> int:
         """Return the time until which this node may keep the failover IP.
@@ -53,3 +60,22 @@ class Lease:
         if late_us > EXPIRY_LATENESS_IMPLYING_STALL_US:
             return f"lease ran out: this node was paused for about {since_s:.1f} s"
         return f"the cluster layer has not confirmed this node's membership (last renewal {since_s:.1f} s ago)"
+
+
+def renew_together(leases: Iterable[Lease], now_us: int, member_until_us: int) -> list[tuple[Lease, RenewAddresses]]:
+    """Renew the leases that have a `put`. Return one effect for the leases that would have ended together, after their old state.
+
+    This is the only work for each address that an idle keeper repeats, so it builds nothing for a single address.
+    """
+    batches: dict[tuple[int, int], list[PutAddress]] = defaultdict(list)
+    for lease in leases:
+        if lease.put is not None:
+            batches[lease.lease_s, lease.renewed_us].append(lease.put)
+            lease.renewed_us = now_us
+    renewals = []
+    for (lease_s, renewed_us), puts in batches.items():
+        old = Lease(lease_s, renewed_us)
+        before_us = old.valid_until_us(member_until_us)
+        assert now_us < before_us, f"{puts[0].ip}: renewal after the lease has expired"
+        renewals.append((old, RenewAddresses(tuple(puts), before_us)))
+    return renewals

@@ -5,9 +5,10 @@ If no interface of this host fits the address, the operation fails with OCF_ERR_
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Interface, ip_network
+from ipaddress import IPv4Address, ip_network
+from itertools import chain
 
 from standfast.agents.ip.ip_effects import (
     DeletedAddress,
@@ -19,6 +20,7 @@ from standfast.agents.ip.ip_effects import (
     PutAddress,
 )
 from standfast.agents.ip.ipaddr2_parameters import LABEL_CHARS_MAX, LEASE_S_MAX, Parameters
+from standfast.agents.ip.subnets import subnet_of
 from standfast.base.dataclass import dataclass
 from standfast.base.exit_codes import EXIT_NOT_CONFIGURED, EXIT_NOT_INSTALLED
 from standfast.base.exit_reasons import ExitReason, interface_down_reason, interface_gone_reason, no_carrier_reason
@@ -45,7 +47,7 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
 
     Raise Refused with exit code 5 if no interface fits the address, and with 6 if the label is too long.
     """
-    interfaces = {i.name: i for i in network.interfaces}
+    interfaces = network.interfaces_by_name
     if parameters.nic and parameters.nic not in interfaces:
         primary_name = next((link.name for link in network.interfaces if parameters.nic in link.altnames), None)
         if primary_name is not None:
@@ -71,7 +73,7 @@ def choose_address_placement(parameters: Parameters, network: NetworkState) -> A
         remedy = f"at most {LABEL_CHARS_MAX} characters, with the interface's name"
         raise Refused(error("ip.label", f"label `{label}` is too long", "", remedy), exit_code=EXIT_NOT_CONFIGURED)
 
-    return AddressPlacement(name, str(parameters.ip), prefix, _broadcast_address(parameters, prefix), label)
+    return AddressPlacement(name, parameters.ip_text, prefix, _broadcast_address(parameters, prefix), label)
 
 
 def interface_unusable_reason(placement: AddressPlacement, parameters: Parameters, network: NetworkState) -> ExitReason | None:
@@ -97,16 +99,38 @@ def has_route_to_network(placement: AddressPlacement, parameters: Parameters, ne
     """
     if parameters.nic is not None:
         return True
-    own = (a for a in network.addresses if a.ip != placement.ip and is_unleased_host_address(a) and a.prefix == placement.prefix)
-    homes = {a.interface for a in own if parameters.ip in ip_network(f"{a.ip}/{a.prefix}", strict=False)}
-    if homes and placement.interface not in homes:
+    own = _host_addresses_in_subnet(placement, network)
+    first = next(own, None)
+    if first is not None and all(address.interface != placement.interface for address in chain([first], own)):
         return False
-    networks = (ip_network(route.network) for route in network.routes if route.interface == placement.interface)
-    return any(connected.prefixlen < parameters.ip.max_prefixlen and parameters.ip in connected for connected in networks)
+    routes = network.routes_to(placement.ip)
+    return any(prefix < parameters.ip.max_prefixlen and route.interface == placement.interface for prefix, route in routes)
+
+
+def _host_addresses_in_subnet(placement: AddressPlacement, network: NetworkState) -> Iterator[InterfaceAddress]:
+    """Yield the host's own addresses, on any interface, that have the same subnet as the failover IP."""
+    for address in network.unleased_by_subnet.get(subnet_of(placement.ip, placement.prefix), ()):
+        if address.ip != placement.ip and is_unleased_host_address(address):
+            yield address
+
+
+def can_probes_reach_peers(placement: AddressPlacement, peers: Sequence[str], network: NetworkState) -> bool:
+    """Return False if the failover IP is routed to its holder, so that another node's copy would not answer a probe.
+
+    That is so on an interface without ARP. It is also assumed for a /32 or /128 outside the connected networks, if some node
+    is not on a connected network either.
+    """
+    link = find_interface(placement.interface, network)
+    if link is None or not is_ethernet(link) or not link.has_arp:
+        return False
+    bits, _, _ = subnet_of(placement.ip, placement.prefix)
+    if placement.prefix < bits or network.routes_to(placement.ip):
+        return True
+    return all(network.routes_to(peer) for peer in peers)
 
 
 def find_interface(name: str, network: NetworkState) -> Interface | None:
-    return next((i for i in network.interfaces if i.name == name), None)
+    return network.interfaces_by_name.get(name)
 
 
 def is_ethernet(interface: Interface | None) -> bool:
@@ -121,19 +145,15 @@ def placement_of(address: InterfaceAddress) -> AddressPlacement:
 
 def interface_addresses_with_ip(ip: str, network: NetworkState) -> tuple[InterfaceAddress, ...]:
     """Return every assignment of `ip` to an interface of this host, whatever its prefix length and label."""
-    return tuple(seen for seen in network.addresses if seen.ip == ip)
+    return tuple(network.addresses_by_ip.get(ip, ()))
 
 
 def address_on_chosen_interface(placement: AddressPlacement, network: NetworkState) -> InterfaceAddress | None:
     """Return the kernel's entry for the failover IP with the interface and prefix of `placement`, or None if there is none."""
-    return next(
-        (
-            c
-            for c in interface_addresses_with_ip(placement.ip, network)
-            if (c.interface, c.prefix) == (placement.interface, placement.prefix)
-        ),
-        None,
-    )
+    for copy in network.addresses_by_ip.get(placement.ip, ()):
+        if (copy.interface, copy.prefix) == (placement.interface, placement.prefix):
+            return copy
+    return None
 
 
 def was_address_deleted(placement: AddressPlacement, change: NetworkChanged) -> bool:
@@ -152,12 +172,8 @@ def is_host_address_secondary(placement: AddressPlacement, network: NetworkState
     ours = address_on_chosen_interface(placement, network)
     if ours is None or ":" in placement.ip or "secondary" in ours.flags:
         return False
-    connected = IPv4Interface(f"{placement.ip}/{placement.prefix}").network
-    for seen in network.addresses:
-        is_behind = (seen.interface, seen.prefix) == (placement.interface, placement.prefix) and "secondary" in seen.flags
-        if is_behind and is_unleased_host_address(seen) and IPv4Interface(f"{seen.ip}/{seen.prefix}").network == connected:
-            return True
-    return False
+    own = _host_addresses_in_subnet(placement, network)
+    return any(address.interface == placement.interface and "secondary" in address.flags for address in own)
 
 
 def is_unleased_host_address(address: InterfaceAddress) -> bool:
@@ -180,21 +196,17 @@ def effect_to_remove_address(address: AddressPlacement | InterfaceAddress) -> Dr
 
 def effects_to_add_address(
     placement: AddressPlacement, parameters: Parameters, network: NetworkState, lifetime_s: int, before_us: int
-) -> Iterator[DropAddress | PutAddress]:
-    """Yield the effects that add or renew the address. A `lifetime_s` of 0 makes it permanent."""
+) -> tuple[list[DropAddress], PutAddress]:
+    """Return the effects that add or renew the address, in order. A `lifetime_s` of 0 makes it permanent."""
     valid_s = lifetime_s or None
     preferred_s = valid_s
     if parameters.is_v6 and parameters.preferred_s is not None:
         preferred_s = parameters.preferred_s if valid_s is None else min(parameters.preferred_s, valid_s)
     # Remove the address first if the interface has it with another prefix length.
     # Adding an IPv6 address that the interface already has would only renew it, and keep the old prefix.
-    if parameters.is_v6:
-        yield from (
-            effect_to_remove_address(copy)
-            for copy in same_address_placed_elsewhere(placement, network)
-            if copy.interface == placement.interface
-        )
-    yield PutAddress(
+    misplaced = same_address_placed_elsewhere(placement, network) if parameters.is_v6 else ()
+    removals = [effect_to_remove_address(copy) for copy in misplaced if copy.interface == placement.interface]
+    return removals, PutAddress(
         interface=placement.interface,
         ip=placement.ip,
         prefix=placement.prefix,
@@ -212,11 +224,9 @@ def effects_to_add_address(
 def _best_route(parameters: Parameters, network: NetworkState) -> tuple[str, int] | None:
     longest = parameters.prefix if parameters.prefix is not None else parameters.ip.max_prefixlen
     found = []
-    for route in network.routes:
-        connected = ip_network(route.network)
-        fits = connected.version == parameters.ip.version and 0 < connected.prefixlen <= longest and parameters.ip in connected
-        if fits and parameters.nic in (None, route.interface):
-            found.append((-connected.prefixlen, route.metric, route.interface))
+    for prefix, route in network.routes_to(parameters.ip_text):
+        if 0 < prefix <= longest and parameters.nic in (None, route.interface):
+            found.append((-prefix, route.metric, route.interface))
     if not found:
         return None
     minus_prefix, _, interface = min(found)
@@ -229,27 +239,22 @@ def renewal_would_shorten_shared_route(parameters: Parameters, placement: Addres
     Addresses in one subnet share one on-link route. When an address is renewed, the kernel gives its short lifetime to that
     route too (modify_prefix_route in net/ipv6/addrconf.c).
 
-    The check is repeated at every renewal, because a SLAAC address may appear later than the failover IP.
+    The check is repeated when the network changes, because a SLAAC address may appear later than the failover IP.
     """
     if not parameters.is_v6 or not parameters.lease_s:
         return False
-    ours = ip_network(f"{placement.ip}/{placement.prefix}", strict=False)
-    others = (
-        a
-        for a in network.addresses
-        if (a.interface, a.prefix) == (placement.interface, placement.prefix) and a.ip != placement.ip
-    )
-    return any(ip_network(f"{other.ip}/{other.prefix}", strict=False) == ours for other in others)
+    others = network.unleased_by_subnet.get(subnet_of(placement.ip, placement.prefix), ())
+    return any(other.interface == placement.interface and other.ip != placement.ip for other in others)
 
 
 def _broadcast_address(parameters: Parameters, prefix: int) -> str | None:
     if parameters.is_v6:
         return None
-    network = IPv4Interface(f"{parameters.ip}/{prefix}").network
+    host_mask = (1 << (32 - prefix)) - 1
     if parameters.broadcast == "-":
-        return str(network.network_address)
+        return str(IPv4Address(int(parameters.ip) & ~host_mask))
     if parameters.broadcast == "+" or (not parameters.broadcast and prefix < 31):
-        return str(network.broadcast_address)
+        return str(IPv4Address(int(parameters.ip) | host_mask))
     return parameters.broadcast or None
 
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.base.dataclass import dataclass
+from standfast.agents.ip.conflict_detection import PROBE_INTERVAL_US
 from standfast.base.ids import US_PER_MS, US_PER_S
 
 INITIAL_ANNOUNCEMENT_OFFSETS_US = tuple(ms * US_PER_MS for ms in (0, 50, 150, 400, 1_100, 2_500, 5_000, 11_000))
@@ -23,14 +24,14 @@ ANNOUNCEMENT_GAP_US_MIN = 20 * US_PER_MS
 """The minimum gap between two announcements, so that a late timer does not send the whole burst at once."""
 
 
-@dataclass(frozen=True, slots=True)
-class AnnouncementSchedule:
+class AnnouncementSchedule(Struct, frozen=True):
     """The times at which gratuitous ARP is sent for a failover IP: often at first, then rarely while the address is held.
 
     The first announcements are frequent because a client that misses them must wait for its ARP timeout.
 
     `burst` is the number of these first announcements, which start at `begun_us`. `refresh_left` counts the extra
-    announcements that the last monitor operation requested and that are still to be sent.
+    announcements that the last monitor operation requested and that are still to be sent. `probed_us` is set while the
+    next announcement waits for the answer to a probe.
 
     Invariant: `due_us` is at least ANNOUNCEMENT_GAP_US_MIN after the last announcement.
     """
@@ -41,6 +42,7 @@ class AnnouncementSchedule:
     sent: int = 0
     last_us: int | None = None
     refresh_left: int = 0
+    probed_us: int | None = None
 
     @classmethod
     def begin(cls, now_us: int, count: int, interval_ms: int) -> AnnouncementSchedule:
@@ -49,6 +51,8 @@ class AnnouncementSchedule:
 
     @property
     def due_us(self) -> int:
+        if self.probed_us is not None:
+            return self.probed_us + PROBE_INTERVAL_US
         if self.last_us is None:
             return self.begun_us
         if self.sent < len(INITIAL_ANNOUNCEMENT_OFFSETS_US):
@@ -62,7 +66,13 @@ class AnnouncementSchedule:
         return max(due_us, self.last_us + ANNOUNCEMENT_GAP_US_MIN)
 
     def with_announcement_sent(self, now_us: int) -> AnnouncementSchedule:
-        return replace(self, sent=self.sent + 1, last_us=now_us, refresh_left=max(0, self.refresh_left - 1))
+        return replace(self, sent=self.sent + 1, last_us=now_us, refresh_left=max(0, self.refresh_left - 1), probed_us=None)
+
+    def with_probe_sent(self, now_us: int) -> AnnouncementSchedule:
+        return replace(self, probed_us=now_us)
+
+    def with_another_announcement_within(self, interval_us: int) -> AnnouncementSchedule:
+        return replace(self, refresh_left=1, interval_us=interval_us)
 
     def with_refresh_announcements(self, count: int) -> AnnouncementSchedule:
         """Return the schedule with `count` extra announcements due soon (the parameter arp_count_refresh)."""

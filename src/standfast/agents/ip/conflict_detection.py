@@ -28,13 +28,16 @@ RFC 5227 waits for seconds because it looks for hosts that are booting. This mod
 and a kernel replies within a millisecond or not at all.
 
 Silence proves nothing to a process that was stalled. Another node may have taken the address meanwhile, and its frames may still
-be unread. A late process therefore starts the round again, up to PROBE_ROUND_RESTARTS_MAX times.
+be unread. A late process therefore starts the round again, up to PROBE_ROUND_RESTARTS_MAX times. A frame that this host
+has dropped always starts the round again.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
 from enum import Enum, auto
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
@@ -73,6 +76,12 @@ misses eight quick probes, and the address would wrongly seem free.
 PROBE_INTERVAL_AFTER_REPLY_US = 50 * US_PER_MS
 """The delay before the next ARP probe if another host answered the previous one."""
 
+ANSWERED_PROBES_PER_S_MAX = 2_000
+"""If many addresses are in use elsewhere, each is probed less often, so that they stay below this rate together."""
+
+PROBE_INTERVAL_AFTER_REPLY_US_MAX = 400 * US_PER_MS
+"""The holder must still see the probes as one series (PEER_PROBE_SERIES_GAP_US_MAX), whatever the rate."""
+
 PROBE_TIMER_LATENESS_US_MAX = 100 * US_PER_MS
 """How late an ARP probe's timer may fire before this process counts as stalled, and the probing starts again.
 
@@ -109,8 +118,7 @@ class ProbeVerdict(Enum):
     IN_USE = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeRound:
+class ProbeRound(Struct, frozen=True):
     """The state of one series of ARP or neighbour discovery probes, which finds out whether another host has an address.
 
     Invariant: the address counts as FREE only after PROBES_PER_ROUND broadcast probes in a row were sent on time and
@@ -180,12 +188,13 @@ class ProbeRound:
             return ProbeVerdict.IN_USE
         return ProbeVerdict.PROBE
 
-    def with_probe_sent(self, now_us: int, *, must_echo: bool = False) -> ProbeRound:
+    def with_probe_sent(self, now_us: int, *, must_echo: bool = False, address_count: int = 1) -> ProbeRound:
         """Return a copy of this state that records an ARP probe sent at `now_us`.
 
         The next probe is timed from `now_us`, so that a late timer does not shorten the wait for a reply.
 
         With `must_echo`, a host that replies to ARP counts as having the address only if it also answers pings.
+        `address_count` is the number of addresses that this node may be probing for.
         """
         is_late = self._is_probe_timer_late(now_us)
         has_failed_examination = self.unanswered >= PROBES_PER_ROUND or (must_echo and self._is_ping_reply_overdue(now_us))
@@ -193,8 +202,17 @@ class ProbeRound:
             return replace(self._restart_probing_ignoring_mac(now_us, self.examined), interval_us=PROBE_INTERVAL_US)
         if self.unanswered and not is_late:
             return replace(self, unanswered=self.unanswered + 1, due_us=now_us + self.interval_us)
-        interval_us = self.interval_us if self.first_answer_us is None else PROBE_INTERVAL_AFTER_REPLY_US
+        interval_us = self.interval_us
+        if self.first_answer_us is not None:
+            paced_us = min(address_count * US_PER_S // ANSWERED_PROBES_PER_S_MAX, PROBE_INTERVAL_AFTER_REPLY_US_MAX)
+            interval_us = max(PROBE_INTERVAL_AFTER_REPLY_US, paced_us)
         return replace(self, unanswered=1, silent_since_us=now_us, restarts=self.restarts + is_late, due_us=now_us + interval_us)
+
+    def without_silence_until(self, missed_us: int) -> ProbeRound:
+        """Return this state without the missing replies and echoes up to `missed_us`, when this host last dropped frames."""
+        if missed_us < self.silent_since_us:
+            return self
+        return replace(self, unanswered=0, examined_since_us=max(self.examined_since_us, missed_us))
 
     def with_conflicting_frame(self, now_us: int, mac: bytes, kind: str = REPLY) -> ProbeRound:
         """Return a copy of this state that records a frame from another host, `mac`, which has or wants the address."""

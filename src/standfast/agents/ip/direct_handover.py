@@ -17,6 +17,7 @@ before another node could finish probing for it.
 from __future__ import annotations
 
 import hashlib
+from itertools import islice
 
 from standfast.agents.ip.address_inputs import AddAddressAheadOfStart
 from standfast.agents.ip.ip_effects import HANDOVER_SIGNAL_BYTES, RunIpOperation, SendHandoverSignal
@@ -24,7 +25,8 @@ from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS
 
 HANDOVER_SIGNAL_TIMEOUT_US = 100 * US_PER_MS
-"""How long the old and the new holder of a failover IP wait for each other's signal in a planned move.
+"""How long the old and the new holder of a failover IP wait for each other's signal in a planned move. If several
+addresses move, each one that joins the move or completes it starts the wait again.
 
 The old holder keeps serving meanwhile, so a lost signal delays the move but does not interrupt the clients.
 """
@@ -38,10 +40,10 @@ A node that stalls for longer might add the address after a third node has taken
 a third node must probe first.
 """
 
-CONCURRENT_HANDOVERS_MAX = 16
-"""The maximum number of failover IPs that a node hands over directly at one time. The same limit applies to receiving.
+CONCURRENT_HANDOVERS_MAX = 32
+"""The most failover IPs for which a successor signals READY at one time.
 
-Further addresses move by an ordinary stop and start.
+The others stay up on the old holder and wait their turn, so an address is down no longer if a thousand move with it.
 """
 
 
@@ -53,30 +55,26 @@ def derive_handover_signal(signal_name: str, handover_key: str) -> bytes:
 class DelayedStop:
     """A stop of a failover IP that is postponed until the node that takes the address over is ready.
 
-    The stop runs when that node broadcasts the signal `ready`, or at `until_us` at the latest. This node then broadcasts the
-    signal `released`, which tells the other node that the address is free.
+    The stop runs when that node broadcasts the signal `ready`. This node then broadcasts the signal `released`, which tells
+    the other node that the address is free.
     """
 
     operation: RunIpOperation
     ip: str
     ready: bytes
     released: bytes
-    until_us: int
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class _IncomingHandover:
     """A failover IP that this node is about to take over in a planned move.
 
-    This node keeps sending the signal `ready` to the current holder, and `due_us` is the time of the next repeat. The holder
-    answers with `released` once it has removed the address. This node stops waiting at `until_us`.
+    This node keeps sending `ready` to the current holder, which answers with `released` once it has removed the address.
     """
 
     start: AddAddressAheadOfStart
-    ready: bytes
+    ready: SendHandoverSignal
     released: bytes
-    due_us: int
-    until_us: int
 
 
 class DirectHandovers:
@@ -84,79 +82,100 @@ class DirectHandovers:
 
     Call `drop_expired_incoming_handovers` before handling any event, so that a handover that has timed out is not completed.
 
-    Invariant (`check`): there are at most CONCURRENT_HANDOVERS_MAX moves in each direction. No move lasts
-    longer than HANDOVER_SIGNAL_TIMEOUT_US.
+    Invariants (`check`): a resource has at most one move in each direction. READY is signalled for at most
+    CONCURRENT_HANDOVERS_MAX addresses. The moves end after HANDOVER_SIGNAL_TIMEOUT_US without progress.
     """
 
     def __init__(self) -> None:
         self._stops: dict[str, DelayedStop] = {}
-        self._expected: dict[str, _IncomingHandover] = {}
+        self._resources_by_ready_signal: dict[bytes, str] = {}
+        self._stops_until_us = 0
+        self._queued: dict[str, _IncomingHandover] = {}
+        self._signalled: dict[str, _IncomingHandover] = {}
+        self._repeat_us = 0
+        self._incoming_until_us = 0
 
     @property
     def next_deadline_us(self) -> int | None:
-        if not self._stops and not self._expected:
-            return None
-        times_us = (*(stop.until_us for stop in self._stops.values()), *(each.due_us for each in self._expected.values()))
-        return min(times_us, default=None)
+        if not self._stops:
+            return self._repeat_us if self._signalled else None
+        return min(self._stops_until_us, self._repeat_us) if self._signalled else self._stops_until_us
 
     def check(self, now_us: int) -> None:
-        assert max(len(self._stops), len(self._expected)) <= CONCURRENT_HANDOVERS_MAX
-        assert all(now_us < stop.until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US for stop in self._stops.values())
-        assert all(now_us < each.until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US for each in self._expected.values())
+        assert len(self._signalled) <= CONCURRENT_HANDOVERS_MAX
+        assert self._signalled or not self._queued
+        assert len(self._resources_by_ready_signal) <= len(self._stops)
+        assert not self._stops or now_us < self._stops_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        assert not self._signalled or now_us < self._incoming_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US
 
     # ---- The holder ----
 
-    def delay_stop(self, now_us: int, operation: RunIpOperation, ip: str) -> bool:
-        """Delay the stop until the node that is to receive the address signals READY. Return False if the stop must run at
-        once, because too many handovers are under way.
-        """
-        if len(self._stops) >= CONCURRENT_HANDOVERS_MAX:
-            return False
-        ready, released = (
-            derive_handover_signal("ready", operation.handover_key),
-            derive_handover_signal("released", operation.handover_key),
-        )
-        self._stops[operation.resource] = DelayedStop(operation, ip, ready, released, now_us + HANDOVER_SIGNAL_TIMEOUT_US)
-        return True
+    def delay_stop(self, now_us: int, operation: RunIpOperation, ip: str) -> None:
+        """Delay the stop until the node that is to receive the address signals READY."""
+        ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
+        self._stops[operation.resource] = DelayedStop(operation, ip, ready, released)
+        self._resources_by_ready_signal[ready] = operation.resource
+        self._stops_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
 
-    def pop_stop_waiting_for_signal(self, signal: bytes) -> DelayedStop | None:
-        resource = next((resource for resource, stop in self._stops.items() if stop.ready == signal), "")
-        return self._stops.pop(resource, None)
+    def pop_stop_waiting_for_signal(self, now_us: int, signal: bytes) -> DelayedStop | None:
+        if signal not in self._resources_by_ready_signal:
+            return None
+        self._stops_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        return self.pop_delayed_stop(self._resources_by_ready_signal[signal])
 
     def pop_delayed_stop(self, resource: str) -> DelayedStop | None:
-        return self._stops.pop(resource, None)
+        stop = self._stops.pop(resource, None)
+        if stop is not None:
+            self._resources_by_ready_signal.pop(stop.ready, None)
+        return stop
 
     def pop_overdue_stops(self, now_us: int) -> list[DelayedStop]:
-        overdue = [resource for resource, stop in self._stops.items() if now_us >= stop.until_us]
-        return [self._stops.pop(resource) for resource in overdue]
+        if not self._stops or now_us < self._stops_until_us:
+            return []
+        overdue = list(self._stops.values())
+        self._stops.clear()
+        self._resources_by_ready_signal.clear()
+        return overdue
 
     # ---- The successor ----
 
     def begin_incoming_handover(self, now_us: int, operation: RunIpOperation, start: AddAddressAheadOfStart) -> None:
-        if len(self._expected) < CONCURRENT_HANDOVERS_MAX:
-            ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
-            self._expected[operation.resource] = _IncomingHandover(
-                start, ready, released, now_us, now_us + HANDOVER_SIGNAL_TIMEOUT_US
-            )
+        ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
+        signal = SendHandoverSignal(start.place.interface, start.place.ip, ready)
+        self._queued[operation.resource] = _IncomingHandover(start, signal, released)
+        self._incoming_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
 
     def cancel_incoming_handover(self, resource: str) -> None:
-        self._expected.pop(resource, None)
+        self._queued.pop(resource, None)
+        self._signalled.pop(resource, None)
 
     def drop_expired_incoming_handovers(self, now_us: int) -> None:
-        for resource, each in tuple(self._expected.items()):
-            if now_us >= each.until_us or now_us - each.due_us > READY_SIGNAL_LATENESS_US_MAX:
-                del self._expected[resource]
+        if now_us >= self._incoming_until_us:
+            self._queued.clear()
+            self._signalled.clear()
+        elif now_us - self._repeat_us > READY_SIGNAL_LATENESS_US_MAX:
+            self._signalled.clear()
 
     def take_due_ready_signals(self, now_us: int) -> list[SendHandoverSignal]:
-        due = [each for each in self._expected.values() if now_us >= each.due_us]
-        for each in due:
-            each.due_us = now_us + READY_SIGNAL_INTERVAL_US
-        return [SendHandoverSignal(each.start.place.interface, each.start.place.ip, each.ready) for each in due]
+        """Return the signals that must be repeated, and the first signal of each address whose turn has come."""
+        due: list[SendHandoverSignal] = []
+        if not self._signalled and not self._queued:
+            return due
+        if now_us >= self._repeat_us or not self._signalled:
+            self._repeat_us = now_us + READY_SIGNAL_INTERVAL_US
+            due += (each.ready for each in self._signalled.values())
+        for resource in list(islice(self._queued, CONCURRENT_HANDOVERS_MAX - len(self._signalled))):
+            self._signalled[resource] = self._queued.pop(resource)
+            due.append(self._signalled[resource].ready)
+        return due
 
-    def pop_start_waiting_for_signal(self, signal: bytes) -> tuple[str, AddAddressAheadOfStart] | None:
+    def pop_start_waiting_for_signal(self, now_us: int, signal: bytes) -> tuple[str, AddAddressAheadOfStart] | None:
         """Remove and return (resource id, start) for the failover IP that its previous holder has released with `signal`.
 
         Return None if this node is not waiting for that signal.
         """
-        resource = next((resource for resource, each in self._expected.items() if each.released == signal), None)
-        return None if resource is None else (resource, self._expected.pop(resource).start)
+        resource = next((resource for resource, each in self._signalled.items() if each.released == signal), None)
+        if resource is None:
+            return None
+        self._incoming_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        return resource, self._signalled.pop(resource).start

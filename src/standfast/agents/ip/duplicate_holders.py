@@ -43,11 +43,14 @@ SAME_ADDRESS_CONFLICT_WINDOW_US = 2 * US_PER_S
 A later claim begins a new conflict, and the delay before this node gives up the address starts again.
 """
 
-DUPLICATE_SEARCH_AFTER_SPLIT_US = 20 * US_PER_S
+DUPLICATE_SEARCH_AFTER_SPLIT_US = 60 * US_PER_S
 """How long the holder of an unmanaged failover IP looks for a second holder after a split has ended.
 
-The time covers the first burst of gratuitous ARP, which takes 11 s, and leaves time to resolve a conflict that it reveals.
+The heartbeats may return long before the clients' network does. A spanning tree takes up to 50 s (IEEE 802.1D).
 """
+
+DUPLICATE_SEARCH_INTERVAL_US = US_PER_S
+"""The longest pause between two announcements of an unmanaged failover IP while its holder looks for a second holder."""
 
 PERSISTENT_PEER_PROBING_US_MIN = US_PER_S
 """How long a peer must keep sending ARP probes for this node's failover IP, to show that it doubts this node's health.

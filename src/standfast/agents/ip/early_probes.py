@@ -8,7 +8,8 @@ the start begins a new series if the last probe was sent more than PROBE_TIMER_L
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.conflict_detection import (
@@ -22,9 +23,9 @@ from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, SendAddressPro
 from standfast.base.dataclass import dataclass
 from standfast.base.ids import US_PER_MS, US_PER_S
 
-EARLY_PROBED_ADDRESSES_MAX = 16
+EARLY_PROBED_ADDRESSES_MAX = 256
 """The maximum number of failover IPs that get ARP probes in advance, while their holder is unresponsive but not yet declared
-down. The other addresses are probed when they start.
+down. The other addresses are probed when they start. A probe for each of this many fits into one interval.
 """
 
 PROBING_DURATION_US_MAX = 2 * US_PER_S
@@ -53,19 +54,20 @@ class _PreTakeoverProbeRound:
     """
 
     place: AddressPlacement
-    probes: ProbeRound
+    lease_s: int
     is_contested: bool = False
 
 
 class PreTakeoverArpProbes:
     """The ARP probes that check whether a silent peer's failover IPs are free, before that peer is declared down.
 
-    Each address has its own series of probes. A series is dropped as soon as another host claims the address, or this node's
+    All addresses are probed together. An address is dropped as soon as another host claims it, or this node's
     state machine for that failover IP takes charge of it.
     """
 
     def __init__(self) -> None:
         self._rounds: dict[str, _PreTakeoverProbeRound] = {}
+        self._probes = ProbeRound.begin(0, 0)
         self._probing_until_us = 0
 
     @property
@@ -77,7 +79,7 @@ class PreTakeoverArpProbes:
         """Return when `on_timer` must be called next, or None if no address is being probed or watched."""
         if not self._rounds:
             return None
-        due_us = min(early.probes.due_us for early in self._rounds.values())
+        due_us = self._probes.due_us
         return due_us if due_us < self._probing_until_us else self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX
 
     def start_probing(
@@ -92,10 +94,9 @@ class PreTakeoverArpProbes:
         interval_us = min(max(fitting_us, PROBE_INTERVAL_US_MIN), PROBE_INTERVAL_US)
         effects: list[SetArpAndNdpListening | SendAddressProbe] = [*self._discard_all()]
         self._probing_until_us = now_us + PROBING_DURATION_US_MAX
+        self._probes = replace(ProbeRound.begin(now_us, 0), interval_us=interval_us)
         for place, lease_s in addresses:
-            self._rounds[place.ip] = _PreTakeoverProbeRound(
-                place, replace(ProbeRound.begin(now_us, lease_s), interval_us=interval_us)
-            )
+            self._rounds[place.ip] = _PreTakeoverProbeRound(place, lease_s)
             effects.append(SetArpAndNdpListening(place.interface, place.ip, on=True))
         return effects + self.on_timer(now_us)
 
@@ -108,14 +109,14 @@ class PreTakeoverArpProbes:
         self._probing_until_us = min(self._probing_until_us, now_us)
 
     def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        if not self._rounds:
+            return []
         if now_us >= self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX:
             return [*self._discard_all()]
-        effects: list[SetArpAndNdpListening | SendAddressProbe] = []
-        for early in self._rounds.values():
-            if early.probes.due_us <= min(now_us, self._probing_until_us - 1):
-                early.probes = early.probes.with_probe_sent(now_us)
-                effects.append(SendAddressProbe(early.place.interface, early.place.ip))
-        return effects
+        if self._probes.due_us > min(now_us, self._probing_until_us - 1):
+            return []
+        self._probes = self._probes.with_probe_sent(now_us)
+        return [SendAddressProbe(early.place.interface, ip) for ip, early in self._rounds.items()]
 
     def on_frame(self, frame: ArpOrNdpFrameReceived) -> list[SetArpAndNdpListening]:
         """Handle an ARP or neighbour discovery frame about an address that this node is probing for.
@@ -138,9 +139,9 @@ class PreTakeoverArpProbes:
         if early is None or early.place != placement or (early.is_contested and is_split_possible):
             return None
         # If enough earlier ARP probes went unanswered, the start operation need not wait for a reply to the latest one.
-        is_complete = early.probes.unanswered > PROBES_PER_ROUND
-        due_us = min(early.probes.due_us, now_us) if is_complete else early.probes.due_us
-        return replace(early.probes, due_us=due_us, interval_us=PROBE_INTERVAL_US)
+        is_complete = self._probes.unanswered > PROBES_PER_ROUND
+        due_us = min(self._probes.due_us, now_us) if is_complete else self._probes.due_us
+        return replace(self._probes, due_us=due_us, lease_us=early.lease_s * US_PER_S, interval_us=PROBE_INTERVAL_US)
 
     def forget_probes_but_keep_listening(self, ip: str) -> None:
         """Forget the ARP probes that were sent in advance for `ip`, but keep receiving ARP frames about `ip`.

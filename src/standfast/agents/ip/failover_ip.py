@@ -40,6 +40,7 @@ from standfast.agents.ip.address_inputs import (
 )
 from standfast.agents.ip.address_lease import Lease
 from standfast.agents.ip.address_place import AddressPlacement, effect_to_remove_address
+from standfast.agents.ip.admission import Admission, Release, Silence, may_add, old_lease_end_us
 from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US, AnnouncementSchedule
 from standfast.agents.ip.conflict_detection import (
     ANNOUNCEMENT_FRAME_KINDS,
@@ -53,6 +54,7 @@ from standfast.agents.ip.conflict_detection import (
     mac_text,
 )
 from standfast.agents.ip.duplicate_holders import (
+    DUPLICATE_SEARCH_INTERVAL_US,
     RELEASE_DELAY_IF_NOT_ISOLATED_US,
     SAME_ADDRESS_CONFLICT_WINDOW_US,
     DuplicateAddressConflict,
@@ -61,8 +63,6 @@ from standfast.agents.ip.duplicate_holders import (
     duplicate_address_release_delay_us,
 )
 from standfast.agents.ip.ip_effects import (
-    EXPECTED_ARP_REPLY_TIME_MS,
-    PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     AddressesRevoked,
     AnnounceAddress,
     ArpOrNdpFrameReceived,
@@ -88,7 +88,6 @@ from standfast.agents.ip.ip_effects import (
     SendHandoverSignal,
     SetAddressLabel,
     SetArpAndNdpListening,
-    SurveyReachability,
     UnmanagedResourcesChanged,
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters
@@ -164,6 +163,9 @@ If no operation arrives in this time, the address is reported as not running.
 EARLY_ADDED_IP_WAIT_FOR_START_US = US_PER_S
 """How long a failover IP that was added early, to speed up a takeover, may stay up without the cluster's start operation."""
 
+WAIT_FOR_START_PER_FURTHER_IP_US = 20 * US_PER_MS
+"""What each further failover IP adds to that wait. The starts of a group follow only after all of its stops."""
+
 ARP_PROBE_PAUSE_WHILE_SUSPENDED_US = US_PER_S
 """How long this node waits before it checks again, by ARP, whether another host still holds a suspended failover IP."""
 
@@ -190,12 +192,16 @@ class Phase(Flag):
     SUSPENDED = auto()  # The address is removed temporarily, and is added again as soon as that is safe.
     REMOVING = auto()  # Waiting for the kernel to report that the address is gone.
 
+    __hash__ = object.__hash__  # Enum computes its hash in Python, which would slow down every lookup in TRANSITIONS.
+
 
 STOPPED, VALIDATING, PROBING, ADDING, HELD, UNMANAGED, ADOPTING, SUSPENDED, REMOVING = Phase
 PHASE_UNCHANGED = Phase(0)
 ANY_PHASE = ~PHASE_UNCHANGED
 PHASES_WITH_DEADLINE = PROBING | ADDING | ADOPTING | SUSPENDED | REMOVING
 PHASES_WITH_ADDRESS_LEASE = ADDING | HELD
+PHASES_SERVING = HELD | UNMANAGED
+PHASES_AWAITING_KERNEL = ADDING | ADOPTING | REMOVING
 PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
 """The phases in which a network interface has been chosen for the failover IP, and its parameters are known."""
 
@@ -203,13 +209,14 @@ PHASES_WITH_INTERFACE = ~(STOPPED | REMOVING)
 class FailoverIp:
     """The state machine of one failover IP (an IPaddr2 resource).
 
-    Only `handle_event` and `transfer_to_renamed_resource` change the state. Both return the resulting effects.
+    Only `handle_event` and `transfer_to_renamed_resource` change the state. Both return the resulting effects. The one
+    exception is a routine renewal of the `lease`, which is done for all addresses at once (address_lease.py).
 
     Invariants (`check`):
 
     * A managed address is added or renewed only while this node's membership is confirmed, and never outlives its lease.
     * A lost address comes back only through a new start. A suspended address comes back only after unanswered probes.
-    * An address is up without a start for at most EARLY_ADDED_IP_WAIT_FOR_START_US, and never becomes permanent meanwhile.
+    * An address is up without a start only briefly (EARLY_ADDED_IP_WAIT_FOR_START_US), and never becomes permanent meanwhile.
     * An operation is remembered exactly until it is answered or cancelled.
     * Every change of phase is listed in TRANSITIONS.
     """
@@ -236,6 +243,7 @@ class FailoverIp:
 
         # The following fields are used while this node acquires the address.
         self._probes: ProbeRound | None = None
+        self._wanted_since_us = 0
         self._is_handover = False
         self._does_start_predate_merge = False
         # True if the start operation found the failover IP already on this host, with an unlimited lifetime.
@@ -257,7 +265,9 @@ class FailoverIp:
         self._peer_probes = PeerArpProbeSeries()
         self._seniority = HolderPrecedence.MAJORITY
         self._has_yielded = False
+        self._announcer = b""  # The host that announced the address last, while this node did not have it.
         self._echo_exempt_until_us = 0
+        self._is_split_unannounced = False
 
         # The following fields are used while the address is being removed.
         self._removing: tuple[str, ...] = ()
@@ -315,23 +325,32 @@ class FailoverIp:
         """Return True if this state machine holds no state any more, so that it can be discarded."""
         return self._phase is STOPPED and not self._down_reason.text and self._run is None
 
-    def is_lease_renewal_late(self, now_us: int) -> bool:
-        return self._phase is HELD and self._lease is not None and self._lease.is_past_half_lifetime(now_us)
+    @property
+    def lease(self) -> Lease | None:
+        return self._lease
 
-    def next_timer_us(self, member_until_us: int) -> int | None:
+    @property
+    def run(self) -> int | None:
+        """Return the id of the operation that has not been answered yet, if there is one."""
+        return self._run
+
+    @property
+    def expiry_us(self) -> int | None:
+        """Return when the state machine needs CheckLeaseExpiry for another reason than its lease, or None if it does not."""
+        due_us = _earlier(self._orphan_us, self._start_awaited_until_us)
+        return _earlier(due_us, self._deadline_us) if self._phase is ADOPTING else due_us
+
+    @property
+    def timer_us(self) -> int | None:
         """Return when the state machine needs its next TimerFired, or None if it needs none."""
-        due_us = [self._orphan_us, self._start_awaited_until_us]
-        if self._lease is not None:
-            due_us.append(self._lease.valid_until_us(member_until_us))
         if self._probes is not None:
-            due_us.append(self._probes.due_us)
-        elif self._phase in PHASES_WITH_DEADLINE:
-            due_us.append(self._deadline_us or None)
-        if self._phase in HELD | UNMANAGED and self._announcements is not None:
-            due_us.append(self._announcements.due_us)
-        if self._phase in HELD | UNMANAGED and self._dispute is not None:
-            due_us.append(self._dispute.recheck_us)
-        return min((at_us for at_us in due_us if at_us is not None), default=None)
+            return self._probes.due_us
+        if self._phase in PHASES_SERVING:
+            announcement_us = None if self._announcements is None else self._announcements.due_us
+            return _earlier(announcement_us, None if self._dispute is None else self._dispute.recheck_us)
+        if self._phase in PHASES_WITH_DEADLINE:
+            return self._deadline_us or None
+        return None
 
     def check(self, now_us: int, member_until_us: int) -> None:
         name = f"{self._resource} in {self._phase.name}"
@@ -358,6 +377,9 @@ class FailoverIp:
         return places.find_interface(self.placement.interface, context.network)
 
     def _interface_unusable_reason(self, context: AddressStepContext) -> ExitReason | None:
+        """Return why the interface cannot serve the address. A lost carrier is no reason while it is being ridden out."""
+        if self._phase is not VALIDATING and context.blips.is_carrier_awaited(self.placement.interface):
+            return None
         return places.interface_unusable_reason(self.placement, self._parameters, context.network)
 
     def _was_isolated(self, context: AddressStepContext) -> bool:
@@ -378,12 +400,14 @@ class FailoverIp:
         if was_prepared and self._phase is ADDING and self._placement == (start.parameters, place):
             return  # The address is already being added, so the start completes when the kernel reports it.
         if (
-            self._phase in HELD | UNMANAGED
+            self._phase in PHASES_SERVING
             and self.placement == place
             and places.address_on_chosen_interface(place, context.network)
         ):
             self._raw_parameters = operation.parameters
             # The start's new parameters take effect when the address's lifetime is next renewed.
+            if self._parameters != start.parameters:
+                self._reconsider_next_renewal()
             self._placement = (start.parameters, place)
             self._report_operation_result(Rc.OK)
             return
@@ -396,7 +420,7 @@ class FailoverIp:
             # The start places the address on another interface or prefix, so remove the old copy first.
             self._remove_from_all_interfaces(context)
         fault = places.interface_unusable_reason(place, start.parameters, context.network)
-        if fault and not context.isolation.is_split_possible:
+        if fault and not context.isolation.is_split_possible and not context.blips.is_carrier_awaited(place.interface):
             self._fail_operation(
                 fault, Rc.NOT_INSTALLED
             )  # The failure bans the failover IP from this node until the link is back (controller/node/keeper_requests.py).
@@ -405,6 +429,7 @@ class FailoverIp:
         self._enter_phase_on_interface(PROBING, operation.parameters, start.parameters, place)
         self._is_handover = operation.handover and context.confirmed_for_us >= HANDOVER_CONFIRMED_US_MIN
         self._probes = start.early_probes
+        self._wanted_since_us = context.now_us
         self._does_start_predate_merge = False
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
         wait_us = max(START_TIMEOUT_MARGIN_US, operation.timeout_ms * US_PER_MS - START_TIMEOUT_MARGIN_US)
@@ -417,26 +442,15 @@ class FailoverIp:
 
         Do nothing if an ordinary start would have to wait before it adds the address.
         """
-        if not self._may_add_ahead_of_start(context, start):
+        proof = Release.HANDED_OVER if start.early_probes is None else Silence(context.now_us, start.early_probes)
+        if self._resource in context.unmanaged or may_add(context, start.place, start.parameters, proof) is not Admission.GRANTED:
             return
         self._enter_phase_on_interface(ADDING, start.raw_parameters, start.parameters, start.place)
         self._is_handover = start.early_probes is None
         self._seniority = HolderPrecedence.NEWCOMER if context.isolation.is_split_possible else HolderPrecedence.MAJORITY
-        self._start_awaited_until_us = context.now_us + EARLY_ADDED_IP_WAIT_FOR_START_US
+        further_us = max(0, context.address_count - 1) * WAIT_FOR_START_PER_FURTHER_IP_US
+        self._start_awaited_until_us = context.now_us + EARLY_ADDED_IP_WAIT_FOR_START_US + further_us
         self._add_address(context)
-
-    def _may_add_ahead_of_start(self, context: AddressStepContext, start: AddAddressAheadOfStart) -> bool:
-        isolation, interface, probes = context.isolation, start.place.interface, start.early_probes
-        if not context.is_member or self._resource in context.unmanaged:
-            return False
-        if places.interface_unusable_reason(start.place, start.parameters, context.network):
-            return False
-        if isolation.is_link_settling(interface) or isolation.is_cut_off(interface, is_announced=False):
-            return False
-        if probes is None:
-            return True
-        may_be_cut_off = isolation.is_arp_reply_missing_since(context.now_us, interface, probes.silent_since_us)
-        return probes.verdict(context.now_us) is ProbeVerdict.FREE and not may_be_cut_off
 
     def _remove_address_added_early(self, context: AddressStepContext) -> None:
         what = f"{self.ip} was added for a move that the cluster did not carry out, and is removed"
@@ -490,9 +504,9 @@ class FailoverIp:
         takes charge of the address.
         """
         operation = monitor.operation
-        found = places.interface_addresses_with_ip(str(monitor.parameters.ip), context.network)
+        found = places.interface_addresses_with_ip(monitor.parameters.ip_text, context.network)
         is_unmanaged = self._resource in context.unmanaged
-        if not found or operation.probe or self._down_reason.text or not (context.is_member or is_unmanaged):
+        if not found or operation.probe or self._down_reason.text:
             self._on_monitor(context, monitor)
             return
         place = places.placement_of(found[0])
@@ -500,13 +514,16 @@ class FailoverIp:
             self._enter_phase_on_interface(UNMANAGED, operation.parameters, monitor.parameters, place)
             self._emit(NativeOperationDone(operation.run, Rc.OK, ""))
             return
+        if may_add(context, place, monitor.parameters, Release.ALREADY_UP) is not Admission.GRANTED:
+            self._on_monitor(context, monitor)
+            return
         self._enter_phase_on_interface(ADDING, operation.parameters, monitor.parameters, place)
         self._add_address(context)
         self._emit(NativeOperationDone(operation.run, Rc.OK, "the address was already up; it is now leased and monitored"))
 
     def _on_monitor(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
         self._orphan_us = None
-        run, ip = monitor.operation.run, str(monitor.parameters.ip)
+        run, ip = monitor.operation.run, monitor.parameters.ip_text
         if places.interface_addresses_with_ip(ip, context.network) and (
             monitor.operation.probe or self._phase in ADOPTING | UNMANAGED
         ):
@@ -520,7 +537,7 @@ class FailoverIp:
         if monitor.operation.probe:
             self._emit(NativeOperationDone(monitor.operation.run, Rc.OK, ""))
             return
-        if self._announcements is not None:
+        if self._announcements is not None and self._parameters.arp_count_refresh:
             self._announcements = self._announcements.with_refresh_announcements(self._parameters.arp_count_refresh)
         remark = NO_EXIT_REASON
         if claimant := self._claims.recent_claimant(context.now_us):
@@ -528,7 +545,6 @@ class FailoverIp:
                 SendAddressProbe(self.placement.interface, self.placement.ip, claimant)
             )  # Probe the host that also claims the failover IP, so that the status shows the conflict while that host replies.
             remark = exit_reasons.address_also_claimed_reason(mac_text(claimant))
-        self._emit(ReadNetworkState())  # Read the network state again, in case netlink missed a change.
         self._answer_operation(monitor.operation.run, Rc.OK, remark)
 
     def _on_monitor_while_suspended(self, context: AddressStepContext, monitor: MonitorOperation) -> None:
@@ -573,7 +589,7 @@ class FailoverIp:
 
     def _on_reachability_result(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         interface = self.placement.interface
-        if survey.interface != interface:
+        if survey.interface != interface or context.blips.is_silence_tolerated(context.now_us, interface):
             return
         is_announced = self._announcements is not None and self._announcements.sent >= GRATUITOUS_ARPS_UNTIL_REACHABLE
         if context.isolation.is_cut_off(interface, is_announced=is_announced):
@@ -590,10 +606,12 @@ class FailoverIp:
             self._fail_operation(fault, Rc.NOT_INSTALLED)
         elif self._probes is not None and self._probes.is_claim_confirmed:
             self._fail_operation(self._address_in_use_reason())
-        elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
+        elif (verdict := self._trusted_probes(context).verdict(context.now_us)) is ProbeVerdict.FREE:
             self._fail_operation(NO_EXIT_REASON, Rc.OK)
         elif verdict is ProbeVerdict.IN_USE:
             self._fail_operation(self._address_in_use_reason())
+        else:
+            self._send_probe_if_due(context)
 
     def _on_frame_while_validating(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         self._on_frame_while_probing(context, frame)
@@ -601,32 +619,71 @@ class FailoverIp:
 
     def _continue_start(self, context: AddressStepContext, _event: object = None) -> None:
         interface = self.placement.interface
-        is_still_configured = self._was_configured and bool(
-            places.interface_addresses_with_ip(self.placement.ip, context.network)
-        )
-        if fault := self._interface_unusable_reason(context):
+        admission = may_add(context, self.placement, self._parameters, self._proof_for_start(context))
+        match admission:
+            case Admission.INTERFACE_UNUSABLE:
+                self._wait_for_carrier(context)
+            case Admission.CUT_OFF:
+                self._suspend_address(context, context.isolation.cut_off_reason(interface))
+            case Admission.NOT_A_MEMBER:
+                self._wait_for_membership(context)
+            case Admission.OLD_LEASE_MAY_RUN:
+                self._wait_for_old_lease(context)
+            case Admission.LINK_SETTLING:
+                self._suspend_address(context, exit_reasons.link_settling_reason(interface))
+            case Admission.HOLDER_IS_HEARD:
+                holder = f"{mac_text(self._announcer)} on {interface}, which does not hear this node"
+                self._yield_address_to_peer(context, self._announcer, exit_reasons.address_in_use_reason(self.ip, holder))
+            case _ if admission is Admission.IN_USE or self._may_holder_have_rejoined:
+                self._fail_because_address_in_use(context)
+            case Admission.GRANTED:
+                self._add_address(context)
+            case _:
+                self._gather_proof(context, admission)
+                if context.now_us >= self._probing_deadline_us:
+                    self._fail_start_before_timeout(context)
+
+    def _proof_for_start(self, context: AddressStepContext) -> Release | Silence:
+        if self._is_handover:
+            return Release.HANDED_OVER
+        if self._was_configured and places.interface_addresses_with_ip(self.ip, context.network):
+            return Release.ALREADY_UP
+        return self._silence(context)
+
+    def _silence(self, context: AddressStepContext) -> Silence:
+        announcer = self._announcer if context.now_us < self._echo_exempt_until_us else b""
+        return Silence(self._wanted_since_us, self._probes, announcer)
+
+    def _gather_proof(self, context: AddressStepContext, admission: Admission) -> None:
+        if admission is Admission.NEEDS_SURVEY:
+            context.isolation.make_survey_due_now(context.now_us, self.placement.interface)
+        self._send_probe_if_due(context)
+
+    def _wait_for_carrier(self, context: AddressStepContext) -> None:
+        """End the start on an unusable interface, unless its carrier may still return before the start times out."""
+        if context.blips.is_carrier_awaited(self.placement.interface) and context.now_us < self._probing_deadline_us:
+            self._is_handover = False
+            self._pause_probing(self._probing_deadline_us)
+        elif fault := places.interface_unusable_reason(self.placement, self._parameters, context.network):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
-        elif context.isolation.is_cut_off(interface, is_announced=False):
-            self._suspend_address(context, context.isolation.cut_off_reason(interface))
-        elif not context.is_member:
-            # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
-            self._probes = None
-            if context.now_us >= self._deadline_us:
-                self._fail_operation(
-                    ExitReason("the cluster layer does not confirm this node's membership, so it may not hold addresses")
-                )
-        elif self._is_handover or is_still_configured or not places.is_ethernet(self._find_chosen_interface(context)):
-            self._add_address(context)
-        elif context.isolation.is_link_settling(interface):
-            self._suspend_address(context, exit_reasons.link_settling_reason(interface))
-        elif self._may_holder_have_rejoined:
-            self._fail_because_address_in_use(context)
-        elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
-            self._add_address(context)
-        elif verdict is ProbeVerdict.IN_USE:
-            self._fail_because_address_in_use(context)
-        elif context.now_us >= self._probing_deadline_us:
-            self._fail_start_before_timeout(context)
+
+    def _wait_for_membership(self, context: AddressStepContext) -> None:
+        # Discard the ARP probes sent so far: their result would be stale once this node is confirmed as a member.
+        self._probes = None
+        if context.now_us >= self._deadline_us:
+            self._fail_operation(
+                ExitReason("the cluster layer does not confirm this node's membership, so it may not hold addresses")
+            )
+
+    def _wait_for_old_lease(self, context: AddressStepContext) -> None:
+        """Let the start wait until the old holder's lease has ended. If the start would time out, suspend the address instead."""
+        end_us = old_lease_end_us(context, self._parameters, self._wanted_since_us)
+        if end_us < self._probing_deadline_us:
+            self._pause_probing(end_us)
+        else:
+            self._yield_address_to_peer(
+                context, b"", ExitReason("no probe can reach its last holder, whose lease must end first")
+            )
 
     def _fail_start_before_timeout(self, context: AddressStepContext) -> None:
         """End a start that is still waiting for the old holder's lease, because the lease is longer than the start's timeout.
@@ -640,6 +697,10 @@ class FailoverIp:
             self._fail_because_address_in_use(context)
         elif context.isolation.may_switch_port_have_blocked(interface, context.now_us):
             self._fail_operation(exit_reasons.link_settling_reason(interface), Rc.NOT_INSTALLED)
+        elif context.isolation.frames_missed_us(interface) >= self._wanted_since_us:
+            self._fail_operation(
+                ExitReason(f"this node drops frames on {interface}, so its probes prove nothing"), Rc.NOT_INSTALLED
+            )
 
     def _fail_because_address_in_use(self, context: AddressStepContext) -> None:
         assert self._probes is not None
@@ -679,37 +740,20 @@ class FailoverIp:
         if has_healed and self._probes is not None and self._probes.first_answer_us is None:
             self._probes = ProbeRound.begin(context.now_us, self._parameters.lease_s, is_patient=self._has_yielded)
 
-    def _send_probe_if_due(self, context: AddressStepContext) -> ProbeVerdict | None:
-        """Send an ARP probe for the failover IP if one is due.
-
-        Return whether the address is free, in use or still being probed, or None if nothing is due.
-        """
-        now_us, interface = context.now_us, self.placement.interface
+    def _trusted_probes(self, context: AddressStepContext) -> ProbeRound:
+        """Return the round of probes, which is begun if necessary, without any silence during which this host dropped frames."""
         if self._probes is None:
-            self._probes = ProbeRound.begin(now_us, self._parameters.lease_s, is_patient=self._has_yielded)
-        verdict = self._probes.verdict(now_us)
-        is_taking = verdict is ProbeVerdict.FREE and self._phase is not VALIDATING
-        if is_taking and not self._is_silence_conclusive(context, self._probes):
-            context.isolation.make_survey_due_now(now_us, interface)
-            verdict = ProbeVerdict.PROBE
-        if verdict is ProbeVerdict.PROBE:
-            is_exempt = self._has_yielded and now_us < self._echo_exempt_until_us
-            must_echo = context.isolation.is_peer_mac(self._probes.examined) and not is_exempt
-            self._probes = self._probes.with_probe_sent(now_us, must_echo=must_echo)
-            self._emit(SendAddressProbe(interface, self.placement.ip, self._probes.examined))
-        return verdict
+            return ProbeRound.begin(context.now_us, self._parameters.lease_s, is_patient=self._has_yielded)
+        return self._probes.without_silence_until(context.isolation.frames_missed_us(self.placement.interface))
 
-    def _is_silence_conclusive(self, context: AddressStepContext, probes: ProbeRound) -> bool:
-        """Return True if the unanswered `probes` show that the address is free. They also go unanswered if they reach nobody.
-
-        A switch port may drop them after the link has come back. Until some host answers there, only the end of the old
-        holder's lease makes the address free. During a split, a known neighbour must have answered while the probes were sent.
-        """
-        isolation, interface = context.isolation, self.placement.interface
-        may_be_dropped = isolation.may_switch_port_have_blocked(interface, context.now_us - probes.duration_us)
-        if may_be_dropped and not probes.has_silence_outlasted_lease(context.now_us, context.grace_s):
-            return False
-        return not isolation.is_arp_reply_missing_since(context.now_us, interface, probes.silent_since_us)
+    def _send_probe_if_due(self, context: AddressStepContext) -> None:
+        now_us, probes, place = context.now_us, self._trusted_probes(context), self.placement
+        if now_us < probes.due_us:
+            return
+        is_exempt = self._has_yielded and now_us < self._echo_exempt_until_us
+        must_echo = context.isolation.is_peer_mac(probes.examined) and not is_exempt
+        self._probes = probes.with_probe_sent(now_us, must_echo=must_echo, address_count=context.address_count)
+        self._emit(SendAddressProbe(place.interface, place.ip, self._probes.examined))
 
     def _on_frame_while_probing(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         link = self._find_chosen_interface(context)
@@ -721,6 +765,7 @@ class FailoverIp:
         if frame.kind == ECHO:
             self._echo_exempt_until_us = 0
         elif frame.kind in ANNOUNCEMENT_FRAME_KINDS:
+            self._announcer = frame.mac
             self._echo_exempt_until_us = context.now_us + PEER_ALIVE_AFTER_GRATUITOUS_ARP_US
         if self._probes is None:
             return
@@ -730,22 +775,12 @@ class FailoverIp:
             self._learn_peer_macs(context)
 
     def _learn_peer_macs(self, context: AddressStepContext) -> None:
-        """Learn the MAC addresses of the other cluster nodes by sending them ARP requests.
-
-        Do nothing while the cluster may be split, because isolation_check.py is then sending such requests already.
-        """
-        if not context.isolation.is_split_possible:
-            self._emit(
-                SurveyReachability(
-                    self.placement.interface,
-                    context.isolation.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX],
-                    EXPECTED_ARP_REPLY_TIME_MS,
-                )
-            )
+        self._emit(*context.isolation.request_survey_of_peers(context.now_us, self.placement.interface))
 
     # ---- ADDING and ADOPTING ----
 
     def _add_address(self, context: AddressStepContext) -> None:
+        """Bring the address up. Call this only after `may_add` has granted it."""
         self._phase = ADDING
         self._deadline_us = context.now_us + ADDRESS_ADD_RECHECK_DELAY_US
         self._probes = None
@@ -768,8 +803,15 @@ class FailoverIp:
         before_us = context.member_until_us if self._lease is None else self._lease.valid_until_us(context.member_until_us)
         assert context.now_us < before_us, f"{self._resource}: renewal after the lease has expired"
         lifetime_s = self._parameters.lease_s + context.grace_s if self._parameters.lease_s else 0
-        self._lease = Lease(lifetime_s, context.now_us)
-        self._emit(*places.effects_to_add_address(self.placement, self._parameters, context.network, lifetime_s, before_us))
+        removals, put = places.effects_to_add_address(self.placement, self._parameters, context.network, lifetime_s, before_us)
+        is_routine = self._phase is HELD and lifetime_s > 0 and self._unrouted_since_us is None
+        self._lease = Lease(lifetime_s, context.now_us, put if is_routine else None)
+        self._emit(*removals, put)
+
+    def _reconsider_next_renewal(self) -> None:
+        """Make the next confirmation of the membership reach this state machine, instead of repeating the last renewal."""
+        if self._lease is not None:
+            self._lease.put = None
 
     def _on_network_change_while_adding(self, context: AddressStepContext, _event: NetworkChanged) -> None:
         if fault := self._interface_unusable_reason(context):
@@ -878,6 +920,7 @@ class FailoverIp:
             self._renew_address_lifetime(context)
 
     def _on_network_change_while_held(self, context: AddressStepContext, change: NetworkChanged) -> None:
+        self._reconsider_next_renewal()
         if fault := self._interface_unusable_reason(context):
             self._suspend_or_give_up_address(context, fault, Rc.NOT_INSTALLED)
             return
@@ -930,8 +973,7 @@ class FailoverIp:
     def _on_timer_while_held(self, context: AddressStepContext, _event: TimerFired) -> None:
         now_us, dispute = context.now_us, self._dispute
         if self._announcements is not None and now_us >= self._announcements.due_us:
-            self._announcements = self._announcements.with_announcement_sent(now_us)
-            self._send_gratuitous_arp(context)
+            self._send_scheduled_announcement(context, self._announcements)
         if dispute is None or dispute.recheck_us is None or now_us < dispute.recheck_us:
             return
         self._dispute = replace(dispute, recheck_us=None)
@@ -940,6 +982,23 @@ class FailoverIp:
             if not self._was_isolated(context):
                 # Also send a gratuitous ARP. A node that holds the same IP answers it even if its firewall drops pings.
                 self._send_gratuitous_arp(context)
+
+    def _send_scheduled_announcement(self, context: AddressStepContext, schedule: AnnouncementSchedule) -> None:
+        """Send the announcement that is due. On a silent network, send only the first burst, each after an unanswered probe.
+
+        Clients that this node does not know may be waiting there. But this node may also be cut off, and the network may
+        return at any moment. The probe then finds the real holder before an announcement draws its clients away.
+        """
+        now_us, place = context.now_us, self.placement
+        self._announcements = schedule.with_announcement_sent(now_us)
+        if not context.isolation.is_network_silent(now_us, place.interface):
+            self._send_gratuitous_arp(context)
+        elif schedule.probed_us is not None:
+            if self._dispute is None or now_us - self._dispute.since_us >= SAME_ADDRESS_CONFLICT_WINDOW_US:
+                self._send_gratuitous_arp(context)
+        elif schedule.sent < schedule.burst and places.is_ethernet(self._find_chosen_interface(context)):
+            self._announcements = schedule.with_probe_sent(now_us)
+            self._emit(SendAddressProbe(place.interface, place.ip))
 
     def _on_announce_again(self, context: AddressStepContext, _event: RestartAddressAnnouncements) -> None:
         """Restart the series of gratuitous ARP announcements for the failover IP.
@@ -981,8 +1040,13 @@ class FailoverIp:
     def _probe_for_duplicate_after_survey(self, context: AddressStepContext, survey: ReachabilitySurveyDone) -> None:
         if survey.interface != self.placement.interface or not survey.answered:
             return
-        if self._was_isolated(context) or context.isolation.is_any_peer_ip_among(survey.answered):
+        was_isolated = self._was_isolated(context)
+        if was_isolated or context.isolation.is_any_peer_ip_among(survey.answered):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
+        # A lost peer may still hear this node. The announcements tell that peer that the address is being served (admission.py).
+        if self._is_split_unannounced and not was_isolated:
+            self._restart_announcements(context)
+        self._is_split_unannounced = False
 
     def _on_majority_change_while_held(self, context: AddressStepContext, split: MajorityChanged) -> None:
         """Handle the start or end of a suspected network split while this node holds the failover IP.
@@ -991,13 +1055,16 @@ class FailoverIp:
         That is rare, so the address stays up during the check.
         """
         self._on_majority_changed(context, split)
+        self._is_split_unannounced = split.is_alone
         if not split.is_alone and self._was_isolated(context):
             self._emit(SendAddressProbe(self.placement.interface, self.placement.ip))
 
     def _on_frame_while_held(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         if frame.kind in PROBE_FRAME_KINDS and context.isolation.is_split_possible and context.is_group_cut_off(self._resource):
             self._yield_address_to_peer(
-                context, ExitReason("another address of its group has lost its network here, and another node is taking over")
+                context,
+                frame.mac,
+                ExitReason("another address of its group has lost its network here, and another node is taking over"),
             )
             return
         self._check_frame_for_conflict(context, frame)
@@ -1036,7 +1103,7 @@ class FailoverIp:
         peer = f"another node of this cluster ({mac_text(claim.mac)})"
         if isolation.is_split_possible and is_announcement and self._peer_probes.is_peer_probing_persistently(now_us):
             self._yield_address_to_peer(
-                context, ExitReason(f"{peer} has taken it over, because this node answers neither heartbeats nor ping")
+                context, claim.mac, ExitReason(f"{peer} has taken it over, because this node answers neither heartbeats nor ping")
             )
             return True
         was_isolated = self._was_isolated(context)
@@ -1058,7 +1125,7 @@ class FailoverIp:
             return True
         if not was_isolated and dispute.announcer != claim.mac:
             return False
-        self._yield_address_to_peer(context, ExitReason(f"{peer} holds {self.placement.ip} too and takes precedence"))
+        self._yield_address_to_peer(context, claim.mac, ExitReason(f"{peer} holds {self.placement.ip} too and takes precedence"))
         return True
 
     def _defend_address(self, context: AddressStepContext, claim: ArpOrNdpFrameReceived) -> None:
@@ -1085,9 +1152,9 @@ class FailoverIp:
             return
         assert self._lease is not None
         before_us = self._lease.valid_until_us(context.member_until_us)
-        self._emit(
-            *places.effects_to_add_address(self.placement, replace(self._parameters, lease_s=0), context.network, 0, before_us)
-        )
+        permanent = replace(self._parameters, lease_s=0)
+        removals, put = places.effects_to_add_address(self.placement, permanent, context.network, 0, before_us)
+        self._emit(*removals, put)
         # Delete the file that lists this failover IP as held, because the address is now permanent.
         # Otherwise a restarted daemon would adopt the address and give it a limited lifetime again.
         self._emit(PersistHeldAddress(self._resource, None))
@@ -1099,7 +1166,7 @@ class FailoverIp:
 
     def _on_watch_request(self, context: AddressStepContext, watch: WatchUnmanagedAddress) -> None:
         """Enter UNMANAGED if the address is up. After a split, announce the address so that a second holder notices."""
-        found = places.interface_addresses_with_ip(str(watch.parameters.ip), context.network)
+        found = places.interface_addresses_with_ip(watch.parameters.ip_text, context.network)
         if not found:
             return
         self._enter_phase_on_interface(UNMANAGED, watch.raw_parameters, watch.parameters, places.placement_of(found[0]))
@@ -1110,10 +1177,13 @@ class FailoverIp:
         self._reset_to_stopped()
 
     def _on_timer_unmanaged(self, context: AddressStepContext, event: TimerFired) -> None:
-        if context.is_split_recent:
-            self._on_timer_while_held(context, event)
-        else:
+        if not context.is_split_recent:
             self._clear_held_state()
+            return
+        self._on_timer_while_held(context, event)
+        # The cluster stops neither copy of an unmanaged address, so only an announcement can end a duplicate.
+        if self._announcements is not None and not context.isolation.is_split_possible:
+            self._announcements = self._announcements.with_another_announcement_within(DUPLICATE_SEARCH_INTERVAL_US)
 
     def _on_frame_while_unmanaged(self, context: AddressStepContext, frame: ArpOrNdpFrameReceived) -> None:
         """Resolve a conflict that a split may have caused. Any other conflict in maintenance is left to the administrator."""
@@ -1163,6 +1233,7 @@ class FailoverIp:
             self._emit(*self._address_removal_effects(context, (self.ip,)), ReadNetworkState())
         self._clear_held_state()
         self._phase = SUSPENDED
+        self._wanted_since_us = context.now_us
         self._down_reason = reason
         self._deadline_us = 0
         self._removals = 1
@@ -1175,10 +1246,11 @@ class FailoverIp:
         else:
             self._report_state_change(Rc.DEGRADED, suspension)
 
-    def _yield_address_to_peer(self, context: AddressStepContext, reason: ExitReason) -> None:
-        """Remove the failover IP so that another node can have it. This node adds it again if it later becomes free."""
+    def _yield_address_to_peer(self, context: AddressStepContext, mac: bytes, reason: ExitReason) -> None:
+        """Remove the failover IP so that the node `mac` can have it. This node adds it again if it later becomes free."""
         self._suspend_address(context, reason)
         self._has_yielded = True
+        self._announcer = mac
         self._echo_exempt_until_us = context.now_us + PEER_ALIVE_AFTER_GRATUITOUS_ARP_US
 
     def _may_retake_address(self, context: AddressStepContext) -> bool:
@@ -1199,13 +1271,20 @@ class FailoverIp:
         if is_pausing:
             return
         self._deadline_us = 0
-        if not context.is_member or not self._is_network_usable(context):
-            # Discard the ARP probes sent so far: their result would be stale when this node may add the address again.
+        if not self._has_network_returned(context):
             self._probes = None
-        elif (verdict := self._send_probe_if_due(context)) is ProbeVerdict.FREE:
-            self._add_address(context)
-        elif verdict is ProbeVerdict.IN_USE:
-            self._on_suspended_address_in_use(context)
+            return
+        admission = may_add(context, self.placement, self._parameters, self._silence(context))
+        match admission:
+            case Admission.GRANTED:
+                self._add_address(context)
+            case Admission.IN_USE:
+                self._on_suspended_address_in_use(context)
+            case Admission.NEEDS_PROBES | Admission.NEEDS_SURVEY | Admission.HOLDER_IS_HEARD:
+                self._gather_proof(context, admission)
+            case _:
+                # Discard the ARP probes sent so far: their result would be stale when this node may add the address again.
+                self._probes = None
 
     def _on_suspended_address_in_use(self, context: AddressStepContext) -> None:
         """Probe again later, unless the split is over and the address is unmanaged.
@@ -1220,20 +1299,13 @@ class FailoverIp:
         self._down_reason = reason
         self._pause_probing(context.now_us + ARP_PROBE_PAUSE_WHILE_SUSPENDED_US)
 
-    def _is_network_usable(self, context: AddressStepContext) -> bool:
-        """Return True if the interface can serve the address and is not known to be cut off."""
-        if self._interface_unusable_reason(context) or not places.has_route_to_network(
-            self.placement, self._parameters, context.network
-        ):
+    def _has_network_returned(self, context: AddressStepContext) -> bool:
+        """Return True if the address has a route and a survey has not found it cut off, so that it could stay up."""
+        if not places.has_route_to_network(self.placement, self._parameters, context.network):
             return False
         if not (places.is_ethernet(self._find_chosen_interface(context)) and context.isolation.is_split_possible):
             return True
-        if context.isolation.is_link_settling(self.placement.interface):
-            return False
-        return context.isolation.result(self.placement.interface) in (
-            ReachabilityResult.CONNECTED,
-            ReachabilityResult.EMPTY,
-        )
+        return context.isolation.result(self.placement.interface) in (ReachabilityResult.CONNECTED, ReachabilityResult.EMPTY)
 
     def _pause_probing(self, until_us: int) -> None:
         self._probes = None
@@ -1400,6 +1472,7 @@ class FailoverIp:
         self._restores_us = ()
         self._examination = None
         self._dispute = None
+        self._is_split_unannounced = False
 
     def _begin_operation(self, run_id: int, superseded_reason: str) -> None:
         if self._run is not None:
@@ -1422,6 +1495,12 @@ class FailoverIp:
 
     def _log(self, report: Report) -> None:
         self._effects.append(LogReport(report))
+
+
+def _earlier(a_us: int | None, b_us: int | None) -> int | None:
+    if a_us is None or b_us is None:
+        return b_us if a_us is None else a_us
+    return min(a_us, b_us)
 
 
 def _format_address_list(copies: Iterable[InterfaceAddress | DropAddress]) -> str:

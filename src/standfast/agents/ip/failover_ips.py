@@ -7,7 +7,7 @@ timer. The state machine of one address is in failover_ip.py.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from standfast.agents.ip import address_place as places
@@ -24,28 +24,29 @@ from standfast.agents.ip.address_inputs import (
     WatchUnmanagedAddress,
 )
 from standfast.agents.ip.address_place import AddressPlacement
+from standfast.agents.ip.address_table import NEVER_US, AddressTable
 from standfast.agents.ip.direct_handover import DelayedStop, DirectHandovers
 from standfast.agents.ip.duplicate_holders import DUPLICATE_SEARCH_AFTER_SPLIT_US
 from standfast.agents.ip.early_probes import EARLY_PROBED_ADDRESSES_MAX, PreTakeoverArpProbes
 from standfast.agents.ip.failover_ip import (
     HELD,
+    PHASES_SERVING,
     PHASES_WITH_ADDRESS_LEASE,
-    PHASES_WITH_INTERFACE,
     REMOVING,
     STOPPED,
-    UNMANAGED,
     FailoverIp,
     Phase,
 )
 from standfast.agents.ip.ip_effects import (
+    ADDRESSES_MAX,
     AddressesRevoked,
     AddressReadyForTakeover,
     AdoptAddress,
-    AnnounceAddress,
     ArpOrNdpFrameReceived,
     ClientOverheard,
     ColocatedAddressGroupsChanged,
     EnablePromoteSecondaries,
+    FramesMissed,
     HandoverSignalHeard,
     InterfaceAddress,
     IpEffect,
@@ -54,38 +55,41 @@ from standfast.agents.ip.ip_effects import (
     ListenForClients,
     MajorityChanged,
     MayHoldAddressesUntil,
-    NeighbourTableReceived,
     NetworkChanged,
     NetworkState,
+    OneWayCutChanged,
     PeerDeclaredDown,
     PeersChanged,
     PeerSuspected,
     PersistHeldAddress,
     ReachabilitySurveyDone,
-    ReadNeighbourTable,
     ReadNetworkState,
+    RenewAddresses,
     RestartAddressAnnouncements,
     RestoreRoute,
     RouteWithSourceAddress,
     RunIpOperation,
-    ShareWitnesses,
     SurveyReachability,
     UnmanagedResourcesChanged,
-    WitnessesShared,
 )
 from standfast.agents.ip.ipaddr2_parameters import Parameters, parse, parse_ip_only
-from standfast.agents.ip.isolation_check import IsolationCheck, ReachabilityResult
+from standfast.agents.ip.isolation_check import SURVEY_TIMEOUT_MS, IsolationCheck, ReachabilityResult
+from standfast.agents.ip.link_blips import LinkBlips
 from standfast.agents.ip.lost_routes import LostRoutes, routes_to_restore
 from standfast.base import exit_reasons
 from standfast.base.bounded_queue import BoundedQueue
 from standfast.base.effects import SetTimer, TimerFired
-from standfast.base.ids import US_PER_S
-from standfast.base.operations import NativeOperationDone, NativeResourceStateChanged, Rc
+from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.report import LogReport, Refused, warning
 
-REMEMBERED_IP_RESOURCES_MAX = 1024
+REMEMBERED_IP_RESOURCES_MAX = 2 * ADDRESSES_MAX
+"""The most addresses that the keeper remembers. One commit may replace every address of a full configuration."""
 
-DEFERRED_REQUESTS_MAX = 256
+TIMERS_PER_STEP_MAX = 64
+"""The most addresses that one TimerFired serves. Renewals and the answers to probes get their turn before the next ones."""
+
+DEFERRED_REQUESTS_MAX = 2 * REMEMBERED_IP_RESOURCES_MAX
 """The most requests that are queued at startup, until the kernel has listed this host's interfaces and addresses."""
 
 STRAY_ADDRESS_REPORT_INTERVAL_US = 5 * US_PER_S
@@ -105,11 +109,13 @@ class FailoverIps:
 
     def __init__(self, peers: tuple[str, ...] = ()) -> None:
         self._isolation = IsolationCheck(peers)
+        self._blips = LinkBlips()
         self._early_probes = PreTakeoverArpProbes()
         self._handovers = DirectHandovers()
         self._lost_routes = LostRoutes()
         self._network = NetworkState()
         self._is_network_known = False
+        self._is_carrier_overdue = False
         self._now_us = 0
         self._member_since_us = 0
         self._member_until_us = 0
@@ -117,13 +123,17 @@ class FailoverIps:
         self._split_recent_until_us = 0
         self._unmanaged: frozenset[str] = frozenset()
         self._groups: tuple[tuple[str, ...], ...] = ()
-        self._machines: dict[str, FailoverIp] = {}
+        self._resources_of_cut_off_groups: set[str] | None = None
+        """A cache for `_has_group_lost_a_network`, or None if it is out of date."""
+        self._table = AddressTable()
+        self._client_interfaces: dict[str, int] = {}
+        """For each configured address, the index of the interface on which its clients are overheard."""
         self._configured: dict[str, tuple[str, Parameters]] = {}
         """Maps each IP address seen in a request to its resource id and parameters. The most recently used address is last."""
         self._stray_ips: tuple[str, ...] = ()
         self._strays_reported_us = -STRAY_ADDRESS_REPORT_INTERVAL_US
         self._early_requests: BoundedQueue[RunIpOperation | AdoptAddress] = BoundedQueue(DEFERRED_REQUESTS_MAX)
-        self._timer_us: int | None = None
+        self._timer_us = NEVER_US
         self._effects: list[IpEffect] = []
         self.late_renewals = 0
         """How often an address's lifetime in the kernel was extended late, with more than half of it used up."""
@@ -134,36 +144,37 @@ class FailoverIps:
         if isinstance(event, TimerFired):
             # Clear the recorded deadline, so that `_set_timer` arms the timer again even for the same deadline.
             # This is needed because a timer can fire a microsecond before anything is due.
-            self._timer_us = None
+            self._timer_us = NEVER_US
         if isinstance(event, MayHoldAddressesUntil):
             if now_us >= self._member_until_us:
                 self._member_since_us = now_us
             self._member_until_us = max(self._member_until_us, event.until_us)
-            self._grace_s = math.ceil(event.grace_us / US_PER_S)
         # A node in the majority never suspects a split. It learns of the split only when the other nodes rejoin, because it is
         # then asked to announce its addresses again.
-        if isinstance(event, RestartAddressAnnouncements | MajorityChanged):
+        if isinstance(event, (RestartAddressAnnouncements, MajorityChanged)):
             self._split_recent_until_us = now_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
-        self._deliver_to_matching_state_machines(CheckLeaseExpiry())
+        if expired := self._table.pop_expired(now_us, self._member_until_us):
+            self._deliver(expired, CheckLeaseExpiry())
         self._handovers.drop_expired_incoming_handovers(now_us)
         for stop in self._handovers.pop_overdue_stops(now_us):
             self._run_delayed_stop(stop)
         self._dispatch_event(event)
+        if self._blips.give_up_overdue_carriers(now_us, is_split_possible=self._isolation.is_split_possible):
+            self._is_carrier_overdue = True
+            self._effects.append(ReadNetworkState())
         self._effects += self._handovers.take_due_ready_signals(now_us)
         self._effects += self._early_probes.on_timer(now_us)
         self._report_stray_addresses()
-        for interface in {effect.interface: None for effect in self._effects if isinstance(effect, AnnounceAddress)}:
-            self._effects += self._isolation.begin_witness_list_update(now_us, interface)
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
         interfaces = self._interfaces_in_use() if self._isolation.is_split_possible else ()
-        self._effects += self._isolation.start_due_surveys(now_us, interfaces, self._network, self._own_ips())
+        self._effects += self._isolation.start_due_surveys(now_us, interfaces, self._network, self._table.by_ip)
         self._set_timer(interfaces)
         effects, self._effects = tuple(self._effects), []
         return effects
 
     def held(self) -> tuple[str, ...]:
         """Return the sorted ids of the resources whose address is up on this node."""
-        return tuple(sorted(machine.resource for machine in self._addresses_in_phases(HELD | UNMANAGED)))
+        return tuple(sorted(machine.resource for machine in self._addresses_in_phases(PHASES_SERVING)))
 
     @property
     def is_cluster_link_forwarding(self) -> bool:
@@ -179,12 +190,11 @@ class FailoverIps:
 
     def check(self, now_us: int) -> None:
         """Assert that the state of all failover IPs is consistent at the time `now_us`. Call this after `step`."""
-        ips = self._own_ips()
-        assert len(ips) == len(set(ips)), ips
+        self._table.check()
         assert len(self._configured) <= REMEMBERED_IP_RESOURCES_MAX, len(self._configured)
         self._isolation.check()
         self._handovers.check(now_us)
-        for machine in self._machines.values():
+        for machine in self._table.by_resource.values():
             machine.check(now_us, self._member_until_us)
 
     # ---- Events ----
@@ -196,31 +206,61 @@ class FailoverIps:
                 self._restore_lost_routes()  # The request may be the first to name the source of a lost route.
             case RunIpOperation() | AdoptAddress():
                 self._defer_until_network_known(event)
+            case TimerFired():
+                self._deliver(self._table.timers.pop_due(self._now_us, TIMERS_PER_STEP_MAX), event)
             case MayHoldAddressesUntil():
-                self.late_renewals += sum(machine.is_lease_renewal_late(self._now_us) for machine in self._machines.values())
-                self._deliver_to_matching_state_machines(event)
+                self._on_membership_confirmed(event)
+            case CancelNativeOperation(run):
+                self._deliver([self._table.by_run[run]] if run in self._table.by_run else [], event)
             case AddressesRevoked():
                 self._member_until_us = 0
-                self._deliver_to_matching_state_machines(event)
+                self._deliver_to_all(event)
             case UnmanagedResourcesChanged():
                 self._on_unmanaged_resources_changed(event)
             case ColocatedAddressGroupsChanged(groups):
                 self._groups = groups
+                self._resources_of_cut_off_groups = None
             case NetworkChanged():
                 self._on_network_changed(event)
             case ArpOrNdpFrameReceived():
                 self._effects += self._early_probes.on_frame(event)
-                self._deliver_to_matching_state_machines(event, event.ip)
+                self._deliver_to_address(event.ip, event)
             case PeerSuspected() | PeerDeclaredDown() | HandoverSignalHeard():
                 self._on_peer_or_handover_event(event)
-            case PeersChanged() | MajorityChanged() | ReachabilitySurveyDone() | NeighbourTableReceived() | WitnessesShared():
+            case (
+                PeersChanged()
+                | MajorityChanged()
+                | ReachabilitySurveyDone()
+                | ClientOverheard()
+                | FramesMissed()
+                | OneWayCutChanged()
+            ):
                 self._on_isolation_event(event)
-            case ClientOverheard():
-                self._isolation.on_client_overheard(event)
             case KernelRequestRefused():
                 self._on_kernel_refusal(event)
             case _:
-                self._deliver_to_matching_state_machines(event)
+                self._deliver_to_all(event)
+
+    def _on_membership_confirmed(self, event: MayHoldAddressesUntil) -> None:
+        """Renew the routine leases in one batch, and let the other state machines decide for themselves."""
+        table, grace_s = self._table, math.ceil(event.grace_us / US_PER_S)
+        if grace_s != self._grace_s or self._unmanaged:
+            for machine, lease in table.leases.items():
+                if grace_s != self._grace_s or machine.resource in self._unmanaged:
+                    lease.put = None
+        self._grace_s = grace_s
+        self._blips.on_membership_confirmed(event)
+
+        renewals, late_count = table.renew_routine_leases(self._now_us, self._member_until_us)
+        self._effects += renewals
+        self.late_renewals += late_count
+        if sum(len(renewal.puts) for renewal in renewals) == len(table.by_resource):
+            return
+        others = [machine for machine in table.by_resource.values() if machine.lease is None or machine.lease.put is None]
+        for machine in others:
+            if machine.phase is HELD and table.leases[machine].is_past_half_lifetime(self._now_us):
+                self.late_renewals += 1
+        self._deliver(others, event)
 
     def _on_unmanaged_resources_changed(self, event: UnmanagedResourcesChanged) -> None:
         managed_again = self._unmanaged.difference(event.resources)
@@ -239,36 +279,43 @@ class FailoverIps:
                 self._on_handover_signal(signal)
 
     def _on_isolation_event(
-        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | NeighbourTableReceived | WitnessesShared
+        self, event: PeersChanged | MajorityChanged | ReachabilitySurveyDone | ClientOverheard | FramesMissed | OneWayCutChanged
     ) -> None:
+        self._resources_of_cut_off_groups = None
         match event:
             case PeersChanged(addresses):
                 self._isolation.on_peers_changed(addresses)
             case MajorityChanged(is_alone):
                 self._isolation.on_split_possibility_changed(self._now_us, is_alone=is_alone)
-                self._deliver_to_matching_state_machines(event)
+                self._deliver_to_all(event)
             case ReachabilitySurveyDone():
-                trusted = self._isolation.on_reachability_result(self._now_us, event, self._own_ips())
+                if not event.answered and self._isolation.result(event.interface) is ReachabilityResult.CONNECTED:
+                    self._blips.on_network_fell_silent(self._now_us - SURVEY_TIMEOUT_MS * US_PER_MS, event.interface)
+                trusted = self._isolation.on_reachability_result(self._now_us, event, self._table.by_ip)
                 if self._isolation.is_split_possible:
-                    self._deliver_to_matching_state_machines(trusted)
-            case NeighbourTableReceived():
-                self._effects += self._isolation.on_neighbours_read(self._now_us, event, self._network, self._configured)
-            case WitnessesShared():
-                self._isolation.on_witnesses_shared(self._now_us, event, self._network)
-                self._listen_for_clients()
+                    self._deliver_to_all(trusted)
+            case ClientOverheard() if event.ip not in self._configured:
+                self._isolation.on_client_overheard(self._now_us, event)
+            case FramesMissed(interface):
+                self._isolation.on_frames_missed(self._now_us, interface)
+            case OneWayCutChanged(is_cut):
+                self._isolation.one_way_cut_since_us = self._now_us if is_cut else None
 
-    def _listen_for_clients(self) -> None:
-        self._effects += self._isolation.requests_to_listen_for_clients(tuple(self._configured))
+    def _listen_for_clients(self, ip: str, parameters: Parameters) -> None:
+        place = self._find_address_placement(parameters)
+        link = None if place is None else places.find_interface(place.interface, self._network)
+        if link is not None and places.is_ethernet(link):
+            self._client_interfaces[ip] = link.index
+            self._effects.append(ListenForClients(link.name, ip))
 
     def _on_kernel_refusal(self, event: KernelRequestRefused) -> None:
         if isinstance(event.effect, SurveyReachability):
             self._isolation.on_survey_send_failed(self._now_us, event.effect.interface)
         elif not isinstance(
-            event.effect,
-            ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | ReadNeighbourTable | ShareWitnesses | ListenForClients,
+            event.effect, ReadNetworkState | EnablePromoteSecondaries | RestoreRoute | RenewAddresses | ListenForClients
         ):
             self._effects += self._early_probes.discard(event.effect.ip)
-            self._deliver_to_matching_state_machines(event, event.effect.ip)
+            self._deliver_to_address(event.effect.ip, event)
 
     def _on_peer_suspected(self, event: PeerSuspected) -> None:
         if not event.is_suspect:
@@ -290,19 +337,19 @@ class FailoverIps:
         except Refused:
             return
         place = self._find_address_placement(parameters)
-        if place is None or place.ip in self._own_ips():
+        if place is None or place.ip in self._table.by_ip:
             return
         probes = self._early_probes.probe_round_to_continue(
             self._now_us, place, is_split_possible=self._isolation.is_split_possible
         )
         if probes is not None:
             self._deliver_to_resource(address.resource, AddAddressAheadOfStart(address.parameters, parameters, place, probes))
-        if place.ip in self._own_ips():
+        if place.ip in self._table.by_ip:
             self._early_probes.forget_probes_but_keep_listening(place.ip)
 
     def _takeover_candidate_addresses(self) -> Iterator[tuple[AddressPlacement, int]]:
         """Yield each failover IP that this node could take over, as (address with interface and prefix, lease in seconds)."""
-        own_ips = set(self._own_ips())
+        own_ips = self._table.by_ip
         for ip, (resource, parameters) in self._configured.items():
             place = None if ip in own_ips or resource in self._unmanaged else self._find_address_placement(parameters)
             if place is None or places.interface_unusable_reason(place, parameters, self._network):
@@ -316,14 +363,44 @@ class FailoverIps:
         if event.state.interfaces != self._network.interfaces:
             self._effects += self._early_probes.start_probing(self._now_us, ())
         self._isolation.on_network_changed(self._now_us, self._network, event.state)
-        self._network = event.state
+        before, self._network = self._network, event.state
         self._is_network_known = True
-        self._deliver_to_matching_state_machines(event)
+        self._resources_of_cut_off_groups = None
+        blips_us = self._blips.on_network_changed(self._now_us, before, event.state, self._isolation.peers)
+        self._deliver(self._machines_affected_by(event, before), event)
+        self._is_carrier_overdue = False
+        for interface, gone_us in blips_us.items():
+            self._on_carrier_back(interface, gone_us)
+        if (before.interfaces, before.routes) != (event.state.interfaces, event.state.routes):
+            indexes = {link.index for link in event.state.interfaces}
+            for ip, (_, parameters) in self._configured.items():
+                if self._client_interfaces.get(ip) not in indexes:
+                    self._listen_for_clients(ip, parameters)
         while self._early_requests:
             self._on_request(self._early_requests.pop())
 
         self._restore_lost_routes(event.lost_routes)
         self._stray_ips = tuple(copy.ip for copy in self._externally_added_addresses())
+
+    def _on_carrier_back(self, interface: str, gone_us: int) -> None:
+        machines = [machine for machine in self._addresses_in_phases(HELD) if machine.placement.interface == interface]
+        if machines:
+            what = f"{interface} had no carrier for {gone_us / US_PER_S:.1f} s"
+            self._effects.append(LogReport(warning("ip.blip", what, "its failover IPs stayed up", "check cable and switch port")))
+            self._deliver(machines, RestartAddressAnnouncements())
+
+    def _machines_affected_by(self, change: NetworkChanged, before: NetworkState) -> list[FailoverIp]:
+        """Return the state machines that must see `change`. One failover IP that comes or goes does not affect the others."""
+        after, table = change.state, self._table
+        old, new = before.addresses_by_ip, after.addresses_by_ip
+        changed_ips = {ip for ip, copies in new.items() if copies != old.get(ip)}
+        changed_ips.update(old.keys() - new.keys(), (deleted.ip for deleted in change.deleted_addresses))
+        has_host_changed = (before.interfaces, before.routes) != (after.interfaces, after.routes)
+        if has_host_changed or self._is_carrier_overdue or not self._configured.keys() >= changed_ips:
+            return list(table.by_resource.values())
+        changed_ips.update(table.expected_ips.symmetric_difference(table.by_ip.keys() & new.keys()))
+        changed = (table.by_ip[ip] for ip in sorted(changed_ips) if ip in table.by_ip)
+        return list(dict.fromkeys((*table.awaiting_kernel, *changed)))
 
     def _restore_lost_routes(self, newly_lost: tuple[RouteWithSourceAddress, ...] = ()) -> None:
         lost = self._lost_routes.select(self._now_us, newly_lost, self._configured)
@@ -331,33 +408,35 @@ class FailoverIps:
             held_ips = [machine.ip for machine in self._addresses_in_phases(PHASES_WITH_ADDRESS_LEASE)]
             self._effects += map(RestoreRoute, routes_to_restore(lost, held_ips, self._network))
 
-    def _deliver_to_matching_state_machines(self, event: object, ip: str | None = None) -> None:
-        """Deliver the event to every state machine or, if `ip` is given, to the one that has this address."""
-        if not self._machines:
-            return
-        context = self._step_context()
-        for machine in tuple(self._machines.values()):
-            if ip is None or ip == machine.ip:
-                self._deliver_to_state_machine(context, machine, event)
+    def _deliver_to_all(self, event: object) -> None:
+        self._deliver(list(self._table.by_resource.values()), event)
+
+    def _deliver_to_address(self, ip: str, event: object) -> None:
+        if ip in self._table.by_ip:
+            self._deliver([self._table.by_ip[ip]], event)
 
     def _deliver_to_resource(self, resource: str, event: object) -> None:
         """Deliver the event to the resource's state machine, which is created if necessary."""
-        if resource not in self._machines:
-            self._machines[resource] = FailoverIp(resource)
-        self._deliver_to_state_machine(self._step_context(), self._machines[resource], event)
+        self._deliver([self._table.by_resource.get(resource) or FailoverIp(resource)], event)
 
-    def _deliver_to_state_machine(self, context: AddressStepContext, machine: FailoverIp, event: object) -> None:
-        self._effects += machine.handle_event(context, event)
-        if machine.is_idle:
-            del self._machines[machine.resource]
+    def _deliver(self, machines: Iterable[FailoverIp], event: object) -> None:
+        context = self._step_context()
+        for machine in machines:
+            self._effects += machine.handle_event(context, event)
+            self._table.update(machine)
 
     def _set_timer(self, interfaces: tuple[str, ...]) -> None:
-        times_us = [machine.next_timer_us(self._member_until_us) for machine in self._machines.values()]
-        times_us.append(self._isolation.next_survey_us(interfaces, self._network))
-        times_us.append(self._early_probes.next_deadline_us)
-        times_us.append(self._handovers.next_deadline_us)
-        due_us = min((at_us for at_us in times_us if at_us is not None), default=None)
-        if due_us is not None and (due_us != self._timer_us or due_us <= self._now_us):
+        due_us = self._table.next_us(self._member_until_us)
+        survey_us = self._isolation.next_survey_us(interfaces)
+        for at_us in (
+            survey_us,
+            self._early_probes.next_deadline_us,
+            self._handovers.next_deadline_us,
+            self._blips.next_deadline_us,
+        ):
+            if at_us is not None and at_us < due_us:
+                due_us = at_us
+        if due_us not in (NEVER_US, self._timer_us):
             self._effects.append(SetTimer(due_us))
         self._timer_us = due_us
 
@@ -371,29 +450,29 @@ class FailoverIps:
             self._grace_s,
             self._network,
             self._isolation,
+            self._blips,
             self._unmanaged,
             self._has_group_lost_a_network,
             is_split_recent=self._isolation.is_split_possible or self._now_us < self._split_recent_until_us,
+            address_count=len(self._configured),
         )
 
     def _addresses_in_phases(self, phases: Phase) -> list[FailoverIp]:
-        return [machine for machine in self._machines.values() if machine.phase in phases]
-
-    def _own_ips(self) -> tuple[str, ...]:
-        return tuple(machine.ip for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE))
+        return [machine for machine in self._table.by_resource.values() if machine.phase in phases]
 
     def _interfaces_in_use(self) -> tuple[str, ...]:
         """Return the Ethernet interfaces on which an address is up or may come up."""
-        names = dict.fromkeys(machine.placement.interface for machine in self._addresses_in_phases(PHASES_WITH_INTERFACE))
+        names = self._table.count_by_interface
         return tuple(name for name in names if places.is_ethernet(places.find_interface(name, self._network)))
 
     def _has_group_lost_a_network(self, resource: str) -> bool:
         """Return True if a failover IP in the group of `resource` is down because this node has lost that IP's network."""
-        members = {member for group in self._groups if resource in group for member in group}
-        down = members.difference(self.held())
-        return any(
-            self._is_address_network_lost(parameters) for member, parameters in self._configured.values() if member in down
-        )
+        if self._resources_of_cut_off_groups is None:
+            down = {member for group in self._groups for member in group}.difference(self.held())
+            configured = self._configured.values()
+            lost = {member for member, parameters in configured if member in down and self._is_address_network_lost(parameters)}
+            self._resources_of_cut_off_groups = {member for group in self._groups if lost.intersection(group) for member in group}
+        return resource in self._resources_of_cut_off_groups
 
     def _is_address_network_lost(self, parameters: Parameters) -> bool:
         place = self._find_address_placement(parameters)
@@ -413,12 +492,12 @@ class FailoverIps:
         """Return the failover IPs that another program has added to an Ethernet interface, where clients can find them. The
         copy that an LVS real server keeps on `lo` is harmless, and is not returned.
         """
-        if self._addresses_in_phases(REMOVING):
+        if any(machine.phase is REMOVING for machine in self._table.awaiting_kernel):
             # Report nothing during a removal: the address being removed would look as if another program had added it.
             return []
-        not_held = self._configured.keys() - self._own_ips()
-        links = {link.name for link in self._network.interfaces if places.is_ethernet(link)}
-        found = (seen for seen in self._network.addresses if seen.ip in not_held and seen.interface in links)
+        not_held = (self._network.addresses_by_ip.keys() - self._table.by_ip.keys()) & self._configured.keys()
+        copies = (copy for ip in sorted(not_held) for copy in self._network.addresses_by_ip[ip])
+        found = (copy for copy in copies if places.is_ethernet(places.find_interface(copy.interface, self._network)))
         return [seen for seen in found if places.is_unleased_host_address(seen)]
 
     def _report_stray_addresses(self) -> None:
@@ -429,7 +508,7 @@ class FailoverIps:
             return
         self._strays_reported_us = self._now_us
         for ip in self._stray_ips:
-            if ip in self._configured and ip not in self._own_ips():
+            if ip in self._configured and ip not in self._table.by_ip:
                 reason = exit_reasons.stray_address_reason(ip)
                 self._effects.append(NativeResourceStateChanged(self._configured[ip][0], Rc.OK, reason.text, reason.codes, ip))
 
@@ -459,22 +538,24 @@ class FailoverIps:
 
         This applies only to a planned move in which the two nodes hand the address over directly.
         """
-        machine = self._machines.get(operation.resource)
+        machine = self._table.by_resource.get(operation.resource)
         if not operation.handover_key or machine is None or machine.phase is not HELD or machine.ip != ip:
             return False
-        is_ethernet = places.is_ethernet(places.find_interface(machine.placement.interface, self._network))
-        return is_ethernet and self._handovers.delay_stop(self._now_us, operation, ip)
+        if not places.is_ethernet(places.find_interface(machine.placement.interface, self._network)):
+            return False
+        self._handovers.delay_stop(self._now_us, operation, ip)
+        return True
 
     def _run_delayed_stop(self, stop: DelayedStop | None) -> None:
         if stop is not None:
             self._stop(stop.operation, stop.ip)
 
     def _on_handover_signal(self, signal: bytes) -> None:
-        if (stop := self._handovers.pop_stop_waiting_for_signal(signal)) is not None:
+        if (stop := self._handovers.pop_stop_waiting_for_signal(self._now_us, signal)) is not None:
             self._stop(stop.operation, stop.ip, stop.released)
-        elif (released := self._handovers.pop_start_waiting_for_signal(signal)) is not None:
+        elif (released := self._handovers.pop_start_waiting_for_signal(self._now_us, signal)) is not None:
             resource, start = released
-            if start.place.ip not in self._own_ips():
+            if start.place.ip not in self._table.by_ip:
                 self._effects += self._early_probes.discard(start.place.ip)
                 self._deliver_to_resource(resource, start)
 
@@ -495,7 +576,7 @@ class FailoverIps:
             parameters = parse(request.parameters)
             self._remember_address_parameters(request.resource, parameters)
             if isinstance(request, AdoptAddress) or request.action != "start":
-                self._effects += self._early_probes.discard(str(parameters.ip))
+                self._effects += self._early_probes.discard(parameters.ip_text)
             if isinstance(request, AdoptAddress):
                 self._deliver_to_resource(request.resource, Recover(request.parameters, parameters))
             else:
@@ -504,13 +585,16 @@ class FailoverIps:
             self._on_invalid_request(request, refused)
 
     def _remember_address_parameters(self, resource: str, parameters: Parameters) -> None:
-        ip = str(parameters.ip)
+        ip = parameters.ip_text
         is_new = self._configured.pop(ip, None) is None
         self._configured[ip] = (resource, parameters)
         if len(self._configured) > REMEMBERED_IP_RESOURCES_MAX:
-            del self._configured[next(iter(self._configured))]
+            oldest_ip = next(iter(self._configured))
+            del self._configured[oldest_ip]
+            self._client_interfaces.pop(oldest_ip, None)
         if is_new:
-            self._listen_for_clients()
+            self._resources_of_cut_off_groups = None
+            self._listen_for_clients(ip, parameters)
 
     def _on_operation(self, operation: RunIpOperation, parameters: Parameters) -> None:
         """Run the operation on a failover IP. Raise Refused if no interface of this host is suitable for the address."""
@@ -518,8 +602,8 @@ class FailoverIps:
             case "start":
                 self._start(operation, parameters)
             case "stop":
-                if not self._delay_stop_for_handover(operation, str(parameters.ip)):
-                    self._stop(operation, str(parameters.ip))
+                if not self._delay_stop_for_handover(operation, parameters.ip_text):
+                    self._stop(operation, parameters.ip_text)
             case "expect-handover":
                 self._expect_handover(operation, parameters)
             case "monitor" | "status":
@@ -531,7 +615,7 @@ class FailoverIps:
             case "unwatch":
                 self._deliver_to_resource(operation.resource, UnwatchDeletedAddress())
             case "remove-copy":
-                self._remove_stray_addresses(operation, str(parameters.ip))
+                self._remove_stray_addresses(operation, parameters.ip_text)
             case _:
                 self._report_operation_result(operation, Rc.UNIMPLEMENT_FEATURE, f"IPaddr2 has no action {operation.action}")
 
@@ -546,11 +630,11 @@ class FailoverIps:
             self._report_operation_result(request, Rc.NOT_RUNNING if request.probe else refused.exit_code, str(refused))
 
     def _start(self, operation: RunIpOperation, parameters: Parameters) -> None:
-        owner = self._resolve_other_owner(operation, str(parameters.ip))
+        owner = self._resolve_other_owner(operation, parameters.ip_text)
         if owner is not None:
             reason = f"{parameters.ip} is already managed here by {owner.resource}: each address belongs to one resource"
             self._report_operation_result(operation, Rc.NOT_CONFIGURED, reason)
-        elif operation.resource not in self._machines and len(self._machines) >= REMEMBERED_IP_RESOURCES_MAX:
+        elif operation.resource not in self._table.by_resource and len(self._table.by_resource) >= REMEMBERED_IP_RESOURCES_MAX:
             self._report_operation_result(
                 operation, Rc.UNKNOWN_ERROR, f"this node manages {REMEMBERED_IP_RESOURCES_MAX} addresses already"
             )
@@ -566,7 +650,7 @@ class FailoverIps:
 
     def _stop(self, operation: RunIpOperation, ip: str, released_signal: bytes = b"") -> None:
         """Stop the resource. If its address now belongs to another resource, the address stays up."""
-        machine = self._machines.get(operation.resource)
+        machine = self._table.by_resource.get(operation.resource)
         if ip and operation.heir and machine is not None and machine.ip == ip:
             self._transfer_address_to_resource(machine, operation.heir, is_requested=False)
         if ip and self._resolve_other_owner(operation, ip) is not None:
@@ -574,10 +658,10 @@ class FailoverIps:
         self._deliver_to_resource(operation.resource, Stop(operation, ip, released_signal))
 
     def _monitor(self, operation: RunIpOperation, parameters: Parameters) -> None:
-        owner = self._resolve_other_owner(operation, str(parameters.ip))
+        owner = self._resolve_other_owner(operation, parameters.ip_text)
         if owner is None:
             self._deliver_to_resource(operation.resource, MonitorOperation(operation, parameters))
-        elif owner.phase in HELD | UNMANAGED:
+        elif owner.phase in PHASES_SERVING:
             self._report_operation_result(operation, Rc.OK, f"{parameters.ip} is here, for {owner.resource}")
         else:
             self._report_operation_result(
@@ -585,7 +669,7 @@ class FailoverIps:
             )
 
     def _watch(self, operation: RunIpOperation, parameters: Parameters) -> None:
-        if str(parameters.ip) in self._own_ips():
+        if parameters.ip_text in self._table.by_ip:
             return
         # This keeper may have started too late to see the other nodes join, and one of them may have the address too.
         search_until_us = self._member_since_us + DUPLICATE_SEARCH_AFTER_SPLIT_US
@@ -594,7 +678,7 @@ class FailoverIps:
 
     def _validate(self, operation: RunIpOperation, parameters: Parameters) -> None:
         place = places.choose_address_placement(parameters, self._network)
-        if place.ip in self._own_ips():
+        if place.ip in self._table.by_ip:
             self._report_operation_result(operation, Rc.OK, f"{place.ip} is already managed here")
         else:
             self._deliver_to_resource(operation.resource, ValidateAllOperation(operation, parameters, place))
@@ -605,11 +689,12 @@ class FailoverIps:
         A resource may still hold `ip` although it is no longer configured with it, after a rename or `crm resource refresh`.
         Such a resource is not an owner. Its address is transferred to the resource in `operation`, and stays up.
         """
-        others = (machine for machine in self._machines.values() if machine.resource != operation.resource)
-        owner = next((machine for machine in others if machine.ip == ip), None)
-        if owner is None or owner.resource in operation.namesakes:
+        owner = self._table.by_ip.get(ip)
+        if owner is None or owner.resource == operation.resource:
+            return None
+        if owner.resource in operation.namesakes:
             return owner
-        requester = self._machines.get(operation.resource)
+        requester = self._table.by_resource.get(operation.resource)
         if requester is None or requester.phase is STOPPED:
             self._transfer_address_to_resource(owner, operation.resource, is_requested=True)
         # The resource in `operation` still holds a different address, and a resource can hold only one.
@@ -619,9 +704,10 @@ class FailoverIps:
         return None
 
     def _transfer_address_to_resource(self, machine: FailoverIp, resource: str, *, is_requested: bool) -> None:
-        del self._machines[machine.resource]
+        self._table.remove(machine.resource)
+        self._table.remove(resource)
         self._effects += machine.transfer_to_renamed_resource(self._now_us, resource, is_requested=is_requested)
-        self._machines[resource] = machine
+        self._table.update(machine)
 
     def _report_operation_result(self, operation: RunIpOperation, rc: int, reason: str) -> None:
         self._effects.append(NativeOperationDone(operation.run, rc, reason))

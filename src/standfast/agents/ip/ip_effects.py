@@ -5,6 +5,9 @@ IP addresses are strings in the canonical form of `ipaddress`. MACs are 6 bytes.
 
 from __future__ import annotations
 
+from dataclasses import field, replace
+
+from standfast.agents.ip.subnets import Subnet, subnet_of
 from standfast.base.dataclass import dataclass
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.operations import (
@@ -14,6 +17,9 @@ from standfast.base.operations import (
 )
 from standfast.base.report import LogReport
 
+ADDRESSES_MAX = 2048
+"""The most failover IPs in a cluster. One node must be able to renew all of them several times within one lease."""
+
 PROBED_NEIGHBOURS_PER_INTERFACE_MAX = 16
 """The maximum number of hosts per interface that this node remembers and probes to find out whether it is cut off."""
 
@@ -22,16 +28,13 @@ HANDOVER_SIGNAL_BYTES = 16
 EXPECTED_ARP_REPLY_TIME_MS = 100
 """The time within which a reachable host is expected to answer an ARP request that tests this node's network."""
 
-NEIGHBOURS_SHARED_WITH_PEERS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
-"""The maximum number of neighbouring hosts that a failover IP's holder tells the other nodes about.
-
-Those nodes send ARP requests to these hosts to test their own network. The limit leaves room for each node's own neighbours.
-"""
-
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """A network interface. `carrier` is True if its operational state is UP or UNKNOWN."""
+    """A network interface. `carrier` is True if its operational state is UP or UNKNOWN.
+
+    `has_arp` is False if the interface has the flag NOARP, as a dummy interface does.
+    """
 
     name: str
     index: int
@@ -39,6 +42,7 @@ class Interface:
     is_up: bool
     carrier: bool
     altnames: tuple[str, ...] = ()
+    has_arp: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +89,35 @@ class RouteWithSourceAddress:
 
 @dataclass(frozen=True, slots=True)
 class NetworkState:
-    """A snapshot of the kernel's interfaces, addresses and connected routes."""
+    """A snapshot of the kernel's interfaces, addresses and connected routes, with indexes that make each lookup O(1)."""
 
     interfaces: tuple[Interface, ...] = ()
     addresses: tuple[InterfaceAddress, ...] = ()
     routes: tuple[Route, ...] = ()
+
+    interfaces_by_name: dict[str, Interface] = field(init=False, compare=False, repr=False, default_factory=dict)
+    addresses_by_ip: dict[str, list[InterfaceAddress]] = field(init=False, compare=False, repr=False, default_factory=dict)
+    unleased_by_subnet: dict[Subnet, list[InterfaceAddress]] = field(init=False, compare=False, repr=False, default_factory=dict)
+    routes_by_prefix: dict[int, dict[Subnet, list[Route]]] = field(init=False, compare=False, repr=False, default_factory=dict)
+
+    def __post_init__(self) -> None:
+        for link in self.interfaces:
+            self.interfaces_by_name[link.name] = link
+        for address in self.addresses:
+            self.addresses_by_ip.setdefault(address.ip, []).append(address)
+            if "leased" not in address.flags:
+                self.unleased_by_subnet.setdefault(subnet_of(address.ip, address.prefix), []).append(address)
+        for route in self.routes:
+            ip, _, prefix = route.network.partition("/")
+            self.routes_by_prefix.setdefault(int(prefix), {}).setdefault(subnet_of(ip, int(prefix)), []).append(route)
+
+    def routes_to(self, ip: str) -> list[tuple[int, Route]]:
+        """Return the connected routes whose network contains `ip`, each after its prefix length."""
+        found = []
+        for prefix, routes in self.routes_by_prefix.items():
+            for route in routes.get(subnet_of(ip, prefix), ()):
+                found.append((prefix, route))
+        return found
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,10 +212,14 @@ class MayHoldAddressesUntil:
 
     With a long failure timeout (`token`), these confirmations may be further apart. To bridge the gaps, `grace_us` is added to
     the lifetime of each address in the kernel.
+
+    `patience_us` is how long a lost carrier or a silent network is ridden out. `has_peers` is True if there are other members.
     """
 
     until_us: int
     grace_us: int = 0
+    patience_us: int = 0
+    has_peers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,23 +315,20 @@ class ColocatedAddressGroupsChanged:
 
 
 @dataclass(frozen=True, slots=True)
-class NeighbourTableReceived:
-    """Event: the kernel's neighbour table for one interface has been read. This answers ReadNeighbourTable."""
+class FramesMissed:
+    """Event: this host has dropped ARP or neighbour discovery frames on the interface, or is behind in reading them.
 
-    interface: str
-    known: tuple[Neighbour, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class WitnessesShared:
-    """Event: another node has sent a list of hosts outside the cluster that should be reachable on `interface`.
-
-    This node can send ARP requests to these `witnesses` to find out whether it is cut off from the network.
+    The probes that were sent so far prove nothing, because they or their answers may be among those frames.
     """
 
     interface: str
-    recipients: tuple[str, ...]
-    witnesses: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class OneWayCutChanged:
+    """Event: this node has begun (`is_cut`) or ceased to hear the heartbeats of a node that does not hear this one."""
+
+    is_cut: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -402,6 +431,17 @@ class PutAddress:
 
 
 @dataclass(frozen=True, slots=True)
+class RenewAddresses:
+    """Effect: repeat earlier PutAddress effects with the new deadline `before_us`. Each one is refused separately."""
+
+    puts: tuple[PutAddress, ...]
+    before_us: int
+
+    def one_by_one(self) -> list[PutAddress]:
+        return [replace(put, before_us=self.before_us) for put in self.puts]
+
+
+@dataclass(frozen=True, slots=True)
 class DropAddress:
     """Effect: delete an IP address from an interface. A NetworkChanged event follows."""
 
@@ -487,37 +527,11 @@ class AnnounceAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class ReadNeighbourTable:
-    """Effect: read the kernel's neighbour table for the interface. A NeighbourTableReceived event follows.
-
-    The hosts in the table are then sent to the other nodes (ShareWitnesses), which use them to test their own network. While
-    there is room for more hosts, another NeighbourTableReceived follows as soon as the kernel learns of a new one.
-    """
-
-    interface: str
-
-
-@dataclass(frozen=True, slots=True)
-class ShareWitnesses:
-    """Effect: broadcast a list of hosts outside the cluster (`witnesses`) that should be reachable on this network.
-
-    The nodes with the addresses `recipients` use these hosts to find out whether they are cut off.
-    """
-
-    interface: str
-    recipients: tuple[str, ...]
-    witnesses: tuple[str, ...]
-
-
-@dataclass(frozen=True, slots=True)
 class ListenForClients:
-    """Effect: report the next hosts that ask for one of the failover IPs `ips`, with ClientOverheard events.
-
-    The number of events is limited. Repeating the effect renews that limit. A failure to listen is not reported.
-    """
+    """Effect: from now on, report a sample of the hosts that ask for the failover IP `ip`, with ClientOverheard events."""
 
     interface: str
-    ips: tuple[str, ...]
+    ip: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -566,7 +580,7 @@ class EnablePromoteSecondaries:
 
 @dataclass(frozen=True, slots=True)
 class ReadNetworkState:
-    """Read the whole network state from the kernel again. A NetworkChanged event follows, even if nothing has changed."""
+    """Catch up with the kernel's notifications. A NetworkChanged event follows, even if nothing has changed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -582,6 +596,7 @@ class PersistHeldAddress:
 
 KernelEffect = (
     PutAddress
+    | RenewAddresses
     | DropAddress
     | RestoreRoute
     | ResetTcpConnections
@@ -591,8 +606,6 @@ KernelEffect = (
     | SetArpAndNdpListening
     | EnablePromoteSecondaries
     | ReadNetworkState
-    | ReadNeighbourTable
-    | ShareWitnesses
     | ListenForClients
     | SendHandoverSignal
     | SetAddressLabel
@@ -614,8 +627,8 @@ IpInput = (
     | HandoverSignalHeard
     | MajorityChanged
     | ReachabilitySurveyDone
-    | NeighbourTableReceived
-    | WitnessesShared
+    | FramesMissed
+    | OneWayCutChanged
     | ClientOverheard
     | UnmanagedResourcesChanged
     | ColocatedAddressGroupsChanged

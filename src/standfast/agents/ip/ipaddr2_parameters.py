@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 
 from standfast.base.dataclass import dataclass
@@ -21,6 +22,7 @@ LABEL_CHARS_MAX = 15  # Linux's limit on the length of `interface:label` (IFNAMS
 LEASE_S_DEFAULT = 2
 LEASE_S_MAX = 60
 LVS_IPV6_ADDRLABEL_DEFAULT = 99
+CACHED_ADDRESSES_MAX = 4096  # Every monitor operation repeats the parameters, so the parsed form is cached.
 
 _TRUE_SPELLINGS = ("1", "yes", "true", "on", "ja", "y", "t")
 _FALSE_SPELLINGS = ("0", "no", "false", "off", "n", "f")
@@ -60,6 +62,15 @@ class Parameters:
     def is_v6(self) -> bool:
         return self.ip.version == 6
 
+    @property
+    def ip_text(self) -> str:
+        return _format_address(self.ip)
+
+
+@lru_cache(maxsize=CACHED_ADDRESSES_MAX)
+def _format_address(ip: Address) -> str:
+    return str(ip)
+
 
 def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     """Return the validated parameters, or raise Refused with one report for each error.
@@ -67,7 +78,12 @@ def parse(parameters: tuple[tuple[str, str], ...]) -> Parameters:
     The exit code is OCF_ERR_CONFIGURED, because the parameters are wrong on every node. The names that the cluster adds
     (`CRM_meta_*`, `crm_feature_set`) are ignored.
     """
-    given = {name: value.strip() for name, value in parameters if value.strip() and not _is_cluster_meta_parameter(name)}
+    return _parse_own_parameters(tuple(pair for pair in parameters if not _is_cluster_meta_parameter(pair[0])))
+
+
+@lru_cache(maxsize=CACHED_ADDRESSES_MAX)
+def _parse_own_parameters(parameters: tuple[tuple[str, str], ...]) -> Parameters:
+    given = {name: value.strip() for name, value in parameters if value.strip()}
     faults: list[Refused] = []
 
     def read(name: str, parser: Callable[[str, str], object]) -> object | None:
@@ -166,6 +182,7 @@ def _parameter_error(name: str, problem: str, remedy: str) -> Refused:
     return Refused(error("ip.parameter", f"parameter {name} {problem}", "", remedy), exit_code=EXIT_NOT_CONFIGURED)
 
 
+@lru_cache(maxsize=CACHED_ADDRESSES_MAX)
 def _parse_address(name: str, text: str) -> Address:
     if "/" in text:
         bare, _, prefix = text.partition("/")

@@ -12,13 +12,9 @@ with pings. A *witness* is a host outside the cluster that was recently there an
 * If the link has just come back, the switch may not be forwarding yet, and the kernel has forgotten its neighbours. Such a link
   is *settling*. It is surveyed until a host answers, even while no split is possible, so that it does not delay a later takeover.
 
-A standby may never have talked to a client. The holder therefore shares some of its neighbours with the other nodes whenever it
-announces an address, and as soon as it has a new neighbour. A standby that knows witnesses takes an address only after some host
-has answered. If the holder had no neighbours, the standby takes the address but does not announce it until some host answers.
-Clients may have come to the holder during the cut, and any other client has to ask for the address anyway.
-
-The holder may die before it has named its newest client, which then keeps the dead holder's MAC until it hears an announcement.
-So a standby also overhears which hosts ask for a failover IP, and includes them in its surveys.
+A standby may never have talked to a client, so it *overhears* which hosts ask for a failover IP, and includes them in its
+surveys. They are no witnesses, because they may be guests of the holder and die with it. Their silence delays a takeover by one
+survey, which is enough for a short cut, and never prevents it. The nodes tell each other nothing about their neighbours.
 
 A hypervisor's virtual switch (OVN) answers ARP for every port, even without an uplink. It reveals itself by mirroring the request
 for another node, which that node's kernel would not do. Behind such a switch, only echoes and clients' packets count. Security
@@ -28,27 +24,19 @@ possible. It runs once on every link that has other nodes, and is repeated only 
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from enum import Enum, auto
-from ipaddress import ip_address, ip_network
 
 from standfast.agents.ip.address_place import find_interface, is_ethernet
-from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
 from standfast.agents.ip.ip_effects import (
     EXPECTED_ARP_REPLY_TIME_MS,
-    NEIGHBOURS_SHARED_WITH_PEERS_MAX,
     PROBED_NEIGHBOURS_PER_INTERFACE_MAX,
     ClientOverheard,
-    ListenForClients,
     Neighbour,
-    NeighbourTableReceived,
     NetworkState,
     ReachabilitySurveyDone,
-    ReadNeighbourTable,
-    ShareWitnesses,
     SurveyReachability,
-    WitnessesShared,
 )
 from standfast.base.assumptions import SWITCH_PORT_SETTLING_US
 from standfast.base.dataclass import dataclass
@@ -108,24 +96,8 @@ If no witness answers, this node concludes that it is cut off from the network. 
 left the network. It then stays wrong until a new host asks for the failover IP.
 """
 
-WITNESS_SILENCE_BEFORE_ARP_PROBE_S = WITNESS_AGE_S_MAX // 2
-"""How long all neighbouring hosts may be silent before the holder of a failover IP sends them ARP requests.
-
-Nodes use recently heard hosts to test whether they are cut off. Without these requests, idle clients would drop off that list.
-"""
-
-WITNESS_SHARING_AFTER_ANNOUNCEMENT_US = ANNOUNCEMENT_PERIOD_US + US_PER_S
-"""How long after announcing a failover IP (by gratuitous ARP) a node keeps telling its peers about new neighbouring hosts.
-
-Only the holder of a failover IP should do so. A holder announces periodically, so a node that has not announced for this long
-is no longer a holder.
-"""
-
-WITNESS_SHARE_INTERVAL_US_MIN = 500 * US_PER_MS
-"""The minimum time between two broadcasts, on one interface, of this node's list of reachable neighbouring hosts.
-
-The limit applies however many failover IPs are announced on the interface.
-"""
+OVERHEARD_CLIENTS_MAX = PROBED_NEIGHBOURS_PER_INTERFACE_MAX // 2
+"""How many overheard clients are remembered for each interface. The limit leaves room in a survey for the node's neighbours."""
 
 MACS_PER_PEER_MAX = 8
 WITNESS_IPS_IN_MESSAGE_MAX = 4
@@ -157,6 +129,7 @@ class _ReachabilitySurveyState:
     result: ReachabilityResult = ReachabilityResult.UNKNOWN
     is_running: bool = False
     witnesses: tuple[str, ...] = ()
+    answered: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -175,20 +148,6 @@ class _PeriodicPingCheck:
     was_empty: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class _WitnessIpsFromHolder:
-    """The neighbouring hosts that the holder of a failover IP has recently heard on one interface.
-
-    The holder (possibly this node) sent the list at `shared_us`, so that every node can test its own network with these hosts.
-    `unconfirmed_ips` come from earlier lists, or were overheard asking for a failover IP. They get ARP requests too, but their
-    silence does not show that this node is cut off.
-    """
-
-    ips: tuple[str, ...]
-    shared_us: int
-    unconfirmed_ips: tuple[str, ...] = ()
-
-
 class IsolationCheck:
     """Finds out whether this node is cut off from the network, by sending ARP requests to neighbouring hosts.
 
@@ -204,10 +163,15 @@ class IsolationCheck:
         self._surveys: dict[str, _ReachabilitySurveyState] = {}
         self._censuses: dict[str, _PeriodicPingCheck] = {}
         self._are_censuses_current = False
-        self._shared: dict[str, _WitnessIpsFromHolder] = {}
-        self._neighbours_read_us: dict[str, int] = {}
+        self.one_way_cut_since_us: int | None = None
+        """Since when this node hears a node that does not hear it, or None if it hears no such node."""
+        self._overheard_us: dict[str, dict[str, int]] = {}
+        """For each interface, when each client last asked for a failover IP. The most recent client is last."""
+        self._frames_missed_us: dict[str, int] = {}
+        self._peers_asked_until_us: dict[str, int] = {}
         self._peer_macs: dict[bytes, str] = {}
         """Maps each MAC address seen for another cluster node to that node's IP address. The most recently seen is last."""
+        self._networked_interfaces: set[str] = set()
         self._answered_us: dict[str, int] = {}
         self._settling_since_us: dict[str, int] = {}
         self._settled_by_answer_us: dict[str, int] = {}
@@ -223,8 +187,8 @@ class IsolationCheck:
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
             assert len(census.witnesses) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
-        for shared in self._shared.values():
-            assert len(shared.ips) + len(shared.unconfirmed_ips) <= NEIGHBOURS_SHARED_WITH_PEERS_MAX, shared
+        for clients in self._overheard_us.values():
+            assert len(clients) <= OVERHEARD_CLIENTS_MAX, clients
         for survey in self._surveys.values():
             assert len(survey.witnesses) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
             assert not set(survey.witnesses) & set(self.peers), survey
@@ -256,20 +220,28 @@ class IsolationCheck:
         )
         return no_host_answers_reason(interface, names)
 
-    def may_be_cut_off(self, now_us: int, interface: str) -> bool:
+    def is_network_silent(self, now_us: int, interface: str) -> bool:
         """Return True if the cluster may be split and no neighbouring host has answered on `interface` yet.
 
-        Return False where the lack of an answer proves nothing. One such case is an interface behind a hypervisor's virtual
-        switch. The other is that this node knows no host that should answer, and has no list of hosts from a failover IP's
-        holder, not even an empty one.
+        Return False behind a hypervisor's virtual switch, where a node needs its clients' packets to find out.
         """
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
-            return False
-        if interface not in self._shared and not self.has_witnesses(interface):
             return False
         if self.result(interface) is ReachabilityResult.UNKNOWN:
             return not self._has_arp_reply_since(interface, now_us - EARLY_SURVEY_ANSWER_VALIDITY_US)
         return self.result(interface) is not ReachabilityResult.CONNECTED
+
+    def may_be_cut_off(self, now_us: int, interface: str) -> bool:
+        """Return True if the network on `interface` is silent although some host is expected to answer."""
+        return self.is_network_silent(now_us, interface) and self._expects_arp_reply(now_us, interface)
+
+    def frames_missed_us(self, interface: str) -> int:
+        """Return when this host last dropped ARP or neighbour discovery frames on `interface`, or -1 if it never has."""
+        return self._frames_missed_us.get(interface, -1)
+
+    def has_peer_answered(self, interface: str, mac: bytes) -> bool:
+        """Return True if the node with this MAC has answered the latest survey of `interface`."""
+        return interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
 
     def is_arp_reply_missing_since(self, now_us: int, interface: str, since_us: int) -> bool:
         """Return True if a neighbouring host is expected to answer ARP requests on `interface`, but none has since `since_us`."""
@@ -281,7 +253,11 @@ class IsolationCheck:
     def _expects_arp_reply(self, now_us: int, interface: str) -> bool:
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
-        return self.has_witnesses(interface) or bool(self._unexpired_shared_witnesses(now_us, interface))
+        if self.has_witnesses(interface):
+            return True
+        if interface not in self._overheard_us or self.result(interface) is not ReachabilityResult.UNKNOWN:
+            return False
+        return now_us - max(self._overheard_us[interface].values()) <= WITNESS_AGE_S_MAX * US_PER_S
 
     def was_recently_isolated(self, now_us: int, interface: str) -> bool:
         """Return True if this node could reach no host on `interface` at some time in the last RECENT_ISOLATION_WINDOW_US.
@@ -354,10 +330,6 @@ class IsolationCheck:
         self._trim_peer_macs()
         self._censuses.clear()
         self._are_censuses_current = False
-        for name, shared in self._shared.items():
-            ips = tuple(ip for ip in shared.ips if ip not in peers)
-            unconfirmed_ips = tuple(ip for ip in shared.unconfirmed_ips if ip not in peers)
-            self._shared[name] = _WitnessIpsFromHolder(ips, shared.shared_us, unconfirmed_ips)
         for survey in self._surveys.values():
             survey.witnesses = tuple(ip for ip in survey.witnesses if ip not in peers)
             if not survey.witnesses and survey.result is ReachabilityResult.CUT_OFF:
@@ -369,6 +341,7 @@ class IsolationCheck:
         The list of hosts that should answer on such a link is kept, except behind a hypervisor's virtual switch.
         """
         self._are_censuses_current = False
+        self._networked_interfaces = _ethernet_interfaces_with_routable_address(after)
         for link in after.interfaces:
             old = find_interface(link.name, before)
             if old is not None and (old.is_up, old.carrier) == (link.is_up, link.carrier):
@@ -384,112 +357,28 @@ class IsolationCheck:
             self._end_link_settling(name)
             self._settled_by_answer_us.pop(name, None)
             self._silent_until_us.pop(name, None)
-            self._shared.pop(name, None)
+            self._overheard_us.pop(name, None)
             self._answered_us.pop(name, None)
-            self._neighbours_read_us.pop(name, None)
+            self._frames_missed_us.pop(name, None)
+            self._peers_asked_until_us.pop(name, None)
 
     def _end_link_settling(self, interface: str) -> None:
         self._settling_since_us.pop(interface, None)
         if not self.is_split_possible:
             self._surveys.pop(interface, None)
 
-    # ---- Sharing witnesses between nodes ----
+    def on_frames_missed(self, now_us: int, interface: str) -> None:
+        self._frames_missed_us[interface] = now_us
 
-    def begin_witness_list_update(self, now_us: int, interface: str) -> tuple[ReadNeighbourTable, ...]:
-        """Return a request to read the kernel's neighbour table, so that the hosts in it can be reported to the other nodes.
-
-        Return nothing if there are no other nodes, or if the table has just been read.
-        """
-        last_us = self._neighbours_read_us.get(interface)
-        if not self.peers or (last_us is not None and now_us - last_us < WITNESS_SHARE_INTERVAL_US_MIN):
-            return ()
-        self._neighbours_read_us[interface] = now_us
-        return (ReadNeighbourTable(interface),)
-
-    def on_neighbours_read(
-        self, now_us: int, event: NeighbourTableReceived, network: NetworkState, failover_ips: Container[str]
-    ) -> tuple[ShareWitnesses | SurveyReachability, ...]:
-        """Return a request to send the most recently seen hosts in the kernel's neighbour table to the other nodes.
-
-        Those nodes send ARP requests to these hosts to test whether they are cut off. If all the hosts have long been silent,
-        also return a request to check by ARP that they are still there.
-        """
-        name = event.interface
-        announced_us = self._neighbours_read_us.get(name)
-        if (
-            find_interface(name, network) is None
-            or announced_us is None
-            or now_us - announced_us > WITNESS_SHARING_AFTER_ANNOUNCEMENT_US
-        ):
-            return ()
-        self._record_peer_macs(event.known)
-        ips = tuple(ip for ip in self._recent_non_cluster_hosts(event.known) if ip not in failover_ips)[
-            :NEIGHBOURS_SHARED_WITH_PEERS_MAX
-        ]
-        self._store_shared_witnesses(now_us, name, ips)
-        return (
-            ShareWitnesses(name, self.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX], ips),
-            *self._request_survey_if_neighbours_idle(event),
-        )
-
-    def _request_survey_if_neighbours_idle(self, event: NeighbourTableReceived) -> tuple[SurveyReachability, ...]:
-        """Return a request to probe the neighbouring hosts by ARP, if none of them has been heard for a while.
-
-        The limit is WITNESS_SILENCE_BEFORE_ARP_PROBE_S.
-
-        Only recently heard hosts are used to test a node's network. A reply makes an idle host count as recently heard again.
-        """
-        ages_s = [seen.age_s for seen in event.known if seen.ip not in self.peers and not self.is_peer_mac(seen.mac)]
-        if not ages_s or min(ages_s) < WITNESS_SILENCE_BEFORE_ARP_PROBE_S or not self._may_run_extra_survey(event.interface):
-            return ()
-        return (SurveyReachability(event.interface, (), EXPECTED_ARP_REPLY_TIME_MS),)
-
-    def _may_run_extra_survey(self, interface: str) -> bool:
-        return interface not in self._surveys and not self.is_behind_virtual_switch(interface)
-
-    def on_witnesses_shared(self, now_us: int, event: WitnessesShared, network: NetworkState) -> None:
-        """Store another node's list of the hosts that should answer on this network. Ignore a list that is not addressed to
-        this host, because it comes from another cluster.
-        """
-        own_ips = {seen.ip for seen in network.addresses}
-        if own_ips.isdisjoint(event.recipients) or find_interface(event.interface, network) is None:
+    def on_client_overheard(self, now_us: int, event: ClientOverheard) -> None:
+        """Include a host that has asked for a failover IP in future surveys, if necessary in place of the oldest such host."""
+        if event.ip in self.peers:
             return
-        ips = tuple(ip for ip in event.witnesses if ip not in own_ips and ip not in self.peers)
-        self._store_shared_witnesses(now_us, event.interface, ips[:NEIGHBOURS_SHARED_WITH_PEERS_MAX])
-
-    def _store_shared_witnesses(self, now_us: int, interface: str, ips: tuple[str, ...]) -> None:
-        """Store the neighbouring hosts `ips` that a failover IP's holder has reported as reachable on `interface`.
-
-        Hosts from earlier reports are kept as far as there is room, because a holder that has only just taken over does not
-        know the previous holder's clients yet.
-        """
-        former_ips = tuple(ip for ip in self._shared_and_unconfirmed_ips(interface) if ip not in ips)
-        room = NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(ips)
-        self._shared[interface] = _WitnessIpsFromHolder(ips, now_us, former_ips[:room])
-
-    def requests_to_listen_for_clients(self, failover_ips: tuple[str, ...]) -> tuple[ListenForClients, ...]:
-        """Return a request to overhear clients for each interface on which the holder's list has room for more hosts."""
-        with_room = (name for name, shared in self._shared.items() if len(shared.ips) < NEIGHBOURS_SHARED_WITH_PEERS_MAX)
-        return tuple(ListenForClients(name, failover_ips) for name in with_room)
-
-    def on_client_overheard(self, event: ClientOverheard) -> None:
-        """Include a host that has asked for a failover IP in future surveys, in place of the oldest unconfirmed host."""
-        shared = self._shared.get(event.interface)
-        if shared is None or event.ip in shared.ips or event.ip in self.peers:
-            return
-        newest_first = _unique_ips_up_to_neighbour_limit(event.ip, *shared.unconfirmed_ips)
-        room = NEIGHBOURS_SHARED_WITH_PEERS_MAX - len(shared.ips)
-        self._shared[event.interface] = replace(shared, unconfirmed_ips=newest_first[:room])
-
-    def _shared_and_unconfirmed_ips(self, interface: str) -> tuple[str, ...]:
-        shared = self._shared.get(interface)
-        return () if shared is None else (*shared.ips, *shared.unconfirmed_ips)
-
-    def _unexpired_shared_witnesses(self, now_us: int, interface: str) -> tuple[str, ...]:
-        shared = self._shared.get(interface)
-        if shared is None or now_us - shared.shared_us > WITNESS_AGE_S_MAX * US_PER_S:
-            return ()
-        return shared.ips
+        clients = self._overheard_us.setdefault(event.interface, {})
+        clients.pop(event.ip, None)
+        clients[event.ip] = now_us
+        if len(clients) > OVERHEARD_CLIENTS_MAX:
+            del clients[next(iter(clients))]
 
     def _recent_non_cluster_hosts(self, neighbours: tuple[Neighbour, ...]) -> list[str]:
         """Return the recently seen neighbours that are not cluster nodes, with the most recent first."""
@@ -506,19 +395,22 @@ class IsolationCheck:
     def request_survey_ahead_of_takeover(self, interface: str) -> tuple[SurveyReachability, ...]:
         """Return a request to test this node's network while a peer is unresponsive but not yet declared down.
 
-        Testing this early means that a takeover need not wait for the result. The ARP requests go to the hosts that the holder
-        of a failover IP reported as its neighbours.
+        Testing this early means that a takeover need not wait for the result.
         """
-        if interface not in self._shared or not self._may_run_extra_survey(interface):
+        if interface in self._surveys or self.is_behind_virtual_switch(interface):
             return ()
-        return (
-            SurveyReachability(
-                interface, self._shared_and_unconfirmed_ips(interface), EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True
-            ),
-        )
+        clients = tuple(self._overheard_us.get(interface, ()))
+        return (SurveyReachability(interface, clients, EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True),)
+
+    def request_survey_of_peers(self, now_us: int, interface: str) -> tuple[SurveyReachability, ...]:
+        """Return a request that finds the MACs of the other nodes, unless a survey is finding them already."""
+        if self.is_split_possible or now_us < self._peers_asked_until_us.get(interface, 0):
+            return ()
+        self._peers_asked_until_us[interface] = now_us + EXPECTED_ARP_REPLY_TIME_MS * US_PER_MS
+        return (SurveyReachability(interface, self.peers[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX], EXPECTED_ARP_REPLY_TIME_MS),)
 
     def start_due_surveys(
-        self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: tuple[str, ...] = ()
+        self, now_us: int, interfaces: tuple[str, ...], network: NetworkState, failover_ips: Collection[str] = ()
     ) -> tuple[SurveyReachability, ...]:
         """Return requests for the network tests (ARP or ping to neighbouring hosts) that are due, and mark them as started.
 
@@ -528,20 +420,20 @@ class IsolationCheck:
             if now_us - since_us >= SWITCH_PORT_SETTLING_US:
                 self._end_link_settling(name)
         due = list(self._start_due_ping_checks(now_us, network))
-        for name in self._interfaces_to_survey(interfaces, network):
+        for name in self._interfaces_to_survey(interfaces):
             survey = self._surveys.setdefault(name, _ReachabilitySurveyState(now_us))
             if not survey.is_running and now_us >= survey.due_us:
                 survey.is_running = True
                 due.append(self._build_survey_request(name, network, failover_ips))
         return tuple(due)
 
-    def next_survey_us(self, interfaces: tuple[str, ...], network: NetworkState) -> int | None:
+    def next_survey_us(self, interfaces: tuple[str, ...]) -> int | None:
         """Return when the next reachability survey or periodic ping check is due, or None if none is."""
-        wanted = self._interfaces_to_survey(interfaces, network)
+        wanted = self._interfaces_to_survey(interfaces)
         waiting = (survey for name, survey in self._surveys.items() if name in wanted and not survey.is_running)
         return min((*(survey.due_us for survey in waiting), *self._ping_check_due_times().values()), default=None)
 
-    def _build_survey_request(self, interface: str, network: NetworkState, failover_ips: tuple[str, ...]) -> SurveyReachability:
+    def _build_survey_request(self, interface: str, network: NetworkState, failover_ips: Collection[str]) -> SurveyReachability:
         survey = self._surveys[interface]
         # Also send ARP requests for the peers' IPv4 addresses in other subnets, to learn the peers' MAC addresses here.
         # That works because Linux answers ARP for any of its addresses on every interface (arp_ignore=0).
@@ -549,11 +441,11 @@ class IsolationCheck:
         if self.is_split_possible and self.is_behind_virtual_switch(interface):
             window_ms = SURVEY_TIMEOUT_WHILE_CUT_OFF_MS if survey.result is ReachabilityResult.CUT_OFF else SURVEY_TIMEOUT_MS
             ips = _unique_ips_up_to_neighbour_limit(*self._censuses[interface].witnesses, *peers)
-            return SurveyReachability(interface, ips, window_ms, is_strict=True, served=failover_ips)
+            return SurveyReachability(interface, ips, window_ms, is_strict=True, served=tuple(failover_ips))
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
             interface,
-            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._shared_and_unconfirmed_ips(interface)),
+            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._overheard_us.get(interface, ())),
             window_ms,
         )
 
@@ -585,7 +477,7 @@ class IsolationCheck:
         waiting = ((name, census.due_us) for name, census in self._censuses.items() if name not in self._settling_since_us)
         return {name: due_us for name, due_us in waiting if due_us is not None}
 
-    def _interfaces_to_survey(self, interfaces: tuple[str, ...], network: NetworkState) -> tuple[str, ...]:
+    def _interfaces_to_survey(self, interfaces: tuple[str, ...]) -> tuple[str, ...]:
         """Return the interfaces on which this node must test, by ARP requests, whether it can reach other hosts.
 
         An interface that has just come up is always tested if it could get a failover IP. The interfaces that have failover
@@ -593,18 +485,17 @@ class IsolationCheck:
         """
         if not self._settling_since_us and not self.is_split_possible:
             return ()
-        settling = (name for name in self._settling_since_us if _is_ethernet_with_routable_address(name, network))
+        settling = (name for name in self._settling_since_us if name in self._networked_interfaces)
         return tuple(dict.fromkeys((*(interfaces if self.is_split_possible else ()), *settling)))
 
     def _peer_ips_on_interface(self, interface: str, network: NetworkState) -> tuple[str, ...]:
         """Return the peers that share a network with this host on the interface."""
-        networks = [ip_network(route.network) for route in network.routes if route.interface == interface]
-        return tuple(ip for ip in self.peers if any(ip_address(ip) in connected for connected in networks))
+        return tuple(ip for ip in self.peers if any(route.interface == interface for _, route in network.routes_to(ip)))
 
     # ---- Evaluating surveys ----
 
     def on_reachability_result(
-        self, now_us: int, event: ReachabilitySurveyDone, failover_ips: tuple[str, ...]
+        self, now_us: int, event: ReachabilitySurveyDone, failover_ips: Collection[str]
     ) -> ReachabilitySurveyDone:
         """Record which neighbouring hosts answered a test of this node's network, and decide whether the interface is cut off.
 
@@ -627,13 +518,9 @@ class IsolationCheck:
         if survey is None or not survey.is_running:
             return event  # This was an extra or outdated test, so it must not change the interface's state.
         survey.is_running = False
+        survey.answered = event.answered
         if census is None:
-            seen = (
-                *event.answered,
-                *survey.witnesses,
-                *self._recent_non_cluster_hosts(event.known),
-                *self._unexpired_shared_witnesses(now_us, name),
-            )
+            seen = (*event.answered, *survey.witnesses, *self._recent_non_cluster_hosts(event.known))
             survey.witnesses = _unique_ips_up_to_neighbour_limit(
                 *(ip for ip in seen if ip not in self.peers and ip not in failover_ips)
             )
@@ -661,7 +548,7 @@ class IsolationCheck:
             self._surveys[interface].due_us = now_us + SURVEY_RETRY_DELAY_US
 
     def _update_ping_check(
-        self, now_us: int, event: ReachabilitySurveyDone, failover_ips: tuple[str, ...]
+        self, now_us: int, event: ReachabilitySurveyDone, failover_ips: Collection[str]
     ) -> _PeriodicPingCheck | None:
         """Update and return the list of hosts that answer pings, if the tested interface is behind a virtual switch.
 
@@ -697,9 +584,9 @@ def _unique_ips_up_to_neighbour_limit(*ips: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(ips))[:PROBED_NEIGHBOURS_PER_INTERFACE_MAX]
 
 
-def _is_ethernet_with_routable_address(interface: str, network: NetworkState) -> bool:
-    """Return True if the interface leads to an Ethernet network, which is assumed if it has an address that is not link-local.
+def _ethernet_interfaces_with_routable_address(network: NetworkState) -> set[str]:
+    """Return the interfaces that lead to an Ethernet network, which is assumed if they have an address that is not link-local.
     This excludes the host's end of a container's link, which has at most a link-local address.
     """
-    own_ips = (ip_address(seen.ip) for seen in network.addresses if seen.interface == interface)
-    return is_ethernet(find_interface(interface, network)) and not all(ip.is_link_local for ip in own_ips)
+    names = {seen.interface for seen in network.addresses if not seen.ip.startswith(("169.254.", "fe80:"))}
+    return {name for name in names if is_ethernet(find_interface(name, network))}

@@ -238,6 +238,7 @@ class Engine:
     def _collect_effects(self, now_us: int, next_us: int) -> tuple[EngineEffect, ...]:
         effects: list[EngineEffect] = []
         self._report_silent_peers_to_keeper()
+        self._output.report_deaf_peer(is_heard=self._output.is_split_possible and self._detector.hears_deaf_peer(now_us))
         # Most heartbeats produce no effects or records, so skip draining the output buffer when it is empty.
         if not self._output.is_empty:
             effects, records, spread, halt = self._output.drain()

@@ -354,6 +354,14 @@ class FailureDetector:
                 return True
         return False
 
+    def hears_deaf_peer(self, now_us: int) -> bool:
+        """Return True if some peer's packets still arrive, although it has stopped acknowledging this node's."""
+        for p in self.peers.values():
+            is_heard = p.boot and now_us - p.heard_us < DOWN_PEER_HEARTBEAT_INTERVAL_FACTOR * p.timeout_us
+            if is_heard and p.heard_us - p.acknowledged_us >= self._times.bound_us_min:
+                return True
+        return False
+
     @property
     def early_arp_probe_window_us(self) -> int:
         """Return how long a silent peer's failover IPs can be probed by ARP before the peer is declared down.

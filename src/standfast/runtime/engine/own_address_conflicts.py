@@ -22,16 +22,9 @@ from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, Interface
 from standfast.base.byte_reader import Malformed
 from standfast.base.report import Report
 from standfast.runtime.keeper import netlink_messages
-from standfast.runtime.keeper.arp_ndp import (
-    ETH_ARP,
-    ArpNdpSockets,
-    arp_filter,
-    arp_probe,
-    attach_filter,
-    netlink_address_change_filter,
-    open_packet_socket,
-    parse_address_claim,
-)
+from standfast.runtime.keeper.arp_ndp import ETH_ARP, arp_probe, parse_address_claim
+from standfast.runtime.keeper.packet_sockets import ArpNdpSockets, open_packet_socket
+from standfast.runtime.keeper.socket_filters import arp_filter, attach_filter, netlink_address_change_filter
 
 ARP_PROBE_REPLY_TIMEOUT_S = 0.1
 """How long to wait for replies to the ARP probes. An engine replies within milliseconds, even on a busy host."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -41,7 +41,7 @@ from standfast.engine.engine_protocols import ConfirmedMembership
 from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
 KEEPER_SOCKET_NAME = "keeper.sock"
-FRAME_BYTES_MAX = 1 << 20
+FRAME_BYTES_MAX = 16 << 20
 REQUEST_FRAMING = MessageFrameCodec(
     (
         ManagerConnected,
@@ -70,6 +70,7 @@ ANSWER_FRAMING = MessageFrameCodec(
 Request = KeeperRequest | ConfirmedMembership
 Answer = KeeperAnswer | LateLeaseRenewalCount | EngineReportLogged
 
+REQUESTS_PER_WRITE_MAX = 32
 RECONNECT_INTERVAL_S = 0.05
 KEEPER_START_DELAY_S = 2.0
 KEEPER_START_RETRY_INTERVAL_S = 10.0
@@ -101,6 +102,8 @@ class KeeperConnection:
         self._log = on_report
         self._start_keeper = start_keeper
         self._line: HangDetectingWriter | None = None
+        self._unsent: list[bytes] = []
+        self._is_in_burst = False
 
     async def serve(self, on_connected: Callable[[], None], on_answer: Callable[[Answer], None]) -> None:
         """Stay connected to the address keeper until cancelled, reconnecting as needed.
@@ -134,8 +137,25 @@ class KeeperConnection:
 
     def send(self, request: Request) -> None:
         """Send a request to the keeper. Drop it if there is no connection."""
-        if self._line is not None:
-            self._line.write(time.monotonic(), REQUEST_FRAMING.encode(request))
+        if self._line is None:
+            return
+        self._unsent.append(REQUEST_FRAMING.encode(request))
+        # Each write wakes the keeper, which preempts the manager. Only the first request of a burst is written by itself.
+        if not self._is_in_burst:
+            self._is_in_burst = True
+            asyncio.get_running_loop().call_soon(self._end_burst)
+            self._flush()
+        elif len(self._unsent) >= REQUESTS_PER_WRITE_MAX or not isinstance(request, RunIpOperation):
+            self._flush()
+
+    def _end_burst(self) -> None:
+        self._is_in_burst = False
+        self._flush()
+
+    def _flush(self) -> None:
+        if self._unsent and self._line is not None:
+            self._line.write(time.monotonic(), b"".join(self._unsent))
+        self._unsent.clear()
 
 
 # ---- held addresses --------------------------------------------------------------------------------------------------
@@ -143,7 +163,7 @@ class KeeperConnection:
 
 Parameters = tuple[tuple[str, str], ...]
 HeldAddresses = tuple[tuple[str, Parameters], ...]
-HELD_ADDRESSES_BYTES_MAX = 1 << 20
+HELD_ADDRESSES_BYTES_MAX = 16 << 20
 
 
 class HeldAddressesFile:
@@ -156,7 +176,7 @@ class HeldAddressesFile:
 
     def __init__(self, run_dir: Path) -> None:
         self._path = run_dir / "holdings.json"
-        self._held: dict[str, Parameters] = dict(self.read())
+        self._records = {held[0]: msgspec.json.encode(held) for held in self.read()}
 
     def read(self) -> HeldAddresses:
         """Return (resource id, parameters) for each failover IP in the file."""
@@ -165,15 +185,18 @@ class HeldAddressesFile:
         except (OSError, *DECODE_ERRORS):
             return ()
 
-    def record_address(self, resource: str, parameters: Parameters | None) -> None:
-        """Record in the file that this node holds the failover IP `resource`, or remove the record if `parameters` is None."""
-        if parameters is None:
-            self._held.pop(resource, None)
-        else:
-            self._held[resource] = parameters
+    def record_addresses(self, changes: Mapping[str, Parameters | None]) -> None:
+        """Record the parameters of each resource whose address this node holds. None removes a resource's record."""
+        if not changes:
+            return
+        for resource, parameters in changes.items():
+            if parameters is None:
+                self._records.pop(resource, None)
+            else:
+                self._records[resource] = msgspec.json.encode((resource, parameters))
         aside = self._path.with_suffix(".new")
         # The file is in /run, which is in memory, so no fsync is needed.
         # If the write fails, the only harm is that the failover IP must be started again after the address keeper restarts.
         with contextlib.suppress(OSError):
-            aside.write_bytes(msgspec.json.encode(tuple(self._held.items())))
+            aside.write_bytes(b"[%b]" % b",".join(self._records.values()))
             aside.rename(self._path)

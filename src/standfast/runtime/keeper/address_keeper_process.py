@@ -13,13 +13,14 @@ import gc
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
 
 from standfast.agents.ip.ip_effects import (
     ClusterLinkState,
+    KernelEffect,
     LateLeaseRenewalCount,
     ManagerConnected,
     NetworkChanged,
@@ -42,7 +43,8 @@ from standfast.runtime.keeper.address_keeper_connection import (
     REQUEST_FRAMING,
     HeldAddressesFile,
 )
-from standfast.runtime.keeper.netlink import KernelNetworkIo, SourcedRoutes
+from standfast.runtime.keeper.netlink import KernelNetworkIo
+from standfast.runtime.keeper.network_cache import SourcedRoutes
 from standfast.runtime.manager.engine_connection import receive_membership_confirmations
 
 SHUTDOWN_GRACE_S = 0.05
@@ -51,6 +53,17 @@ SHUTDOWN_GRACE_S = 0.05
 ROUTES_WITH_SOURCE_IP_FILE = "sourced-routes.json"
 
 IDLE_EXIT_AFTER_S = 60.0
+
+REQUESTS_PER_BATCH_MAX = 32
+"""The most requests that are handled together, before renewals and frames get a turn."""
+
+WORK_BETWEEN_RESTS_S = 0.02
+REST_S = 0.0002
+"""The keeper sleeps this long after each WORK_BETWEEN_RESTS_S of CPU time.
+
+That lets the engine run, which has the same real-time priority. It also shows the kernel that a busy keeper is not stuck in a
+loop (RLIMIT_RTTIME).
+"""
 
 
 class AddressKeeperProcessRunner:
@@ -93,6 +106,7 @@ class AddressKeeperProcessRunner:
         self._network: KernelNetworkIo | None = None
         self._ended = asyncio.Event()
         self._is_unneeded = False
+        self._next_rest_cpu_s = 0.0
 
     async def run(self) -> bool:
         """Run until a signal arrives or the process has become idle. Return True if it stopped because it was idle."""
@@ -100,7 +114,7 @@ class AddressKeeperProcessRunner:
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signal_number, loop.call_later, SHUTDOWN_GRACE_S, self._ended.set)
 
-        self._network = KernelNetworkIo(loop, self._step_keeper, self._log_and_forward_report)
+        self._network = KernelNetworkIo(loop, self._step_keeper_through, self._log_and_forward_report)
         self._network.open(self._routes)
         self._perform(self._keeper.start(_now_us()))
 
@@ -129,12 +143,23 @@ class AddressKeeperProcessRunner:
             self._network.close()
 
     def _step_keeper(self, event: KeeperInput) -> None:
+        self._step_keeper_through((event,))
+
+    def _step_keeper_through(self, events: Sequence[KeeperInput]) -> None:
+        """Pass the events to the keeper, and then perform all their effects as one batch."""
         try:
-            self._perform(self._keeper.step(_now_us(), event))
+            self._perform([effect for event in events for effect in self._keeper.step(_now_us(), event)])
         except Exception as bug:
             what = "the address keeper hit an internal error and is restarting; it keeps the addresses that are up"
             self._log_and_forward_report(error("keeper.bug", what, repr(bug), "report it, with the log"))
             raise SystemExit(1) from bug
+        for event in events:
+            self._save_and_report_after(event)
+        if (cpu_s := time.thread_time()) >= self._next_rest_cpu_s:
+            self._next_rest_cpu_s = cpu_s + WORK_BETWEEN_RESTS_S
+            time.sleep(REST_S)
+
+    def _save_and_report_after(self, event: KeeperInput) -> None:
         if (
             isinstance(event, NetworkChanged)
             and self._network is not None
@@ -157,23 +182,34 @@ class AddressKeeperProcessRunner:
         if self._reported_late_renewals is not None and self._manager is not None:
             self._manager.write(ANSWER_FRAMING.encode(EngineReportLogged(report)))
 
-    def _perform(self, effects: tuple[KeeperEffect, ...]) -> None:
+    def _perform(self, effects: Sequence[KeeperEffect]) -> None:
+        """Perform a batch of effects. An address is on file before it is added, and the manager hears of a change after it."""
         assert self._network is not None
+        answers: list[bytes] = []
+        reports: list[Report] = []
+        holdings = {}
+        for_kernel: list[KernelEffect] = []
         for effect in effects:
             match effect:
                 case NativeOperationDone() | NativeResourceStateChanged() | TakeoverExpected() | ClusterLinkState():
-                    if self._manager is not None:
-                        self._manager.write(ANSWER_FRAMING.encode(effect))
+                    answers.append(ANSWER_FRAMING.encode(effect))
                 case SetTimer(at_us):
                     if self._timer is not None:
                         self._timer.cancel()
                     self._timer = asyncio.get_running_loop().call_at(at_us / 1e6, self._step_keeper, TimerFired())
                 case LogReport(report):
-                    self._log_and_forward_report(report)
+                    reports.append(report)
                 case PersistHeldAddress(resource, parameters):
-                    self._holdings.record_address(resource, parameters)
+                    holdings[resource] = parameters
                 case _:
-                    self._network.perform(effect)
+                    for_kernel.append(effect)
+        self._holdings.record_addresses(holdings)
+        if for_kernel:
+            self._network.perform(for_kernel)
+        for report in reports:
+            self._log_and_forward_report(report)
+        if answers and self._manager is not None:
+            self._manager.write(b"".join(answers))
 
     def _on_engine_connected(self, engine: asyncio.StreamWriter) -> None:
         """If the membership engine has restarted, send it the last cluster membership that its predecessor confirmed."""
@@ -188,9 +224,12 @@ class AddressKeeperProcessRunner:
         buffer = FrameBuffer(FRAME_BYTES_MAX)
         try:
             while data := await reader.read(1 << 16):
-                for body in buffer.feed(data):
+                requests = [REQUEST_FRAMING.decode(body) for body in buffer.feed(data)]
+                for at in range(0, len(requests), REQUESTS_PER_BATCH_MAX):
                     if self._manager is writer:
-                        self._step_keeper(REQUEST_FRAMING.decode(body))
+                        self._step_keeper_through(requests[at : at + REQUESTS_PER_BATCH_MAX])
+                    if len(requests) > REQUESTS_PER_BATCH_MAX:
+                        await asyncio.sleep(0)
         except (ConnectionError, Malformed) as fault:
             self._log_and_forward_report(error("keeper.manager-connection", "the connection to the manager broke", str(fault)))
         except asyncio.CancelledError:

@@ -10,14 +10,15 @@ import socket
 from collections.abc import Callable
 from dataclasses import field
 
-from standfast.agents.ip.ip_effects import ClientOverheard, Interface
+from standfast.agents.ip.ip_effects import ADDRESSES_MAX, ClientOverheard, Interface
 from standfast.base.dataclass import dataclass
 from standfast.base.report import Report, warning
-from standfast.runtime.keeper import arp_ndp
-from standfast.runtime.keeper.arp_ndp import BPF_FILTER_IPS_MAX, ETH_ARP, ETH_IPV6
+from standfast.runtime.keeper import arp_ndp, packet_sockets, socket_filters
+from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV6
 
-REQUESTS_PER_LISTENING_MAX = 64
-"""How many requests a socket reports until `listen` is called again, so that a busy network does not occupy the keeper."""
+REQUESTS_BETWEEN_PAUSES = 32
+PAUSE_S = 3.0
+"""A socket is not read for this long after REQUESTS_BETWEEN_PAUSES requests. A sample of the clients is enough."""
 
 
 @dataclass(slots=True)
@@ -27,7 +28,7 @@ class _RequestSocket:
     sock: socket.socket
     interface_index: int
     ips: list[str] = field(default_factory=list)
-    requests_left: int = 0
+    requests_left: int = REQUESTS_BETWEEN_PAUSES
 
 
 class ClientRequestListener:
@@ -43,15 +44,12 @@ class ClientRequestListener:
         self._sockets: dict[tuple[str, int], _RequestSocket] = {}
 
     def listen(self, link: Interface, ips: tuple[str, ...]) -> None:
-        """Report the next requests on `link` for `ips`, or for BPF_FILTER_IPS_MAX of them in each family.
-
-        A failure needs no retry here, because the holder's next list of neighbours causes another call.
-        """
+        """From now on, also report requests on `link` for `ips`."""
         try:
             for ether_type in (ETH_ARP, ETH_IPV6):
                 of_family = sorted(ip for ip in ips if (":" in ip) == (ether_type == ETH_IPV6))
                 if of_family:
-                    self._listen_for_family(link, ether_type, of_family[:BPF_FILTER_IPS_MAX])
+                    self._listen_for_family(link, ether_type, of_family)
         except OSError as fault:
             self._log_failure_once(link.name, fault)
         else:
@@ -74,27 +72,29 @@ class ClientRequestListener:
     def _listen_for_family(self, link: Interface, ether_type: int, ips: list[str]) -> None:
         key = link.name, ether_type
         if key in self._sockets and self._sockets[key].interface_index != link.index:
-            arp_ndp.close_socket_later(self._loop, self._sockets.pop(key).sock)
-        build_filter = arp_ndp.arp_request_filter if ether_type == ETH_ARP else arp_ndp.nd_solicitation_filter
+            packet_sockets.close_socket_later(self._loop, self._sockets.pop(key).sock)
+        build_filter = socket_filters.arp_request_filter if ether_type == ETH_ARP else socket_filters.nd_solicitation_filter
         if key not in self._sockets:
-            self._sockets[key] = _RequestSocket(arp_ndp.open_packet_socket(link.name, ether_type, build_filter([])), link.index)
+            sock = packet_sockets.open_packet_socket(link.name, ether_type, build_filter([]))
+            self._sockets[key] = _RequestSocket(sock, link.index)
+            self._resume_reading(link.name, self._sockets[key])
         listening = self._sockets[key]
-        if ips != listening.ips:
-            arp_ndp.attach_filter(listening.sock, build_filter(ips))
-            for ip in ips:
-                if ether_type == ETH_IPV6 and ip not in listening.ips:
-                    arp_ndp.join_solicited_node_group(listening.sock, link.index, ip)
-            listening.ips = ips
-        listening.requests_left = REQUESTS_PER_LISTENING_MAX
-        self._loop.add_reader(listening.sock.fileno(), self._on_readable, link.name, listening)
+        listening.ips = [*listening.ips, *ips][-ADDRESSES_MAX:]
+        socket_filters.attach_filter(listening.sock, build_filter(listening.ips))
+        if ether_type == ETH_IPV6:
+            packet_sockets.join_solicited_node_groups(listening.sock, link.index, listening.ips)
+
+    def _resume_reading(self, interface: str, listening: _RequestSocket) -> None:
+        if listening in self._sockets.values():
+            listening.requests_left = REQUESTS_BETWEEN_PAUSES
+            self._loop.add_reader(listening.sock.fileno(), self._on_readable, interface, listening)
 
     def _on_readable(self, interface: str, listening: _RequestSocket) -> None:
-        listening.requests_left -= 1
+        frames = packet_sockets.read_frames(listening.sock, listening.requests_left)
+        listening.requests_left -= len(frames)
         if not listening.requests_left:
             self._loop.remove_reader(listening.sock.fileno())
-        try:
-            frame = listening.sock.recv(256)
-        except OSError:  # The interface went down, which netlink reports separately.
-            return
-        if (sender := arp_ndp.parse_sender_ip(frame)) is not None:
-            self._on_client(ClientOverheard(interface, sender[0]))
+            self._loop.call_later(PAUSE_S, self._resume_reading, interface, listening)
+        for frame in frames:
+            if (sender := arp_ndp.parse_sender_ip(frame)) is not None:
+                self._on_client(ClientOverheard(interface, sender[0]))

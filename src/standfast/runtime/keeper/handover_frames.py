@@ -10,7 +10,9 @@ import socket
 import struct
 from collections.abc import Callable
 
+from standfast.agents.ip.direct_handover import CONCURRENT_HANDOVERS_MAX
 from standfast.agents.ip.ip_effects import HANDOVER_SIGNAL_BYTES, HandoverSignalHeard, SendHandoverSignal
+from standfast.runtime.keeper.packet_sockets import read_frames
 
 ETHER_TYPE = 0x88B6
 """The EtherType of the frames that nodes exchange while they move a failover IP.
@@ -38,7 +40,7 @@ def decode(frame: bytes) -> HandoverSignalHeard | None:
 class HandoverSocket:
     """One packet socket, for all interfaces, on which two nodes signal each other during a planned move of a failover IP."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_heard: Callable[[HandoverSignalHeard], None]) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_heard: Callable[[list[HandoverSignalHeard]], None]) -> None:
         self._loop = loop
         self._on_heard = on_heard
         self._socket: socket.socket | None = None
@@ -60,14 +62,6 @@ class HandoverSocket:
             self._socket.sendto(encode(mac, send.signal), (send.interface, ETHER_TYPE))
 
     def _on_readable(self, sock: socket.socket) -> None:
-        """Read and handle one frame.
-
-        Reading more at once would let a flood of frames delay the renewal of the failover IPs' lifetimes. The event loop calls
-        this again if more frames are waiting.
-        """
-        try:
-            frame = sock.recv(_FRAME_STRUCT.size)
-        except OSError:
-            return
-        if (event := decode(frame)) is not None:
-            self._on_heard(event)
+        """Handle one batch of signals. The event loop calls this again if more are waiting, after other work has had its turn."""
+        frames = dict.fromkeys(read_frames(sock, 2 * CONCURRENT_HANDOVERS_MAX))
+        self._on_heard([event for event in map(decode, frames) if event is not None])

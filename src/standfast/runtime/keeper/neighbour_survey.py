@@ -11,7 +11,7 @@ import functools
 import socket
 import sys
 from collections.abc import Callable
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
+from ipaddress import IPv4Address
 from itertools import islice
 from pathlib import Path
 
@@ -25,10 +25,13 @@ from standfast.agents.ip.ip_effects import (
     ReachabilitySurveyDone,
     SurveyReachability,
 )
-from standfast.runtime.keeper import arp_ndp
-from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6, FRAMES_PER_WAKEUP_MAX
+from standfast.agents.ip.subnets import subnet_of
+from standfast.runtime.keeper import arp_ndp, packet_sockets, socket_filters
+from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV4, ETH_IPV6
 
 ROUTE_TABLE_LINES_MAX = 256
+UNFILTERED_FRAMES_MAX = 128
+"""After this many frames, a survey listens only to the hosts that it asks, so that no flood crowds their replies out."""
 WAIT_AFTER_FIRST_REPLY_S = 0.02  # How long to keep listening after the first reply. Other live hosts reply within this time.
 
 
@@ -42,12 +45,10 @@ def source_address_for(host_addresses: tuple[InterfaceAddress, ...], ip: str) ->
 
     For IPv4, choose an address in the same network as `ip`. For IPv6, prefer the link-local address.
     """
-    target = ip_address(ip)
-    ours = [a for a in host_addresses if ip_address(a.ip).version == target.version]
-    if target.version == 6:
-        ours.sort(key=lambda a: not IPv6Address(a.ip).is_link_local)
-        return ours[0].ip if ours else None
-    return next((a.ip for a in ours if target in ip_interface(f"{a.ip}/{a.prefix}").network), None)
+    if ":" in ip:
+        ours = [a.ip for a in host_addresses if ":" in a.ip]
+        return min(ours, key=lambda own: not own.startswith("fe80:"), default=None)
+    return next((a.ip for a in host_addresses if subnet_of(a.ip, a.prefix) == subnet_of(ip, a.prefix)), None)
 
 
 def read_gateway_ips() -> frozenset[str]:
@@ -93,20 +94,21 @@ class NeighbourSurvey:
         # The hosts that have replied, recorded here because the kernel's neighbour table ignores replies to ARP probes.
         self._answerers: dict[Neighbour, None] = {}
         self._echoed: set[str] = set()
+        self._unfiltered_frames_left = UNFILTERED_FRAMES_MAX
         self._is_ending = False
         self._was_silent = False
         self._sockets: dict[int, socket.socket] = {}
         self._timers: list[asyncio.TimerHandle] = []
-        programs = {ETH_ARP: arp_ndp.accept_all_filter()}
+        programs = {ETH_ARP: socket_filters.accept_all_filter()}
         if not survey.is_strict:
-            programs[ETH_IPV6] = arp_ndp.nd_filter()
+            programs[ETH_IPV6] = socket_filters.nd_filter()
         else:
-            programs[ETH_IPV4] = arp_ndp.failover_ip_traffic_filter(survey.served, 4)
+            programs[ETH_IPV4] = socket_filters.failover_ip_traffic_filter(survey.served, 4)
             if any(":" in ip for ip in survey.served):
-                programs[ETH_IPV6] = arp_ndp.failover_ip_traffic_filter(survey.served, 6)
+                programs[ETH_IPV6] = socket_filters.failover_ip_traffic_filter(survey.served, 6)
         try:
             for kind, program in programs.items():
-                self._sockets[kind] = sock = arp_ndp.open_packet_socket(link.name, kind, program)
+                self._sockets[kind] = sock = packet_sockets.open_packet_socket(link.name, kind, program)
                 loop.add_reader(sock.fileno(), self._on_readable, sock)
         except OSError:
             self.close()
@@ -124,7 +126,7 @@ class NeighbourSurvey:
         for timer in self._timers:
             timer.cancel()
         for sock in self._sockets.values():
-            arp_ndp.close_socket_later(self._loop, sock)
+            packet_sockets.close_socket_later(self._loop, sock)
         self._sockets.clear()
 
     def _finish_survey(self) -> None:
@@ -157,6 +159,8 @@ class NeighbourSurvey:
         for ip in (*self._survey.ips, *(seen.ip for seen in recent)):
             if len(self._asked) < PROBED_NEIGHBOURS_PER_INTERFACE_MAX and not (self._survey.is_strict and ":" in ip):
                 self._asked.setdefault(ip, self._loop.time())
+        if self._unfiltered_frames_left <= 0:
+            self._listen_only_to_asked_hosts()
         macs = {} if self._survey.is_strict and round_number % 2 == 0 else {seen.ip: seen.mac for seen in self._seen}
         done = self._ips_answered_by_real_hosts() if self._survey.is_strict else ()
         for ip in [ip for ip in self._asked if ip not in done]:
@@ -172,15 +176,18 @@ class NeighbourSurvey:
             self._sockets[ether_type].send(frame)
 
     def _on_readable(self, sock: socket.socket) -> None:
-        for _ in range(FRAMES_PER_WAKEUP_MAX):
-            if not self._sockets:
-                return
-            try:
-                frame = sock.recv(256)
-            except OSError:  # No more frames, or the interface went down.
-                return
-            if frame[6:12] != self._link.mac:
+        frames = packet_sockets.read_frames(sock, packet_sockets.FRAMES_PER_WAKEUP_MAX)
+        for frame in dict.fromkeys(frames):
+            if self._sockets and frame[6:12] != self._link.mac:
                 self._on_frame(frame)
+        if self._sockets and 0 < self._unfiltered_frames_left <= len(frames):
+            self._listen_only_to_asked_hosts()
+        self._unfiltered_frames_left -= len(frames)
+
+    def _listen_only_to_asked_hosts(self) -> None:
+        socket_filters.attach_filter(self._sockets[ETH_ARP], socket_filters.arp_filter(self._asked))
+        if not self._survey.is_strict:
+            socket_filters.attach_filter(self._sockets[ETH_IPV6], socket_filters.nd_claim_filter(self._asked))
 
     def _on_frame(self, frame: bytes) -> None:
         is_to_us, target = frame[:6] == self._link.mac, arp_ndp.destination_ip_of_frame(frame)
@@ -189,7 +196,7 @@ class NeighbourSurvey:
             # Stop capturing packets for failover IPs, because the first one has shown that clients reach this host.
             for kind, version in ((ETH_IPV4, 4), (ETH_IPV6, 6)):
                 if kind in self._sockets:
-                    arp_ndp.attach_filter(self._sockets[kind], arp_ndp.failover_ip_traffic_filter((), version))
+                    socket_filters.attach_filter(self._sockets[kind], socket_filters.failover_ip_traffic_filter((), version))
             self._schedule_early_finish()
         spoke = arp_ndp.parse_sender_ip(frame)
         if spoke is None or (self._survey.is_strict and ":" in spoke[0]):

@@ -5,6 +5,8 @@ block, because rtnetlink processes them inside sendmsg.
 
 The notification socket is drained before each NetworkChanged event, so the event always includes the last change that was
 performed. If its buffer overflows (ENOBUFS), notifications are lost and the whole state is read again.
+
+The routing table can have millions of entries. It is read only at the start and after a silent change, and in slices.
 """
 
 from __future__ import annotations
@@ -15,19 +17,17 @@ import errno
 import functools
 import os
 import socket
-import struct
 import time
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from standfast.agents.ip.ip_effects import (
-    NEIGHBOURS_SHARED_WITH_PEERS_MAX,
     AnnounceAddress,
     ArpOrNdpFrameReceived,
     ClientOverheard,
-    DeletedAddress,
     DropAddress,
     EnablePromoteSecondaries,
+    FramesMissed,
     HandoverSignalHeard,
     Interface,
     InterfaceAddress,
@@ -35,250 +35,90 @@ from standfast.agents.ip.ip_effects import (
     KernelRequestRefused,
     ListenForClients,
     Neighbour,
-    NeighbourTableReceived,
     NetworkChanged,
-    NetworkState,
     PutAddress,
     ReachabilitySurveyDone,
-    ReadNeighbourTable,
     ReadNetworkState,
+    RenewAddresses,
     ResetTcpConnections,
     RestoreRoute,
-    Route,
     RouteWithSourceAddress,
     SendAddressProbe,
     SendHandoverSignal,
     SetAddressLabel,
     SetArpAndNdpListening,
-    ShareWitnesses,
     SurveyReachability,
-    WitnessesShared,
 )
-from standfast.agents.ip.isolation_check import WITNESS_AGE_S_MAX
 from standfast.base.byte_reader import Malformed
 from standfast.base.quoting import quoted
 from standfast.base.report import Report, notice, warning
+from standfast.runtime.keeper import kernel_dumps
 from standfast.runtime.keeper import netlink_messages as rtnl
-from standfast.runtime.keeper.arp_ndp import ArpNdpSockets, sysctl_name, sysctl_path
+from standfast.runtime.keeper.arp_ndp import is_ipv6_forwarding_enabled, sysctl_name, sysctl_path
 from standfast.runtime.keeper.client_requests import ClientRequestListener
 from standfast.runtime.keeper.handover_frames import HandoverSocket
+from standfast.runtime.keeper.kernel_dumps import DATAGRAM_BYTES_MAX
 from standfast.runtime.keeper.neighbour_survey import NeighbourSurvey, own_addresses, read_gateway_ips, source_address_for
-from standfast.runtime.keeper.new_neighbours import NewNeighbourWatcher
-from standfast.runtime.keeper.witness_frames import WitnessListSocket
+from standfast.runtime.keeper.network_cache import KernelNetworkCache, SourcedRoutes
+from standfast.runtime.keeper.packet_sockets import ArpNdpSockets, enlarge_buffers
+from standfast.runtime.keeper.socket_filters import attach_filter, netlink_notification_filter
+from standfast.runtime.keeper.tcp_resets import preload_sock_diag, reset_tcp_connections
 
 # The netlink groups to subscribe to: RTMGRP_LINK, IPV4_IFADDR, IPV4_ROUTE, IPV6_IFADDR and IPV6_ROUTE.
 _MULTICAST_GROUPS = 0x1 | 0x10 | 0x40 | 0x100 | 0x400
-_SO_RCVBUFFORCE, _SOL_NETLINK, _NETLINK_GET_STRICT_CHK = 33, 270, 12
-RECEIVE_BUFFER_BYTES = 4 << 20
-DATAGRAM_BYTES_MAX = 1 << 16
 DATAGRAMS_PER_WAKEUP_MAX = 4096  # The most datagrams to read in one go before other work gets a turn.
-KERNEL_REPLY_TIMEOUT_S = 2
-DUMP_ATTEMPTS_MAX = 2  # How often to try a netlink dump. Two suffice, because missed changes also arrive as notifications.
-ROUTE_REFRESH_DELAY_S = 0.1
-# How long to wait before reading the kernel's neighbour table, so that an IP takeover finishes first.
-NEIGHBOUR_DUMP_DELAY_S = 0.02
-ROUTES_WITH_SOURCE_IP_MAX = 1024  # The most routes to track that have a preferred source address (`src` in `ip route`).
-NETWORK_EVENT_INTERVAL_S_MIN = (
-    0.005  # The minimum gap between unrequested NetworkChanged events, so that a flood of changes leaves time for other work.
-)
+
+RENEWALS_PER_SYSTEM_CALL_MAX = 64
+"""The most renewals that are sent at once. Their deadline is checked between two calls."""
+
+ROUTE_REFRESH_DELAY_S = 0.1  # One reading of the routes covers all changes within this time.
+ROUTE_READING_SLICE_S = 0.02
+NETWORK_EVENT_INTERVAL_S_MIN = 0.005
+REST_PER_WORK = 4
+"""After a slice of routes or an unrequested NetworkChanged, the next one waits this many times as long as that one took."""
 
 NetworkEvent = (
     NetworkChanged
     | ArpOrNdpFrameReceived
     | ReachabilitySurveyDone
     | KernelRequestRefused
-    | NeighbourTableReceived
-    | WitnessesShared
     | ClientOverheard
+    | FramesMissed
     | HandoverSignalHeard
 )
 
-SourcedRoutes = tuple[tuple[rtnl.RouteKey, RouteWithSourceAddress], ...]
-
-AddressKey = tuple[int, str, int]
-"""The interface index, IP and prefix length that identify an address in the kernel."""
-
 _ALREADY_GONE_ERRNOS = (errno.EADDRNOTAVAIL, errno.ENODEV, errno.ENOENT)
-
-
-class KernelNetworkCache:
-    """A cache of the kernel's links, addresses and routes, updated from netlink messages."""
-
-    def __init__(self) -> None:
-        self.links: dict[int, Interface] = {}
-        self.addresses: dict[AddressKey, rtnl.Address] = {}
-        self.own_deletions: set[AddressKey] = set()
-        """The addresses that this process has deleted. Each stays here until the kernel's notification has been read."""
-        self.foreign_deletions: set[AddressKey] = set()
-        """The addresses that the kernel or another program has deleted. Each stays here until it has been reported."""
-        self.routes: dict[rtnl.ConnectedRoute, None] = {}
-        self.sourced: dict[rtnl.RouteKey, RouteWithSourceAddress] = {}
-        # Routes that the kernel deleted because their source address was removed.
-        # Each route stays in this list until the loss has been reported.
-        self.lost: list[RouteWithSourceAddress] = []
-        self.has_stale_routes = False  # True after a link went up or down, since the kernel may then drop routes silently.
-
-    def apply(self, message_type: int, message: bytes) -> bool:
-        """Update the cache from one netlink message. Return True if the network state changed in a way that must be reported.
-
-        A mere renewal of an address's lifetime need not be reported. The deletion of an address must be, even if the address
-        has been added again since.
-        """
-        if message_type in (rtnl.NEWLINK, rtnl.DELLINK):
-            return self._apply_link_message(message_type, message)
-        if message_type in (rtnl.NEWADDR, rtnl.DELADDR):
-            return self._apply_address_message(message_type, message)
-        if message_type in (rtnl.NEWROUTE, rtnl.DELROUTE):
-            return self._apply_connected_route_message(message_type, message) | self._apply_source_ip_route_message(
-                message_type, message
-            )
-        return False
-
-    def state(self, leased_ips: Container[str] = ()) -> NetworkState:
-        """Return the cached links, addresses and routes as a NetworkState.
-
-        `leased_ips` are the failover IPs that were configured with a limited lifetime. The result marks those addresses with
-        the flag "leased".
-        """
-        name = {index: link.name for index, link in self.links.items()}
-        addresses = tuple(
-            InterfaceAddress(
-                name[a.index], a.ip, a.prefix, a.label, a.valid_s, a.flags | {"leased"} if a.ip in leased_ips else a.flags
-            )
-            for a in self.addresses.values()
-            if a.index in name
-        )
-        routes = tuple(Route(r.network, name[r.index], r.metric) for r in self.routes if r.index in name)
-        return NetworkState(tuple(self.links.values()), addresses, routes)
-
-    def take_change_event(self, leased_ips: Container[str]) -> NetworkChanged:
-        """Return the cached state as an event, with the routes and addresses that were deleted since the previous call."""
-        deleted = frozenset(
-            DeletedAddress(self.links[index].name, ip, prefix)
-            for index, ip, prefix in self.foreign_deletions
-            if index in self.links
-        )
-        event = NetworkChanged(self.state(leased_ips), tuple(self.lost), deleted)
-        self.lost.clear()
-        self.foreign_deletions.clear()
-        return event
-
-    def drop_routes_whose_source_ip_is_gone(self) -> None:
-        """Remove the cached routes whose source address is gone, and queue them to be reported as lost.
-
-        The kernel deletes such routes without a notification.
-        """
-        here = {address.ip for address in self.addresses.values()}
-        gone = [key for key, route in self.sourced.items() if route.source not in here]
-        self.lost += map(self.sourced.pop, gone)
-
-    def replace_main_table_routes(self, dumped: KernelNetworkCache) -> None:
-        """Replace the cached routes of the main table with those from a dump."""
-        self.drop_routes_whose_source_ip_is_gone()
-        before, self.routes = self.sourced, dumped.routes
-        self.sourced = {key: route for key, route in before.items() if key[0] != rtnl.TABLE_MAIN}
-        for key, route in dumped.sourced.items():
-            self._store_route_with_source_ip(key, route, before.get(key))
-
-    def _apply_source_ip_route_message(self, message_type: int, message: bytes) -> bool:
-        found = rtnl.parse_route_with_source_ip(message)
-        if found is None:
-            return False
-        key, route = found
-        before = self.sourced.pop(key, None)
-        if message_type == rtnl.NEWROUTE and route.source:
-            self._store_route_with_source_ip(key, route, before)
-        return any(each is not None and each.is_hosts_own for each in (before, self.sourced.get(key)))
-
-    def _store_route_with_source_ip(
-        self, key: rtnl.RouteKey, route: RouteWithSourceAddress, previous_route: RouteWithSourceAddress | None
-    ) -> None:
-        """Cache a route that has a preferred source address, unless the cache is full.
-
-        `previous_route` is the cache entry that `route` replaces. If the source address is unchanged, the new entry keeps the
-        old entry's `is_hosts_own` flag. That flag marks a route as part of the host's own network configuration.
-        """
-        if previous_route is not None and previous_route.source == route.source:
-            route = replace(route, is_hosts_own=previous_route.is_hosts_own)
-        if len(self.sourced) < ROUTES_WITH_SOURCE_IP_MAX:
-            self.sourced[key] = route
-
-    def _apply_link_message(self, message_type: int, message: bytes) -> bool:
-        link = rtnl.parse_link_message(message)
-        if link is None:
-            return False
-        before = self.links.get(link.index)
-        if message_type == rtnl.DELLINK:
-            self.links.pop(link.index, None)
-            self.addresses = {key: a for key, a in self.addresses.items() if a.index != link.index}
-            self.routes = {r: None for r in self.routes if r.index != link.index}
-            return before is not None
-        self.links[link.index] = link
-        if before is not None and before.is_up != link.is_up:
-            self.has_stale_routes = True
-        return before != link
-
-    def _apply_address_message(self, message_type: int, message: bytes) -> bool:
-        told = rtnl.parse_address_message(message)
-        if told is None:
-            return False
-        key = (told.index, told.ip, told.prefix)
-        if message_type == rtnl.DELADDR:
-            self.addresses.pop(key, None)
-            if key in self.own_deletions:
-                self.own_deletions.remove(key)
-            else:
-                self.foreign_deletions.add(key)
-            if any(route.source == told.ip for route in self.sourced.values()):
-                self.drop_routes_whose_source_ip_is_gone()
-            return True
-        before = self.addresses.get(key)
-        self.addresses[key] = told
-        return before is None or (before.label, before.flags) != (told.label, told.flags)
-
-    def _apply_connected_route_message(self, message_type: int, message: bytes) -> bool:
-        route = rtnl.parse_connected_route(message)
-        if route is None:
-            return False
-        was_there = route in self.routes
-        if message_type == rtnl.DELROUTE:
-            self.routes.pop(route, None)
-            return was_there
-        self.routes[route] = None
-        return not was_there
 
 
 class KernelNetworkIo:
     """Performs the address keeper's changes to the kernel's addresses and routes, and reports network changes as events.
 
-    `on_event` is always called from the event loop, never from inside `perform`.
+    `on_events` is always called from the event loop, never from inside `perform`.
     """
 
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        on_event: Callable[[NetworkEvent], None],
+        on_events: Callable[[Sequence[NetworkEvent]], None],
         on_report: Callable[[Report], None] = lambda _: None,
     ) -> None:
-        self._loop, self._on_event, self._on_report = loop, on_event, on_report
+        self._loop, self._on_events, self._on_report = loop, on_events, on_report
         self._picture = KernelNetworkCache()
         self._sequence = 0
         self._groups: socket.socket | None = None
         self._requests: socket.socket | None = None
-        self._answer_planned = False
-        self._routes_planned = False
-        self._last_event_s = 0.0
+        self._is_event_due = False
+        self._event_timer: asyncio.TimerHandle | None = None
+        self._next_unrequested_event_s = 0.0
+        self._is_reading_routes = False
         self._surveys: dict[str, NeighbourSurvey] = {}
-        self._neighbours = ArpNdpSockets(loop, self._interface_by_name, self._own_macs, on_event, on_report)
-        self._witnesses = WitnessListSocket(loop, on_event)
-        self._handover_signals = HandoverSocket(loop, on_event)
-        self._client_requests = ClientRequestListener(loop, on_event, on_report)
-        self._new_neighbours = NewNeighbourWatcher(loop)
-        self._recent_neighbour_ips: frozenset[str] = frozenset()
-        """The IP addresses that were recently active, according to the last reading of the kernel's neighbour (ARP) table.
-
-        A node probes such addresses to test whether it can still reach the network.
-        """
+        self._neighbours = ArpNdpSockets(loop, self._interface_by_name, self._picture.macs, self._emit, on_report, self._emit)
+        self._handover_signals = HandoverSocket(loop, on_events)
+        self._client_requests = ClientRequestListener(loop, self._emit, on_report)
+        self._renewals: dict[int | None, tuple[tuple[PutAddress, ...], list[bytes]]] = {}
+        """For each lifetime, the latest renewals and their encoded requests. An idle keeper sends the same ones every time."""
+        self._own_addresses: dict[str, tuple[InterfaceAddress, ...]] = {}
+        """A cache of the host's own addresses on each interface, which lasts until the next NetworkChanged."""
         self._leased_ips: set[str] = set()
         """The failover IPs that this process has configured with a limited lifetime (a lease).
 
@@ -296,30 +136,22 @@ class KernelNetworkIo:
         Raise OSError if netlink is not permitted.
         """
         self._picture.sourced = dict(sourced_routes)
-        self._groups = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
-        _enlarge_receive_buffer(self._groups)
-        self._groups.bind((0, _MULTICAST_GROUPS))
-        self._requests = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
-        self._requests.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", KERNEL_REPLY_TIMEOUT_S, 0))
-        self._requests.setsockopt(_SOL_NETLINK, _NETLINK_GET_STRICT_CHK, 1)
-        self._requests.bind((0, 0))
-        self._loop.add_reader(self._groups.fileno(), self._on_readable)
+        self._requests = kernel_dumps.open_request_socket()
+        self._subscribe()
         preload_sock_diag()
-        # Opening these packet sockets fails without CAP_NET_RAW.
+        # Opening a packet socket fails without CAP_NET_RAW.
         # Ignore that here, because the first probe of an address reports the missing capability.
         with contextlib.suppress(OSError):
-            self._witnesses.open()
             self._handover_signals.open()
-        self._reload_state()
+        self._reload_links_and_addresses()
+        self._begin_reading_routes()
         self._schedule_network_change_event()
 
     def close(self) -> None:
         """Close all sockets. The failover IPs stay configured in the kernel."""
         self._neighbours.close()
-        self._witnesses.close()
         self._handover_signals.close()
         self._client_requests.close()
-        self._new_neighbours.close()
         for survey in self._surveys.values():
             survey.close()
         self._surveys.clear()
@@ -330,52 +162,61 @@ class KernelNetworkIo:
             self._requests.close()
         self._groups = self._requests = None
 
-    def perform(self, effect: KernelEffect) -> None:
-        """Carry out one requested network operation immediately. If the kernel refuses, a KernelRequestRefused event follows."""
+    def perform(self, effects: Sequence[KernelEffect]) -> None:
+        """Carry out network operations immediately. If the kernel refuses one, a KernelRequestRefused event follows.
+
+        Some operations cost as much for one address as for a hundred. They are done together, before or after the others.
+        """
+        listening = {(each.interface, each.ip): each for each in effects if isinstance(each, SetArpAndNdpListening)}
+        self._set_listening([each for each in listening.values() if each.on])
+        self._listen_for_clients([each for each in effects if isinstance(each, ListenForClients)])
+        for interface in {each.interface for each in effects if isinstance(each, EnablePromoteSecondaries)}:
+            self._enable_promote_secondaries(interface)
+        if leaving_ips := [each.ip for each in effects if isinstance(each, ResetTcpConnections)]:
+            # Ignore a failure to reset the TCP connections: their clients then wait for their own timeouts.
+            with contextlib.suppress(OSError, Malformed):
+                reset_tcp_connections(leaving_ips)
+        advertising = {each.interface for each in effects if isinstance(each, AnnounceAddress) and ":" in each.ip}
+        routing_interfaces = set(filter(is_ipv6_forwarding_enabled, advertising))
+
+        for effect in effects:
+            try:
+                self._perform_in_order(effect, routing_interfaces)
+            except OSError as fault:
+                self._report_refusal(effect, fault)
+        self._set_listening([each for each in listening.values() if not each.on])
+
+    def _perform_in_order(self, effect: KernelEffect, routing_interfaces: set[str]) -> None:
         match effect:
+            case SendAddressProbe():
+                self._send_address_probe(effect)
+            case AnnounceAddress(interface, ip, mac):
+                self._neighbours.announce(interface, ip, mac, is_router=interface in routing_interfaces)
+            case RenewAddresses():
+                self._renew_addresses(effect)
             case PutAddress():
                 self._add_or_renew_address(effect)
             case DropAddress():
                 self._delete_address(effect)
-            case RestoreRoute(route):
-                self._restore_route(route)
-            case ResetTcpConnections():
-                # Ignore a failure to reset the TCP connections: their clients then wait for their own timeouts.
-                with contextlib.suppress(OSError, Malformed):
-                    reset_tcp_connections(effect.ip)
-            case ReadNetworkState():
-                # Reloading the network state discards the queued kernel notifications, so apply them first.
-                # Only a notification shows that one route has replaced another.
-                self._drain_notifications()
-                self._reload_state()
-                self._schedule_network_change_event()
-            case EnablePromoteSecondaries():
-                self._enable_promote_secondaries(effect.interface)
-            case SetAddressLabel():
-                self._set_ipv6_address_label(effect)
-            case ReadNeighbourTable(interface):
-                self._loop.call_later(NEIGHBOUR_DUMP_DELAY_S, self._emit_neighbour_table, interface)
-            case _:
-                self._perform_raw_socket_effect(effect)
-
-    def _perform_raw_socket_effect(self, effect: KernelEffect) -> None:
-        match effect:
             case SendHandoverSignal():
                 self._send_handover_signal(effect)
-            case ShareWitnesses():
-                self._perform_or_report_refusal(effect, lambda: self._broadcast_known_neighbours(effect))
-            case ListenForClients():
-                self._listen_for_clients(effect)
-            case SetArpAndNdpListening():
-                self._perform_or_report_refusal(effect, lambda: self._neighbours.watch(effect.interface, effect.ip, on=effect.on))
-            case SendAddressProbe():
-                self._perform_or_report_refusal(effect, lambda: self._send_address_probe(effect))
+            case ReadNetworkState():
+                self._schedule_network_change_event()
+            case RestoreRoute(route):
+                self._restore_route(route)
+            case SetAddressLabel():
+                self._set_ipv6_address_label(effect)
             case SurveyReachability():
-                self._perform_or_report_refusal(effect, lambda: self._start_neighbour_survey(effect))
-            case AnnounceAddress():
-                self._perform_or_report_refusal(
-                    effect, lambda: self._neighbours.announce(effect.interface, effect.ip, effect.mac)
-                )
+                self._start_neighbour_survey(effect)
+
+    def _set_listening(self, effects: list[SetArpAndNdpListening]) -> None:
+        for interface, on in {(each.interface, each.on) for each in effects}:
+            batch = [each for each in effects if each.interface == interface]
+            try:
+                self._neighbours.watch(interface, *(each.ip for each in batch), on=on)
+            except OSError as fault:
+                for effect in batch:
+                    self._report_refusal(effect, fault)
 
     # ---- changing ---------------------------------------------------------------------------------------------------
 
@@ -392,11 +233,47 @@ class KernelNetworkIo:
                 effect, f"too late to put {effect.ip}: this node was paused just before the system call"
             )
             return
-        self._send_address_request(effect, request)
+        if self._send_address_request(effect, request) and (link.index, effect.ip, effect.prefix) not in self._picture.addresses:
+            self._schedule_network_change_event()
         if effect.valid_s is None:
             self._leased_ips.discard(effect.ip)
         else:
             self._leased_ips.add(effect.ip)
+
+    def _renew_addresses(self, effect: RenewAddresses) -> None:
+        """Send the renewals in batches. If anything is amiss, repeat them one by one, which reports each refusal."""
+        if not self._send_renewals(self._encode_renewals(effect.puts), effect.before_us):
+            self._renewals.clear()
+            for put in effect.one_by_one():
+                self._add_or_renew_address(put)
+
+    def _encode_renewals(self, puts: tuple[PutAddress, ...]) -> list[bytes]:
+        cached_puts, datagrams = self._renewals.get(puts[0].valid_s, ((), []))
+        if puts != cached_puts:
+            requests = []
+            for put in puts:
+                link = self._interface_by_name(put.interface)
+                requests.append(rtnl.build_add_address_request(put, 0 if link is None else link.index, rtnl.RENEWAL_SEQUENCE))
+            size = RENEWALS_PER_SYSTEM_CALL_MAX
+            datagrams = [b"".join(requests[at : at + size]) for at in range(0, len(requests), size)]
+            self._renewals[puts[0].valid_s] = puts, datagrams
+        return datagrams
+
+    def _send_renewals(self, datagrams: list[bytes], before_us: int) -> bool:
+        """Return True if the kernel has accepted all renewals before `before_us`. It answers only those that it refuses."""
+        assert self._requests is not None
+        for datagram in datagrams:
+            if time.monotonic_ns() // 1000 >= before_us:
+                return False
+            try:
+                self._requests.send(datagram)
+                self._requests.recv(1, socket.MSG_DONTWAIT)
+            except BlockingIOError:
+                continue
+            except OSError:
+                pass
+            return False
+        return True
 
     def _delete_address(self, effect: DropAddress) -> None:
         link = self._interface_by_name(effect.interface)
@@ -412,42 +289,22 @@ class KernelNetworkIo:
             why = f"{os.strerror(code)}; the host may use the failover IP as the source of its own connections"
             self._on_report(warning("net.label", f"cannot set the address label of {label.ip}", why, "set preferred_lft=0"))
 
-    def _emit_neighbour_table(self, interface: str) -> None:
-        link = self._interface_by_name(interface)
-        if link is not None and self._requests is not None:
-            known = self._dump_neighbours(link.index)
-            self._recent_neighbour_ips = frozenset(seen.ip for seen in known if seen.age_s <= WITNESS_AGE_S_MAX)
-            self._emit(NeighbourTableReceived(interface, known))
-
     def _send_handover_signal(self, effect: SendHandoverSignal) -> None:
         # The handover signal tells other nodes that this host has released the failover IP, so the IP must be gone.
         # Update the cached addresses first: the kernel's notification of a completed deletion is already queued.
         if self._drain_notifications():
             self._schedule_network_change_event()
         link = self._interface_by_name(effect.interface)
-        if link is not None and all(address.ip != effect.ip for address in self._picture.addresses.values()):
+        if link is not None and not self._picture.has_ip(effect.ip):
             # Ignore a failure to broadcast the release of the failover IP, because that signal only speeds up the handover.
             # Without the signal, the managers still move the failover IP in the usual way.
             with contextlib.suppress(OSError):
                 self._handover_signals.send(link.mac, effect)
 
-    def _broadcast_known_neighbours(self, effect: ShareWitnesses) -> None:
-        """Broadcast a list of hosts on this network, which other nodes can probe to test their own connectivity.
-
-        The list holds up to NEIGHBOURS_SHARED_WITH_PEERS_MAX hosts. While it has room, each new neighbour triggers another
-        reading of the kernel's neighbour table.
-        """
-        link = self._interface_by_name(effect.interface)
-        if link is None:
-            return
-        if len(effect.witnesses) < NEIGHBOURS_SHARED_WITH_PEERS_MAX:
-            read_again = functools.partial(self.perform, ReadNeighbourTable(effect.interface))
-            self._new_neighbours.wait(link.index, self._recent_neighbour_ips, read_again)
-        self._witnesses.send(link.mac, effect)
-
-    def _listen_for_clients(self, effect: ListenForClients) -> None:
-        if (link := self._interface_by_name(effect.interface)) is not None:
-            self._client_requests.listen(link, effect.ips)
+    def _listen_for_clients(self, effects: list[ListenForClients]) -> None:
+        for interface in {each.interface for each in effects}:
+            if (link := self._interface_by_name(interface)) is not None:
+                self._client_requests.listen(link, tuple(each.ip for each in effects if each.interface == interface))
 
     def _restore_route(self, route: RouteWithSourceAddress) -> None:
         request = rtnl.build_add_route_request(route, self._next_sequence_number())
@@ -467,7 +324,7 @@ class KernelNetworkIo:
         # address keeper can restore it with another source.
         self._drain_notifications()
         self._schedule_network_change_event()
-        if route.source and all(address.ip != route.source for address in self._picture.addresses.values()):
+        if route.source and not self._picture.has_ip(route.source):
             self._picture.lost.append(route)
         else:
             self._on_report(warning("net.route", f"{what}, and cannot be restored", os.strerror(code), "ip route shows the rest"))
@@ -486,7 +343,7 @@ class KernelNetworkIo:
         assert self._requests is not None
         try:
             self._requests.send(request)
-            for _ in range(16):  # Read up to 16 replies, because replies to earlier requests that timed out may still be queued.
+            for _ in range(2 * RENEWALS_PER_SYSTEM_CALL_MAX):  # The refusals of earlier renewals may still be queued.
                 for kind, _flags, message in rtnl.split_messages(self._requests.recv(DATAGRAM_BYTES_MAX)):
                     if kind == rtnl.ERROR and rtnl.sequence_number_of(message) == rtnl.sequence_number_of(request):
                         return rtnl.errno_of_reply(message)
@@ -512,45 +369,40 @@ class KernelNetworkIo:
             raise OSError(errno.ENODEV, f"interface {survey.interface} is gone")
         if (before := self._surveys.pop(survey.interface, None)) is not None:
             before.close()
-        own = self._picture.state(self._leased_ips).addresses
+        own = self._own_addresses_on(link)
         known = functools.partial(self._dump_neighbours, link.index)
         # Also query the gateways on this link, even those that are missing from this node's neighbour table.
         # Such a gateway may still have an old MAC address cached for a failover IP, and may keep it for hours.
         if not survey.is_strict:
-            on_link = (ip for ip in sorted(read_gateway_ips()) if source_address_for(own_addresses(own, link), ip) is not None)
+            on_link = (ip for ip in sorted(read_gateway_ips()) if source_address_for(own, ip) is not None)
             survey = replace(survey, ips=(*survey.ips, *on_link))
         self._surveys[survey.interface] = NeighbourSurvey(self._loop, survey, link, own, known, self._on_survey_done)
 
     def _send_address_probe(self, effect: SendAddressProbe) -> None:
-        link = self._interface_by_name(effect.interface)
-        own = own_addresses(self._picture.state(self._leased_ips).addresses, link) if effect.to and link is not None else ()
-        self._neighbours.send_probe(effect.interface, effect.ip, effect.to, source_address_for(own, effect.ip))
+        own_ip = None
+        if effect.to and ":" not in effect.ip and (link := self._interface_by_name(effect.interface)) is not None:
+            own_ip = source_address_for(self._own_addresses_on(link), effect.ip)
+        self._neighbours.send_probe(effect.interface, effect.ip, effect.to, own_ip)
+
+    def _own_addresses_on(self, link: Interface) -> tuple[InterfaceAddress, ...]:
+        if link.name not in self._own_addresses:
+            self._own_addresses[link.name] = own_addresses(self._picture.state(self._leased_ips).addresses, link)
+        return self._own_addresses[link.name]
 
     def _on_survey_done(self, event: ReachabilitySurveyDone) -> None:
         self._surveys.pop(event.interface, None)
         self._emit(event)
 
     def _dump_neighbours(self, interface_index: int) -> tuple[Neighbour, ...]:
-        """Return the kernel's neighbour table for the interface. On error, log a warning and return the entries read so far."""
-        assert self._requests is not None
-        found: list[Neighbour] = []
-        sequence = self._next_sequence_number()
         try:
-            self._requests.send(rtnl.build_neighbour_dump_request(interface_index, sequence))
-            for kind, _flags, message in self._read_dump_replies(sequence):
-                if kind == rtnl.NEWNEIGH and (neighbour := rtnl.parse_neighbour_message(message)) is not None:
-                    found.append(neighbour)
+            return kernel_dumps.read_neighbours(interface_index)
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
-        return tuple(found)
+            return ()
 
-    def _perform_or_report_refusal(self, effect: KernelEffect, operation: Callable[[], None]) -> None:
-        try:
-            operation()
-        except OSError as fault:
-            self._emit_kernel_refusal_event(
-                effect, str(fault.strerror or fault), is_permission=fault.errno in (errno.EPERM, errno.EACCES)
-            )
+    def _report_refusal(self, effect: KernelEffect, fault: OSError) -> None:
+        is_permission = fault.errno in (errno.EPERM, errno.EACCES)
+        self._emit_kernel_refusal_event(effect, str(fault.strerror or fault), is_permission=is_permission)
 
     def _emit_kernel_refusal_event(self, effect: KernelEffect, reason: str, *, is_permission: bool = False) -> None:
         if is_permission:
@@ -561,32 +413,45 @@ class KernelNetworkIo:
 
     def _emit(self, event: NetworkEvent) -> None:
         if self._groups is not None:  # Emit no events after close().
-            self._on_event(event)
+            self._on_events((event,))
+
+    def _subscribe(self) -> None:
+        """Open the socket for notifications. If one is open already, replace it, which discards its queue."""
+        assert self._requests is not None
+        if self._groups is not None:
+            self._loop.remove_reader(self._groups.fileno())
+            self._groups.close()
+        self._groups = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+        enlarge_buffers(self._groups)
+        attach_filter(self._groups, netlink_notification_filter(self._requests.getsockname()[0]))
+        self._groups.bind((0, _MULTICAST_GROUPS))
+        self._loop.add_reader(self._groups.fileno(), self._on_readable)
 
     def _schedule_network_change_event(self) -> None:
-        self._answer_planned = True
-        self._loop.call_soon(self._emit_scheduled_network_change_event)
-
-    def _emit_scheduled_network_change_event(self) -> None:
-        # Skip this scheduled event if an earlier callback has already reported the network state, or after close().
-        if self._answer_planned and self._groups is not None:
-            self._answer_planned = False
-            self._drain_notifications()
-            self._emit_network_change_event()
+        if not self._is_event_due:
+            self._is_event_due = True
+            self._loop.call_soon(self._emit_network_change_event)
 
     def _on_readable(self) -> None:
-        if not self._drain_notifications():
+        if not self._drain_notifications() or self._is_event_due or self._event_timer is not None:
             return
-        wait_s = self._last_event_s + NETWORK_EVENT_INTERVAL_S_MIN - self._loop.time()
-        if wait_s <= 0:
+        if self._loop.time() >= self._next_unrequested_event_s:
             self._emit_network_change_event()
-        elif not self._answer_planned:
-            self._answer_planned = True
-            self._loop.call_later(wait_s, self._emit_scheduled_network_change_event)
+        else:
+            self._event_timer = self._loop.call_at(self._next_unrequested_event_s, self._emit_network_change_event)
 
     def _emit_network_change_event(self) -> None:
-        self._last_event_s = self._loop.time()
-        self._on_event(self._picture.take_change_event(self._leased_ips))
+        if self._event_timer is not None:
+            self._event_timer.cancel()
+        self._is_event_due, self._event_timer = False, None
+        if self._groups is None:
+            return
+        cpu_before_s = time.thread_time()
+        self._drain_notifications()
+        self._own_addresses.clear()
+        self._emit(self._picture.take_change_event(self._leased_ips))
+        rest_s = max(NETWORK_EVENT_INTERVAL_S_MIN, REST_PER_WORK * (time.thread_time() - cpu_before_s))
+        self._next_unrequested_event_s = self._loop.time() + rest_s
 
     def _drain_notifications(self) -> bool:
         """Apply all pending netlink notifications. Return True if anything relevant changed."""
@@ -601,188 +466,58 @@ class KernelNetworkIo:
         except (OSError, Malformed):  # ENOBUFS means that notifications were lost.
             pass
         if not is_whole:  # If notifications were lost or arrive too fast, read the kernel's whole network state again.
-            self._reload_state()
+            self._subscribe()
+            self._reload_links_and_addresses()
             changed = True
-        if self._picture.has_stale_routes and not self._routes_planned:
-            self._routes_planned = True
-            self._loop.call_later(ROUTE_REFRESH_DELAY_S, self._refresh_routes)
+        if self._picture.has_stale_routes and not self._is_reading_routes:
+            self._is_reading_routes = True
+            self._loop.call_later(ROUTE_REFRESH_DELAY_S, self._begin_reading_routes)
         return changed
 
-    def _refresh_routes(self) -> None:
-        """Read the kernel's routes again after a link went up or down.
+    def _reload_links_and_addresses(self) -> None:
+        """Replace the cached links and addresses. Changes during the dump arrive as notifications."""
+        if self._groups is None:
+            return
+        try:
+            self._picture.replace_links_and_addresses(kernel_dumps.read_links_and_addresses())
+        except (OSError, Malformed) as fault:
+            self._report_dump_error(fault)
+            self._loop.call_later(kernel_dumps.KERNEL_REPLY_TIMEOUT_S, self._reload_links_and_addresses)
+        else:
+            self._schedule_network_change_event()
 
-        This runs ROUTE_REFRESH_DELAY_S after the change, so that one reading covers several link changes. The delay is
-        harmless, because the routes are needed only to start the next failover IP.
-        """
-        self._routes_planned = False
+    def _begin_reading_routes(self) -> None:
+        self._is_reading_routes = True
+        self._picture.begin_route_dump()
+        self._read_slice_of_routes(kernel_dumps.read_routes())
+
+    def _read_slice_of_routes(self, routes: Iterator[tuple[bool, list[bytes]]]) -> None:
+        """Read routes for ROUTE_READING_SLICE_S, and schedule the rest."""
         if self._groups is None:
             return
         self._drain_notifications()
-        self._picture.has_stale_routes = False
+        self._schedule_network_change_event()
+        cpu_before_s = time.thread_time()
         try:
-            self._picture.replace_main_table_routes(self._dump_routes())
+            for is_urgent, messages in routes:
+                for message in messages:
+                    self._picture.apply(rtnl.NEWROUTE, message)
+                work_s = time.thread_time() - cpu_before_s
+                if work_s >= ROUTE_READING_SLICE_S and not is_urgent:
+                    self._loop.call_later(REST_PER_WORK * work_s, self._read_slice_of_routes, routes)
+                    return
         except (OSError, Malformed) as fault:
             self._report_dump_error(fault)
-        self._emit_network_change_event()
-
-    def _reload_state(self) -> None:
-        """Discard the queued notifications and dump the whole state. Changes during the dump arrive as new notifications."""
-        assert self._groups is not None
-        for _ in range(DATAGRAMS_PER_WAKEUP_MAX):
-            try:
-                self._groups.recv(DATAGRAM_BYTES_MAX)
-            except BlockingIOError:
-                break
-            except OSError:
-                continue
-        fresh = KernelNetworkCache()
-        try:
-            fresh.links = self._dump_kernel_table(rtnl.GETLINK).links
-            fresh.addresses = self._dump_kernel_table(rtnl.GETADDR).addresses
-            routes = self._dump_routes()
-        except (OSError, Malformed) as fault:
-            # Report the failed dump and keep the cached state. The next request for the network state tries again.
-            self._report_dump_error(fault)
-            return
-        fresh.sourced, fresh.lost = self._picture.sourced, self._picture.lost
-        fresh.foreign_deletions = self._picture.foreign_deletions
-        fresh.replace_main_table_routes(routes)
-        self._picture = fresh
+        else:
+            self._picture.end_route_dump()
+        self._is_reading_routes = False
 
     def _report_dump_error(self, fault: Exception) -> None:
         self._on_report(warning("net.dump", "the network state could not be read from the kernel", str(fault)))
 
-    def _dump_routes(self) -> KernelNetworkCache:
-        dumped = self._dump_kernel_table(rtnl.GETROUTE, rtnl.INET)
-        dumped.routes |= self._dump_kernel_table(rtnl.GETROUTE, rtnl.INET6).routes
-        return dumped
-
-    def _dump_kernel_table(self, message_type: int, family: int = 0) -> KernelNetworkCache:
-        """Dump all links, addresses or routes.
-
-        An interrupted dump is retried. The last try is accepted anyway, because missed changes arrive as notifications.
-        """
-        assert self._requests is not None
-        part = KernelNetworkCache()
-        for _ in range(DUMP_ATTEMPTS_MAX):
-            sequence, part = self._next_sequence_number(), KernelNetworkCache()
-            self._requests.send(rtnl.build_dump_request(message_type, family, sequence))
-            is_interrupted = False
-            for answer_kind, flags, message in self._read_dump_replies(sequence):
-                is_interrupted |= bool(flags & rtnl.DUMP_INTERRUPTED_FLAG)
-                part.apply(answer_kind, message)
-            if not is_interrupted:
-                break
-        return part
-
-    def _read_dump_replies(self, sequence: int) -> Iterator[tuple[int, int, bytes]]:
-        """Yield the messages of one dump as (kind, flags, message). Raises OSError or Malformed."""
-        assert self._requests is not None
-        while True:  # The loop ends when the kernel sends NLMSG_DONE, or when the socket times out.
-            for kind, flags, message in rtnl.split_messages(self._requests.recv(DATAGRAM_BYTES_MAX)):
-                if rtnl.sequence_number_of(message) != sequence:
-                    continue
-                if kind == rtnl.ERROR:
-                    raise OSError(rtnl.errno_of_reply(message), os.strerror(rtnl.errno_of_reply(message)))
-                yield kind, flags, message
-                if kind == rtnl.DONE:
-                    return
-
     def _next_sequence_number(self) -> int:
-        self._sequence = (self._sequence + 1) & 0xFFFF_FFFF
+        self._sequence = (self._sequence + 1) % rtnl.RENEWAL_SEQUENCE
         return self._sequence
 
     def _interface_by_name(self, name: str) -> Interface | None:
-        return next((link for link in self._picture.links.values() if link.name == name), None)
-
-    def _own_macs(self) -> frozenset[bytes]:
-        return frozenset(link.mac for link in self._picture.links.values() if link.mac)
-
-
-def _enlarge_receive_buffer(sock: socket.socket) -> None:
-    """Enlarge the socket's receive buffer. Root may exceed the system limit, and other users are capped at it."""
-    try:
-        sock.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, RECEIVE_BUFFER_BYTES)
-    except OSError:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
-
-
-# ---- sock_diag -------------------------------------------------------------------------------------------------------
-
-
-_NETLINK_SOCK_DIAG = 4  # The netlink protocol for socket diagnostics (NETLINK_SOCK_DIAG).
-_BY_FAMILY, _DESTROY = 20, 21  # The sock_diag message types SOCK_DIAG_BY_FAMILY and SOCK_DESTROY.
-_REQUEST, _DUMP = 0x1, 0x300
-_BYTECODE, _SOURCE_IS = 1, 7  # Constants for sock_diag filters: INET_DIAG_REQ_BYTECODE and INET_DIAG_BC_S_COND.
-_OPEN_TCP_STATES_MASK = sum(1 << state for state in (1, 2, 3, 4, 5, 8, 9, 11))
-"""The TCP states in which a client may be waiting: all except CLOSE, LISTEN and TIME_WAIT."""
-
-_HEADER, _REQUEST_V2, _HOST = struct.Struct("=IHHII"), struct.Struct("=BBBxI48s"), struct.Struct("=BBHBBxxi")
-_SOCKET_ID_SLICE = slice(16 + 4, 16 + 4 + 48)
-"""The position of the socket's identity (struct inet_diag_sockid) in a sock_diag reply."""
-TCP_RESET_TIMEOUT_S = 1.0
-TCP_RESETS_PER_BATCH = 128
-TCP_RESETS_PER_RELEASED_IP_MAX = 10_000
-"""The most TCP connections to reset when a failover IP leaves this host. Any further clients must time out.
-
-This many resets take 0.07 s of CPU time. The limit keeps the resets from delaying the renewal of other failover IPs for too long.
-"""
-
-
-def preload_sock_diag() -> None:
-    """Make the kernel load its sock_diag modules, which are needed to reset TCP connections when a failover IP stops.
-
-    Loading is slow on a busy host, so doing it on demand would delay that stop.
-    """
-    with contextlib.suppress(OSError, Malformed), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as line:
-        line.settimeout(TCP_RESET_TIMEOUT_S)
-        # Make a dummy query, for an address that no host has because it is reserved for documentation (RFC 5737).
-        _tcp_connection_ids(line, socket.AF_INET, "192.0.2.1")
-
-
-def reset_tcp_connections(ip: str) -> int:
-    """Reset the TCP connections of the failover IP `ip`, which is leaving this host. Return how many were reset.
-
-    Without the reset, a client that waits for a reply would hang until its own timeout, or forever. Such a client sends
-    nothing, so the IP's next holder cannot reset its connection. This function works like `ss --kill` (sock_diag(7)).
-
-    Raise OSError if the kernel lacks CONFIG_INET_DIAG_DESTROY or denies the request, and Malformed for an invalid reply.
-    """
-    ended = 0
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as line:
-        line.settimeout(TCP_RESET_TIMEOUT_S)
-        # If a server listens on ::, its connections from IPv4 clients are listed under IPv6.
-        for family in (socket.AF_INET6,) if ":" in ip else (socket.AF_INET, socket.AF_INET6):
-            found = _tcp_connection_ids(line, family, ip)[: TCP_RESETS_PER_RELEASED_IP_MAX - ended]
-            for at in range(0, len(found), TCP_RESETS_PER_BATCH):
-                line.send(
-                    b"".join(
-                        _sock_diag_message(_DESTROY, _REQUEST, family, identity)
-                        for identity in found[at : at + TCP_RESETS_PER_BATCH]
-                    )
-                )
-            ended += len(found)
-    return ended
-
-
-def _tcp_connection_ids(sock: socket.socket, family: int, ip: str) -> list[bytes]:
-    version = socket.AF_INET6 if ":" in ip else socket.AF_INET
-    address = socket.inet_pton(version, ip)
-    length = _HOST.size + len(address)
-    condition = _HOST.pack(_SOURCE_IS, length, length + 4, version, len(address) * 8, -1) + address
-    attribute = struct.pack("=HH", 4 + len(condition), _BYTECODE) + condition
-    sock.send(_sock_diag_message(_BY_FAMILY, _REQUEST | _DUMP, family, bytes(48), attribute))
-    found: list[bytes] = []
-    while True:
-        for kind, _flags, message in rtnl.split_messages(sock.recv(DATAGRAM_BYTES_MAX)):
-            if kind == rtnl.DONE:
-                return found
-            if kind == rtnl.ERROR:
-                code = rtnl.errno_of_reply(message)
-                raise OSError(code, os.strerror(code))
-            found.append(message[_SOCKET_ID_SLICE])
-
-
-def _sock_diag_message(message_type: int, flags: int, family: int, identity: bytes, extra_attributes: bytes = b"") -> bytes:
-    body = _REQUEST_V2.pack(family, socket.IPPROTO_TCP, 0, _OPEN_TCP_STATES_MASK, identity) + extra_attributes
-    return _HEADER.pack(_HEADER.size + len(body), message_type, flags, 1, 0) + body
+        return self._picture.links_by_name.get(name)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 import sys
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from ipaddress import IPv6Address, ip_network
 from socket import AF_INET, AF_INET6, inet_pton
 
@@ -24,18 +24,22 @@ NEWNEIGH, GETNEIGH = 28, 30
 NEWADDRLABEL, DELADDRLABEL = 72, 73
 ERROR, DONE = 2, 3  # The netlink message types NLMSG_ERROR and NLMSG_DONE.
 
-_REQUEST, _MULTI, _ACK, _DUMP, _REPLACE, _EXCL, _CREATE = 0x1, 0x2, 0x4, 0x300, 0x100, 0x200, 0x400
+_REQUEST, _MULTI, _ACK, _DUMP, REPLACE_FLAG, _EXCL, _CREATE = 0x1, 0x2, 0x4, 0x300, 0x100, 0x200, 0x400
 DUMP_INTERRUPTED_FLAG = 0x10  # NLM_F_DUMP_INTR: the state changed during the dump, so repeat it.
+
+RENEWAL_SEQUENCE = 0xFFFF_FFFF
+"""The sequence number of all routine renewals and of nothing else, by which a socket filter knows their notifications."""
 
 _INFINITE_LIFETIME = 0xFFFF_FFFF
 INET, INET6 = 2, 10
 TABLE_MAIN, _UNICAST, _SCOPE_LINK = 254, 1, 253
-# These RTPROT_* values say who created a route: the kernel, a boot script, an administrator or DHCP.
+# These RTPROT_* values say who created a route: the kernel, a boot script, an administrator, DHCP or an IPv6 router.
 # Routes with other values belong to routing daemons, which restore their own routes.
-_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP = 2, 3, 4, 16
+_BY_KERNEL, _BY_BOOT, _BY_ADMIN, _BY_DHCP, _BY_ROUTER = 2, 3, 4, 16, 9
+HOST_ROUTE_PROTOCOLS = (_BY_KERNEL, _BY_ROUTER, _BY_DHCP, _BY_ADMIN, _BY_BOOT)
 _RTNH_F_ONLINK = 0x4  # This route flag is kept when a route is saved. The other flags only describe the route's current state.
 _OPER_UNKNOWN, _OPER_UP = 0, 6  # Operational states of an interface (RFC 2863, include/uapi/linux/if.h).
-_IFF_UP = 0x1
+_IFF_UP, _IFF_NOARP = 0x1, 0x80
 _NODAD, _NOPREFIXROUTE = 0x02, 0x200
 _ADDRESS_FLAG_NAMES = {
     0x01: "secondary",
@@ -56,7 +60,7 @@ _IFLA_PROP_LIST, _IFLA_ALT_IFNAME = 52, 53
 _IFADDRLBLMSG = struct.Struct("=BxBBII")
 _IFAL_ADDRESS, _IFAL_LABEL = 1, 2
 _IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_BROADCAST, _IFA_CACHEINFO, _IFA_FLAGS = 1, 2, 3, 4, 6, 8
-_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_PREFSRC, _RTA_METRICS, _RTA_MULTIPATH, _RTA_TABLE = 1, 4, 5, 6, 7, 8, 9, 15
+_RTA_DST, _RTA_OIF, RTA_GATEWAY, _RTA_PRIORITY, RTA_PREFSRC, _RTA_METRICS, RTA_MULTIPATH, _RTA_TABLE = 1, 4, 5, 6, 7, 8, 9, 15
 _NDA_DST, _NDA_LLADDR, _NDA_CACHEINFO, _NDA_IFINDEX = 1, 2, 3, 8
 # The kernel's neighbour states that have a MAC: NUD_REACHABLE, STALE, DELAY, PROBE and PERMANENT.
 _NUD_STATES_WITH_MAC = 0x02 | 0x04 | 0x08 | 0x10 | 0x80
@@ -98,11 +102,9 @@ def split_messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
     while at < len(data):
         if len(data) - at < 16:
             raise Malformed("nlmsghdr", f"{len(data) - at} bytes left")
-        length = int.from_bytes(data[at : at + 4], sys.byteorder)
+        length, kind, flags, _sequence, _port = _NLMSGHDR.unpack_from(data, at)
         if not 16 <= length <= len(data) - at:
             raise Malformed("nlmsg_len", f"{length} of {len(data) - at} bytes left")
-        kind = int.from_bytes(data[at + 4 : at + 6], sys.byteorder)
-        flags = int.from_bytes(data[at + 6 : at + 8], sys.byteorder)
         yield kind, flags, data[at : at + length]
         at += (length + 3) & ~3
 
@@ -128,7 +130,13 @@ def parse_link_message(message: bytes) -> Interface | None:
     carrier = state[:1] in (bytes([_OPER_UNKNOWN]), bytes([_OPER_UP]))
     altnames = _parse_alternative_names(told.get(_IFLA_PROP_LIST, b""))
     return Interface(
-        _parse_string_attribute(told[_IFLA_IFNAME]), index, told.get(_IFLA_ADDRESS, b""), bool(flags & _IFF_UP), carrier, altnames
+        _parse_string_attribute(told[_IFLA_IFNAME]),
+        index,
+        told.get(_IFLA_ADDRESS, b""),
+        bool(flags & _IFF_UP),
+        carrier,
+        altnames,
+        not flags & _IFF_NOARP,
     )
 
 
@@ -169,13 +177,15 @@ def parse_connected_route(message: bytes) -> ConnectedRoute | None:
 
     A routing table can be huge. For speed, most routes are rejected by their header, before any attribute is parsed.
     """
-    family, length, _, _, table, _, scope, kind, _ = _unpack_family_header(_RTMSG, message)
+    family, length, _, _, table, protocol, scope, kind, _ = _unpack_family_header(_RTMSG, message)
     if table != TABLE_MAIN or kind != _UNICAST or not length or (family == INET and scope != _SCOPE_LINK):
         return None
     if family not in (INET, INET6):
         return None
+    if length == 128 and protocol == _BY_KERNEL:  # This route leads to an address of the host, and not to a network.
+        return None
     told = parse_attributes(message, 16 + _RTMSG.size)
-    if _RTA_GATEWAY in told or _RTA_MULTIPATH in told or _RTA_DST not in told or _RTA_OIF not in told:
+    if RTA_GATEWAY in told or RTA_MULTIPATH in told or _RTA_DST not in told or _RTA_OIF not in told:
         return None
     try:
         network = ip_network(f"{_parse_ip_attribute(told[_RTA_DST], family)}/{length}", strict=False)
@@ -200,10 +210,10 @@ def parse_route_with_source_ip(message: bytes) -> tuple[RouteKey, RouteWithSourc
         return None
     told = parse_attributes(message, 16 + _RTMSG.size)
     network = f"{_parse_ip_attribute(told.get(_RTA_DST, bytes(4)), INET)}/{length}"
-    source = _parse_ip_attribute(told[_RTA_PREFSRC], INET) if _RTA_PREFSRC in told else ""
+    source = _parse_ip_attribute(told[RTA_PREFSRC], INET) if RTA_PREFSRC in told else ""
     how = _NLMSGHDR.unpack_from(message)[2]
-    is_hosts_own = (not length or protocol in (_BY_KERNEL, _BY_DHCP)) if how & _MULTI else how & _REPLACE
-    kept = (_RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_PRIORITY, _RTA_METRICS, _RTA_MULTIPATH, _RTA_TABLE)
+    is_hosts_own = (not length or protocol in (_BY_KERNEL, _BY_DHCP)) if how & _MULTI else how & REPLACE_FLAG
+    kept = (_RTA_DST, _RTA_OIF, RTA_GATEWAY, _RTA_PRIORITY, _RTA_METRICS, RTA_MULTIPATH, _RTA_TABLE)
     details = _RTMSG.pack(INET, length, 0, tos, table, protocol, scope, kind, flags & _RTNH_F_ONLINK)
     details += pack_attributes([(key, told[key]) for key in kept if key in told])
     table = _parse_int_attribute(told[_RTA_TABLE], "RTA_TABLE") if _RTA_TABLE in told else table
@@ -228,10 +238,6 @@ def parse_neighbour_message(message: bytes) -> Neighbour | None:
     cache = told.get(_NDA_CACHEINFO, b"")
     ticks = min(_parse_int_attribute(cache, "ndm_confirmed"), _parse_int_attribute(cache[8:], "ndm_updated"))
     return Neighbour(_parse_ip_attribute(told[_NDA_DST], family), mac, ticks // _TICKS_PER_S)
-
-
-def neighbour_interface_index(message: bytes) -> int:
-    return _unpack_family_header(_NDMSG, message)[1]
 
 
 def _unpack_family_header(header_struct: struct.Struct, message: bytes) -> tuple[int, ...]:
@@ -267,7 +273,18 @@ def _parse_string_attribute(value: bytes) -> str:
 def _parse_ip_attribute(value: bytes, family: int) -> str:
     if len(value) != (4 if family == INET else 16):
         raise Malformed("address", f"{len(value)} bytes")
-    return f"{value[0]}.{value[1]}.{value[2]}.{value[3]}" if family == INET else str(IPv6Address(value))
+    return f"{value[0]}.{value[1]}.{value[2]}.{value[3]}" if family == INET else format_ipv6(value)
+
+
+@lru_cache(maxsize=8192)
+def format_ipv6(packed: bytes) -> str:
+    """Return the canonical text of an IPv6 address. `ipaddress` is slow, and the same addresses recur in every renewal."""
+    return str(IPv6Address(packed))
+
+
+def is_kernel_route(message: bytes) -> bool:
+    """Return True if the kernel made the route in this message for one of the host's addresses."""
+    return _unpack_family_header(_RTMSG, message)[5] == _BY_KERNEL
 
 
 @cache
@@ -279,10 +296,11 @@ def _address_flag_names(bits: int) -> frozenset[str]:
 # ---- writing --------------------------------------------------------------------------------------------------------
 
 
-def build_dump_request(message_type: int, family: int, sequence: int) -> bytes:
+def build_dump_request(message_type: int, family: int, sequence: int, route_protocol: int = 0) -> bytes:
     """Build a request to dump all links, all addresses, or the main table's unicast routes, as `message_type` selects.
 
     A `family` of 0 means all address families. The kernel then returns the routes of all tables, not only of the main one.
+    A `route_protocol` other than 0 selects the routes of that origin.
     """
     if message_type == GETLINK:
         return _build_request(
@@ -290,7 +308,7 @@ def build_dump_request(message_type: int, family: int, sequence: int) -> bytes:
         )
     if message_type == GETADDR:
         return _build_request(message_type, _DUMP, sequence, _IFADDRMSG.pack(family, 0, 0, 0, 0))
-    return _build_request(message_type, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, 0, 0, _UNICAST, 0))
+    return _build_request(message_type, _DUMP, sequence, _RTMSG.pack(family, 0, 0, 0, TABLE_MAIN, route_protocol, 0, _UNICAST, 0))
 
 
 def build_neighbour_dump_request(interface_index: int, sequence: int) -> bytes:
@@ -299,7 +317,7 @@ def build_neighbour_dump_request(interface_index: int, sequence: int) -> bytes:
 
 
 def build_add_address_request(effect: PutAddress, interface_index: int, sequence: int) -> bytes:
-    """Build an RTM_NEWADDR request that adds the address or renews its lifetime."""
+    """Build an RTM_NEWADDR request that adds the address or renews its lifetime. Only a failed renewal is answered."""
     fixed, attributes = _address_header_and_attributes(effect.ip, effect.prefix, interface_index)
     flags = (_NODAD if effect.nodad else 0) | (_NOPREFIXROUTE if effect.noprefixroute else 0)
     life_s = (_INFINITE_LIFETIME if span_s is None else span_s for span_s in (effect.preferred_s, effect.valid_s))
@@ -308,7 +326,8 @@ def build_add_address_request(effect: PutAddress, interface_index: int, sequence
         attributes.append((_IFA_BROADCAST, inet_pton(AF_INET, effect.broadcast)))
     if effect.label is not None:
         attributes.append((_IFA_LABEL, effect.label.encode() + b"\0"))
-    return _build_request(NEWADDR, _ACK | _CREATE | _REPLACE, sequence, fixed, attributes)
+    acknowledgement = 0 if sequence == RENEWAL_SEQUENCE else _ACK
+    return _build_request(NEWADDR, acknowledgement | _CREATE | REPLACE_FLAG, sequence, fixed, attributes)
 
 
 def build_delete_address_request(effect: DropAddress, interface_index: int, sequence: int) -> bytes:
@@ -320,13 +339,13 @@ def build_address_label_request(label: SetAddressLabel, sequence: int) -> bytes:
     fixed = _IFADDRLBLMSG.pack(INET6, 128, 0, 0, 0)
     attributes = [(_IFAL_ADDRESS, inet_pton(AF_INET6, label.ip)), (_IFAL_LABEL, _INT.pack(label.label))]
     if label.on:
-        return _build_request(NEWADDRLABEL, _ACK | _CREATE | _REPLACE, sequence, fixed, attributes)
+        return _build_request(NEWADDRLABEL, _ACK | _CREATE | REPLACE_FLAG, sequence, fixed, attributes)
     return _build_request(DELADDRLABEL, _ACK, sequence, fixed, attributes)
 
 
 def build_add_route_request(route: RouteWithSourceAddress, sequence: int) -> bytes:
     """Build an RTM_NEWROUTE request. The kernel rejects it with EEXIST if an equivalent route exists."""
-    source = [(_RTA_PREFSRC, inet_pton(AF_INET, route.source))] if route.source else []
+    source = [(RTA_PREFSRC, inet_pton(AF_INET, route.source))] if route.source else []
     return _build_request(NEWROUTE, _ACK | _CREATE | _EXCL, sequence, route.details, source)
 
 

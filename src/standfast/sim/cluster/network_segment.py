@@ -206,17 +206,10 @@ class NetworkSegment:
             if other != node and address in kernel.watched and self.can_deliver(node, other) and not self._is_frame_lost():
                 self._deliver_later(other, ip.ArpOrNdpFrameReceived(NIC, address, mac_of(node), "announcement"))
         for client in self.clients.values():
+            if self._pinged and client.cached is None:
+                continue  # Gratuitous ARP updates an entry, but creates none.
             if self._pinged in ("", address) and self.can_deliver(node, client.id) and not self._is_frame_lost():
                 client.cached, client.silent_us = int(node), None
-
-    def broadcast_list_of_pinged_neighbours(self, node: NodeId, effect: ip.ShareWitnesses) -> None:
-        """Tell the other nodes, by Ethernet broadcast, which neighbours `node` pings to check its own connectivity.
-
-        The frame is not an IP packet, so it is dropped if the segment simulates a cloud network with port security.
-        """
-        for other in self._kernels:
-            if other != node and self.switch != "ovn" and self.can_deliver(node, other) and not self._is_frame_lost():
-                self._deliver_later(other, ip.WitnessesShared(NIC, effect.recipients, effect.witnesses))
 
     def broadcast_handover_signal(self, node: NodeId, signal: bytes) -> None:
         """Broadcast the Ethernet frame with which a node passes a failover IP directly to the IP's next holder.
@@ -320,17 +313,16 @@ class NetworkSegment:
             self.clients[client.id] = client
             self._at(self._chance.below(CLIENT_PING_INTERVAL_US), lambda client=client: self._ping(client, address))  # type: ignore[misc]
 
-    def _refresh_client_arp_entry(self, node: NodeId, client_ip: str) -> None:
-        """Refresh the client's entry in the node's ARP table. If the entry is new, send the table to the address keeper."""
-        contacts = self._kernels[node].contacts
-        if client_ip not in contacts:
-            self._at(20 * US_PER_MS, lambda: self._deliver(node, ip.NeighbourTableReceived(NIC, self.neighbours_of(node))))
-        contacts[client_ip] = self._world.now_us
+    def _broadcast_arp_request(self, client: FailoverIpClient, address: str) -> None:
+        for node, kernel in self._kernels.items():
+            if address in kernel.overheard and self.switch in ("plain", "proxy") and self.can_deliver(client.id, node):
+                self._deliver(node, ip.ClientOverheard(NIC, client.ip))
 
     def _ping(self, client: FailoverIpClient, address: str) -> None:
         now_us = self._world.now_us
         self._at(CLIENT_PING_INTERVAL_US, lambda: self._ping(client, address))
         if client.cached is None or (client.silent_us is not None and now_us - client.silent_us >= CLIENT_ARP_CACHE_STALE_US):
+            self._broadcast_arp_request(client, address)
             there = self.answering_nodes(client.id, address)
             client.cached, client.silent_us = (self._chance.choice(there) if there else None), None
 
@@ -340,6 +332,6 @@ class NetworkSegment:
                 one.answered.append(address)
         if client.cached in self.answering_nodes(client.id, address) and not self._is_frame_lost():
             client.silent_us = None
-            self._refresh_client_arp_entry(NodeId(client.cached), client.ip)
+            self._kernels[NodeId(client.cached)].contacts[client.ip] = now_us
         elif client.silent_us is None:
             client.silent_us = now_us

@@ -260,6 +260,9 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
                 self._arm_timer(effect)
             case LogReport(report):
                 self._manager.tell(report)
+            case ip.RenewAddresses():
+                for put in effect.one_by_one():
+                    self._perform_one(put)
             case ip.PersistHeldAddress(resource, None):
                 self.held.pop(resource, None)
             case ip.PersistHeldAddress(resource, parameters) if parameters is not None:
@@ -286,12 +289,10 @@ class SimulatedKeeper(SimulatedProcess[KeeperInput | NetworkChange, KeeperEffect
                 segment.start_neighbour_survey(self.id, effect)
             case ip.AnnounceAddress(_, address, _):
                 segment.announce(self.id, address)
-            case ip.ReadNeighbourTable(interface):
-                self.deliver_soon(ip.NeighbourTableReceived(interface, segment.neighbours_of(self.id)))
             case ip.SendHandoverSignal(_, address, signal) if address not in kernel.held:
                 segment.broadcast_handover_signal(self.id, signal)
-            case ip.ShareWitnesses():
-                segment.broadcast_list_of_pinged_neighbours(self.id, effect)
+            case ip.ListenForClients(_, address):
+                kernel.overheard.add(address)
             case ip.SetArpAndNdpListening(_, address, True):
                 kernel.watched[address] = None
             case ip.SetArpAndNdpListening(_, address, False):

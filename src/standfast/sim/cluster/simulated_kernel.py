@@ -60,6 +60,8 @@ class SimulatedKernel:
         """True if the switch port forwards frames. It may begin to do so some time after the carrier returns."""
         self.is_frozen = False
         self.watched: dict[str, None] = {}
+        self.overheard: set[str] = set()
+        """The failover IPs whose clients' ARP requests are reported to the keeper."""
         self.contacts: dict[str, int] = {}
         self.changed: Callable[[], None] = lambda: None
         self.expired: Callable[[str], None] = lambda _address: None
@@ -174,6 +176,7 @@ class SimulatedKernel:
         self._foreign_deletions.clear()
         self.routes, self.lost_routes = self.routes_after_boot(), ()
         self.watched.clear()
+        self.overheard.clear()
         self.contacts.clear()
 
     def report(self) -> ip.NetworkChanged:

@@ -1,0 +1,117 @@
+"""Decides whether this node may add a failover IP. Every path that brings an address up asks `may_add`."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from standfast.agents.ip import address_place as places
+from standfast.agents.ip.address_inputs import AddressStepContext
+from standfast.agents.ip.address_place import AddressPlacement
+from standfast.agents.ip.announcement_schedule import ANNOUNCEMENT_PERIOD_US
+from standfast.agents.ip.conflict_detection import PEER_LEASE_EXPIRY_MARGIN_US, ProbeRound, ProbeVerdict
+from standfast.agents.ip.ipaddr2_parameters import Parameters
+from standfast.base.ids import US_PER_MS, US_PER_S
+
+ONE_WAY_CUT_LISTENING_US_MIN = 600 * US_PER_MS
+"""How long a node listens for the holder if its probes may not reach the holder. The first four announcements fit in."""
+
+
+class Release(Enum):
+    """A proof that no other node has the address, which needs no probes."""
+
+    HANDED_OVER = auto()  # The previous holder has confirmed that it removed the address.
+    ALREADY_UP = auto()  # This host has the address, so adding it makes no second holder.
+
+
+class Silence(NamedTuple):
+    """What this node has heard about an address since `since_us`, when it began to want the address.
+
+    `announcer` is the MAC of a host that has recently announced the address and has not answered a ping since, or b"".
+    """
+
+    since_us: int
+    probes: ProbeRound | None
+    announcer: bytes = b""
+
+
+class Admission(Enum):
+    """The permission to add an address, or the first obstacle."""
+
+    GRANTED = auto()
+    INTERFACE_UNUSABLE = auto()
+    CUT_OFF = auto()  # The hosts that this node knows on the interface are all silent.
+    NOT_A_MEMBER = auto()
+    OLD_LEASE_MAY_RUN = auto()  # No probe can reach the old holder, whose kernel may still have the address.
+    LINK_SETTLING = auto()
+    HOLDER_IS_HEARD = auto()  # The holder announces the address, but does not hear this node.
+    IN_USE = auto()
+    NEEDS_PROBES = auto()
+    NEEDS_SURVEY = auto()  # The probes are unanswered, but nothing shows that they have left this host.
+
+
+def may_add(context: AddressStepContext, place: AddressPlacement, parameters: Parameters, proof: Release | Silence) -> Admission:
+    """Return whether this node may add the address now, given its `proof` that no other node has the address."""
+    isolation, network = context.isolation, context.network
+    if places.interface_unusable_reason(place, parameters, network):
+        return Admission.INTERFACE_UNUSABLE
+    if isolation.is_cut_off(place.interface, is_announced=False):
+        return Admission.CUT_OFF
+    if not context.is_member:
+        return Admission.NOT_A_MEMBER
+    if not isinstance(proof, Silence):
+        return Admission.GRANTED
+
+    is_routed = not places.can_probes_reach_peers(place, isolation.peers, network)
+    if is_routed and isolation.peers and context.now_us < old_lease_end_us(context, parameters, proof.since_us):
+        return Admission.OLD_LEASE_MAY_RUN
+    if not places.is_ethernet(places.find_interface(place.interface, network)):
+        return Admission.GRANTED
+    if isolation.is_link_settling(place.interface):
+        return Admission.LINK_SETTLING
+    return _judge_silence(context, place.interface, proof)
+
+
+def old_lease_end_us(context: AddressStepContext, parameters: Parameters, since_us: int) -> int:
+    """Return when the kernel of a holder that the cluster had given up by `since_us` has certainly removed the address.
+
+    A frozen holder renews nothing. A live holder removes the address sooner, when its membership is no longer confirmed.
+    """
+    return since_us + (parameters.lease_s + context.grace_s) * US_PER_S + PEER_LEASE_EXPIRY_MARGIN_US
+
+
+def _judge_silence(context: AddressStepContext, interface: str, silence: Silence) -> Admission:
+    """Return whether the probes show that the address is free. They also go unanswered if they reach nobody."""
+    now_us, isolation = context.now_us, context.isolation
+    if silence.probes is None:
+        return Admission.NEEDS_PROBES
+    probes = silence.probes.without_silence_until(isolation.frames_missed_us(interface))
+    verdict = probes.verdict(now_us)
+    if verdict is ProbeVerdict.IN_USE:
+        return Admission.IN_USE
+    if verdict is not ProbeVerdict.FREE:
+        return Admission.NEEDS_PROBES
+
+    if isolation.one_way_cut_since_us is not None:
+        if silence.announcer and not isolation.has_peer_answered(interface, silence.announcer):
+            return Admission.HOLDER_IS_HEARD
+        if not probes.claimant and now_us < _end_of_listening_us(isolation.one_way_cut_since_us, silence.since_us):
+            return Admission.NEEDS_PROBES
+
+    # A switch port may drop the probes after the link has come back. Until some host answers there, only the end of the old
+    # holder's lease makes the address free.
+    may_be_dropped = isolation.may_switch_port_have_blocked(interface, now_us - probes.duration_us)
+    if may_be_dropped and not probes.has_silence_outlasted_lease(now_us, context.grace_s):
+        return Admission.NEEDS_SURVEY
+    if isolation.is_arp_reply_missing_since(now_us, interface, probes.silent_since_us):
+        return Admission.NEEDS_SURVEY
+    return Admission.GRANTED
+
+
+def _end_of_listening_us(cut_since_us: int, listening_since_us: int) -> int:
+    """Return by when a holder that still reaches its clients has announced the address.
+
+    The holder restarts its announcements when the cut begins. Each pause is shorter than 1.5 times the age of that series.
+    """
+    missed_us = max(0, listening_since_us - cut_since_us)
+    return cut_since_us + missed_us + min(missed_us * 3 // 2, ANNOUNCEMENT_PERIOD_US) + ONE_WAY_CUT_LISTENING_US_MIN
