@@ -85,6 +85,7 @@ class Rig:
         self.switch_says, self.switch_answers_all = PEER, False
         self.gateway = b""  # the MAC of a proxy that answers for every address
         self.confirming = confirming
+        self.patience_us, self.has_peers = 0, False
         self.next_confirmation = 0
         self.until = 0
         self.frozen = False
@@ -163,7 +164,7 @@ class Rig:
 
     def confirmation(self, until: int) -> None:
         self.until = max(self.until, until)
-        self.give(MayHoldAddressesUntil(until))
+        self.give(MayHoldAddressesUntil(until, 0, self.patience_us, self.has_peers))
 
     def give(self, event: IpInput) -> None:
         if isinstance(event, NetworkChanged):

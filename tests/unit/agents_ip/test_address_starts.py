@@ -64,10 +64,10 @@ def test_start_of_an_externally_deleted_ip_succeeds_only_once_the_ip_is_up_again
 def test_start_on_an_interface_without_a_mac_sends_no_probes(handover):
     rig = Rig()
     rig.link = replace(rig.link, mac=b"")
-    rig.run(10 * MS)
+    rig.run(2_000 * MS)
 
     start = rig.operate("start", handover=handover)
-    rig.run(MS)
+    rig.run(MS if handover else 3_501 * MS)
 
     assert rig.done[start].rc == Rc.OK
     assert not any("ask" in line for line in rig.log)

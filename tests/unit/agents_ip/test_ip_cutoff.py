@@ -603,7 +603,8 @@ def test_address_stays_up_if_the_connected_route_disappears_briefly() -> None:
 def test_address_with_an_explicit_nic_stays_up_without_a_connected_route() -> None:
     rig = Rig()
     rig.routes = ()
-    rig.started((*SEED, ("nic", "eth0")))
+    rig.operate("start", (*SEED, ("nic", "eth0")))
+    rig.run(4 * S)
     rig.tell_network()
     rig.run(5 * S)
     assert rig.is_up
