@@ -295,7 +295,7 @@ class FailoverIps:
                 if self._isolation.is_split_possible:
                     self._deliver_to_all(trusted)
             case ClientOverheard() if event.ip not in self._configured:
-                self._isolation.on_client_overheard(self._now_us, event)
+                self._isolation.on_client_overheard(event)
             case FramesMissed(interface):
                 self._isolation.on_frames_missed(self._now_us, interface)
             case OneWayCutChanged(is_cut):

@@ -165,8 +165,8 @@ class IsolationCheck:
         self._are_censuses_current = False
         self.one_way_cut_since_us: int | None = None
         """Since when this node hears a node that does not hear it, or None if it hears no such node."""
-        self._overheard_us: dict[str, dict[str, int]] = {}
-        """For each interface, when each client last asked for a failover IP. The most recent client is last."""
+        self._overheard: dict[str, dict[str, None]] = {}
+        """For each interface, the clients that have asked for a failover IP. The most recent one is last."""
         self._frames_missed_us: dict[str, int] = {}
         self._peers_asked_until_us: dict[str, int] = {}
         self._peer_macs: dict[bytes, str] = {}
@@ -187,7 +187,7 @@ class IsolationCheck:
         assert len(self._peer_macs) <= MACS_PER_PEER_MAX * len(self.peers), self._peer_macs
         for census in self._censuses.values():
             assert len(census.witnesses) <= (PROBED_NEIGHBOURS_PER_INTERFACE_MAX if census.is_virtual else 0), census
-        for clients in self._overheard_us.values():
+        for clients in self._overheard.values():
             assert len(clients) <= OVERHEARD_CLIENTS_MAX, clients
         for survey in self._surveys.values():
             assert len(survey.witnesses) <= PROBED_NEIGHBOURS_PER_INTERFACE_MAX, survey
@@ -255,9 +255,7 @@ class IsolationCheck:
             return False
         if self.has_witnesses(interface):
             return True
-        if interface not in self._overheard_us or self.result(interface) is not ReachabilityResult.UNKNOWN:
-            return False
-        return now_us - max(self._overheard_us[interface].values()) <= WITNESS_AGE_S_MAX * US_PER_S
+        return interface in self._overheard and self.result(interface) is ReachabilityResult.UNKNOWN
 
     def was_recently_isolated(self, now_us: int, interface: str) -> bool:
         """Return True if this node could reach no host on `interface` at some time in the last RECENT_ISOLATION_WINDOW_US.
@@ -357,7 +355,7 @@ class IsolationCheck:
             self._end_link_settling(name)
             self._settled_by_answer_us.pop(name, None)
             self._silent_until_us.pop(name, None)
-            self._overheard_us.pop(name, None)
+            self._overheard.pop(name, None)
             self._answered_us.pop(name, None)
             self._frames_missed_us.pop(name, None)
             self._peers_asked_until_us.pop(name, None)
@@ -370,13 +368,13 @@ class IsolationCheck:
     def on_frames_missed(self, now_us: int, interface: str) -> None:
         self._frames_missed_us[interface] = now_us
 
-    def on_client_overheard(self, now_us: int, event: ClientOverheard) -> None:
+    def on_client_overheard(self, event: ClientOverheard) -> None:
         """Include a host that has asked for a failover IP in future surveys, if necessary in place of the oldest such host."""
         if event.ip in self.peers:
             return
-        clients = self._overheard_us.setdefault(event.interface, {})
+        clients = self._overheard.setdefault(event.interface, {})
         clients.pop(event.ip, None)
-        clients[event.ip] = now_us
+        clients[event.ip] = None
         if len(clients) > OVERHEARD_CLIENTS_MAX:
             del clients[next(iter(clients))]
 
@@ -399,7 +397,7 @@ class IsolationCheck:
         """
         if interface in self._surveys or self.is_behind_virtual_switch(interface):
             return ()
-        clients = tuple(self._overheard_us.get(interface, ()))
+        clients = tuple(self._overheard.get(interface, ()))
         return (SurveyReachability(interface, clients, EXPECTED_ARP_REPLY_TIME_MS, ends_at_first_answer=True),)
 
     def request_survey_of_peers(self, now_us: int, interface: str) -> tuple[SurveyReachability, ...]:
@@ -445,7 +443,7 @@ class IsolationCheck:
         window_ms = _SURVEY_TIMEOUT_MS_BY_RESULT.get(self.result(interface), SURVEY_TIMEOUT_MS)
         return SurveyReachability(
             interface,
-            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._overheard_us.get(interface, ())),
+            _unique_ips_up_to_neighbour_limit(*survey.witnesses, *peers, *self._overheard.get(interface, ())),
             window_ms,
         )
 

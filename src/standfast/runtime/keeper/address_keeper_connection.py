@@ -30,6 +30,7 @@ from standfast.agents.ip.ip_effects import (
     RunIpOperation,
     TakeoverExpected,
 )
+from standfast.agents.ip.keeper_stand_in import KeeperStandIn
 from standfast.base import exit_reasons
 from standfast.base.byte_reader import Malformed
 from standfast.base.decoding import DECODE_ERRORS
@@ -38,6 +39,7 @@ from standfast.base.operations import CancelNativeOperation, NativeOperationDone
 from standfast.base.report import Report, notice
 from standfast.engine.engine_contract import EngineReportLogged
 from standfast.engine.engine_protocols import ConfirmedMembership
+from standfast.runtime.keeper import kernel_dumps
 from standfast.runtime.manager.engine_connection import HangDetectingWriter
 
 KEEPER_SOCKET_NAME = "keeper.sock"
@@ -102,6 +104,7 @@ class KeeperConnection:
         self._log = on_report
         self._start_keeper = start_keeper
         self._line: HangDetectingWriter | None = None
+        self._stand_in = KeeperStandIn(time.monotonic_ns() // 1000)
         self._unsent: list[bytes] = []
         self._is_in_burst = False
 
@@ -112,6 +115,8 @@ class KeeperConnection:
         """
         start_at_s = time.monotonic() + KEEPER_START_DELAY_S
         while True:
+            for answer_in_its_place in self._ask_stand_in():
+                on_answer(answer_in_its_place)
             try:
                 reader, writer = await asyncio.open_unix_connection(self._path)
             except OSError:
@@ -122,21 +127,32 @@ class KeeperConnection:
                 await asyncio.sleep(RECONNECT_INTERVAL_S)
                 continue
             self._line = HangDetectingWriter(writer, self._log)
+            self._stand_in.on_connected(time.monotonic_ns() // 1000)
             on_connected()
             buffer = FrameBuffer(FRAME_BYTES_MAX)
             try:
                 while data := await reader.read(1 << 16):
                     for body in buffer.feed(data):
-                        on_answer(decode_keeper_answer(body))
+                        answer = decode_keeper_answer(body)
+                        self._stand_in.on_answer(answer)
+                        on_answer(answer)
             except (ConnectionError, Malformed) as fault:
                 self._log(notice("manager.keeper-connection", "the connection to the address keeper broke", str(fault)))
             finally:
                 writer.close()
                 self._line = None
+                self._stand_in.on_disconnected(time.monotonic_ns() // 1000)
             start_at_s = time.monotonic() + KEEPER_START_DELAY_S
+
+    def _ask_stand_in(self) -> list[NativeOperationDone | NativeResourceStateChanged]:
+        if self._stand_in.is_needed(time.monotonic_ns() // 1000):
+            with contextlib.suppress(OSError, Malformed):  # The next attempt to connect asks again.
+                return self._stand_in.answer(kernel_dumps.read_ips())
+        return []
 
     def send(self, request: Request) -> None:
         """Send a request to the keeper. Drop it if there is no connection."""
+        self._stand_in.on_request(request)
         if self._line is None:
             return
         self._unsent.append(REQUEST_FRAMING.encode(request))

@@ -64,6 +64,11 @@ def read_links_and_addresses() -> list[Message]:
     return read_table(rtnl.GETLINK) + read_table(rtnl.GETADDR)
 
 
+def read_ips() -> set[str]:
+    addresses = (rtnl.parse_address_message(message) for _, _, message in read_table(rtnl.GETADDR))
+    return {address.ip for address in addresses if address is not None}
+
+
 def read_routes() -> Iterator[tuple[bool, list[bytes]]]:
     """Yield the routes of the main table in parts, except those of routing daemons, which the kernel skips.
 
