@@ -136,25 +136,18 @@ def test_address_that_is_deleted_and_refreshed_in_maintenance_outlives_the_clust
     assert ping(lab)
 
 
-@pytest.mark.parametrize("is_client_first", [True, False])
-def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_client_first):
-    """The test first waits until the holder's initial announcements are over.
-
-    The holder shares its list of neighbours at each announcement, which would tell the standby about the client.
-    """
+def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab):
     stack, holder, standby = start(lab, ADDRESS)
-    time.sleep(12)
+    standby.run(["ping", "-c1", "172.16.0.200"])  # Only the silence of its own neighbours tells a node that it is cut off.
     announcements = f"iifname p-{standby.name} arp saddr ip {VIP} counter"
     rules = f"{announcements}; iifname p-{standby.name} drop; oifname p-{standby.name} drop;"
     watch, since_s = lab.watch(), time.monotonic()
-    if is_client_first:
-        assert ping(lab)
-        time.sleep(0.5)
+    assert ping(lab)
     lab.switch.run(["nft", f"table bridge cut {{ chain f {{ type filter hook forward priority 0; {rules} }}; }}"])
     assert ping(lab)
     wait_until("the standby has decided", lambda: standby.holds() or "SUSPENDED" in status(standby), 30)
     time.sleep(2)
-    assert standby.holds() is not is_client_first
+    assert not standby.holds()
     assert "counter packets 0 " in lab.switch.run(["nft", "list table bridge cut"]).stdout
     lab.switch.run(["nft", "delete table bridge cut"])
     wait_until("both are online", stack.is_settled, 60)
@@ -165,10 +158,7 @@ def test_cut_off_standby_sends_no_gratuitous_arp_for_the_failover_ip(lab, is_cli
 @pytest.mark.timed
 @pytest.mark.parametrize(("address", "has_former_client"), [(VIP, False), (VIP, True), ("fd00::100", False)])
 def test_client_that_arrives_just_before_the_holder_dies_reaches_the_standby_at_once(lab, address, has_former_client):
-    """The holder is frozen before the client arrives, so that it cannot name the client to the standby.
-
-    A client that hears no announcement keeps the dead holder's MAC for 15 s at least.
-    """
+    """A client that hears no announcement keeps the dead holder's MAC for 15 s at least."""
     for number, host in enumerate((lab.client, *lab.hosts.values()), 1):
         host.run(["ip", "address", "add", f"fd00::{number}/64", "dev", "eth0", "nodad"])
     stack, holder, standby = start(lab, f"primitive vip IPaddr2 params ip={address} op monitor interval=10s\n", address)
@@ -176,7 +166,6 @@ def test_client_that_arrives_just_before_the_holder_dies_reaches_the_standby_at_
     if has_former_client:
         lab.client.run(["sh", "-ec", f"ip address add {FORMER_IP}/24 dev eth0; ping -c1 -I {FORMER_IP} {VIP}"])
         lab.client.run(["sh", "-ec", f"ip address del {FORMER_IP}/24 dev eth0; ip neighbour flush all"])
-    time.sleep(3)  # Let the holder share its neighbours.
     holder.signal_all(signal.SIGSTOP)
     assert ping(lab, address)
     lab.cut(holder.name)

@@ -25,7 +25,7 @@ SAFETY_CORE = {
     ),
     "quorum": ("engine/quorum/votequorum.py", "engine/quorum/third_vote.py"),
     "journal": ("cib/journal.py", "runtime/journal_file.py"),
-    "keeper": ("processes/keeper.py", "agents/ip/failover_ip.py", "agents/ip/address_lease.py"),
+    "keeper": ("processes/keeper.py", "agents/ip/failover_ip.py", "agents/ip/admission.py", "agents/ip/address_lease.py"),
     "fencing": (
         "fencing/fencing_requests.py",
         "fencing/fencing_devices.py",

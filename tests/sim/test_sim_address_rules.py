@@ -51,6 +51,8 @@ class Cluster:
 @pytest.mark.parametrize("cut_ms", [520, 3_000])
 def test_isolated_standby_neither_takes_nor_announces_the_address(cut_ms, has_early_takeover):
     cluster = Cluster(has_early_takeover=has_early_takeover)
+    if cut_ms > 1_000:  # Clients that it has only overheard hold a standby back for one second, and its own neighbours for good.
+        cluster.world.machines[cluster.standby].kernel.contacts["172.16.0.200"] = cluster.world.now_us
     cluster.do(f"isolate {cluster.standby}")
     cluster.world.at(cut_ms * US_PER_MS, lambda: cluster.do(f"rejoin {cluster.standby}"))
     for _ in range(cut_ms // 10 + 200):
@@ -66,6 +68,37 @@ def test_standby_that_never_had_client_traffic_takes_over_the_failover_ip_withou
     cluster.do(f"power {cluster.holder}")
     cluster.run(outage_s_max)
     assert {client.cached for client in cluster.world.segment.clients.values()} == {cluster.standby}
+
+
+def test_isolated_standby_without_neighbours_draws_no_client_from_the_holder():
+    cluster = Cluster()
+    cluster.do(f"isolate {cluster.standby}")
+    cluster.run(10)
+    cluster.do(f"rejoin {cluster.standby}")
+    for _ in range(300):
+        cluster.run(0.01)
+        assert {client.cached for client in cluster.world.segment.clients.values()} == {cluster.holder}
+    assert cluster.holders() == [cluster.holder]
+
+
+def test_survivor_takes_over_if_all_clients_died_with_the_holder():
+    cluster = Cluster()
+    for client in cluster.world.segment.clients:
+        cluster.world.segment.cut(client, cluster.standby)
+    cluster.do(f"power {cluster.holder}")
+    cluster.run(10)
+    assert cluster.standby in cluster.holders()
+
+
+def test_standby_leaves_the_address_to_a_holder_that_it_hears_until_that_holder_dies():
+    cluster = Cluster()
+    cluster.do(f"cut {cluster.standby} -> {cluster.holder}")
+    for _ in range(400):
+        cluster.run(0.1)
+        assert cluster.holders() == [cluster.holder]
+    cluster.do(f"power {cluster.holder}")
+    cluster.run(12)
+    assert cluster.standby in cluster.holders()
 
 
 def after_a_power_failure_of_switch_and_holder():

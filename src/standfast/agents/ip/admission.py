@@ -103,7 +103,7 @@ def _judge_silence(context: AddressStepContext, interface: str, silence: Silence
     may_be_dropped = isolation.may_switch_port_have_blocked(interface, now_us - probes.duration_us)
     if may_be_dropped and not probes.has_silence_outlasted_lease(now_us, context.grace_s):
         return Admission.NEEDS_SURVEY
-    if isolation.is_arp_reply_missing_since(now_us, interface, probes.silent_since_us):
+    if isolation.is_arp_reply_missing_since(interface, probes.silent_since_us):
         return Admission.NEEDS_SURVEY
     return Admission.GRANTED
 

@@ -233,7 +233,7 @@ class IsolationCheck:
 
     def may_be_cut_off(self, now_us: int, interface: str) -> bool:
         """Return True if the network on `interface` is silent although some host is expected to answer."""
-        return self.is_network_silent(now_us, interface) and self._expects_arp_reply(now_us, interface)
+        return self.is_network_silent(now_us, interface) and self._expects_arp_reply(interface)
 
     def frames_missed_us(self, interface: str) -> int:
         """Return when this host last dropped ARP or neighbour discovery frames on `interface`, or -1 if it never has."""
@@ -243,14 +243,14 @@ class IsolationCheck:
         """Return True if the node with this MAC has answered the latest survey of `interface`."""
         return interface in self._surveys and self._peer_macs.get(mac) in self._surveys[interface].answered
 
-    def is_arp_reply_missing_since(self, now_us: int, interface: str, since_us: int) -> bool:
+    def is_arp_reply_missing_since(self, interface: str, since_us: int) -> bool:
         """Return True if a neighbouring host is expected to answer ARP requests on `interface`, but none has since `since_us`."""
-        return self._expects_arp_reply(now_us, interface) and not self._has_arp_reply_since(interface, since_us)
+        return self._expects_arp_reply(interface) and not self._has_arp_reply_since(interface, since_us)
 
     def _has_arp_reply_since(self, interface: str, since_us: int) -> bool:
         return interface in self._answered_us and self._answered_us[interface] >= since_us
 
-    def _expects_arp_reply(self, now_us: int, interface: str) -> bool:
+    def _expects_arp_reply(self, interface: str) -> bool:
         if not self.is_split_possible or self.is_behind_virtual_switch(interface):
             return False
         if self.has_witnesses(interface):
