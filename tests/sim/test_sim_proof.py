@@ -159,7 +159,8 @@ def test_failure_prediction_warns_that_a_single_online_host_has_no_failover() ->
 def test_failure_prediction_adds_fencing_time_to_the_outage_and_warns_if_no_device_can_fence(
     pair: tuple[PartitionsAfterFault, ...],
 ) -> None:
-    text = IP + 'primitive power stonith:fence_ipmilan params pcmk_host_list="alpha beta"\nlocation here ip 100: alpha\n'
+    text = IP + 'primitive power stonith:fence_apc params pcmk_host_list="alpha beta" op monitor interval=60s\n'
+    text += "location here ip 100: alpha\n"
     assert proved(cluster(text), pair).lines()[0] == "alpha can fail: outage at least 3.4 s (not measured yet: fencing of alpha)"
     done = {"target": "alpha", "phase": "success", "action": "reboot", "delegate": "beta", "began_s": 100, "completed_s": 107}
     assert proved(cluster(text), pair, done).sentence() == "Any one node can fail: worst outage 10.4 s"

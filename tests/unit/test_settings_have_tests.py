@@ -34,6 +34,7 @@ TESTS = {
     "test_port_created_before_openstack_cloud_is_set_is_marked_with_the_cluster_id": "openstack-id",
     "test_native_false_runs_the_shell_agent_from_the_next_start_until_the_stop": "native",
     "test_file_that_differs_between_nodes_makes_readiness_unproven_unless_ignored": "readiness-ignore",
+    "test_agents_run_only_when_asked_and_never_in_maintenance": "readiness-validate",
     "test_users_can_add_a_file_and_a_command_or_turn_the_tests_off": "readiness readiness-files readiness-command",
     "test_lease_parameter_sets_the_lifetime_of_the_address_in_the_kernel": "lease",
     "test_health_check_parameters_decide_whether_its_failover_ip_stays_up": "check fall rise timeout",

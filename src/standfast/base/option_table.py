@@ -167,6 +167,7 @@ PRIMITIVE_META: Mapping[str, Option] = {
     "allow-migrate": _boolean("move it while it runs, if the agent can", "false"),
     "allow-unhealthy-nodes": _boolean("may run on unhealthy nodes", "false"),
     "readiness": _boolean("test on every node whether it could run there", "true"),
+    "readiness-validate": _boolean("validate it, or log in to a fence device, without being asked", "false"),
     "readiness-files": Option("more files that must be the same on every node"),
     "readiness-ignore": Option("files that differ between the nodes on purpose"),
     "readiness-command": Option("a program in /etc/standfast/readiness.d that must succeed on every node"),

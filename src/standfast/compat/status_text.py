@@ -75,31 +75,20 @@ def render_status_text(
     return lines + "\n" if lines else ""
 
 
+VERDICT_PENDING_TEXT = "The verdict is being checked (crm what-if all)"
+
+
 def failure_prediction_line(status: Mapping[str, Any]) -> str:
     """Return the line of `crm status` that predicts what the next failure would do to the services, or "" if there is none.
 
     The prediction comes from diagnosis/failure_proof.py. `crm_mon` does not show it.
     """
-    proof = mark_prediction_if_outdated(status.get("proof") or {})
-    text = str(proof.get("text", ""))
-    if not text or proof["is_current"] or not _is_prediction_a_warning(proof):
-        return text
-    return f"{text} [outdated: the cluster has changed since {ctime_text(proof['at_s']).split()[3]}]"
+    return str(mark_prediction_if_outdated(status.get("proof") or {}).get("text", ""))
 
 
 def mark_prediction_if_outdated(prediction: dict[str, Any]) -> dict[str, Any]:
-    """Return `prediction` (what the next failure would do), with "outdated" as its text if the cluster has changed since.
-
-    A prediction that warns about the loss of a host keeps its text even then.
-    """
-    if not prediction.get("text") or prediction["is_current"] or _is_prediction_a_warning(prediction):
-        return prediction
-    since = ctime_text(prediction["at_s"]).split()[3]
-    return {**prediction, "text": f"The verdict is outdated: the cluster has changed since {since} (crm what-if all)"}
-
-
-def _is_prediction_a_warning(prediction: Mapping[str, Any]) -> bool:
-    return bool(prediction.get("has_failed")) or any(kind == "host" for kind, *_ in prediction["harms"])
+    """Return `prediction` (what the next failure would do), without its text if the cluster has changed since."""
+    return prediction if prediction.get("is_current", True) else {**prediction, "text": VERDICT_PENDING_TEXT}
 
 
 def render_one_line_status(status: Mapping[str, Any]) -> tuple[str, bool]:

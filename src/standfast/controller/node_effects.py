@@ -18,7 +18,7 @@ from standfast.base.operations import AgentExited, KillAgent, RunAgent
 from standfast.base.report import LogReport, Report
 from standfast.cib.cib_document import Version
 from standfast.engine.engine_contract import ClientEvent, ClientRequest
-from standfast.executor.executor_effects import RunSystemdJob, WatchInheritedProcess
+from standfast.executor.executor_effects import PostponeFenceMonitors, RunSystemdJob, WatchInheritedProcess
 from standfast.openstack.openstack_effects import CallCloudApi, CloudApiReplied
 from standfast.openstack.openstack_node import CloudIdentityReceived, ReadCloudIdentity
 from standfast.remote.remote_effects import ConnectionEffect, ConnectionEvent, ManagerRepliedToTool
@@ -155,7 +155,7 @@ HelperEvent = (
 """Events from agents, the address keeper, health checks, the cloud and remote hosts."""
 DiskEvent = DiskFailed | DiskRecovered | SetNodeAttribute
 """Events about the local disk. SetNodeAttribute reports whether the disk is full (node_attributes.DISK_FULL_ATTRIBUTE)."""
-HostEvent = WatchdogStatus | FailureProofUpdated | DiskEvent | TerminationRequested
+HostEvent = WatchdogStatus | FailureProofUpdated | PostponeFenceMonitors | DiskEvent | TerminationRequested
 NodeInput = EngineEvent | EngineLost | ClientRequested | ClientDisconnected | HelperEvent | HostEvent | PlanMade | TimerFired
 
 # ---- Effects ----

@@ -6,7 +6,8 @@ evidence is in the CIB: the operation history, the nodes' readiness reports, the
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from standfast.base.agent_names import HEALTH_CHECK_AGENT
@@ -18,21 +19,34 @@ from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRED_CODE, PORT_CLOSED_CODE, ObstacleSeverity, ReadinessFault
 from standfast.diagnosis.readiness_report import ProblemCode, ReadinessReport, ResourceResult, decode_report
 from standfast.scheduler.actions.operation_settings import rsc_params
-from standfast.scheduler.cluster_model import Node, Resource
+from standfast.scheduler.cluster_model import Node, Resource, primitives
 from standfast.scheduler.cluster_options import Role
 
 READINESS_TEST_COMMAND = "crm cluster readiness"
 DRILL_FAILED_REPORT_CODE = "readiness.drill"
 HEALTH_CHECK_FAILED_REPORT_CODE = "readiness.check"
+EDITED_CODE = "readiness.edited"
 _NODE_LOSS_PROBLEM_CODES = (ProblemCode.LOSS_ENDS_SERVICE, ProblemCode.LOSS_LOSES_DATA)
 _RUNNING_INSTANCE_FAULT_CODES = (
     *(PORT_CLOSED_CODE, CERTIFICATE_EXPIRED_CODE, "readiness.command"),
-    *(ProblemCode.REPLICA_UNUSABLE, ProblemCode.REPLICATION_UNKNOWN),
+    *(ProblemCode.REPLICA_UNUSABLE, ProblemCode.REPLICATION_UNKNOWN, ProblemCode.UNFINISHED, EDITED_CODE),
 )
 """The codes of the faults that keep an already running clone instance from serving clients.
 
 Other faults matter only for a start or a promotion.
 """
+_PROVIDING_AGENTS_BY_CODE: dict[str, tuple[str, ...]] = {
+    readiness_faults.FILE_MISSING_CODE: (),
+    readiness_faults.DIRECTORY_MISSING_CODE: (),
+    readiness_faults.LISTEN_ADDRESS_CODE: (),
+    ProblemCode.INTERFACE: ("iface-vlan", "iface-bridge", "iface-macvlan"),
+    PORT_CLOSED_CODE: ("portblock",),
+}
+"""The faults that an earlier resource might remove when it starts, and the agents whose purpose that is."""
+_BOARD_FENCE_AGENT_PATTERN = re.compile(
+    r"fence_(ipmilan|ilo|idrac|drac|imm|irmc|rsa|rsb|alom|redfish|amt|kdump)\w*|(external/)?(ipmi|ipmilan|riloe|drac\d|ibmrsa.*)"
+)
+"""Matches the fence agents that need power in their target, because they ask its management controller or its kernel."""
 _DRBD_IN_SYNC_SCORE = 10_000
 """The promotion score that DRBD's agent sets by default on a node that is up to date and connected."""
 
@@ -55,6 +69,13 @@ class TakeoverObstacle(NamedTuple):
     text: str
     remedy: str
 
+    @property
+    def doubt(self) -> str:
+        """The reason for the verdict "Unproven" with the command to type next, or "" if this obstacle is no such reason."""
+        if self.weight == ObstacleSeverity.UNPROVEN:
+            return f"{self.text} ({self.remedy})"
+        return f"{self.text} (crm doctor)" if self.weight == ObstacleSeverity.DOUBT else ""
+
 
 class TakeoverEvidence:
     """Tells, from one CIB, whether each resource and fence device would work on each node after a failover.
@@ -66,6 +87,7 @@ class TakeoverEvidence:
         self.cluster = run_scheduler(scheduler_input).cluster
         self._instances = readiness_plan.instances_by_id(self.cluster)
         self.checks = ClusterCheckResources(self.cluster, self._instances)
+        self._order = readiness_plan.StartOrder(self.cluster, self._instances)
         self._reports = {node.name: decode_report(node.attrs.get(READINESS_ATTRIBUTE, "")) for node in self.cluster.nodes}
         self._objections: dict[tuple[str, str], list[TakeoverObstacle]] = {}
 
@@ -134,18 +156,16 @@ class TakeoverEvidence:
         if rsc is None or node is None:
             return ""
         for objection in self.obstacles_on_node(resource, node_name):
-            if objection.weight == ObstacleSeverity.DOUBT:
-                return f"{objection.text} (crm doctor)"
+            if objection.doubt:
+                return objection.doubt
         result = self._readiness_result(rsc, node)
         is_testable = readiness_plan.are_readiness_tests_enabled(rsc, node)
-        has_run = result is not None and result.has_run
-        has_run = has_run or any(
-            readiness_plan.has_run_with_current_parameters(self.cluster, each, node) for each in self._instances[resource]
-        )
         if rsc.fence_device and is_testable:
-            # A fence device counts as tried even if it never ran on this node.
-            # Starting a device only logs in to it, and `crm cluster readiness` tests the same login.
-            has_run = True
+            is_monitored = rsc.active_nodes and rsc.managed and not rsc.failed and readiness_plan.has_recurring_monitor(rsc)
+            if is_monitored or (result is not None and result.has_logged_in):
+                return ""
+            return f"no monitor watches the fence device {resource} ({READINESS_TEST_COMMAND})"
+        has_run = self._has_run(rsc, node)
         if not has_run and self.checks.must_follow_elected_leader(rsc):
             return f"{resource} has never run on {node_name} (switch the leader over once)"
         if not has_run:
@@ -160,24 +180,61 @@ class TakeoverEvidence:
             return f"nothing watches the replication of {resource} on {node_name} (crm verify)"
         return ""
 
+    def _has_run(self, rsc: Resource, node: Node) -> bool:
+        result = self._readiness_result(rsc, node)
+        if result is not None and result.has_run:
+            return True
+        return any(
+            readiness_plan.has_run_with_current_parameters(self.cluster, each, node) for each in self._instances[rsc.xml_id]
+        )
+
+    def obstacles_for_target(self, device: str, node_name: str, target: str) -> list[TakeoverObstacle]:
+        """Return the reasons why the device might not fence `target`, although the node can log in to it."""
+        rsc = self.find_instance_of_primitive(device)
+        node = self.cluster.find_node(node_name)
+        result = None if rsc is None or node is None else self._readiness_result(rsc, node)
+        problems = [each for each in (result.problems if result else ()) if each.target == target]
+        return [
+            TakeoverObstacle(readiness_faults.severity_of(each), each.code, device, node_name, each.text, each.remedy)
+            for each in problems
+        ]
+
+    def loses_power_with_target(self, device: str) -> bool:
+        rsc = self.find_instance_of_primitive(device)
+        return rsc is not None and bool(_BOARD_FENCE_AGENT_PATTERN.fullmatch(rsc.agent[2])) and not self.accepts_host_loss(device)
+
+    def accepts_host_loss(self, resource: str) -> bool:
+        rsc = self.find_instance_of_primitive(resource)
+        ignored = [] if rsc is None else readiness_plan.listed_words(rsc.meta, readiness_plan.READINESS_IGNORE_SETTING)
+        return readiness_plan.ACCEPTED_HOST_LOSS in ignored
+
+    def unmanaged_resources(self) -> list[str]:
+        return [name for name, copies in self._instances.items() if not all(each.managed for each in copies)]
+
+    def nodes_that_only_vote(self) -> set[str]:
+        """Return the standby nodes that have never run a service, if at least two other nodes can run the services."""
+        members = [node for node in self.cluster.nodes if node.kind == "member"]
+        if sum(node.is_available() for node in members) < 2:
+            return set()
+        services = [rsc for rsc, *_ in self._instances.values() if not rsc.fence_device]
+        return {node.name for node in members if node.standby and not any(self._has_run(rsc, node) for rsc in services)}
+
     def all_obstacles(self) -> Iterator[TakeoverObstacle]:
         """Yield every known reason why a running resource or a fence device might not work on an online node that may run it."""
         for name, copies in self._instances.items():
             if not (copies[0].fence_device or any(rsc.active_nodes for rsc in copies)):
                 continue
             for node in self.cluster.nodes:
-                if node.online and readiness_plan.could_take_over(copies[0], node, self.checks):
+                is_candidate = node.online and (copies[0].fence_device or not node.standby)
+                if is_candidate and readiness_plan.could_take_over(copies[0], node, self.checks):
                     yield from self._all_obstacles_on_node(name, node.name)
+                    yield from self._obstacles_for_configured_targets(copies[0], node)
 
-    def unvalidated_config_file_edits(self, resource: str) -> Iterator[tuple[str, str]]:
-        """Yield (node, path) for each configuration file that was edited after the resource started on that node.
-
-        A file is left out if the agent has validated the edited configuration successfully.
-        """
-        for rsc in self._instances.get(resource, ()):
-            for node in rsc.active_nodes:
-                if (result := self._readiness_result(rsc, node)) and result.edited:
-                    yield node.name, result.edited
+    def _obstacles_for_configured_targets(self, rsc: Resource, node: Node) -> Iterator[TakeoverObstacle]:
+        """Yield what a fence device has answered about the nodes in its host list. Without a list, it need not know any."""
+        if rsc.fence_device and {"pcmk_host_list", "pcmk_host_map"} & rsc_params(self.cluster, rsc, node).keys():
+            for target in self.cluster.nodes:
+                yield from self.obstacles_for_target(rsc.xml_id, node.name, target.name)
 
     def has_failed(self, resource: str, node_name: str) -> bool:
         """Return True if an operation of the resource has failed on the node, and the resource has not recovered there."""
@@ -204,8 +261,39 @@ class TakeoverEvidence:
             yield TakeoverObstacle(
                 ObstacleSeverity.LOSES_DATA, ProblemCode.REPLICA_BEHIND, rsc.xml_id, node.name, text, "see docs/databases.md"
             )
-        for weight, code, text, remedy in (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node)):
-            yield TakeoverObstacle(weight, code, rsc.xml_id, node.name, text, remedy)
+        faults = (*self._failed_health_check_faults(rsc, node), *self._readiness_faults(rsc, node), *self._edits(rsc, node))
+        for weight, code, text, remedy in self._allow_for_earlier_resources(faults, rsc, node):
+            yield TakeoverObstacle(weight, code, rsc.xml_id, node.name, text, remedy or f"crm drill {quoted(rsc.xml_id)}")
+
+    def _allow_for_earlier_resources(
+        self, faults: Iterable[ReadinessFault], rsc: Resource, node: Node
+    ) -> Iterator[ReadinessFault]:
+        """Drop the faults that an earlier resource would remove when it starts, and weaken those that it might remove."""
+        for weight, code, text, remedy in faults:
+            if code not in _PROVIDING_AGENTS_BY_CODE:
+                yield weight, code, text, remedy
+            elif any(each.agent[2] in _PROVIDING_AGENTS_BY_CODE[code] for each in self._companions(rsc, node)):
+                continue
+            elif self._order.awaits_unknown_effects(rsc, node):
+                yield ObstacleSeverity.UNPROVEN, code, text, ""
+            else:
+                yield weight, code, text, remedy
+
+    def _companions(self, rsc: Resource, node: Node) -> list[Resource]:
+        """Return the resources that start with `rsc`. Later members of its group count, because portblock opens a port last."""
+        return [*self._order.awaited(rsc, node), *primitives(rsc.outermost_parent())]
+
+    def _edits(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:
+        """Yield a fault for a file that has changed since the resource last started on `node`, or on a node that runs it.
+
+        An edit where it runs counts too, because the file may move with the resource, or the same edit may be due on `node`.
+        """
+        remedy = "" if rsc.outermost_parent().clone is None else f"crm resource restart {quoted(rsc.outermost_parent().xml_id)}"
+        for place in (node, *(place for each in self._instances[rsc.xml_id] for place in each.active_nodes)):
+            if (result := self._readiness_result(rsc, place)) and result.edited:
+                text = f"{result.edited} has changed on {place.name} since {rsc.xml_id} last started there"
+                yield ObstacleSeverity.UNPROVEN, EDITED_CODE, text, remedy
+                return
 
     def _failed_health_check_faults(self, rsc: Resource, node: Node) -> Iterator[ReadinessFault]:
         """Yield a fault for each health check that fails on `node` but succeeds where the resource runs now.
@@ -242,8 +330,9 @@ class TakeoverEvidence:
         has_shared_files = bool(result.user_ids) and any(
             each.agent[2] == "Filesystem" for each in readiness_plan.resource_dependencies(rsc)
         )
+        must_match = readiness_plan.listed_words(rsc.meta, readiness_plan.READINESS_FILES_SETTING)
         faults = [
-            *readiness_faults.file_faults(result, held, node.name, holder.name, is_comparable=is_comparable),
+            *readiness_faults.file_faults(result, held, node.name, holder.name, must_match, is_comparable=is_comparable),
             *readiness_faults.file_access_faults(result, held, node.name, holder.name),
             *readiness_faults.user_account_faults(result, held, node.name, holder.name, has_shared_files=has_shared_files),
             *readiness_faults.routing_faults(result, held, node.name, holder.name),
@@ -267,7 +356,7 @@ class TakeoverEvidence:
         related = readiness_plan.resource_dependencies(rsc)
         for colocation in (*rsc.outermost_parent().this_with, *rsc.outermost_parent().with_this):
             if colocation.score < 0:
-                related += [colocation.primary, colocation.dependent]
+                related += [*primitives(colocation.primary), *primitives(colocation.dependent)]
         results = [self._readiness_result(each, node) for each in related if each is not rsc]
         return {port.number for result in results if result is not None for port in result.ports}
 
@@ -312,10 +401,12 @@ def no_readiness_results_text(resource: str, node: str) -> str:
 def takeover_obstacles_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, Any], ...]:
     """Return, as JSON, all known reasons why a resource might not work after a failover, the most serious first.
 
-    cluster_findings.py reads this format.
+    A gap in the evidence is no such reason. cluster_findings.py reads this format.
     """
     found = []
     for each in sorted(evidence.all_obstacles(), key=lambda each: each.weight):
+        if each.weight == ObstacleSeverity.UNPROVEN:
+            continue
         rsc = evidence.find_instance_of_primitive(each.resource)
         if each.code in _NODE_LOSS_PROBLEM_CODES:
             state = "would not survive the loss of" if each.weight == ObstacleSeverity.FAILS else "would lose data without"
@@ -323,7 +414,12 @@ def takeover_obstacles_to_json(evidence: TakeoverEvidence) -> tuple[dict[str, An
             state = "is at risk on"
         else:
             state = _PHRASE_BY_SEVERITY[each.weight]
-        subject = {"code": each.code, "resource": each.resource, "node": each.node}
+        subject = {
+            "code": each.code,
+            "resource": each.resource,
+            "node": each.node,
+            "is_certain": each.weight < ObstacleSeverity.DOUBT,
+        }
         is_check = rsc is not None and rsc.agent == HEALTH_CHECK_AGENT
         name = f"the database behind {each.resource}" if is_check and each.code in _NODE_LOSS_PROBLEM_CODES else each.resource
         found.append({**subject, "what": f"{name} {state} {each.node}", "why": each.text, "remedy": each.remedy})

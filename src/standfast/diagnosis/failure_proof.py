@@ -13,7 +13,7 @@ With evidence against an operation, the fault is called harmful. Without any evi
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import asdict, replace
 from functools import partial
@@ -37,7 +37,12 @@ from standfast.diagnosis.explain.what_if import simulate_monitor_failures, simul
 from standfast.diagnosis.followed_checks import ClusterCheckResources
 from standfast.diagnosis.outage_time import FailoverDelays, OutageEstimator, operation_durations, recovery_step_of
 from standfast.diagnosis.readiness_faults import ObstacleSeverity
-from standfast.diagnosis.readiness_plan import instances_by_id, resource_dependencies
+from standfast.diagnosis.readiness_plan import (
+    ACCEPTED_HOST_LOSS,
+    READINESS_IGNORE_SETTING,
+    instances_by_id,
+    resource_dependencies,
+)
 from standfast.fencing.fencing_topology import fencing_alternatives
 from standfast.scheduler import injected_events
 from standfast.scheduler.actions.operation_settings import rsc_params
@@ -55,6 +60,7 @@ _SELF_RECOVERING_AGENTS = ("galera", "rabbitmq-cluster")
 their clients until they have noticed the loss themselves.
 """
 _WATCHDOG_OPTIONS = ("stonith-watchdog-timeout", "fencing-watchdog-timeout")
+HOST_LOSS_CODE = "proof.host-loss"
 WHAT_IF_ALL_COMMAND = "crm what-if all"
 DETECTION_TIMEOUT_ROUNDING_MS = 25
 """The step to which the adaptive timeout for declaring a peer down is rounded down, before it enters the simulation.
@@ -130,6 +136,7 @@ class FaultPrediction:
     - `unmeasured`: the recovery operations of unknown duration, which make the real outage longer than `cost_ms`.
     - `frozen_cost_ms`: the outage if the host freezes instead of going down.
     - `unproven`: why some steps of the recovery are not known to work, although nothing shows that they would fail.
+    - `fencing_risk`: why the host could not be fenced after a power cut.
     """
 
     kind: str
@@ -141,6 +148,7 @@ class FaultPrediction:
     unmeasured: tuple[str, ...] = ()
     frozen_cost_ms: int | None = None
     unproven: tuple[str, ...] = ()
+    fencing_risk: str = ""
 
     def fault_and_effect_text(self) -> str:
         """Describe the fault and its effect: `if node2 fails, db stays down`."""
@@ -172,12 +180,14 @@ class SingleFaultAnalysis:
     - `left_out`: the faults that were not simulated because the time ran out.
     - `down`: the services that are down already.
     - `findings`: the known reasons why a resource might not work on a node, as JSON.
+    - `host_findings`: the other reasons why the loss of a host would do harm, in the same form.
     """
 
     losses: tuple[FaultPrediction, ...]
     left_out: tuple[FaultKindAndTarget, ...] = ()
     down: tuple[str, ...] = ()
     findings: tuple[Json, ...] = ()
+    host_findings: tuple[Json, ...] = ()
 
     def harmful_faults(self, *kinds: str) -> tuple[FaultPrediction, ...]:
         """Return the harmful faults of the given kinds, or of all kinds if none is given."""
@@ -231,6 +241,7 @@ class SingleFaultAnalysis:
             "unproven": [loss.subject for loss in self.losses if loss.unproven],
             "down": len(self.down),
             "findings": list(self.findings[:FAULTS_PER_KIND_IN_SUMMARY_MAX]),
+            "host_findings": list(self.host_findings[:FAULTS_PER_KIND_IN_SUMMARY_MAX]),
         }
 
 
@@ -332,7 +343,24 @@ def simulate_single_faults(
     trials |= {(SERVICE, name): partial(start.predict_resource_failure, name, rsc) for name, rsc in start.primitives.items()}
     wanted = [fault for fault in trials if only is None or fault in only]
     losses = {fault: trials[fault]() for fault in wanted if should_continue()}
-    return SingleFaultAnalysis(tuple(losses.values()), tuple(fault for fault in wanted if fault not in losses), down, findings)
+    left_out = tuple(fault for fault in wanted if fault not in losses)
+    host_findings = () if evidence is None or len(members) < 2 else tuple(_host_findings(losses.values(), findings, evidence))
+    return SingleFaultAnalysis(tuple(losses.values()), left_out, down, findings, host_findings)
+
+
+def _host_findings(losses: Iterable[FaultPrediction], findings: Sequence[Json], evidence: TakeoverEvidence) -> Iterator[Json]:
+    """Yield a finding for each host whose loss would do harm, unless `findings` name the cause or the harm is accepted."""
+    explained = {each["resource"] for each in findings if each["is_certain"]}
+    accept = f"add {ACCEPTED_HOST_LOSS} to its meta attribute {READINESS_IGNORE_SETTING}"
+    for loss in (each for each in losses if each.kind == HOST):
+        subject = {"code": HOST_LOSS_CODE, "resource": "", "node": loss.subject, "is_certain": bool(loss.effect)}
+        if any(name not in explained and not evidence.accepts_host_loss(name) for name in loss.resources):
+            remedy = f"remove the cause; if a service is meant to depend on one host, {accept}"
+            yield {**subject, "what": loss.fault_and_effect_text(), "why": loss.why, "remedy": remedy}
+        elif loss.fencing_risk:
+            what = f"if {loss.subject} loses power, fencing may fail, and then nothing fails over"
+            remedy = f"add SBD or a power switch (docs/fencing.md); if the device has its own power, {accept}"
+            yield {**subject, "what": what, "why": loss.fencing_risk, "remedy": remedy}
 
 
 def _services_down(scheduler_input: SchedulerInput) -> tuple[str, ...]:
@@ -386,18 +414,26 @@ ServicePlacements = dict[str, dict[str, bool]]
 """Maps each service to the nodes that run it, and each of these nodes to whether the service is promoted there."""
 
 
+class _FencingOutlook(NamedTuple):
+    """Why a way to fence a node would fail, would fail in a power cut, or is unproven. A better way compares as smaller."""
+
+    obstacle: str = ""
+    power_risk: str = ""
+    doubt: str = ""
+
+
 class _PartitionOutcome(NamedTuple):
     """The predicted final state of one partition after a simulated fault.
 
     `obstacle` says why the partition cannot take over although the scheduler plans it, for example because no fence device
-    works. `doubts` says why the partition might be unable to fence the lost nodes.
+    works. `fencings` says why the partition might be unable to fence the lost nodes.
     """
 
     places: ServicePlacements
     question: SchedulerInput
     plans: Sequence[Plan] = ()
     obstacle: str = ""
-    doubts: tuple[str, ...] = ()
+    fencings: tuple[_FencingOutlook, ...] = ()
 
 
 class _FaultSimulator:
@@ -521,43 +557,39 @@ class _FaultSimulator:
         is_anything_managed = any(rsc.managed for rsc in walk_resources(self.cluster.resources) if not rsc.children)
         if self.cluster.fencing_enabled and not is_anything_managed:
             return ending._replace(obstacle=f"no resource is managed, so the cluster does not fence {english_list(lost)}")
-        doubts = []
-        for plan, target in _planned_fencings(root, ending.plans):
-            obstacle, doubt = self._fencing_obstacle_and_doubt(plan, target, partition)
-            if obstacle:
-                return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
-            doubts.append(doubt)
-        return ending._replace(doubts=tuple(filter(None, doubts)))
+        fencings = tuple(self._fencing_outlook(plan, target, partition) for plan, target in _planned_fencings(root, ending.plans))
+        if obstacle := max((each.obstacle for each in fencings), default=""):
+            return _PartitionOutcome(_nodes_by_service(self.cluster, lost), self._question, (), obstacle)
+        return ending._replace(fencings=fencings)
 
-    def _fencing_obstacle_and_doubt(self, plan: Plan, target: str, partition: Partition) -> tuple[str, str]:
-        """Check whether the nodes of `partition` can fence the node `target`.
-
-        Return (why fencing would fail, why it is unknown whether fencing works). Both are "" if fencing is known to work.
-        """
+    def _fencing_outlook(self, plan: Plan, target: str, partition: Partition) -> _FencingOutlook:
+        """Rate the best way in which the nodes of `partition` could fence the node `target`."""
         ways = []
         for chain in fencing_alternatives(plan.fencing, target, "reboot"):
             devices = [
-                [self._fence_device_obstacle_and_doubt(each.id, node) for node in each.nodes if node in partition.nodes]
+                [self._device_outlook(each.id.partition(":")[0], node, target) for node in each.nodes if node in partition.nodes]
                 for each, _ in chain
             ]
             if all(devices):
                 # A fence device needs to work on only one node, so rate each device by its best node (min).
                 # A fencing level needs all of its devices, so rate the level by its worst device (max).
                 ways.append(max(map(min, devices)))
-        if not ways:
-            return f"no fencing device that the other hosts may use can fence {target}", ""
-        obstacle, doubt = min(ways)
-        return obstacle and f"{target} cannot be fenced: {obstacle}", doubt
+        return min(ways, default=_FencingOutlook(f"no fencing device that the other hosts may use can fence {target}"))
 
-    def _fence_device_obstacle_and_doubt(self, device: str, node: str) -> tuple[str, str]:
+    def _device_outlook(self, device: str, node: str, target: str) -> _FencingOutlook:
         if self._evidence is None:
-            return "", ""
-        for objection in self._evidence.obstacles_on_node(device, node):
-            if objection.weight == ObstacleSeverity.FAILS:
-                return objection.text, ""
+            return _FencingOutlook()
+        obstacles = self._evidence.obstacles_on_node(device, node) + self._evidence.obstacles_for_target(device, node, target)
+        for obstacle in obstacles:
+            if obstacle.weight == ObstacleSeverity.FAILS:
+                return _FencingOutlook(f"{target} cannot be fenced: {obstacle.text}")
         if self._evidence.has_failed(device, node):
-            return f"the fence device {device} has failed on {node}", ""
-        return "", self._evidence.missing_evidence_message(device, node)
+            return _FencingOutlook(f"{target} cannot be fenced: the fence device {device} has failed on {node}")
+        doubts = (f"{each.text} ({each.remedy})" for each in obstacles if each.doubt)
+        doubt = next(doubts, "") or self._evidence.missing_evidence_message(device, node)
+        if self._evidence.loses_power_with_target(device):
+            return _FencingOutlook("", f"the fence device {device} loses power together with {target}", doubt)
+        return _FencingOutlook(doubt=doubt)
 
     def _apply_readiness_evidence(self, prediction: FaultPrediction, outcome: _PartitionOutcome) -> FaultPrediction:
         """Check that the starts and promotions after a host's loss would succeed, and return the corrected `prediction`.
@@ -584,17 +616,19 @@ class _FaultSimulator:
             *instances,
             *((name, prediction.subject) for name in self._self_recovering_databases(prediction.subject)),
         ]
+        risk = max((each.power_risk for each in outcome.fencings), default="")
         doubts = (
             *(self._evidence.missing_evidence_message(name, node) for name, node in takeovers),
-            *(f"{each.text} (crm doctor)" for each in objections if each.weight == ObstacleSeverity.DOUBT),
+            *(each.doubt for each in objections),
             *(
                 no_readiness_results_text(name, node)
                 for name, node in needed
                 if self._evidence.lacks_readiness_results(name, node)
             ),
-            *outcome.doubts,
+            risk and f"{risk} (crm doctor)",
+            *(each.doubt for each in outcome.fencings),
         )
-        return replace(prediction, unproven=tuple(dict.fromkeys(filter(None, doubts)))[:LISTED_NAMES_MAX])
+        return replace(prediction, unproven=tuple(dict.fromkeys(filter(None, doubts)))[:LISTED_NAMES_MAX], fencing_risk=risk)
 
     def _clone_instances_needed_for_takeover(
         self, evidence: TakeoverEvidence, takeovers: Sequence[tuple[str, str]]

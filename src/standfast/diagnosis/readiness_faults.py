@@ -6,8 +6,9 @@ from comparing the standby node's results with those of the node that runs the r
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from fnmatch import fnmatch
 
 from standfast.base.iso8601_dates import datetime_from_epoch
 from standfast.diagnosis import readiness_plan
@@ -17,6 +18,7 @@ from standfast.diagnosis.readiness_report import (
     NO_SUCH_USER,
     FileAccess,
     FileResult,
+    Problem,
     ProblemCode,
     ResourceResult,
 )
@@ -25,6 +27,9 @@ from standfast.scheduler.cluster_model import Resource
 CERTIFICATE_EXPIRING_CODE = "readiness.certificate-expiring"
 CERTIFICATE_EXPIRED_CODE = "readiness.certificate"
 PORT_CLOSED_CODE = "readiness.port-closed"
+FILE_MISSING_CODE = "readiness.file-missing"
+DIRECTORY_MISSING_CODE = "readiness.directory-missing"
+LISTEN_ADDRESS_CODE = "readiness.listen-address"
 _CODES_IGNORED_IF_ALSO_ON_ACTIVE_NODE = (ProblemCode.INTERFACE, ProblemCode.LIBRARY)
 """The problems that are reported for a standby node only if the node that runs the resource does not have them too.
 
@@ -37,22 +42,35 @@ _READ_WRITE_AND_EXECUTE = 0o7
 
 
 class ObstacleSeverity(IntEnum):
-    """How serious a problem on a standby node would be if that node had to take over. The most serious comes first."""
+    """How serious a problem on a standby node would be if that node had to take over. The most serious comes first.
+
+    FAILS needs certainty. DOUBT is a fault that may not matter. UNPROVEN is no fault, but a gap in the evidence.
+    """
 
     FAILS = 0
     LOSES_DATA = 1
     DOUBT = 2
     WARNING = 3
+    UNPROVEN = 4
 
 
 _SEVERITY_BY_CODE: dict[str, ObstacleSeverity] = {
     ProblemCode.REPLICA_BEHIND: ObstacleSeverity.LOSES_DATA,
     ProblemCode.LOSS_LOSES_DATA: ObstacleSeverity.LOSES_DATA,
     ProblemCode.REPLICATION_UNKNOWN: ObstacleSeverity.DOUBT,
+    ProblemCode.INCONCLUSIVE: ObstacleSeverity.DOUBT,
+    ProblemCode.UNFINISHED: ObstacleSeverity.UNPROVEN,
 }
 
 ReadinessFault = tuple[ObstacleSeverity, str, str, str]
-"""One reason why a node might not take over a resource, as (severity, code, text, remedy)."""
+"""One reason why a node might not take over a resource, as (severity, code, text, remedy).
+
+If the severity is UNPROVEN, the remedy is the command that would settle the question, or "" if that is a drill.
+"""
+
+
+def severity_of(problem: Problem) -> ObstacleSeverity:
+    return _SEVERITY_BY_CODE.get(problem.code, ObstacleSeverity.FAILS)
 
 
 def faults_needing_no_comparison(
@@ -68,8 +86,8 @@ def faults_needing_no_comparison(
             is_running or (active_result and problem.code in [each.code for each in active_result.problems])
         ):
             continue
-        weight = _SEVERITY_BY_CODE.get(problem.code, ObstacleSeverity.FAILS)
-        yield weight, problem.code, problem.text, problem.remedy
+        if not problem.target:
+            yield severity_of(problem), problem.code, problem.text, problem.remedy
     if result.is_newly_invalid:
         text = f"it no longer validates on {node}: {result.validation_text}"
         yield (
@@ -91,8 +109,12 @@ def faults_needing_no_comparison(
                 remedy,
             )
         else:
+            # If the service runs with an expired certificate already, a failover makes nothing worse.
+            is_worse = active_result is not None and not any(
+                0 < each.expires_s <= now_s and each.path == file.path for each in active_result.files
+            )
             yield (
-                ObstacleSeverity.FAILS,
+                ObstacleSeverity.FAILS if is_worse else ObstacleSeverity.DOUBT,
                 CERTIFICATE_EXPIRED_CODE,
                 f"the certificate {file.path} on {node} expired on {day}",
                 remedy,
@@ -100,28 +122,52 @@ def faults_needing_no_comparison(
 
 
 def file_faults(
-    result: ResourceResult, active_result: ResourceResult, node: str, holder: str, *, is_comparable: bool
+    result: ResourceResult,
+    active_result: ResourceResult,
+    node: str,
+    holder: str,
+    must_match: Sequence[str],
+    *,
+    is_comparable: bool,
 ) -> Iterator[ReadinessFault]:
-    """Yield a fault for each file that exists on the resource's active node, but is missing or different on the standby node."""
+    """Yield a fault for each file that exists on the resource's active node, but is missing or different on the standby node.
+
+    A state that has worked on the standby node is no fault, except for the files that match `must_match`. The remedies never
+    advise copying, because a file may hold a private key or the holder's own address.
+    """
     own = {file.path: file for file in result.files}
     theirs = {file.path: file for file in active_result.files}
+    if result.is_truncated and not result.has_lost_no_file:
+        yield ObstacleSeverity.UNPROVEN, FILE_MISSING_CODE, f"not all of its files on {node} were compared", ""
     for path, file in theirs.items():
         if file.state == FILE_MISSING:
             continue
-        remedy = f"copy it from {holder}; {_INTENDED_DIFFERENCE_HINT}"
         if path in own:
             state = own[path].state
         elif not result.is_truncated and _is_named_by_identical_config_file(file, own, theirs, is_comparable=is_comparable):
             state = FILE_MISSING
         else:
             continue
-        if state == FILE_MISSING and file.is_output:
-            remedy = f"create it as on {holder}, under /run with tmpfiles.d(5); {_INTENDED_DIFFERENCE_HINT}"
-            yield ObstacleSeverity.DOUBT, "readiness.directory-missing", f"the directory {path} is missing on {node}", remedy
-        elif state == FILE_MISSING:
-            yield ObstacleSeverity.FAILS, "readiness.file-missing", f"{path} is missing on {node}", remedy
+        is_required = any(fnmatch(path, pattern) for pattern in must_match)
+        if state == FILE_MISSING:
+            if is_required or not (result.has_run and result.has_lost_no_file) or file.matched_s > result.loaded_s:
+                yield _missing_file_fault(file, node, holder)
         elif is_comparable and state != file.state and FILE_PRESENT not in (state, file.state):
-            yield ObstacleSeverity.DOUBT, "readiness.file-differs", f"{path} differs between {holder} and {node}", remedy
+            text = f"{path} differs between {holder} and {node}"
+            if is_required:
+                yield ObstacleSeverity.DOUBT, "readiness.file-differs", text, "find out which version is right"
+            elif not own[path].has_worked:
+                yield ObstacleSeverity.UNPROVEN, "readiness.file-differs", text, ""
+
+
+def _missing_file_fault(file: FileResult, node: str, holder: str) -> ReadinessFault:
+    text = f"{file.path} is missing on {node}"
+    if file.is_output:
+        remedy = f"create it as on {holder}, under /run with tmpfiles.d(5); {_INTENDED_DIFFERENCE_HINT}"
+        return ObstacleSeverity.DOUBT, DIRECTORY_MISSING_CODE, f"the directory {text}", remedy
+    if file.matched_s:
+        return ObstacleSeverity.UNPROVEN, FILE_MISSING_CODE, text, ""  # A wildcard need not match.
+    return ObstacleSeverity.FAILS, FILE_MISSING_CODE, text, f"set it up on {node}; {_INTENDED_DIFFERENCE_HINT}"
 
 
 def _is_named_by_identical_config_file(
@@ -153,7 +199,7 @@ def unbindable_port_faults(
         if port.lacks_address:
             text = f"{node} lacks the address on which it listens at port {port.number}"
             remedy = "listen on all addresses, or on a failover IP that starts first, or set the sysctl ip_nonlocal_bind there"
-            yield ObstacleSeverity.FAILS, "readiness.listen-address", text, remedy
+            yield ObstacleSeverity.FAILS, LISTEN_ADDRESS_CODE, text, remedy
 
 
 def agent_validation_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[ReadinessFault]:
@@ -166,7 +212,10 @@ def agent_validation_faults(result: ResourceResult, active_result: ResourceResul
         return
     if result.validation_rc != active_result.validation_rc or active_result.is_newly_invalid:
         text = f"it does not validate on {node}: {result.validation_text}"
-        yield ObstacleSeverity.FAILS, "readiness.validation", text, f"correct that on {node}"
+        if result.is_validation_doubtful:
+            yield ObstacleSeverity.UNPROVEN, "readiness.validation", text, ""
+        else:
+            yield ObstacleSeverity.FAILS, "readiness.validation", text, f"correct that on {node}"
 
 
 def closed_port_faults(result: ResourceResult, active_result: ResourceResult, node: str) -> Iterator[ReadinessFault]:
@@ -191,7 +240,7 @@ def file_access_faults(result: ResourceResult, active_result: ResourceResult, no
         if file.is_unwritable and not other.is_unwritable:
             text = f"the file system of {file.path} is full or read-only on {node}"
             yield ObstacleSeverity.DOUBT, "readiness.disk-full", text, f"free some space on {node}, or mount it for writing"
-        if _standby_grants_fewer_rights(
+        if not file.has_worked and _standby_grants_fewer_rights(
             file.access, other.access, _READ_WRITE_AND_EXECUTE if file.is_output else _READ_AND_EXECUTE
         ):
             text = f"{file.path} has {_owner_and_mode_text(file.access)} on {node}"

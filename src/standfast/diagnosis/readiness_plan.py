@@ -5,15 +5,18 @@ This module also collects what the tests need from the CIB. runtime/readiness/ r
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import field
 
 from standfast.base.agent_names import ADDRESS_AGENTS, FENCE_WATCHDOG, REMOTE_CONNECTION_AGENT
 from standfast.base.cib_values import INFINITY, is_true
 from standfast.base.dataclass import dataclass
+from standfast.base.durations import interval_ms
+from standfast.base.fencing_configuration import FencingConfiguration
 from standfast.base.primitive_settings import parameters_covered_by_digest, parameters_digest
 from standfast.diagnosis.followed_checks import ClusterCheckResources
-from standfast.scheduler.actions.operation_settings import rsc_params
+from standfast.fencing.fencing_topology import fencing_alternatives
+from standfast.scheduler.actions.operation_settings import action_meta_attributes, find_op_config, rsc_params
 from standfast.scheduler.cluster_model import Cluster, Node, Resource, Variant, primitives, walk_resources
 from standfast.scheduler.cluster_options import Role
 from standfast.scheduler.unpack.history_entries import DONE, RC_NOT_RUNNING, RC_OK, RC_PROMOTED, HistoryEntry
@@ -23,24 +26,13 @@ READINESS_FILES_SETTING = "readiness-files"
 READINESS_IGNORE_SETTING = "readiness-ignore"
 READINESS_COMMAND_SETTING = "readiness-command"
 """The meta attribute that adds a custom command to a resource's readiness tests."""
+READINESS_VALIDATE_SETTING = "readiness-validate"
+"""The meta attribute with which a resource opts in to validation, or a fence device to log-ins, that nobody has asked for."""
+ACCEPTED_HOST_LOSS = "host-loss"
+"""The word in `readiness-ignore` that accepts a service's dependence on one host, or a fence device's on its target's power."""
 
-STORAGE_AGENTS = frozenset(
-    (
-        "Filesystem",
-        "LVM",
-        "LVM-activate",
-        "drbd",
-        "iscsi",
-        "ZFS",
-        "Raid1",
-        "mdraid",
-        "crypt",
-        "symlink",
-        "lvmlockd",
-        "mpathpersist",
-    )
-)
-"""The resource agents that provide storage, whose files or devices exist only on the node where the agent runs."""
+_PATH_PARAMETER_BY_AGENT = {"Filesystem": "directory", "symlink": "link"}
+"""The agents that provide exactly one path while they run, and the parameter that names the path."""
 _LIFECYCLE_TASKS = ("start", "stop", "promote", "demote", "migrate_to", "migrate_from")
 _SHORT_DIGEST_CHARS = 8
 
@@ -52,8 +44,11 @@ class ResourceUnderTest:
     - `definition` is a digest of its agent and parameters. `tested` is a digest that also covers the test settings.
     - `started_s` is when it was started on this node, or None if it does not run here.
     - `has_run` is True if the CIB shows that it has run on this node with its current parameters.
-    - `mounts` are the directories whose contents move between the nodes.
-    - `waits_for_storage` is True if it needs storage that is on another node.
+    - `is_managed` is False if the resource is unmanaged, or it, the node or the cluster is in maintenance.
+    - `provided_paths` exist only where some resource runs. `absent_paths` are those of resources that do not run here.
+    - `awaited` are the resources that would start before this one, except for failover IPs, and do not run here.
+    - `last_active_s` is the time of the last start or stop on this node that the CIB records, or 0.
+    - `timeout_s` is the configured time for a validation, or for the monitor of a fence device.
     - `addresses` are the failover IPs that it runs with, and `cluster_addresses` are all failover IPs.
     - `later_addresses` are the failover IPs that start only after this resource.
     - `has_managed_routes` is True if the cluster adds routes.
@@ -70,23 +65,64 @@ class ResourceUnderTest:
     is_enabled: bool = True
     is_replica: bool = False
     is_promoted: bool = False
-    mounts: tuple[str, ...] = ()
-    waits_for_storage: bool = False
+    is_managed: bool = True
+    provided_paths: tuple[str, ...] = ()
+    absent_paths: tuple[str, ...] = ()
+    awaited: tuple[str, ...] = ()
+    last_active_s: int = 0
+    timeout_s: float = 20.0
     addresses: tuple[str, ...] = ()
     cluster_addresses: frozenset[str] = frozenset()
     later_addresses: tuple[str, ...] = ()
     has_managed_routes: bool = False
+
+    @property
+    def opts_in(self) -> bool:
+        return is_true(self.meta.get(READINESS_VALIDATE_SETTING, ""))
+
+
+class StartOrder:
+    """Tells which resources start before a given one. The scheduler must have run on `cluster`."""
+
+    def __init__(self, cluster: Cluster, instances: Mapping[str, list[Resource]]) -> None:
+        self._instances = instances
+        self._ordered_before: dict[Resource, list[Resource]] = {}
+        for ordering in cluster.orderings:
+            first, then = ordering.first_rsc, ordering.then_rsc
+            if first is None or then is None or first.outermost_parent() is then.outermost_parent():
+                continue
+            if all(key.endswith(("_start_0", "_running_0", "_promote_0")) for key in (ordering.first_key, ordering.then_key)):
+                for each in primitives(then):
+                    self._ordered_before.setdefault(each, []).extend(primitives(first))
+
+    def awaited(self, rsc: Resource, node: Node) -> list[Resource]:
+        """Return the primitives that would start before `rsc` and do not run on `node`, except for failover IPs."""
+        if any(node in each.active_nodes for each in self._instances[rsc.xml_id]):
+            return []
+        earlier = _reachable(rsc, lambda each: (*_direct_dependencies(each, 1), *self._ordered_before.get(each, ())))
+        return [
+            each
+            for each in earlier
+            if each.agent[2] not in ADDRESS_AGENTS
+            and not _is_started_or_promoted_on_node(self._instances.get(each.xml_id, []), node)
+        ]
+
+    def awaits_unknown_effects(self, rsc: Resource, node: Node) -> bool:
+        """Return True if an earlier resource could provide anything that `node` lacks now, such as a device or an interface."""
+        return any(each.agent[2] not in _PATH_PARAMETER_BY_AGENT for each in self.awaited(rsc, node))
 
 
 def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTest]:
     """Yield the resources that may run on the node. The scheduler must have run on `cluster`, so that constraints are known."""
     instances = instances_by_id(cluster)
     checks = ClusterCheckResources(cluster, instances)
-    mounts = tuple(
-        directory
-        for rsc, *_ in instances.values()
-        if rsc.agent[2] == "Filesystem" and (directory := rsc_params(cluster, rsc, node).get("directory", "").rstrip("/"))
-    )
+    order = StartOrder(cluster, instances)
+    provided = {
+        name: path
+        for name, (rsc, *_) in instances.items()
+        if (path := rsc_params(cluster, rsc, node).get(_PATH_PARAMETER_BY_AGENT.get(rsc.agent[2], ""), "").rstrip("/"))
+    }
+    absent_paths = tuple(path for name, path in provided.items() if not _is_started_or_promoted_on_node(instances[name], node))
     cluster_addresses = frozenset(ip_managed_by_resource(cluster, rsc) for rsc, *_ in instances.values())
     has_managed_routes = any(rsc.agent[2] == "Route" for rsc, *_ in instances.values())
     for name, copies in instances.items():
@@ -110,11 +146,12 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
             is_enabled=are_readiness_tests_enabled(rsc, node),
             is_replica=is_here and rsc.role == Role.UNPROMOTED and any(each.role == Role.PROMOTED for each in copies),
             is_promoted=is_here and rsc.role == Role.PROMOTED,
-            mounts=mounts,
-            waits_for_storage=any(
-                each.agent[2] in STORAGE_AGENTS and not _is_started_or_promoted_on_node(instances.get(each.xml_id, []), node)
-                for each in needed
-            ),
+            is_managed=all(each.managed for each in copies) and not (node.maintenance or cluster.in_maintenance),
+            provided_paths=tuple(provided.values()),
+            absent_paths=absent_paths,
+            awaited=tuple(each.xml_id for each in order.awaited(rsc, node)),
+            last_active_s=max(starts_s, default=0),
+            timeout_s=_test_timeout_s(cluster, rsc, node),
             addresses=tuple(
                 filter(None, (ip_managed_by_resource(cluster, each) for each in (*needed, *primitives(rsc.outermost_parent()))))
             ),
@@ -122,6 +159,36 @@ def resources_to_test(cluster: Cluster, node: Node) -> Iterator[ResourceUnderTes
             later_addresses=tuple(filter(None, (ip_managed_by_resource(cluster, each) for each in _later_group_members(rsc)))),
             has_managed_routes=has_managed_routes,
         )
+
+
+def _test_timeout_s(cluster: Cluster, rsc: Resource, node: Node) -> float:
+    """Return the longest timeout of a start, a probe and a validation. The first two usually include the third."""
+    tasks = ("start", "monitor", "validate-all")
+    settings = [
+        action_meta_attributes(cluster, rsc, node, task, 0, find_op_config(rsc, task, 0, include_disabled=False))
+        for task in tasks
+    ]
+    return max(int(each["timeout"]) for each in settings) / 1000
+
+
+def fence_targets(fencing: FencingConfiguration, device: str, node: str, online: Iterable[str]) -> list[str]:
+    """Return the other online nodes that `node` might fence with the device."""
+
+    def uses_device(target: str) -> bool:
+        devices = (each for chain in fencing_alternatives(fencing, target, "reboot") for each, _ in chain)
+        return any(each.id.partition(":")[0] == device and node in each.nodes for each in devices)
+
+    return [target for target in online if target != node and uses_device(target)]
+
+
+def has_recurring_monitor(rsc: Resource) -> bool:
+    enabled = (op for op in rsc.ops_xml if is_true(op.get("enabled", "true")))
+    return any(op.get("name") == "monitor" and interval_ms(op.get("interval")) for op in enabled)
+
+
+def listed_words(meta: Mapping[str, str], setting: str) -> list[str]:
+    """Return the words of a meta attribute such as `readiness-ignore`, which spaces or commas separate."""
+    return meta.get(setting, "").replace(",", " ").split()
 
 
 def _later_group_members(rsc: Resource) -> list[Resource]:
@@ -183,10 +250,14 @@ def resource_dependencies(rsc: Resource, *, is_mandatory: bool = False) -> list[
     These are the earlier members of its group, and the resources that it is colocated with. With `is_mandatory`, only
     colocations with the score INFINITY count.
     """
+    return _reachable(rsc, lambda each: _direct_dependencies(each, INFINITY if is_mandatory else 1))
+
+
+def _reachable(rsc: Resource, neighbours: Callable[[Resource], Iterable[Resource]]) -> list[Resource]:
     found: dict[Resource, None] = {}
     waiting = [rsc]
     while waiting:
-        for each in _direct_dependencies(waiting.pop(), INFINITY if is_mandatory else 1):
+        for each in neighbours(waiting.pop()):
             if each not in found and each is not rsc:
                 found[each] = None
                 waiting.append(each)

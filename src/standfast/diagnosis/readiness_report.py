@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 
 import msgspec
+from lxml import etree
 from msgspec import Struct
 
 from standfast.base.decoding import DECODE_ERRORS
@@ -36,6 +37,10 @@ class ProblemCode(StrEnum):
 
     INTERFACE = "readiness.interface"
     LIBRARY = "readiness.library"
+    UNFINISHED = "readiness.unfinished"
+    """A test timed out or was cut short, so it has neither passed nor failed."""
+    INCONCLUSIVE = "readiness.inconclusive"
+    """A test failed, but the failure is old, or may be normal on a node that does not run the resource."""
     REPLICA_BEHIND = "readiness.replica"
     REPLICA_UNUSABLE = "readiness.replica-unusable"
     REPLICATION_UNKNOWN = "readiness.replication-unknown"
@@ -60,6 +65,9 @@ class FileResult(Struct, frozen=True, omit_defaults=True):
     configuration does. `expires_s` is set only for a certificate that has expired or is about to. `is_output` marks a
     directory for logs, sockets or pid files. `is_unwritable` means that such a directory, or one for data, is on a file system
     that is full or read-only.
+
+    `has_worked` means that the file is as it was when the resource last started on this node. `matched_s` is set for a file
+    that only a wildcard names, and is the time of its last change.
     """
 
     path: str
@@ -69,6 +77,8 @@ class FileResult(Struct, frozen=True, omit_defaults=True):
     access: FileAccess | None = None
     is_output: bool = False
     is_unwritable: bool = False
+    has_worked: bool = False
+    matched_s: int = 0
 
 
 class PortResult(Struct, frozen=True, omit_defaults=True):
@@ -84,11 +94,15 @@ class PortResult(Struct, frozen=True, omit_defaults=True):
 
 
 class Problem(Struct, frozen=True, omit_defaults=True):
-    """A failed readiness test. `text` describes the failure and names the node, and `remedy` says what to do on that node."""
+    """A failed readiness test. `text` describes the failure and names the node, and `remedy` says what to do on that node.
+
+    `target` is set if a fence device works, except for that one node.
+    """
 
     code: str
     text: str
     remedy: str
+    target: str = ""
 
 
 class ResourceResult(Struct, frozen=True, omit_defaults=True):
@@ -96,10 +110,14 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
 
     - `tested` is the digest of the resource's definition and test settings.
     - `has_run` means that the resource has run on the node with this definition.
-    - `validation_rc` is the exit code of `validate-all`, or None if the agent has no such action.
+    - `validation_rc` is the exit code of `validate-all`, or None if it has not run on the present files.
+    - `is_validation_doubtful` means that the agent may have failed only because the resource does not run on the node.
     - `is_newly_invalid` means that the resource is running, but no longer validates as it did after its start.
-    - `edited` is a configuration file that has changed since that start, if no validation covers the change.
-    - `is_truncated` means that the resource names more files than were tested.
+    - `loaded_s` is when the resource last started on the node, or 0 if that is unknown.
+    - `edited` is a configuration file that has changed since then, or any file that was removed.
+    - `has_lost_no_file` means that the resource has run on the node without the files that the node lacks now.
+    - `is_truncated` means that `files` lists only some of the files that were tested.
+    - `has_logged_in` means that the node has recently logged in to this fence device.
     - `user_ids` maps each user that the resource runs as to its uid, or to NO_SUCH_USER.
     - `has_default_route` and `forwards` say whether the node has a default route and forwards packets. They are set only for a
       failover IP, and not if other software controls these settings.
@@ -118,6 +136,10 @@ class ResourceResult(Struct, frozen=True, omit_defaults=True):
     user_ids: Mapping[str, int] = {}
     has_default_route: bool | None = None
     forwards: bool | None = None
+    is_validation_doubtful: bool = False
+    loaded_s: int = 0
+    has_lost_no_file: bool = False
+    has_logged_in: bool = False
 
 
 class UnitState(Struct, frozen=True, omit_defaults=True):
@@ -134,6 +156,7 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     - `key_id` identifies the key used for the files' checksums. Only checksums made with the same key are comparable.
     - `action_limit` is how many operations the node runs at once.
     - `has_own_limit` is True if the cluster option `node-action-limit` does not override `action_limit`.
+    - `takes_turns` is False for release 0.5.0, whose nodes answer every request by logging in to all fence devices.
     - `units` describes the systemd units that the requests have asked about. Releases before 0.6.0 leave it out.
     """
 
@@ -143,6 +166,48 @@ class ReadinessReport(Struct, frozen=True, omit_defaults=True):
     action_limit: int = 0
     has_own_limit: bool = False
     units: Mapping[str, UnitState] = {}
+    takes_turns: bool = False
+
+
+class RequestedStep(StrEnum):
+    """What a request asks for. Every step also reads the files and the kernel's state."""
+
+    READ = "read"
+    VALIDATE = "validate"
+    LOG_IN = "log-in"
+
+
+class ReadinessRequest(Struct, frozen=True, omit_defaults=True):
+    """A request for readiness tests, which a command publishes as a node attribute and withdraws when it has the answers.
+
+    `token` tells requests apart, and `limit_s` is how long the command waits. If `node` or `resources` is set, the request
+    concerns only these. `unit` names a systemd unit whose state the nodes are to report.
+    """
+
+    token: str
+    step: RequestedStep = RequestedStep.READ
+    limit_s: int = 0
+    node: str = ""
+    resources: tuple[str, ...] = ()
+    unit: str = ""
+
+    def asks_for(self, step: RequestedStep, resource: str) -> bool:
+        return self.step is step and (not self.resources or resource in self.resources)
+
+
+def decode_request(text: str) -> ReadinessRequest:
+    """Return the request in a node attribute. Any other text, such as the bare token of release 0.5.0, asks only for reading."""
+    try:
+        return msgspec.json.decode(text, type=ReadinessRequest)
+    except DECODE_ERRORS:
+        return ReadinessRequest(text)
+
+
+def attribute_of_online_nodes(root: etree._Element, name: str) -> dict[str, str]:
+    """Return the value of a transient attribute by node name, for the online nodes on which it is not empty."""
+    path = f"transient_attributes/instance_attributes/nvpair[@name='{name}']"
+    states = root.iterfind("status/node_state[@crmd='online']")
+    return {state.get("uname", ""): value for state in states for pair in state.iterfind(path) if (value := pair.get("value"))}
 
 
 def encode_report(report: ReadinessReport) -> str:

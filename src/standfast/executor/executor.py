@@ -53,6 +53,7 @@ from standfast.executor.executor_effects import (
     ExecutorEffect,
     ExecutorInput,
     InheritedOperation,
+    PostponeFenceMonitors,
     Result,
     RunSystemdJob,
     SetActionLimits,
@@ -88,6 +89,9 @@ QUEUED_OPERATIONS_PER_RESOURCE_MAX = 64
 
 RESOURCES_MAX = 8192
 """The maximum number of resources with queued or running operations."""
+
+POSTPONED_MONITOR_RETRY_US = 1_000_000
+"""How often a postponed monitor checks whether it may run."""
 
 _ACTIONS_CANCELLED_BY_STOP = frozenset({"start", "promote", "monitor", "status", "reload", "reload-agent"})
 """Queued one-shot operations that a stop cancels. Others, such as demote, notify and migrations, stay in the queue."""
@@ -141,6 +145,7 @@ class Executor:
         self._armed_us: int | None = None
         self._now_us = 0
         self._wall_s = 0
+        self._fence_monitors_from_us = 0
         self._out: list[ExecutorEffect] = []
         self._returns_waited_starts = returns_waited_starts
         self._event: ExecutorInput | None = None
@@ -174,6 +179,9 @@ class Executor:
     def is_idle(self) -> bool:
         """Return True if no operation is running and only recurring operations are queued."""
         return not self._runs and all(job.request.interval_ms for queue in self._queues.values() for job in queue.waiting)
+
+    def is_using_fence_device(self) -> bool:
+        return any(run.job is not None and run.job.request.agent.standard is AgentClass.STONITH for run in self._runs.values())
 
     @property
     def throttled_resource_count(self) -> int:
@@ -214,6 +222,8 @@ class Executor:
                 self._limit.load_threshold = load_threshold
             case SecretsAwaited():
                 self._secrets = event
+            case PostponeFenceMonitors(duration_ms):
+                self._fence_monitors_from_us = self._now_us + duration_ms * US_PER_MS
             case NativeOperationDone():
                 self._on_native_operation_done(event)
             case NativeResourceStateChanged():
@@ -460,7 +470,11 @@ class Executor:
         refused = False
         for queue, job in ready:
             recurring = job.request.interval_ms > 0
-            if job.request.native or room[recurring] > 0:
+            if self._is_postponed(job):
+                job.due_us = self._now_us + POSTPONED_MONITOR_RETRY_US
+                self._reschedule_resource(queue.resource)
+                refused = True
+            elif job.request.native or room[recurring] > 0:
                 is_started = self._start_job(queue, job)
                 self._reschedule_resource(queue.resource)
                 if not is_started:
@@ -469,6 +483,11 @@ class Executor:
                     room[recurring] -= 1
 
         return refused
+
+    def _is_postponed(self, job: QueuedOperation) -> bool:
+        """Return True for a repeated monitor of a fence device during a readiness test. A transition waits for the first one."""
+        is_fence_device = job.request.agent.standard is AgentClass.STONITH
+        return is_fence_device and job.last_reported is not None and self._now_us < self._fence_monitors_from_us
 
     def _start_job(self, queue: OperationQueue, job: QueuedOperation) -> bool:
         """Start a queued operation. Return False if it was removed from the queue without being run.

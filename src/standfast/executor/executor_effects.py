@@ -88,6 +88,13 @@ class SetActionLimits:
     load_threshold: float
 
 
+@dataclass(frozen=True, slots=True)
+class PostponeFenceMonitors:
+    """Repeat no monitor of a fence device for this long, because a readiness test needs the device's session. 0 ends the wait."""
+
+    duration_ms: int
+
+
 ExecutorInput = (
     InheritedOperation
     | OperationRequest
@@ -96,6 +103,7 @@ ExecutorInput = (
     | NativeOperationDone
     | NativeResourceStateChanged
     | SetActionLimits
+    | PostponeFenceMonitors
     | SecretsAwaited
     | TimerFired
 )

@@ -148,7 +148,6 @@ POWER_ON_EXIT_CODE = 0
 POWER_OFF_EXIT_CODE = 2
 """The exit code with which a fence agent's `status` action reports that the target is off (FenceAgentAPI)."""
 JOB_FAILURE_REASON_CHARS_MAX = 300
-_AGENT_ACTION_BY_HOST_CHECK = {"dynamic-list": "list", "status": "status"}
 
 
 class FencingJobStage(Enum):
@@ -344,7 +343,6 @@ class FencingJobRunner:
 
         If the device has no static host list, also ask the agent whether the device can fence the target.
         """
-        given = dict(active_job.job.parameters)
         able = self._agent_capabilities(active_job)
         if active_job.job.action == "on" and "on" not in able.actions:
             self._finish_job(active_job, ok=False, reason=f"{active_job.job.agent} has no action on", unfit=True)
@@ -355,13 +353,7 @@ class FencingJobRunner:
             )
             return
 
-        check = given.get("pcmk_host_check", "").lower()
-        if not check and not given.get("pcmk_host_list") and not given.get("pcmk_host_map"):
-            if "list" in able.actions:
-                check = "dynamic-list"
-            elif "status" in able.actions:
-                check = "status"
-        active_job.check_action = _AGENT_ACTION_BY_HOST_CHECK.get(check, "")
+        active_job.check_action = fencing_devices.host_check_action(active_job.job.parameters, able.actions)
         if active_job.check_action:
             self._launch_agent(active_job, FencingJobStage.CHECK, active_job.check_action)
         else:

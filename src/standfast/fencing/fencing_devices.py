@@ -6,7 +6,7 @@ As in Pacemaker, an invalid parameter value falls back to its default.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from standfast.base.durations import parse_ms
 from standfast.base.fencing_configuration import FenceDevice, FencingConfiguration, ParameterPairs
@@ -28,6 +28,15 @@ def can_fence(device: FenceDevice, target: str) -> bool | None:
     if check == "none":
         return True
     return None
+
+
+def host_check_action(parameters: ParameterPairs, agent_actions: Collection[str]) -> str:
+    """Return the agent's action that shows whether the device can fence a node: `list`, `status`, or "" if none is needed."""
+    given = dict(parameters)
+    check = given.get("pcmk_host_check", "").lower()
+    if check or given.get("pcmk_host_list") or given.get("pcmk_host_map"):
+        return {"dynamic-list": "list", "status": "status"}.get(check, "")
+    return next((action for action in ("list", "status") if action in agent_actions), "")
 
 
 def usable_devices(configuration: FencingConfiguration, target: str) -> tuple[FenceDevice, ...]:

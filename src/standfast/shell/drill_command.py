@@ -27,11 +27,11 @@ from standfast.base.durations import format_duration
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_OLD_VERSION
 from standfast.base.ids import US_PER_S
 from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX
-from standfast.base.quoting import quoted
 from standfast.base.report import Refused, Severity, error
 from standfast.client.daemon_connection import engine_status
 from standfast.client.history_source import HISTORY_WAIT_S_MAX, read_history
 from standfast.client.local_files import selected_cib_file
+from standfast.client.readiness_requests import ReadinessRequester
 from standfast.compat.status_text_resources import all_primitives
 from standfast.compat.xml_text import build_attribute_update_xml, permanent_attribute_location
 from standfast.crm_language.configuration import Configuration, outermost_container
@@ -51,15 +51,12 @@ from standfast.diagnosis.failover_drill import (
     ResourceCleanupRequest,
     ServiceRoundTrip,
 )
-from standfast.diagnosis.failure_proof import HOST
-from standfast.diagnosis.readiness_faults import CERTIFICATE_EXPIRING_CODE
 from standfast.history.failover_list import outages
 from standfast.history.history_entries import truncate_for_entry
 from standfast.history.history_text import describe_drill_client_outages, describe_drill_result, format_table
 from standfast.shell.command_table import parse_command_options, split_output_option, usage_error
 from standfast.shell.editing.configuration_attributes import require_resource
-from standfast.shell.readiness_command import online_members, request_readiness_tests
-from standfast.shell.why_and_what_if import analyse_current_single_faults, current_scheduler_input, time_formatter
+from standfast.shell.why_and_what_if import current_scheduler_input, time_formatter
 
 if TYPE_CHECKING:
     from standfast.shell.command_context import CommandContext
@@ -130,23 +127,15 @@ def _reasons_to_refuse_drill(session: CommandContext, snapshot: ClusterSnapshot)
     """Return the reasons why a drill must not start at the moment. An empty list means that it may start."""
     from standfast.shell.hosts.all_nodes import run_health_checks
 
-    wrong, reports = run_health_checks(session)
-    found = [
-        f"{each.what} ({each.remedy})" for each in wrong if each.code not in (DRILL_FAILED_REPORT_CODE, CERTIFICATE_EXPIRING_CODE)
-    ]
+    wrong, reports = run_health_checks(session, includes_doubts=False)  # A drill is the way to settle a doubt.
+    found = [f"{each.what} ({each.remedy})" for each in wrong if each.code != DRILL_FAILED_REPORT_CODE]
     found += [report.as_one_line() for report in reports if report.severity is Severity.ERROR]
     found += [f"{node.name} has only just come back" for node in snapshot.situation.nodes if node.calm_from_s]
     if any(end_s > snapshot.question.now_s for end_s in drills.drill_constraint_expiries(snapshot.question.root).values()):
         found.append("another drill is in progress")
     if not snapshot.is_at_rest:
         found.append("the cluster is still starting or stopping something")
-    if found:
-        return found
-    # Predict what the loss of each host would do, because a drill must not start if such a loss would cause harm.
-    # The prediction ignores the nodes' readiness test results, because failed tests were handled above.
-    proof = analyse_current_single_faults(session, uses_evidence=False)
-    unknown = [f"there was no time to rehearse the loss of {name}" for kind, name in proof.left_out if kind == HOST]
-    return [loss.sentence() for loss in proof.harmful_faults(HOST)] + unknown
+    return found
 
 
 def _test_readiness_and_plan_drill(
@@ -157,33 +146,16 @@ def _test_readiness_and_plan_drill(
     Return four values: the cluster's state, the reasons not to start, the planned moves away and back, and the reason
     for each skipped service.
     """
-    seen, status = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)
-    silent = request_readiness_tests(session, online_members(status)) if seen.is_at_rest else []
+    seen, _ = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)
+    for name in ReadinessRequester(session.cluster.call).validate() if seen.is_at_rest else ():
+        _print_progress(session, f"Unproven: {name} has not answered the request for readiness tests")
     seen, _ = _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S if seen.is_at_rest else 1.0)
-    obstacles = _reasons_to_refuse_drill(session, seen) + [
-        f"{name} has not answered the request for readiness tests" for name in silent
-    ]
-    if obstacles:
+    if obstacles := _reasons_to_refuse_drill(session, seen):
         return seen, obstacles, [], {}
+    for doubt in dict.fromkeys(each.text for each in TakeoverEvidence(seen.question).all_obstacles() if each.doubt):
+        _print_progress(session, f"Unproven: {doubt}")
     trips, left_out = drills.plan_service_round_trips(seen.question, seen.situation, services)
-    return seen, _refusals_for_unvalidated_config_files(seen, trips), trips, left_out
-
-
-def _refusals_for_unvalidated_config_files(snapshot: ClusterSnapshot, trips: Sequence[ServiceRoundTrip]) -> list[str]:
-    """Return a reason to refuse the drill for each service configuration file that has an unvalidated edit.
-
-    A file that was edited after its service started may be broken, unless the resource agent has validated it since. The drill
-    could then stop the service, and fail to start it again on its original node.
-    """
-    evidence = TakeoverEvidence(snapshot.question)
-    touched = {name for trip in trips for name in trip.interrupted}
-    found = []
-    for part in all_primitives(top for top in snapshot.situation.resources if top.id in touched):
-        name = part.id.partition(":")[0]
-        for node, path in evidence.unvalidated_config_file_edits(name):
-            remedy = f"when you can watch it: crm resource restart {quoted(name)}"
-            found.append(f"{path} on {node} has changed since {name} started, and no test covers it ({remedy})")
-    return list(dict.fromkeys(found))
+    return seen, [], trips, left_out
 
 
 def _poll_cluster(session: CommandContext, idle_timeout_s: float) -> tuple[ClusterSnapshot, Json]:
@@ -246,14 +218,15 @@ def _run_drill(session: CommandContext, services: Sequence[str], probes: Sequenc
         if not session.output.require_confirmation("Start the drill", "drill", "crm -F drill"):
             return None
         # Check again, because the cluster may have changed while the user was asked to confirm.
-        if obstacles := _test_readiness_and_plan_drill(session, services)[1]:
+        if obstacles := _reasons_to_refuse_drill(session, _poll_cluster(session, WAIT_FOR_IDLE_CLUSTER_TIMEOUT_S)[0]):
             return _complete_and_record_report(session, report, DrillFinished(REFUSED, "; ".join(obstacles), {}))
 
     counted = {each.id for each in outages(read_history(session.cluster.call))}
+    voters = {node.name for node in seen.situation.nodes if node.standby}
     machine = Drill(trips, seen.question.root, report["drill"], probes)
     with _queue_termination_signals() as signals, contextlib.closing(ServiceProber()) as client:
         while True:
-            for effect in _advance_drill(session, machine, client, signals):
+            for effect in _advance_drill(session, machine, client, signals, voters):
                 if isinstance(effect, DrillFinished):
                     _store_drill_results_on_nodes(session, machine.verdicts)
                     reached = {move["service"] for move in report["moves"] if move["probes"]}
@@ -295,11 +268,12 @@ def _longest_new_outage(session: CommandContext, snapshot: ClusterSnapshot, move
 
 
 def _advance_drill(
-    session: CommandContext, drill_state: Drill, prober: ServiceProber, signals: deque[int]
+    session: CommandContext, drill_state: Drill, prober: ServiceProber, signals: deque[int], voters: set[str]
 ) -> Iterator[MoveFinished | DrillFinished]:
     """Run one step of the failover drill, and yield the results of a move or of the drill if either has finished.
 
     A step polls the cluster, passes its state to the drill's state machine, and makes the changes that the machine requests.
+    `voters` are the nodes that were in standby before the drill.
     """
     prober.set_targets(drill_state.probes)
     while signals:
@@ -309,7 +283,8 @@ def _advance_drill(
         )
     try:
         seen, _ = _poll_cluster(session, 1.0)
-        for effect in drill_state.step(time.monotonic(), seen._replace(asked=prober.take_results())):
+        findings = [each for each in seen.findings if not (each.code == "standby" and each.node in voters)]
+        for effect in drill_state.step(time.monotonic(), seen._replace(findings=findings, asked=prober.take_results())):
             if isinstance(effect, ReplaceDrillConstraints):
                 _apply_constraint_change(session, seen.question.root, effect)
             elif isinstance(effect, ResourceCleanupRequest):

@@ -3,29 +3,29 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import time
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 
-from standfast.base.node_attributes import FAILED_DRILL_ATTRIBUTE_PREFIX, READINESS_ATTRIBUTE, READINESS_REQUEST_ATTRIBUTE
+from standfast.api.status_json import cluster_state_from_json
+from standfast.base.node_attributes import READINESS_ATTRIBUTE
 from standfast.base.report import Refused, error
 from standfast.client.local_files import selected_cib_file
-from standfast.compat.xml_text import build_attribute_update_xml, transient_attribute_location
+from standfast.client.readiness_requests import ReadinessRequester
+from standfast.diagnosis.cluster_findings import Finding, find_cluster_problems
+from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to_json
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
-from standfast.diagnosis.readiness_report import UnitState, decode_report
+from standfast.diagnosis.explain.explanation import Advice
+from standfast.diagnosis.failure_proof import HOST, partitions_from_json, simulate_single_faults
+from standfast.diagnosis.readiness_faults import ObstacleSeverity
+from standfast.diagnosis.readiness_report import ProblemCode, UnitState, attribute_of_online_nodes
 
 if TYPE_CHECKING:
-    from lxml import etree
-
     from standfast.shell.command_context import CommandContext
 
-READINESS_TEST_TIMEOUT_S = 60.0
-"""How long to wait for a node to finish testing whether it could take over the resources.
-
-The test of an unresponsive fence device alone takes 40 s.
-"""
-READINESS_RERUN_TIMEOUT_S = 10.0
+HOST_LOSS_ANALYSIS_CPU_S_MAX = 3.0
+"""The CPU time that a command may spend on rehearsing the loss of each host, if the manager's verdict is not current."""
+READINESS_RERUN_TIMEOUT_S = 10
 RESOURCES_FOR_READINESS_RERUN_MAX = 50
 """The largest number of resources for which `crm what-if all` first reruns the nodes' readiness tests.
 
@@ -35,78 +35,72 @@ so the command uses their most recent results.
 READINESS_POLL_INTERVAL_S = 0.25
 
 
-def request_readiness_tests(
-    session: CommandContext, nodes: Collection[str], timeout_s: float = READINESS_TEST_TIMEOUT_S, unit: str = ""
-) -> list[str]:
-    """Make all nodes test whether they could take over the resources, and wait for the results of `nodes`.
-
-    Return the nodes that did not answer within `timeout_s` seconds. With `unit`, the nodes also report on that systemd unit.
-    """
-    local = session.cluster.call("node.local")
-    token = os.urandom(4).hex()
-    if unit:
-        token += f":{unit}"
-    xml = build_attribute_update_xml(
-        transient_attribute_location(local["name"], local["node"]), READINESS_REQUEST_ATTRIBUTE, token
-    )
-    session.cluster.apply([{"kind": "modify", "scope": "status", "xml": xml, "allow_create": True}])
-    until_s = time.monotonic() + timeout_s
-    while True:
-        time.sleep(READINESS_POLL_INTERVAL_S)
-        reports = {name: decode_report(text) for name, text in _encoded_readiness_reports(session.cluster.cib()).items()}
-        silent = [name for name in nodes if (report := reports.get(name)) is None or token not in report.answered]
-        if not silent or time.monotonic() > until_s:
-            return silent
-
-
 def unit_state_by_node(session: CommandContext, unit: str, nodes: Collection[str]) -> dict[str, UnitState]:
     """Ask `nodes` about a systemd unit, which need not be configured yet. Omit the nodes that give no answer."""
-    silent = request_readiness_tests(session, nodes, unit=unit)
-    states = {}
-    for node, text in _encoded_readiness_reports(session.cluster.cib()).items():
-        report = decode_report(text)
-        if node in nodes and node not in silent and report is not None and unit in report.units:
-            states[node] = report.units[unit]
-    return states
+    requester = ReadinessRequester(session.cluster.call)
+    silent = requester.read(nodes, unit=unit)
+    reports = {node: requester.reports[node] for node in nodes if node not in silent}
+    return {node: report.units[unit] for node, report in reports.items() if unit in report.units}
 
 
 def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
-    """Make the nodes test again whether they could take over the resources, if the cluster is small and idle.
+    """Make the nodes repeat the readiness tests that only read, if the cluster is small and idle.
 
     Do nothing if the user lacks permission to request these tests.
     """
     if selected_cib_file():
         return
     root = session.cluster.cib()
-    nodes = _encoded_readiness_reports(root)
+    nodes = attribute_of_online_nodes(root, READINESS_ATTRIBUTE)
     if nodes and len(root.findall("configuration/resources//primitive")) <= RESOURCES_FOR_READINESS_RERUN_MAX:
         with contextlib.suppress(Refused):
             if session.cluster.wait(READINESS_POLL_INTERVAL_S):
-                request_readiness_tests(session, nodes, READINESS_RERUN_TIMEOUT_S)
+                ReadinessRequester(session.cluster.call).read(nodes, READINESS_RERUN_TIMEOUT_S)
 
 
-def _encoded_readiness_reports(root: etree._Element) -> dict[str, str]:
-    """Return each online node's encoded report on whether it could take over resources, by node name. Omit nodes without one."""
-    path = f"transient_attributes/instance_attributes/nvpair[@name='{READINESS_ATTRIBUTE}']"
-    states = root.iterfind("status/node_state[@crmd='online']")
-    return {state.get("uname", ""): pair.get("value", "") for state in states for pair in state.iterfind(path)}
+def problems_and_risks(
+    session: CommandContext, status: Mapping[str, Any], engine: Mapping[str, Any], *, includes_doubts: bool
+) -> list[Finding]:
+    """Return the cluster's problems, and whatever would make the loss of a host harmful.
 
-
-def current_readiness_findings(session: CommandContext, status: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
-    """Return the problems that the nodes found when they tested whether they could take over the resources.
-
-    The problems are read directly from the CIB, because they appear in the cluster manager's status reply only
-    a few seconds later.
+    The evidence is read from the CIB, because it reaches the manager's status reply only a few seconds later.
     """
-    from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to_json
+    scheduler_input = _scheduler_input(session, status)
+    evidence = TakeoverEvidence(scheduler_input)
+    obstacles = [each for each in takeover_obstacles_to_json(evidence) if includes_doubts or each["is_certain"]]
+    situation = cluster_state_from_json(status["situation"])
+    voters = evidence.nodes_that_only_vote()
+    found = [
+        each
+        for each in find_cluster_problems(status, situation, engine, session.cluster.cib, obstacles)
+        if not (each.code == "standby" and each.node in voters)
+    ]
+    # While a node is away or a service has failed, that is the cause to remove, and a forecast would only repeat it.
+    if {each.code for each in found} <= {each["code"] for each in obstacles}:
+        found += [
+            Finding.from_advice(each["what"], each["why"], Advice(each["remedy"]), node=each["node"])._replace(code=each["code"])
+            for each in _host_findings(scheduler_input, status)
+            if includes_doubts or each["is_certain"]
+        ]
+    return found
 
-    root = session.cluster.cib()
-    if not _encoded_readiness_reports(root) and not root.xpath(
-        "configuration/nodes//nvpair[starts-with(@name, $a)]", a=FAILED_DRILL_ATTRIBUTE_PREFIX
-    ):
-        return ()
+
+def _host_findings(scheduler_input: SchedulerInput, status: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return why the loss of a host would do harm. For the hosts that there is no time for, use the manager's last verdict."""
+    proof = status.get("proof") or {}
+    known = list(proof.get("host_findings", ()))
+    if proof.get("is_current") and "host_findings" in proof:
+        return known
+    until_s = time.process_time() + HOST_LOSS_ANALYSIS_CPU_S_MAX
+    hosts = [(HOST, name) for name in online_members(status)]
+    splits = partitions_from_json(proof.get("splits", ()))
+    analysis = simulate_single_faults(scheduler_input, splits, (), lambda: time.process_time() < until_s, hosts)
+    return [*analysis.host_findings, *(each for each in known if (HOST, each["node"]) in analysis.left_out)]
+
+
+def _scheduler_input(session: CommandContext, status: Mapping[str, Any]) -> SchedulerInput:
     now_s = int(status["now_s"])
-    return takeover_obstacles_to_json(TakeoverEvidence(SchedulerInput(root, now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)))
+    return SchedulerInput(session.cluster.cib(), now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)
 
 
 def online_members(status: Mapping[str, Any]) -> list[str]:
@@ -116,19 +110,26 @@ def online_members(status: Mapping[str, Any]) -> list[str]:
 def show_readiness(session: CommandContext) -> bool:
     """Make all nodes test whether they could take over the resources, and print the problems that they find.
 
-    Return True if every node has answered and has found no problem.
+    Return True if every node has finished its tests and has found no problem.
     """
     if selected_cib_file():
         raise Refused(error("readiness.no-cluster", "readiness tests need a running cluster, not a file or a draft"))
-    nodes = online_members(session.cluster.status())
-    silent = request_readiness_tests(session, nodes)
-    found = current_readiness_findings(session, session.cluster.status())
+    silent = ReadinessRequester(session.cluster.call).validate()
+    status = session.cluster.status()
+    evidence = TakeoverEvidence(_scheduler_input(session, status))
+    found = [*takeover_obstacles_to_json(evidence)]
+    gaps = [each for each in evidence.all_obstacles() if each.weight == ObstacleSeverity.UNPROVEN]
+    unproven = list(dict.fromkeys(each.doubt for each in gaps))
+    has_passed = not (found or silent or any(each.code == ProblemCode.UNFINISHED for each in gaps))
     if session.options.wants_json:
-        session.write_json({"findings": list(found), "not_answered": silent})
-        return not found and not silent
+        session.write_json({"findings": found, "not_answered": silent, "unproven": unproven})
+        return has_passed
     blocks = [f"{each['what']}\n  cause: {each['why']}\n  fix:   {each['remedy']}" for each in found]
     for name in silent:
         cause = "the cluster is busy, a test hangs, or its release has no readiness tests"
         blocks.append(f"{name} has not answered\n  cause: {cause}\n  fix:   look at its log: journalctl -u standfast")
-    session.output.write("\n".join(blocks) or f"The readiness tests pass on {', '.join(nodes)}.")
-    return not blocks
+    blocks += [f"Unproven: {each}" for each in unproven]
+    session.output.write("\n".join(blocks) or f"The readiness tests pass on {', '.join(online_members(status))}.")
+    if unmanaged := evidence.unmanaged_resources():
+        session.output.info(f"not validated, because unmanaged or in maintenance: {', '.join(unmanaged)}")
+    return has_passed

@@ -225,3 +225,38 @@ def test_failure_analysis_predicts_no_fencing_while_no_resource_is_managed() -> 
     attributes = etree.SubElement(next(question.root.iter("node")), "instance_attributes", id="alpha-attributes")
     etree.SubElement(attributes, "nvpair", id="alpha-maintenance", name="maintenance", value="on")
     assert proved(question).losses[0].why == "no resource is managed, so the cluster does not fence alpha"
+
+
+def device(name: str, agent: str, more: str = "") -> str:
+    return f'primitive {name} stonith:{agent} params pcmk_host_list="alpha beta" {more} op monitor interval=60s\n'
+
+
+def test_fence_device_that_loses_power_with_its_host_is_named_unless_there_is_another() -> None:
+    board = WEB + device("board", "fence_ipmilan")
+    proof = proved(with_reports(cluster(board)))
+    assert proof.sentence() == "Unproven: the fence device board loses power together with alpha (crm doctor)"
+    assert [(each["node"], each["is_certain"]) for each in proof.host_findings] == [("alpha", False), ("beta", False)]
+    for text in (
+        board + device("switch", "fence_apc"),
+        WEB + device("board", "fence_ipmilan", "meta readiness-ignore=host-loss"),
+    ):
+        proof = proved(with_reports(cluster(text)))
+        assert (proof.sentence(), proof.host_findings) == ("Any one node can fail", ())
+
+
+def test_harmful_loss_of_a_host_is_a_finding_unless_it_is_accepted() -> None:
+    pinned = WEB + UNFENCED + "location never web -inf: beta\n"
+    assert [each["what"] for each in proved(cluster(pinned)).host_findings] == ["if alpha fails, web stays down"]
+    assert proved(cluster(pinned + "rsc_defaults readiness-ignore=host-loss\n")).host_findings == ()
+
+
+def test_edit_of_the_holders_clone_instance_leaves_the_other_instance_unproven() -> None:
+    question = with_reports(cluster(IP + CLONE + UNFENCED), alpha={"web": {"edited": "/etc/web"}})
+    assert proved(question).sentence().startswith("Unproven: /etc/web has changed on alpha since web last started there")
+
+
+@pytest.mark.parametrize(("agent", "verdict"), [("iface-vlan", "Any one node"), ("Dummy", "Unproven"), ("symlink", "If alpha")])
+def test_missing_interface_is_certain_only_if_no_earlier_resource_could_provide_it(agent: str, verdict: str) -> None:
+    question = cluster(f"primitive first {agent}\n{IP}group shop first ip\n{UNFENCED}")
+    missing = {"ip": {"problems": (Problem(ProblemCode.INTERFACE, "it is missing", "create it"),)}}
+    assert proved(with_reports(question, beta=missing)).sentence().startswith(verdict)

@@ -7,9 +7,9 @@ match the standby, and runs those of the standby.
 from __future__ import annotations
 
 import datetime
-import os
 import pwd
 import socket
+import threading
 import time
 import zlib
 from base64 import b64decode
@@ -27,15 +27,25 @@ from standfast.diagnosis.evidence import TakeoverEvidence, takeover_obstacles_to
 from standfast.diagnosis.explain.explain_resource import SchedulerInput
 from standfast.diagnosis.failure_proof import simulate_single_faults
 from standfast.diagnosis.readiness_plan import ResourceUnderTest
-from standfast.diagnosis.readiness_report import FILE_PRESENT, FileAccess, FileResult, ResourceResult, encode_report
+from standfast.diagnosis.readiness_report import (
+    FILE_PRESENT,
+    FileAccess,
+    FileResult,
+    ReadinessRequest,
+    RequestedStep,
+    ResourceResult,
+    encode_report,
+)
 from standfast.executor.agent_environment import Settings
 from standfast.host import secret_files
-from standfast.runtime.readiness import named_files, resource_tests
+from standfast.runtime.readiness import named_files, resource_tests, saved_state, server_commands
 from standfast.runtime.readiness.host_network import HostNetworkSnapshot
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.run_tests import run_tests
 from tests.sim.readiness_rig import UNFENCED, cluster, with_attribute
 
+ASKED = (RequestedStep.VALIDATE, RequestedStep.LOG_IN)
+PROVEN = "Any one node can fail"
 NEVER_RAN = "Unproven: web has never run on beta (crm drill web)"
 AGENT = '#!/bin/sh\n! grep typo "$OCF_RESKEY_config" >/dev/null 2>&1 || { echo "ocf-exit-reason:bad syntax" >&2; exit 6; }\n'
 FENCE_AGENT = '#!/bin/sh\ngrep -qx "password=$(cat {})" || {{ echo "login refused: wrong" >&2; exit 1; }}\n'
@@ -60,12 +70,24 @@ class Hosts:
         path.chmod(mode)
         return path
 
-    def tested(self, question: SchedulerInput, node: str) -> SchedulerInput:
+    def tested(
+        self, question: SchedulerInput, node: str, steps: tuple[RequestedStep, ...] = ASKED, **times: dict
+    ) -> SchedulerInput:
         agents = Settings(node, ocf_root=str(self.folder), fence_dir=str(self.folder), init_dir=str(self.folder))
         (self.folder / node).mkdir(exist_ok=True)
-        settings = ReadinessSettings(agents, "", str(self.folder / node), str(self.folder / "key"))
+        settings = ReadinessSettings(
+            agents,
+            "",
+            str(self.folder / node),
+            str(self.folder / "key"),
+            requests=tuple(ReadinessRequest("", step) for step in steps),
+            **times,
+        )
         self.reports[node] = encode_report(run_tests(settings, question))
         return with_attribute(question, node, READINESS_ATTRIBUTE, self.reports[node])
+
+    def run_on_standby(self, text: str = "") -> None:
+        self.tested(cluster(f"{text or self.web}\n{UNFENCED}location there /.*/ 100: beta\n"), "beta", ())
 
     def verdict(self, difference: Callable[[], object] = lambda: None, text: str = "") -> str:
         self.question = self.tested(cluster((text or self.web + "\n") + UNFENCED + AT_HOME), "alpha")
@@ -115,17 +137,18 @@ def test_readiness_report_includes_paths_from_a_config_file_but_not_its_password
     assert (str(hosts.certificate) in plain, "hunter2" in plain) == (True, False)
 
 
-@pytest.mark.parametrize("lacking", ["config", "site", "certificate"])
+@pytest.mark.parametrize("lacking", ["config", "certificate"])
 def test_outage_is_predicted_if_the_standby_lacks_a_file(hosts: Hosts, lacking: str) -> None:
     path = getattr(hosts, lacking)
     assert hosts.verdict(path.unlink) == f"If alpha fails, web stays down: {path} is missing on beta"
     (finding,) = takeover_obstacles_to_json(TakeoverEvidence(hosts.question))
     assert (finding["what"], finding["why"]) == ("web would not work on beta", f"{path} is missing on beta")
+    assert "copy" not in finding["remedy"], "it may be a private key"
 
 
 def test_file_that_differs_between_nodes_makes_readiness_unproven_unless_ignored(hosts: Hosts) -> None:
     said = hosts.verdict(lambda: hosts.site.write_text("other"))
-    assert said == f"Unproven: {hosts.site} differs between alpha and beta (crm doctor)"
+    assert said == f"Unproven: {hosts.site} differs between alpha and beta (crm drill web)"
     assert hosts.verdict(lambda: hosts.site.write_text("third"), f"{hosts.web} meta readiness-ignore=*/shop\n") == NEVER_RAN
 
 
@@ -155,8 +178,8 @@ def test_failed_validation_on_the_standby_is_ignored_if_it_fails_on_the_active_n
 
 
 def test_outage_is_predicted_if_the_config_file_was_broken_after_the_service_started(hosts: Hosts) -> None:
+    hosts.verdict()
     hosts.config.write_text("typo")
-    os.utime(hosts.config, (time.time() + 60,) * 2)
     assert hosts.verdict() == "If alpha fails, web stays down: it does not validate on beta: bad syntax"
 
 
@@ -296,3 +319,129 @@ def test_listen_address_must_be_local_or_a_failover_ip_that_starts_before_the_se
     assert lacks_address() is not is_bindable
     assert lacks_address(cluster_addresses={listen}) is False
     assert lacks_address(cluster_addresses={listen}, later_addresses=(listen,)) is not is_bindable
+
+
+POWER = 'primitive power stonith:fence_toy params pcmk_host_map="alpha:1;beta:2" pcmk_status_timeout=300ms\n'
+SWITCH = """#!/bin/sh
+eval "$(grep -E '^(action|plug)=')"
+[ $action = metadata ] && exec echo '<resource-agent><parameters><parameter name="plug"/></parameters>
+<actions><action name="status"/></actions></resource-agent>'
+echo $action $plug >> $(dirname $0)/calls
+"""
+
+
+@pytest.mark.parametrize(
+    ("steps", "more", "calls"),
+    [
+        ((), "", ""),
+        (ASKED, "", "validate-all monitor status 1"),
+        ((), "rsc_defaults readiness-validate=true", "validate-all"),
+        (ASKED, "property maintenance-mode=true", ""),
+        (ASKED, "rsc_defaults is-managed=false readiness-validate=true", ""),
+    ],
+)
+def test_agents_run_only_when_asked_and_never_in_maintenance(hosts: Hosts, steps: tuple, more: str, calls: str) -> None:
+    log = hosts.write("calls", "")
+    hosts.agent.write_text(f"#!/bin/sh\necho $1 >> {log}\n")
+    hosts.write("fence_toy", SWITCH, 0o755)
+    hosts.tested(cluster(f"{hosts.web}\n{POWER}{AT_HOME}{more}\n"), "beta", steps)
+    assert log.read_text().split() == calls.split()
+
+
+@pytest.mark.parametrize(
+    ("answer", "verdict"),
+    [
+        ("exit 0", PROVEN),
+        ("exit 1", "If alpha fails, web stays down: alpha cannot be fenced: the fence device power gives no status of alpha"),
+        ("exit 2", "Unproven: the fence device power says that alpha is off"),
+        ("sleep 9", "Unproven: the fence device power gives no status of alpha: no answer within 0.3 s"),
+    ],
+)
+def test_fence_devices_answer_about_a_target_is_remembered(hosts: Hosts, answer: str, verdict: str) -> None:
+    hosts.write("fence_toy", f'{SWITCH}[ "$plug" != 1 ] || {answer}\n', 0o755)
+    hosts.run_on_standby()
+    power = POWER if "sleep" in answer else POWER.replace("300ms", "20s")
+    question = hosts.tested(hosts.tested(cluster(f"{hosts.web}\n{power}{AT_HOME}"), "alpha"), "beta")
+    assert sentence(hosts.tested(question, "beta", ())).startswith(verdict)
+
+
+def test_old_log_in_has_not_passed(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts.write("fence_toy", SWITCH, 0o755)
+    hosts.run_on_standby()
+    monkeypatch.setattr(saved_state, "VALIDATION_AGE_S_MAX", -1)
+    question = hosts.tested(hosts.tested(cluster(f"{hosts.web}\n{POWER}{AT_HOME}"), "alpha"), "beta")
+    assert sentence(question) == "Unproven: no monitor watches the fence device power (crm cluster readiness)"
+
+
+def test_file_that_has_worked_on_the_standby_is_proven_however_it_differs(hosts: Hosts) -> None:
+    hosts.site.write_text("beta's own")
+    hosts.run_on_standby()
+    hosts.site.write_text("alpha's own")
+    assert hosts.verdict(lambda: hosts.site.write_text("beta's own")) == PROVEN
+
+
+@pytest.mark.parametrize("change", ["edit", "add", "remove"])
+def test_change_after_the_last_start_is_unproven_but_no_finding(hosts: Hosts, change: str) -> None:
+    hosts.run_on_standby()
+    assert hosts.verdict() == PROVEN
+    if change == "remove":
+        hosts.certificate.unlink()
+    else:
+        hosts.write("etc/sites/shop" if change == "edit" else "etc/sites/new", "valid")
+    assert hosts.verdict().endswith("has changed on beta since web last started there (crm drill web)")
+    assert takeover_obstacles_to_json(TakeoverEvidence(hosts.question)) == ()
+    for node in ("alpha", "beta"):
+        hosts.question = hosts.tested(hosts.question, node, (), started_s={"web": time.time() + 60})
+    assert sentence(hosts.question) == PROVEN
+
+
+@pytest.mark.parametrize("tie", ["group shop maker web", "order o Mandatory: maker web\nlocation l maker 100: alpha"])
+def test_file_that_an_earlier_resource_may_provide_is_only_a_doubt_until_it_has_run(hosts: Hosts, tie: str) -> None:
+    text = f"primitive maker ocf:site:Web\n{hosts.web}\n{tie}\n"
+    hosts.run_on_standby(f"primitive maker ocf:site:Web\n{hosts.web}")
+    assert hosts.verdict(hosts.config.unlink, text) == f"Unproven: {hosts.config} is missing on beta (crm drill web)"
+    assert sentence(hosts.tested(hosts.question, "beta", stopped_s={"maker": time.time() + 1})) == PROVEN
+
+
+def test_expired_certificate_is_found_in_a_directory_behind_many_files(hosts: Hosts) -> None:
+    for number in range(60):
+        hosts.write(f"etc/sites/{number}", "")
+    hosts.site.write_text(f"bind :443 ssl crt {hosts.folder}/etc/certs/")
+    path = hosts.write("etc/certs/shop.pem", certificate(days=60))
+    assert f"stays down: the certificate {path} on beta expired" in hosts.verdict(lambda: path.write_text(certificate(days=-1)))
+
+
+def test_reading_that_is_cut_short_or_hangs_has_not_passed(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts.run_on_standby()
+    monkeypatch.setattr(named_files, "FILES_PER_RESOURCE_MAX", 1)
+    assert hosts.verdict().startswith("Unproven: web names too many files on beta")
+    mount = threading.Event()
+    monkeypatch.setattr(resource_tests, "COMMAND_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(named_files, "_read_file_or_none", lambda _path: mount.wait() and None)
+    said = hosts.verdict()
+    mount.set()
+    assert said.startswith(f"Unproven: beta could not read {hosts.config} within")
+
+
+@pytest.mark.parametrize(
+    ("defaults", "command"),
+    [
+        ("#DAEMON_OPTS=-x", "/sbin/nginx -t -q"),
+        ('DAEMON_OPTS="-c /etc/shop.conf" # ours', "/sbin/nginx -t -q -c /etc/shop.conf"),
+        ('DAEMON_OPTS="-c /etc/$(hostname).conf"', None),
+        ('[ -e /x ] && DAEMON_OPTS="-c /x"', None),
+    ],
+)
+def test_server_is_tested_with_its_real_arguments_or_not_at_all(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, defaults: str, command: str | None
+) -> None:
+    path = hosts.write("default/nginx", defaults)
+    monkeypatch.setattr(server_commands, "INIT_DEFAULTS_FOLDER", str(path.parent))
+    script = hosts.write("nginx", "NAME=nginx\nDAEMON=/sbin/$NAME\n")
+    unit = hosts.write("unit", "ExecStart=/sbin/nginx -c /packaged\n")
+    drop_in = hosts.write("drop-in", f"EnvironmentFile=-{path}\nExecStart=\nExecStart=/sbin/nginx $DAEMON_OPTS\n")
+    for server in (
+        server_commands.command_of_init_script(str(script)),
+        server_commands.command_of_unit([str(unit), str(drop_in)]),
+    ):
+        assert (server and " ".join(server.test_argv)) == command

@@ -99,6 +99,7 @@ def run(script: str, monkeypatch: pytest.MonkeyPatch, count: int, busy_at: Path 
             process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": event}) for event in events])
 
         publish({"kind": "hello"})
+        assert (await told.get()).proof["text"].startswith("The verdict is being checked")
         if busy_at is not None:
             while not busy_at.exists():  # noqa: ASYNC110, ASYNC240 - another process makes it
                 await asyncio.sleep(0.01)
@@ -119,9 +120,9 @@ def test_unchanged_failure_prediction_is_not_announced_again_after_a_cluster_cha
 ) -> None:
     told = run(f"cat >> {tmp_path}/given; echo '{json.dumps(HARMFUL)}'", monkeypatch, 3)
     assert [(each.proof["is_current"], each.is_news) for each in told] == [(True, True), (False, False), (True, False)]
-    assert (tmp_path / "given").read_text().startswith('{}{"text":"If alpha')
+    assert "stays down" in (tmp_path / "given").read_text(), "the next analysis gets the last result"
     assert failure_prediction_line({"proof": told[0].proof}) == HARMFUL["text"]
-    assert "[outdated: the cluster has changed since " in failure_prediction_line({"proof": told[1].proof})
+    assert failure_prediction_line({"proof": told[1].proof}) == "The verdict is being checked (crm what-if all)"
     assert failure_prediction_line({}) == "", "the manager of an earlier release"
 
 
@@ -129,7 +130,7 @@ def test_prediction_that_any_node_may_fail_is_shown_as_outdated_after_a_cluster_
     good = {"text": "Any one node can fail; if link 0 fails, db runs twice", "harms": [["network", "0", "runs twice", 1]]}
     current, outdated = run(f"echo '{json.dumps(good)}'", monkeypatch, 2)
     assert failure_prediction_line({"proof": current.proof}) == good["text"]
-    assert outdated.proof["text"].startswith("The verdict is outdated: ")
+    assert outdated.proof["text"].startswith("The verdict is being checked")
     assert failure_prediction_line({"proof": {**current.proof, "is_current": False}}) == outdated.proof["text"], (
         "an earlier release's manager"
     )
@@ -153,7 +154,7 @@ def test_finding_is_announced_only_once_if_the_cluster_changes_during_the_analys
             await asyncio.sleep(0.01)
         process.on_step([ReplyToClient(RECORDER_API_CONNECTION_ID, {"event": dict(CHANGE)})])
         changed.touch()
-        found = [await asyncio.wait_for(told.get(), 60) for _ in range(2)]
+        found = [await asyncio.wait_for(told.get(), 60) for _ in range(3)]
         process.stop()
         return found
 

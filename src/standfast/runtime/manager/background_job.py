@@ -73,7 +73,8 @@ class BackgroundJob:
         if (pid := self._pid) is None:
             return
         with contextlib.suppress(OSError):
-            os.sched_setscheduler(pid, os.SCHED_OTHER, os.sched_param(0))
+            for thread in os.listdir(f"/proc/{pid}/task"):
+                os.sched_setscheduler(int(thread), os.SCHED_OTHER, os.sched_param(0))
         with contextlib.suppress(OSError), open(f"/proc/{pid}/autogroup", "w", encoding="ascii") as setting:
             setting.write("0")
 

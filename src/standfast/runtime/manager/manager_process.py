@@ -147,7 +147,9 @@ class ManagerProcessRunner:
         self._secrets = SecretAccess(SecretLedger(state_dir), self._handle_manager_event)
         self._tickler = ClientTickler(self._handle_manager_event, on_report)
         readiness = readiness_settings(node.settings, run_dir, state_dir)
-        self._readiness = ReadinessTestJob(readiness, self._cib_if_synced, self._handle_manager_event, on_report)
+        self._readiness = ReadinessTestJob(
+            readiness, self._cib_if_synced, self._handle_manager_event, on_report, node.executor.is_using_fence_device
+        )
         self._late_renewals = 0
         self._leaves_cluster_at_exit = False
         self._wire = PacketCaptureService()

@@ -18,13 +18,13 @@ import msgspec
 
 from standfast.base.decoding import DECODE_ERRORS
 from standfast.base.report import Report, notice
-from standfast.compat.status_text import mark_prediction_if_outdated
+from standfast.compat.status_text import VERDICT_PENDING_TEXT, mark_prediction_if_outdated
 from standfast.controller.node_effects import FailureProofUpdated, NodeEffect, ReplyToClient
 from standfast.runtime.api_server import Json
 from standfast.runtime.manager.background_job import BackgroundJob, JobResult
 from standfast.runtime.manager.record_history import RECORDER_API_CONNECTION_ID
 
-FIRST_SIMULATION_DELAY_S = 60.0
+FIRST_SIMULATION_DELAY_S = 10.0
 """The delay between the manager's start and the first background simulation of possible failures.
 
 The simulation waits because a host that has just started has more urgent work.
@@ -87,6 +87,7 @@ class BackgroundJobSchedule:
 
     def on_job_started(self, now_s: float) -> None:
         self.is_current, self._wanted_s = True, now_s + self._period_s
+        self._quiet_at_s = now_s  # A requested run also ends the delay after the manager's start.
 
     def on_job_ended(self, now_s: float, used_s: float) -> None:
         """Charge `used_s` seconds of CPU time to the background job's budget, which may delay the next run.
@@ -138,7 +139,11 @@ class FailureSimulationJob:
 
     def _start_simulation_when_due(self) -> None:
         loop, due_s = asyncio.get_running_loop(), self._schedule.next_run_at_s
-        if self._proof.get("is_current") and not self._schedule.is_current:
+        if not self._proof:
+            self._proof = {"text": VERDICT_PENDING_TEXT, "harms": [], "costs_ms": {}, "left_out": 0, "is_current": False}
+            self._proof["at_s"] = int(time.time())
+            loop.call_soon(self._proved, FailureProofUpdated(self._proof))
+        elif self._proof["is_current"] and not self._schedule.is_current:
             self._proof = mark_prediction_if_outdated({**self._proof, "is_current": False})
             loop.call_soon(self._proved, FailureProofUpdated(self._proof))
         if due_s is not None and not self._job.is_running and (self._timer is None or due_s < self._timer.when()):
@@ -169,15 +174,20 @@ class FailureSimulationJob:
             why = line.decode(errors="replace")[-300:] or f"exit code {exit_code}"
             text = f"The next failure could not be rehearsed: {why}"
             found = {"harms": [], **before, "costs_ms": {}, "text": text, "has_failed": True}
-        self._proof = mark_prediction_if_outdated({**found, "at_s": int(time.time()), "is_current": self._schedule.is_current})
-        # Alert only if the findings differ from those of the last alert.
-        # If the cluster changed during the simulation, the text now only says that the result is outdated, so skip the alert.
-        is_news = _findings_for_alerts(found) != self._alerted and self._proof["text"] == found["text"]
+        self._proof = {**found, "at_s": int(time.time()), "is_current": self._schedule.is_current}
+        # Alert only if the findings differ from those of the last alert. If the cluster has changed during the simulation,
+        # wait for the next result. A warning about a host cannot wait, because some clusters never stop changing.
+        is_urgent = any(kind == "host" for kind, *_ in found["harms"])
+        is_news = _findings_for_alerts(found) != self._alerted and (self._schedule.is_current or is_urgent)
         if is_news:
             self._alerted = _findings_for_alerts(found)
         if is_news or found.get("has_failed"):
             self._tell(notice("proof.verdict", found["text"] or "No service runs"))
-        self._proved(FailureProofUpdated(self._proof, is_news))
+        if is_news or self._schedule.is_current:
+            self._proved(FailureProofUpdated(self._proof, is_news))
+        if not self._schedule.is_current:
+            self._proof = mark_prediction_if_outdated(self._proof)
+            self._proved(FailureProofUpdated(self._proof))
 
 
 def _findings_for_alerts(simulation_result: Json) -> list[list[str]]:

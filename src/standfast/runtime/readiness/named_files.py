@@ -9,29 +9,29 @@ from __future__ import annotations
 import fnmatch
 import glob
 import grp
+import hashlib
 import hmac
 import os
 import pwd
 import re
 import stat
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from itertools import islice
+from typing import NamedTuple
 
 from standfast.base.secret_values import is_secret_name, masked_value
-from standfast.diagnosis.readiness_plan import READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, ResourceUnderTest
+from standfast.diagnosis.readiness_plan import READINESS_FILES_SETTING, READINESS_IGNORE_SETTING, ResourceUnderTest, listed_words
 from standfast.diagnosis.readiness_report import FILE_MISSING, FILE_PRESENT, FileAccess, FileResult
+from standfast.runtime.readiness.saved_state import Fingerprint
 
-FILES_PER_RESOURCE_MAX = 48
-"""The maximum number of files that are tested for one resource.
-
-The limit keeps the results small, because every node stores the results of all nodes.
-"""
+FILES_PER_RESOURCE_MAX = 4096
+"""The maximum number of paths that are tested for one resource. With more, the test counts as cut short."""
 PORTS_PER_RESOURCE_MAX = 16
 CONFIG_FILE_BYTES_MAX = 1024 * 1024
 """The largest file whose contents are tested. A larger one is data, not configuration, and only has to exist."""
-FILE_REFERENCE_DEPTH_MAX = 3
+FILE_REFERENCE_DEPTH_MAX = 8
 """The maximum depth to which paths found in files are followed.
 
 Three steps lead from a systemd unit to the main configuration file, to an included file, and to a certificate.
@@ -65,6 +65,8 @@ _OUTPUT_FILE_DIRECTIVE_PATTERN = re.compile(
 The server creates such a file itself, but the file's directory must already exist.
 """
 _CONTENT_DIRECTORY_DIRECTIVES = ("root", "alias", "documentroot", "chroot", "workingdirectory", "rootdirectory")
+_INCLUDED_DIRECTORY_PATTERN = re.compile(r"(?<!\S)(?:crt|conf-dir|!?include_?dir)[\s='\"]+(/[\w.@+/-]+)")
+"""Matches the settings that make a server read every file in a directory, such as HAProxy's certificates."""
 _DATA_DIRECTORY_DIRECTIVES = ("dir", "datadir", "data_directory")
 _DIRECTORY_CREATION_PATTERN = re.compile(r"mkdir|install .*-d|(?:Runtime|Logs|State)Directory=")
 _CONFIG_FILE_PARAMETER_PATTERN = re.compile(r"conf|cfg|cnf|cert|crt|pem|key", re.IGNORECASE)
@@ -98,32 +100,61 @@ class _DirectoryUse(Enum):
     OUTPUT = auto()
 
 
+class SeenFile(NamedTuple):
+    """What stays on this node of a path's test.
+
+    `changed_s` is the time of the last change. For a missing path, it is that of the nearest directory above. `is_edited_by_hand`
+    marks a configuration file, as opposed to a certificate, a program or a file that an agent writes.
+    """
+
+    fingerprint: Fingerprint
+    changed_s: float
+    is_edited_by_hand: bool = False
+
+
+class _NamedPath(NamedTuple):
+    path: str
+    referring_file: str = ""
+    is_configuration: bool = False
+    depth: int = 0
+    is_wildcard_match: bool = False
+
+
 class ResourceFileAndPortTester:
     """Collects and tests the files and ports that one resource needs on this host.
 
+    - `files` holds the results that other nodes may see, and `seen` holds the state of every path, even of a missing one.
     - `ports` maps each port to the address that the service binds, or to "" for all addresses.
-    - `newest` is the modification time and path of the configuration file that changed last.
     - `programs` are the executable files that only root can change.
-    - `starter` is the agent, init script or unit that starts the resource.
+    - `current_path` is the path that is being read, which shows where the test hangs.
+    - `starters` are the agent, init script or unit files that start the resource.
     """
 
-    def __init__(self, resource: ResourceUnderTest, unit_files: list[str], starter: str, key: bytes, now_s: int) -> None:
+    def __init__(self, resource: ResourceUnderTest, starters: Sequence[str], key: bytes, now_s: int) -> None:
         self.files: dict[str, FileResult] = {}
+        self.seen: dict[str, SeenFile] = {}
         self.ports: dict[int, str] = {}
         self.programs: list[str] = []
-        self.newest = (0.0, "")
-        self.is_truncated = False
+        self.current_path = ""
+        self.is_cut_short = False
         self._subject = resource
-        self._starters = unit_files or [starter]
+        self._starters = starters
         self._key = key
         self._now_s = now_s
-        self._ignored = resource.meta.get(READINESS_IGNORE_SETTING, "").replace(",", " ").split()
-        self._waiting: deque[tuple[str, str, bool, int]] = deque()
-        self._waiting += [(path, "", True, 0) for path in unit_files]
-        self._waiting += [(path, "", is_configuration, 0) for path, is_configuration in self._configured_paths()]
+        self._ignored = listed_words(resource.meta, READINESS_IGNORE_SETTING)
+        self._waiting: deque[_NamedPath] = deque()
+
+    def read(self, start_files: Sequence[str], server_files: Sequence[str]) -> None:
+        """Test all paths. `start_files` say how the server starts, and its command line names `server_files`."""
+        resource = self._subject
+        self._waiting += [_NamedPath(path, is_configuration=True) for path in start_files]
+        for path in server_files:
+            self._follow(f"{path}/*" if os.path.isdir(path) else path, "", 0)
+        named = self._configured_paths(uses_default_file=not server_files)
+        self._waiting += [_NamedPath(path, "", is_configuration) for path, is_configuration in named]
         self._add_port(resource.parameters.get("port") or resource.parameters.get("pgport", ""), "")
-        while self._waiting and not self.is_truncated:
-            self._test_file(*self._waiting.popleft())
+        while self._waiting and not self.is_cut_short:
+            self._test_file(self._waiting.popleft())
         if not self.ports:
             self._add_port(_DEFAULT_PORTS.get(resource.agent[2].removesuffix(".service"), ""), "")
 
@@ -131,14 +162,19 @@ class ResourceFileAndPortTester:
         """Return True if the user has excluded `path` from the readiness tests, with a meta-attribute of the resource."""
         return any(fnmatch.fnmatch(path, pattern) or _is_inside(path, pattern) for pattern in self._ignored)
 
-    def _configured_paths(self) -> Iterator[tuple[str, bool]]:
+    def has_contents(self, path: str, earlier: Fingerprint) -> bool:
+        """Return True if `path` has the same contents as earlier, apart from a wildcard's matches that are ignored now."""
+        kept = [line for line in earlier.contents.splitlines() if not self.is_ignored(line)]
+        return kept == self.seen[path].fingerprint.contents.splitlines()
+
+    def _configured_paths(self, *, uses_default_file: bool) -> Iterator[tuple[str, bool]]:
         """Yield (path, is a configuration file) for each path that the resource's definition in the CIB names or implies."""
         subject = self._subject
-        for pattern in subject.meta.get(READINESS_FILES_SETTING, "").replace(",", " ").split():
+        for pattern in listed_words(subject.meta, READINESS_FILES_SETTING):
             for path in _expand_glob(pattern):
                 yield path, True
         parameter, default = _DEFAULT_CONFIG_FILE_BY_AGENT.get(subject.agent[2].removesuffix(".service"), ("", ""))
-        if default and not subject.parameters.get(parameter):
+        if default and uses_default_file and not subject.parameters.get(parameter):
             yield default, True
         for name, value in subject.parameters.items():
             is_secret = is_secret_name(name)
@@ -161,25 +197,24 @@ class ResourceFileAndPortTester:
         return any(_is_inside(path, folder) for folder in _TEMPORARY_DATA_FOLDERS)
 
     def _is_excluded_or_on_inactive_storage(self, path: str) -> bool:
-        """Return True if `path` is not to be tested.
-
-        That is the case if the user has excluded it, or if it exists only on the node where a storage resource is started.
-        """
-        if self.is_ignored(path):
+        """Return True if the user has excluded `path`, or if a resource that does not run here would provide it."""
+        if self.is_ignored(path) or (self._subject.awaited and _is_inside(path, "/dev")):
             return True
-        if self._subject.waits_for_storage and _is_inside(path, "/dev"):
-            return True
-        return any(_is_inside(each, mount) for mount in self._subject.mounts for each in (path, os.path.realpath(path)))
+        self.current_path = path
+        return _is_under(path, self._subject.absent_paths)
 
-    def _test_file(self, path: str, referring_file: str, is_configuration: bool, depth: int) -> None:
-        if path in self.files or self._is_excluded_or_on_inactive_storage(path):
+    def _test_file(self, named: _NamedPath) -> None:
+        path, referring_file, is_configuration, depth, is_wildcard_match = named
+        if path in self.seen or self._is_excluded_or_on_inactive_storage(path):
             return
         try:
             status = os.stat(path)
         except OSError:
+            self.seen[path] = SeenFile(Fingerprint(FILE_MISSING), _changed_s(path))
             if not referring_file:
                 self._add_file_result(FileResult(path, FILE_MISSING))
             return
+        matched_s = int(_changed_s(path)) if is_wildcard_match else 0
         is_regular = stat.S_ISREG(status.st_mode)
         is_configuration = is_configuration or "/etc/" in path or path.endswith((".pem", ".crt", ".key", ".conf", ".cfg"))
         if referring_file and not is_regular and not stat.S_ISBLK(status.st_mode):
@@ -191,35 +226,40 @@ class ResourceFileAndPortTester:
         access = _owner_and_mode(status) if is_regular or stat.S_ISDIR(status.st_mode) else None
         data = _read_file_or_none(path) if is_regular and is_configuration and status.st_size <= CONFIG_FILE_BYTES_MAX else None
         if data is None or data.startswith(b"\x7fELF") or any(fnmatch.fnmatch(path, each) for each in _HOST_SPECIFIC_FILES):
-            self._add_file_result(FileResult(path, FILE_PRESENT, referring_file, access=access))
+            self._add_file_result(FileResult(path, FILE_PRESENT, referring_file, access=access, matched_s=matched_s))
             return
         checksum = hmac.new(self._key, data, "sha256").hexdigest()[:12]
         if not self._key and not status.st_mode & stat.S_IROTH:
             # Without a cluster key, report only that a private file exists.
             # Others could use an unkeyed checksum of that file to guess a short secret in it.
             checksum = FILE_PRESENT
-        self._add_file_result(FileResult(path, checksum, referring_file, self._certificate_expiry_s_if_imminent(data), access))
-        if b"-----BEGIN " not in data:
-            self.newest = max(self.newest, (status.st_mtime, path))
+        is_text = b"-----BEGIN " not in data
+        is_edited_by_hand = is_text and not (referring_file and self._is_written_by_agent(path))
+        self.seen[path] = SeenFile(Fingerprint(hashlib.sha256(data).hexdigest(), access), _changed_s(path), is_edited_by_hand)
+        expires_s = self._certificate_expiry_s_if_imminent(data)
+        self._add_file_result(FileResult(path, checksum, referring_file, expires_s, access, matched_s=matched_s))
+        if is_text:
             self._collect_ports_and_paths(path, data.decode(errors="replace"), depth)
+
+    def _is_written_by_agent(self, path: str) -> bool:
+        """Return True for a file in a directory for state. For example, pgsql rewrites an included file while it runs."""
+        return _is_inside(path, "/var/lib") or _is_inside(path, self._subject.parameters.get("tmpdir") or "/var/lib")
 
     def _test_directory(self, path: str, referring_file: str, directory_use: _DirectoryUse) -> None:
         """Record the owner and mode of the directory `path`, which the configuration file `referring_file` mentions.
 
         If the service writes to the directory, also record whether its file system is full or read-only. A missing directory
-        is not recorded, because the text found in the configuration file may not be a path at all.
+        is not reported, because the text found in the configuration file may not be a path at all.
         """
         path = os.path.normpath(path)
-        if (
-            path in self.files
-            or path == "/"
-            or _is_inside(path, "/dev")
-            or self._is_excluded_or_on_inactive_storage(path)
-            or not os.path.isdir(path)
-        ):
+        if path in self.seen or path == "/" or _is_inside(path, "/dev") or self._is_excluded_or_on_inactive_storage(path):
             return
         is_output = directory_use is _DirectoryUse.OUTPUT
         if self._is_created_at_start(path) if is_output else self._is_in_temporary_data_folder(path):
+            return
+        if not os.path.isdir(path):
+            if not os.path.exists(path):
+                self.seen[path] = SeenFile(Fingerprint(FILE_MISSING), _changed_s(path))
             return
         try:
             access = _owner_and_mode(os.stat(path))
@@ -244,10 +284,21 @@ class ResourceFileAndPortTester:
         return os.path.basename(directory) in text and _DIRECTORY_CREATION_PATTERN.search(text) is not None
 
     def _add_file_result(self, result: FileResult) -> None:
-        if len(self.files) < FILES_PER_RESOURCE_MAX:
+        self.seen.setdefault(result.path, SeenFile(Fingerprint(result.state, result.access), _changed_s(result.path)))
+        # Other nodes must not conclude that they need a file which moves with a resource.
+        if not _is_under(result.path, self._subject.provided_paths):
             self.files[result.path] = result
-        else:
-            self.is_truncated = True
+
+    def _follow(self, pattern: str, referring_file: str, depth: int) -> None:
+        """Queue the paths that match `pattern`. The list of a wildcard's matches counts as a configuration file."""
+        if pattern in self.seen or self._is_excluded_or_on_inactive_storage(pattern):
+            return
+        paths = [path for path in _expand_glob(pattern) if not self.is_ignored(path)]
+        is_wildcard = "*" in pattern
+        if is_wildcard and "/etc/" in pattern and os.path.isdir(os.path.dirname(pattern)):
+            self.seen[pattern] = SeenFile(Fingerprint("\n".join(paths)), _changed_s(pattern), is_edited_by_hand=True)
+        self._waiting += [_NamedPath(path, referring_file, not referring_file, depth, is_wildcard) for path in paths]
+        self.is_cut_short |= len(self.seen) + len(self._waiting) > FILES_PER_RESOURCE_MAX or depth > FILE_REFERENCE_DEPTH_MAX
 
     def _collect_ports_and_paths(self, path: str, text: str, depth: int) -> None:
         """Collect the ports and paths that a configuration file mentions.
@@ -261,8 +312,6 @@ class ResourceFileAndPortTester:
             if not {"udp", "quic"} & set(options.split()):
                 binds_any_address = "transparent" in options.split() or "FreeBind" in text
                 self._add_port(number, "" if binds_any_address else address.strip("[]*"))
-        if depth >= FILE_REFERENCE_DEPTH_MAX:
-            return
         for statement in re.split(r"[;\n{}]", text):
             directive = re.match(r"\s*([\w-]*)", statement)
             if directive and (use := _classify_directory_use(statement, directive[1].lower())):
@@ -272,9 +321,9 @@ class ResourceFileAndPortTester:
                 continue
             for pattern in _PATH_PATTERN.findall(statement):
                 if not self._is_in_temporary_data_folder(pattern) and pattern.count("/") > 1:
-                    self._waiting += [(each, path, False, depth + 1) for each in _expand_glob(pattern)]
-            if len(self._waiting) > 10 * FILES_PER_RESOURCE_MAX:
-                self.is_truncated = True
+                    is_included = pattern in _INCLUDED_DIRECTORY_PATTERN.findall(statement) and os.path.isdir(pattern)
+                    self._follow(os.path.join(pattern, "*") if is_included else pattern, path, depth + 1)
+            if self.is_cut_short:
                 return
 
     def _add_port(self, number: str, address: str) -> None:
@@ -328,12 +377,29 @@ def _owner_and_mode(status: os.stat_result) -> FileAccess:
     return FileAccess(owner, group, status.st_mode & 0o777)
 
 
+def _changed_s(path: str) -> float:
+    """Return when a file, or the link to it, last changed. For a missing path, return that time of the directory above.
+
+    This is the inode's change time (inode(7)), because `cp -p`, rsync and tar set the modification time back.
+    """
+    while True:
+        try:
+            return max(os.stat(path).st_ctime, os.lstat(path).st_ctime)
+        except OSError:
+            path = os.path.dirname(os.path.realpath(path))
+
+
+def _is_under(path: str, folders: Sequence[str]) -> bool:
+    """Return True if `path`, or the file that it links to, is one of `folders` or lies in one."""
+    return any(_is_inside(path, folder) or _is_inside(os.path.realpath(path), folder) for folder in folders)
+
+
 def _is_inside(path: str, folder: str) -> bool:
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
 def _expand_glob(pattern: str) -> list[str]:
-    return sorted(islice(glob.iglob(pattern), 10 * FILES_PER_RESOURCE_MAX)) if "*" in pattern else [pattern]
+    return sorted(islice(glob.iglob(pattern), FILES_PER_RESOURCE_MAX + 1)) if "*" in pattern else [pattern]
 
 
 def _read_file_or_none(path: str) -> bytes | None:

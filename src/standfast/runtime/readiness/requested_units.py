@@ -11,14 +11,9 @@ from standfast.diagnosis.readiness_report import UnitState
 SYSTEMCTL_TIMEOUT_S = 10.0
 
 
-def requested_unit_states(requests: Iterable[str]) -> dict[str, UnitState]:
-    """Return the state of each unit that a request names, as in `TOKEN:UNIT`. Omit a unit if systemd does not answer."""
-    states = {}
-    for request in requests:
-        unit = request.partition(":")[2]
-        if unit and (state := _unit_state(unit)):
-            states[unit] = state
-    return states
+def requested_unit_states(units: Iterable[str]) -> dict[str, UnitState]:
+    """Return the state of each named unit. Omit a unit if systemd does not answer."""
+    return {unit: state for unit in units if unit and (state := _unit_state(unit))}
 
 
 def _unit_state(unit: str) -> UnitState | None:

@@ -2,43 +2,48 @@
 
 from __future__ import annotations
 
-import contextlib
 import glob
+import hashlib
 import os
 import pwd
 import re
-import signal
-import subprocess
+import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec.structs import replace
 
-from standfast.base.agent_names import ADDRESS_AGENTS, NATIVE_AGENTS
-from standfast.base.exit_codes import EXIT_NOT_INSTALLED, EXIT_TIMEOUT, EXIT_UNIMPLEMENTED
-from standfast.base.operations import Agent, AgentClass, OperationRequest, RunAgent
+from standfast.base.agent_names import ADDRESS_AGENTS
+from standfast.base.cib_values import is_true
+from standfast.base.exit_codes import EXIT_TIMEOUT
+from standfast.base.fencing_configuration import FencingConfiguration
+from standfast.base.operations import AgentClass
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
-from standfast.base.secret_values import masked_text, secret_values_in
-from standfast.diagnosis.readiness_plan import READINESS_COMMAND_SETTING, ResourceUnderTest
-from standfast.diagnosis.readiness_report import NO_SUCH_USER, Problem, ProblemCode, ResourceResult
+from standfast.diagnosis.readiness_plan import (
+    READINESS_COMMAND_SETTING,
+    READINESS_IGNORE_SETTING,
+    ResourceUnderTest,
+    fence_targets,
+)
+from standfast.diagnosis.readiness_report import FILE_MISSING, NO_SUCH_USER, Problem, RequestedStep, ResourceResult
 from standfast.executor import agent_environment
-from standfast.executor.agent_environment import ProcessInvocation, Settings
-from standfast.executor.exit_status import EXIT_REASON_PREFIX
 from standfast.host import secret_files
 from standfast.host.installed_agents import LOCAL_AGENT_DIRECTORIES
-from standfast.runtime.agents.agent_processes import with_default_sbd_disks
+from standfast.runtime.readiness import server_commands
+from standfast.runtime.readiness.fence_logins import FenceDeviceLogin
 from standfast.runtime.readiness.host_network import FORWARDING_SYSCTL_BY_IP_VERSION, HostNetworkSnapshot
 from standfast.runtime.readiness.named_files import ResourceFileAndPortTester
+from standfast.runtime.readiness.programs import ProgramResult, failure_reason, run_program, unfinished
+from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.replication_tests import replication_problems
+from standfast.runtime.readiness.saved_state import SavedResourceState
+from standfast.runtime.readiness.validation import agent_of_resource, uses_built_in_agent, validate
 
 COMMAND_TIMEOUT_S = 20.0
-"""The time limit of one agent or command. It is the default timeout of an operation."""
-OUTPUT_BYTES_MAX = 64 * 1024
-FAILURE_REASON_CHARS_MAX = 160
-PROGRAMS_CHECKED_WITH_LDD_MAX = 4
-"""The maximum number of a resource's programs that are checked for missing libraries. Each check costs one run of ldd."""
+"""The time limit for reading a resource's files, for a database's answer and for a custom test. Operations have this default."""
+REPORTED_FILES_MAX = 48
+"""How many of a resource's files are reported, the suspicious ones first. Every node stores the reports of all nodes."""
 CUSTOM_TEST_FOLDER = "/etc/standfast/readiness.d"
 SYSTEMD_UNIT_FOLDERS = (
     *LOCAL_AGENT_DIRECTORIES.unit_dirs,
@@ -46,68 +51,28 @@ SYSTEMD_UNIT_FOLDERS = (
     "/run/systemd/generator",
     "/run/systemd/generator.late",
 )
-_LOG_TO_STDERR_ENVIRONMENT = {"HA_LOGFACILITY": "none", "HA_LOGFILE": "", "HA_DEBUGLOG": ""}
-_EXTRA_VALIDATE_PARAMETERS_BY_AGENT = {"nginx": {"status10url": "http://localhost/"}}
-"""Extra parameters for an agent's `validate-all` action.
-
-Without `status10url`, the nginx agent rejects its own default URL before it tests the configuration.
-"""
-_CONFIG_TEST_COMMAND_BY_UNIT = {
-    "nginx": ("nginx", "-t", "-q"),
-    "apache2": ("apache2ctl", "-t"),
-    "haproxy": ("haproxy", "-c", "-f", "/etc/haproxy/haproxy.cfg"),
-    "named": ("named-checkconf",),
-    "dnsmasq": ("dnsmasq", "--test"),
-}
-"""The command that tests a server's configuration, by the name of the server's systemd unit.
-
-Units need such a command because they have no `validate-all` action.
-"""
 _USER_PARAMETERS = ("user", "pgdba", "tomcat_user", "named_user", "daemon_user")
 _DEFAULT_USER_BY_AGENT = {"mysql": "mysql", "mariadb": "mysql", "galera": "mysql", "pgsql": "postgres", "redis": "redis"}
-_ADDRESS_NOT_LOCAL_ERROR = "Cannot assign requested address"
-_LOG_LINE_PREFIX_PATTERN = re.compile(r"^.*?\b(ERROR|WARNING|INFO): +|\d{4}/\d\d/\d\d \d\d:\d\d:\d\d |\d+#\d+: ")
-"""Matches the log level, time stamp and process id in a test's output.
-
-These parts are removed, so that the same failure always yields the same report.
-"""
-
-
-class SavedResourceState(Struct, omit_defaults=True):
-    """What this node stores about a resource between readiness tests. The CIB loses these facts when the node restarts.
-
-    - `ran` is the digest of the agent and parameters with which the resource last ran on this node.
-    - `started_s` is when the resource started.
-    - `baseline_rc` is the exit code of the first configuration test after that start. Later tests are compared with this code.
-    """
-
-    ran: str = ""
-    started_s: int | None = None
-    baseline_rc: int | None = None
-
-
-class _CommandResult(NamedTuple):
-    rc: int
-    text: str
 
 
 class ResourceReadinessTests:
     """Tests whether this host could run a resource, using the environment that the manager gives its agents.
 
-    `key` is the secret key with which the checksums of a resource's files are computed.
+    `key` is the secret key with which the checksums of a resource's files are computed. `online` names the online nodes.
     """
 
-    def __init__(self, settings: Settings, key: bytes) -> None:
+    def __init__(self, settings: ReadinessSettings, key: bytes, fencing: FencingConfiguration, online: Sequence[str]) -> None:
         self._settings = settings
-        self._node = settings.node
+        self._node = settings.agents.node
         self._key = key
-        self._network = HostNetworkSnapshot(settings.node)
-        self._missing_libraries: dict[str, list[str]] = {}
+        self._fencing = fencing
+        self._online = online
+        self._network = HostNetworkSnapshot(self._node)
+        self._now_s = int(time.time())
 
     def run(self, subject: ResourceUnderTest, memory: SavedResourceState) -> ResourceResult:
-        """Run all readiness tests of the resource `subject`, and update `memory`, the state that is kept between test runs."""
-        if subject.has_run:
-            memory.ran = subject.definition
+        """Run the readiness tests of the resource `subject`, and update `memory`, the state that is kept between test runs."""
+        memory.note_start(subject, self._settings.started_s.get(subject.id, 0.0), time.time())
         has_run = memory.ran == subject.definition
         if not subject.is_enabled:
             return ResourceResult(subject.tested, has_run)
@@ -129,108 +94,136 @@ class ResourceReadinessTests:
         unit_files = _unit_files(resource)
         if problem := self._installation_problem(resource, unit_files):
             return ResourceResult(resource.tested, has_run, (problem,))
-        problems = [*self._run_custom_test(resource)]
         if resource.agent[0] == "stonith":
-            return ResourceResult(resource.tested, has_run, (*self._test_fence_device_login(resource, parameters), *problems))
-        named = ResourceFileAndPortTester(
-            resource, unit_files, self._agent_or_init_script_path(resource), self._key, int(time.time())
+            result = self._test_fence_device(resource, parameters, saved_state)
+        else:
+            result = self._test_service(resource, parameters, saved_state, unit_files)
+        problems = list(result.problems)
+        if resource.is_managed:
+            problems += self._run_custom_test(resource)
+            problems += replication_problems(
+                resource, parameters, self._node, lambda argv, more: self._run_command(argv, more).text
+            )
+        return replace(result, has_run=has_run, problems=tuple(problems))
+
+    def _is_asked_for(self, step: RequestedStep, resource: ResourceUnderTest) -> bool:
+        return any(request.asks_for(step, resource.id) for request in self._settings.requests)
+
+    def _test_fence_device(
+        self, resource: ResourceUnderTest, parameters: Mapping[str, str], saved_state: SavedResourceState
+    ) -> ResourceResult:
+        digest = _digest(resource.tested, sorted(parameters.items()))
+        targets = fence_targets(self._fencing, resource.id, self._node, self._online)
+        if targets and resource.is_managed and self._is_asked_for(RequestedStep.LOG_IN, resource):
+            login = FenceDeviceLogin(resource, parameters, self._settings.agents, self._fencing.timeout_ms)
+            saved_state.remember_validation(login.test(targets), digest, self._now_s)
+        validation = saved_state.current_validation(digest, self._node, self._now_s)
+        return ResourceResult(resource.tested, problems=validation.problems, has_logged_in=validation.rc == 0)
+
+    def _test_service(
+        self, resource: ResourceUnderTest, parameters: Mapping[str, str], saved_state: SavedResourceState, unit_files: list[str]
+    ) -> ResourceResult:
+        script = self._agent_or_init_script_path(resource)
+        server = None
+        if unit_files:
+            server = server_commands.command_of_unit(unit_files)
+        elif resource.agent[0] != "ocf":
+            server = server_commands.command_of_init_script(script)
+        named = ResourceFileAndPortTester(resource, unit_files or [script], self._key, self._now_s)
+        if not _finishes_in_time(lambda: named.read(unit_files, () if server is None else server.config_files)):
+            text = f"{self._node} could not read {named.current_path} within {COMMAND_TIMEOUT_S:g} s"
+            return ResourceResult(resource.tested, problems=(unfinished(text),))
+        result = self._with_network_results(self._compare_with_last_start(resource, named, saved_state), resource, named)
+
+        digest = _digest(resource.tested, sorted((path, seen.fingerprint) for path, seen in named.seen.items()))
+        if resource.is_managed and (resource.opts_in or self._is_asked_for(RequestedStep.VALIDATE, resource)):
+            has_worked = saved_state.ran == resource.definition and not result.edited
+            fresh = validate(resource, parameters, server, named.programs, self._settings.agents, has_worked=has_worked)
+            saved_state.remember_validation(fresh, digest, self._now_s)
+        validation = saved_state.current_validation(digest, self._node, self._now_s)
+        is_running = resource.started_s is not None
+        if is_running and (validation.rc == 0 or (saved_state.baseline_rc is None and result.has_lost_no_file)):
+            saved_state.baseline_rc = validation.rc
+        return replace(
+            result,
+            problems=(*result.problems, *validation.problems),
+            validation_rc=validation.rc,
+            validation_text=validation.text,
+            is_validation_doubtful=validation.is_doubtful,
+            is_newly_invalid=is_running and validation.rc not in (None, saved_state.baseline_rc),
+            user_ids={name: _user_id(name) for name in _service_users(resource, unit_files)},
         )
-        has_default_route = forwards = None
-        if resource.agent[2] in ADDRESS_AGENTS:
-            address = parameters.get("ip") or parameters.get("ipv6addr", "")
-            if problem := self._network.failover_ip_interface_problem(address, parameters.get("nic", "")):
-                problems.append(problem)
-            version = 6 if ":" in address else 4
-            if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
-                has_default_route = self._network.has_default_route(version)
-            if not named.is_ignored(FORWARDING_SYSCTL_BY_IP_VERSION[version]):
-                forwards = self._network.forwards(version)
-        problems += replication_problems(resource, parameters, self._node, lambda argv, more: self._run_command(argv, more).text)
-        problems += self._missing_library_problems(named.programs)
-        validation = self._run_config_validation(resource, parameters)
-        modified_s, newest = named.newest
-        # A configuration file counts as edited if it was modified after the resource's start.
-        # The CIB rounds the start time to whole seconds, so allow one more second to avoid false reports of an edit.
-        # Servers with a reliable configuration test get no margin, because an edit is reported only if the test fails.
-        margin_s = 0 if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT else 1
-        is_edited = bool(resource.started_s) and modified_s > (resource.started_s or 0) + margin_s
-        is_newly_invalid = _has_config_broken_since_start(resource, validation, saved_state, is_edited=is_edited)
+
+    def _compare_with_last_start(
+        self, resource: ResourceUnderTest, named: ResourceFileAndPortTester, saved_state: SavedResourceState
+    ) -> ResourceResult:
+        """Return the results of the files, and note in `saved_state` which files the last start on this node has used."""
+        worked = saved_state.worked
+        earlier_stopped_s = max((self._settings.stopped_s.get(name, 0.0) for name in resource.awaited), default=0.0)
+        for path, seen in named.seen.items():
+            if seen.fingerprint.contents == FILE_MISSING and seen.changed_s <= earlier_stopped_s:
+                worked[path] = seen.fingerprint  # The file went away with an earlier resource, which would bring it back.
+            elif seen.changed_s <= saved_state.loaded_s:
+                worked.setdefault(path, seen.fingerprint)
+        changed = {
+            path: seen for path, seen in named.seen.items() if path not in worked or not named.has_contents(path, worked[path])
+        }
+        lost = [path for path, seen in changed.items() if seen.fingerprint.contents == FILE_MISSING]
+        edited = [path for path, seen in changed.items() if seen.is_edited_by_hand] + [path for path in lost if path in worked]
+        files = [replace(file, has_worked=worked.get(path) == named.seen[path].fingerprint) for path, file in named.files.items()]
+        files.sort(key=lambda file: (not (file.expires_s or file.is_unwritable), file.has_worked))
+        cut_short = f"{resource.id} names too many files on {self._node}; leave some out with {READINESS_IGNORE_SETTING}"
         return ResourceResult(
             resource.tested,
-            has_run,
-            tuple(problems),
-            validation_rc=None if validation is None else validation.rc,
-            validation_text=_validation_failure_reason(validation, resource, parameters) if validation and validation.rc else "",
-            is_newly_invalid=is_newly_invalid,
-            edited=newest if is_edited and (validation is None or validation.rc) else "",
-            files=tuple(named.files.values()),
-            is_truncated=named.is_truncated,
-            ports=tuple(self._network.test_tcp_port_usability(number, bound, resource) for number, bound in named.ports.items()),
-            user_ids={name: _user_id(name) for name in _service_users(resource, unit_files)},
-            has_default_route=has_default_route,
-            forwards=forwards,
+            problems=(unfinished(cut_short),) if named.is_cut_short else (),
+            edited=edited[0] if edited and saved_state.loaded_s else "",
+            files=tuple(files[:REPORTED_FILES_MAX]),
+            is_truncated=named.is_cut_short or len(files) > REPORTED_FILES_MAX,
+            loaded_s=int(saved_state.loaded_s),
+            has_lost_no_file=bool(saved_state.loaded_s) and not lost and not edited,
         )
+
+    def _with_network_results(
+        self, result: ResourceResult, resource: ResourceUnderTest, named: ResourceFileAndPortTester
+    ) -> ResourceResult:
+        ports = tuple(self._network.test_tcp_port_usability(number, bound, resource) for number, bound in named.ports.items())
+        result = replace(result, ports=ports)
+        if resource.agent[2] not in ADDRESS_AGENTS:
+            return result
+        address = resource.parameters.get("ip") or resource.parameters.get("ipv6addr", "")
+        if problem := self._network.failover_ip_interface_problem(address, resource.parameters.get("nic", "")):
+            result = replace(result, problems=(*result.problems, problem))
+        version = 6 if ":" in address else 4
+        if not resource.has_managed_routes and not named.is_ignored("/proc/net/route"):
+            result = replace(result, has_default_route=self._network.has_default_route(version))
+        if not named.is_ignored(FORWARDING_SYSCTL_BY_IP_VERSION[version]):
+            result = replace(result, forwards=self._network.forwards(version))
+        return result
 
     def _installation_problem(self, resource: ResourceUnderTest, unit_files: Sequence[str]) -> Problem | None:
         """Return a problem if the agent or the unit is missing, or if the unit is masked."""
-        agent = _agent_of_resource(resource)
+        agent = agent_of_resource(resource)
         if unit_files and os.path.getsize(unit_files[0]) == 0:
             unit = os.path.basename(unit_files[0])
             remedy = f"run there: systemctl unmask {quoted(unit)}"
             return Problem("readiness.unit", f"the unit {unit} is masked on {self._node}", remedy)
-        if unit_files or _uses_built_in_agent(resource) or os.access(self._agent_or_init_script_path(resource), os.X_OK):
+        script = self._agent_or_init_script_path(resource)
+        if unit_files or uses_built_in_agent(resource) or os.access(script, os.X_OK):
             return None
+        if resource.awaited and os.path.islink(script):
+            return None  # The script is on storage that an earlier resource would provide.
         remedy = agent_environment.package_hint(agent).replace("this node", self._node)
         return Problem("readiness.agent", f"{agent} is not installed on {self._node}", remedy)
 
     def _agent_or_init_script_path(self, resource: ResourceUnderTest) -> str:
         """Return the path of the resource's agent or init script."""
-        agent = _agent_of_resource(resource)
+        agent = agent_of_resource(resource)
         if agent.standard is AgentClass.STONITH:
-            return agent_environment.fence_agent_path(agent, self._settings)
+            return agent_environment.fence_agent_path(agent, self._settings.agents)
         if agent.standard is AgentClass.SYSTEMD:
             # No unit file exists, so look for an init script, from which systemd would generate a unit.
-            return f"{self._settings.init_dir}/{agent.type.removesuffix('.service')}"
-        return agent_environment.agent_path(agent, self._settings)
-
-    def _missing_library_problems(self, programs: Sequence[str]) -> Iterator[Problem]:
-        """Yield a problem for each program that lacks a shared library according to ldd. The programs are not started."""
-        for path in programs[:PROGRAMS_CHECKED_WITH_LDD_MAX]:
-            if path not in self._missing_libraries:
-                self._missing_libraries[path] = re.findall(r"(\S+) => not found", self._run_command(("ldd", path)).text)
-            for library in self._missing_libraries[path][:1]:
-                text = f"{path} lacks the library {library} on {self._node}"
-                yield Problem(ProblemCode.LIBRARY, text, f"install the library on {self._node}")
-
-    def _run_config_validation(self, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> _CommandResult | None:
-        """Run the agent's or the server's own configuration test, and return its exit code and output.
-
-        Return None if there is no such test, or if its result would not show whether this host can run the resource.
-        """
-        if resource.waits_for_storage or _uses_built_in_agent(resource):
-            return None
-        if resource.agent[0] == "ocf":
-            given = {**_EXTRA_VALIDATE_PARAMETERS_BY_AGENT.get(resource.agent[2], {}), **parameters, "OCF_CHECK_LEVEL": "10"}
-            output = self._run_agent(resource, "validate-all", given)
-        elif command := _CONFIG_TEST_COMMAND_BY_UNIT.get(resource.agent[2].removesuffix(".service")):
-            output = self._run_command(command)
-        else:
-            return None
-        if output.rc in (EXIT_UNIMPLEMENTED, EXIT_TIMEOUT) or (resource.addresses and _ADDRESS_NOT_LOCAL_ERROR in output.text):
-            return None
-        return output
-
-    def _test_fence_device_login(self, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> Iterator[Problem]:
-        """Yield a problem if this host cannot log in to the fence device, which is tested with the agent's monitor action.
-
-        A failed monitor is tried once more, because many devices allow only one session at a time.
-        """
-        output = self._run_agent(resource, "monitor", parameters)
-        if output.rc:
-            output = self._run_agent(resource, "monitor", parameters)
-        if output.rc:
-            text = f"{self._node} cannot use the fence device {resource.id}: {_failure_reason(output, resource, parameters)}"
-            yield Problem("readiness.fence-device", text, "check the device's address, user and password")
+            return f"{self._settings.agents.init_dir}/{agent.type.removesuffix('.service')}"
+        return agent_environment.agent_path(agent, self._settings.agents)
 
     def _run_custom_test(self, resource: ResourceUnderTest) -> Iterator[Problem]:
         """Run the test program that the administrator has configured for the resource.
@@ -249,64 +242,37 @@ class ResourceReadinessTests:
             )
             return
         output = self._run_command((path,), {"OCF_RESOURCE_INSTANCE": resource.id})
-        if output.rc:
+        if output.rc == EXIT_TIMEOUT:
+            yield unfinished(f"the {READINESS_COMMAND_SETTING} of {resource.id} on {self._node} gave {output.text}")
+        elif output.rc:
             text = (
-                f"its {READINESS_COMMAND_SETTING} fails on {self._node}: {_failure_reason(output, resource, resource.parameters)}"
+                f"its {READINESS_COMMAND_SETTING} fails on {self._node}: {failure_reason(output, resource, resource.parameters)}"
             )
             yield Problem("readiness.command", text, f"correct that on {self._node}")
 
-    def _run_agent(self, resource: ResourceUnderTest, action: str, parameters: Mapping[str, str]) -> _CommandResult:
-        meta = tuple((name.replace("-", "_"), value) for name, value in resource.meta.items())
-        request = OperationRequest(
-            resource.id,
-            _agent_of_resource(resource),
-            action,
-            0,
-            int(COMMAND_TIMEOUT_S * 1000),
-            tuple(parameters.items()),
-            meta,
-            "",
-        )
-        process = agent_environment.build_agent_invocation(request, self._settings)
-        assert isinstance(process, ProcessInvocation)
-        stdin = with_default_sbd_disks(RunAgent(0, process.argv, process.environment, process.stdin)).stdin
-        return _run_program(process.argv, {**dict(process.environment), **_LOG_TO_STDERR_ENVIRONMENT}, stdin)
-
-    def _run_command(self, argv: Sequence[str], extra_environment: Mapping[str, str] | None = None) -> _CommandResult:
-        return _run_program(argv, {**dict(agent_environment.base_environment(self._settings)), **(extra_environment or {})}, b"")
+    def _run_command(self, argv: Sequence[str], extra_environment: Mapping[str, str]) -> ProgramResult:
+        environment = {**dict(agent_environment.base_environment(self._settings.agents)), **extra_environment}
+        return run_program(argv, environment, COMMAND_TIMEOUT_S)
 
 
-def _has_config_broken_since_start(
-    resource: ResourceUnderTest, validation: _CommandResult | None, saved_state: SavedResourceState, *, is_edited: bool
-) -> bool:
-    """Return True if a running resource's configuration has become invalid since the resource started.
+def _finishes_in_time(read: Callable[[], None]) -> bool:
+    """Call `read`, and return False if it hangs or fails. It runs in a thread, because no signal interrupts a hung mount."""
+    done = threading.Event()
 
-    `validation` is the result of the latest configuration test. Its exit code is compared with the earlier one in
-    `saved_state`, which this function also updates.
-    """
-    if saved_state.started_s != resource.started_s:
-        saved_state.started_s = resource.started_s
-        saved_state.baseline_rc = None
-    if validation is None or resource.started_s is None:
-        return False
-    if not validation.rc or (saved_state.baseline_rc is None and not is_edited):
-        saved_state.baseline_rc = validation.rc
-    return validation.rc != saved_state.baseline_rc
+    def run() -> None:
+        read()
+        done.set()
+
+    threading.Thread(target=run, daemon=True).start()
+    return done.wait(COMMAND_TIMEOUT_S)
 
 
-def _agent_of_resource(resource: ResourceUnderTest) -> Agent:
-    standard, provider, name = resource.agent
-    if standard not in tuple(AgentClass):
-        return Agent(AgentClass.SERVICE, provider, name)
-    return Agent(AgentClass(standard), provider, name)
-
-
-def _uses_built_in_agent(resource: ResourceUnderTest) -> bool:
-    return resource.agent in NATIVE_AGENTS and resource.meta.get("native", "true").lower() not in ("false", "no", "off", "0")
+def _digest(*values: object) -> str:
+    return hashlib.sha256(repr(values).encode()).hexdigest()
 
 
 def _unit_files(resource: ResourceUnderTest) -> list[str]:
-    """Return the resource's unit file followed by the administrator's drop-ins, or nothing if it has no unit on this host."""
+    """Return the resource's unit file followed by its drop-ins, or nothing if it has no unit on this host."""
     name = resource.agent[2]
     if resource.agent[0] not in ("systemd", "service") or "/" in name:
         return []
@@ -315,7 +281,9 @@ def _unit_files(resource: ResourceUnderTest) -> list[str]:
     for candidate in (name, re.sub(r"@.*\.", "@.", name)):
         for folder in SYSTEMD_UNIT_FOLDERS:
             if os.path.exists(f"{folder}/{candidate}"):
-                return [f"{folder}/{candidate}", *sorted(glob.glob(f"{SYSTEMD_UNIT_FOLDERS[0]}/{glob.escape(name)}.d/*.conf"))]
+                patterns = [f"{each}/{glob.escape(name)}.d/*.conf" for each in reversed(SYSTEMD_UNIT_FOLDERS)]
+                drop_ins = {os.path.basename(path): path for pattern in patterns for path in glob.glob(pattern)}
+                return [f"{folder}/{candidate}", *(drop_ins[each] for each in sorted(drop_ins))]
     return []
 
 
@@ -327,12 +295,9 @@ def _service_users(resource: ResourceUnderTest, unit_files: Sequence[str]) -> li
     names = [resource.parameters.get(name, "") for name in _USER_PARAMETERS]
     if not any(names) and resource.agent[0] == "ocf":
         names.append(_DEFAULT_USER_BY_AGENT.get(resource.agent[2], ""))
-    text = ""
-    for path in unit_files:
-        with contextlib.suppress(OSError), open(path, errors="replace") as file:
-            text += file.read(OUTPUT_BYTES_MAX) + "\n"
-    if not re.search(r"(?m)^DynamicUser=\s*(yes|true|on|1)", text):
-        names += re.findall(r"(?m)^User=[ \t]*(\S*)", text)[-1:]
+    settings = server_commands.unit_settings(unit_files)
+    if not any(map(is_true, settings.get("DynamicUser", ()))):
+        names += settings.get("User", [])[-1:]
     return [name for name in names if re.fullmatch(r"[A-Za-z_][\w.-]*", name)]
 
 
@@ -353,52 +318,3 @@ def _parameters_with_secrets(resource: ResourceUnderTest) -> dict[str, str]:
         if value == secret_files.CIB_PLACEHOLDER:
             parameters[name] = secret_files.read_secret(secret_files.FOLDER, resource.id, name)
     return parameters
-
-
-def _validation_failure_reason(output: _CommandResult, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> str:
-    """Return one line that says why the test of a resource's configuration failed.
-
-    For a server's own test, such as `nginx -t`, only the exit code is given. Its output could disclose lines of
-    the server's configuration file.
-    """
-    is_stated = any(line.strip().startswith(EXIT_REASON_PREFIX) for line in output.text.splitlines())
-    if resource.agent[2].removesuffix(".service") in _CONFIG_TEST_COMMAND_BY_UNIT and not is_stated:
-        return f"its configuration test exits with {output.rc}"
-    return _failure_reason(output, resource, parameters)
-
-
-def _failure_reason(output: _CommandResult, resource: ResourceUnderTest, parameters: Mapping[str, str]) -> str:
-    """Return one line that says why a test failed, without the values of secrets."""
-    stored = [value for name, value in parameters.items() if resource.parameters.get(name) == secret_files.CIB_PLACEHOLDER]
-    text = masked_text(output.text, [*secret_values_in(parameters.items()), *stored])
-    lines = [line.strip() for line in text.splitlines() if line.strip() and "-h' for usage" not in line]
-    stated = [line.removeprefix(EXIT_REASON_PREFIX) for line in lines if line.startswith(EXIT_REASON_PREFIX)]
-    line = _LOG_LINE_PREFIX_PATTERN.sub("", (stated or lines or [f"exit code {output.rc}"])[-1])
-    return "".join(char for char in line if char.isprintable())[:FAILURE_REASON_CHARS_MAX].rstrip(".")
-
-
-def _run_program(argv: Sequence[str], environment: Mapping[str, str], stdin: bytes) -> _CommandResult:
-    """Run a program, and return its exit code and output.
-
-    Any process that the program leaves behind is killed, even if the calling process is terminated.
-    """
-    with os.fdopen(os.memfd_create("input"), "w+b") as given, os.fdopen(os.memfd_create("output"), "w+b") as output:
-        # Write stdin before the program starts, because a fence agent that reads no action defaults to "reboot".
-        given.write(stdin)
-        given.seek(0)
-        try:
-            process = subprocess.Popen(
-                argv, stdin=given, stdout=output, stderr=output, env=environment, cwd="/", start_new_session=True
-            )
-        except OSError as fault:
-            return _CommandResult(EXIT_NOT_INSTALLED, f"{EXIT_REASON_PREFIX}{argv[0]}: {fault.strerror}")
-        try:
-            process.wait(COMMAND_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
-            return _CommandResult(EXIT_TIMEOUT, f"no answer within {COMMAND_TIMEOUT_S:g} s")
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-        output.seek(max(0, output.seek(0, os.SEEK_END) - OUTPUT_BYTES_MAX))
-        return _CommandResult(process.returncode, output.read().decode(errors="replace"))

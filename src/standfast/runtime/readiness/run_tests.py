@@ -5,7 +5,6 @@ It reads its settings from stdin, and prints the encoded report to stdout.
 
 from __future__ import annotations
 
-import contextlib
 import hmac
 import os
 import signal
@@ -15,19 +14,17 @@ import time
 import msgspec
 from lxml import etree
 
-from standfast.base.decoding import DECODE_ERRORS
-from standfast.base.node_attributes import READINESS_REQUEST_ATTRIBUTE
 from standfast.base.report import Refused
 from standfast.client.daemon_connection import Connection
 from standfast.diagnosis.explain.explain_resource import SchedulerInput, run_scheduler
 from standfast.diagnosis.readiness_plan import resources_to_test
-from standfast.diagnosis.readiness_report import ReadinessReport, encode_report
+from standfast.diagnosis.readiness_report import ReadinessReport, decode_request, encode_report
 from standfast.host.process_priority import use_idle_priority
 from standfast.runtime.readiness.readiness_settings import ReadinessSettings
 from standfast.runtime.readiness.requested_units import requested_unit_states
-from standfast.runtime.readiness.resource_tests import ResourceReadinessTests, SavedResourceState
+from standfast.runtime.readiness.resource_tests import ResourceReadinessTests
+from standfast.runtime.readiness.saved_state import SAVED_STATE_FILE, SavedResourceState, read_saved_state, write_saved_state
 
-SAVED_STATE_FILE = "readiness.json"
 TEST_CPU_TIME_S_MAX = 120
 TEST_RUN_DURATION_S_MAX = 300.0
 """No further resource is tested after this time, so that a few hanging agents cannot hold back all results."""
@@ -38,25 +35,31 @@ def run_tests(settings: ReadinessSettings, scheduler_input: SchedulerInput) -> R
 
     Also record on disk which of these resources have run on this node.
     """
-    cluster = run_scheduler(scheduler_input).cluster
+    context = run_scheduler(scheduler_input)
+    cluster = context.cluster
     node = cluster.find_node(settings.agents.node)
-    requests = tuple(sorted(filter(None, (each.attrs.get(READINESS_REQUEST_ATTRIBUTE) for each in cluster.nodes))))
     key = _derive_checksum_key(settings.key_file)
     path = os.path.join(settings.state_dir, SAVED_STATE_FILE)
-    stored = _read_saved_state(path)
+    stored = read_saved_state(path)
     known = {rsc.get("id") for rsc in scheduler_input.root.iter("primitive")}
-    memories = {name: memory for name, memory in _read_saved_state(path).items() if name in known}
-    tests = ResourceReadinessTests(settings.agents, key)
+    memories = {name: memory for name, memory in read_saved_state(path).items() if name in known}
+    tests = ResourceReadinessTests(settings, key, context.plan.fencing, [each.name for each in cluster.nodes if each.online])
     results = {}
-    until_s = time.monotonic() + TEST_RUN_DURATION_S_MAX
+    until_s = time.monotonic() + TEST_RUN_DURATION_S_MAX + sum(request.limit_s for request in settings.requests)
     for subject in () if node is None else resources_to_test(cluster, node):
         if time.monotonic() < until_s:
             results[subject.id] = tests.run(subject, memories.setdefault(subject.id, SavedResourceState()))
     if memories != stored:
-        _write_saved_state(path, memories)
+        write_saved_state(path, memories)
     key_id = hmac.new(key, b"id", "sha256").hexdigest()[:8]
     return ReadinessReport(
-        results, requests, key_id, settings.action_limit, settings.has_own_limit, units=requested_unit_states(requests)
+        results,
+        settings.answered,
+        key_id,
+        settings.action_limit,
+        settings.has_own_limit,
+        takes_turns=True,
+        units=requested_unit_states(decode_request(each).unit for each in settings.answered),
     )
 
 
@@ -72,30 +75,11 @@ def _derive_checksum_key(path: str) -> bytes:
         return b""
 
 
-def _read_saved_state(path: str) -> dict[str, SavedResourceState]:
-    """Return what earlier runs of the readiness tests saved about each resource.
-
-    Return {} if the file is missing or damaged. The resources then count as never having run on this node.
-    """
-    try:
-        with open(path, "rb") as file:
-            return msgspec.json.decode(file.read(), type=dict[str, SavedResourceState])
-    except (*DECODE_ERRORS, OSError):
-        return {}
-
-
-def _write_saved_state(path: str, saved_states: dict[str, SavedResourceState]) -> None:
-    with contextlib.suppress(OSError):  # Ignore a failure to save the state, because the manager reports a full disk itself.
-        with open(os.open(f"{path}.new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
-            file.write(msgspec.json.encode(saved_states))
-        os.replace(f"{path}.new", path)
-
-
 def main() -> None:
     # Turn SIGTERM into SystemExit, so that the cleanup code kills any agent that is still running.
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit(1))
     settings = msgspec.json.decode(sys.stdin.buffer.read(), type=ReadinessSettings)
-    if not settings.is_awaited:
+    if not settings.requests:
         use_idle_priority("sf-readiness", TEST_CPU_TIME_S_MAX)
     try:
         with Connection("manager", settings.run_dir) as manager:

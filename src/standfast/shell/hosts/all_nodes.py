@@ -24,7 +24,7 @@ from standfast.client.local_files import CONFIG_FILE, STATE_DIR, is_disk_full
 from standfast.compat.corosync_text import qdevice_summary_line
 from standfast.config.corosync_conf_edit import set_value
 from standfast.crm_language.configuration_check import check
-from standfast.diagnosis.cluster_findings import Finding, find_cluster_problems
+from standfast.diagnosis.cluster_findings import Finding
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address
 from standfast.host.secret_files import load_cluster_key
 from standfast.shell.agent_lookup import cached_metadata
@@ -219,26 +219,22 @@ def show_cluster_health(session: CommandContext) -> bool:
     return True
 
 
-def run_health_checks(session: CommandContext) -> tuple[list[Finding], tuple[Report, ...]]:
+def run_health_checks(session: CommandContext, *, includes_doubts: bool = True) -> tuple[list[Finding], tuple[Report, ...]]:
     """Run the checks of `crm cluster health`.
 
     Return the problems of the running cluster, and separately the errors and warnings about this host and the configuration.
     """
-    from standfast.api.status_json import cluster_state_from_json
     from standfast.host.address_networks import network_reports
     from standfast.host.host_interfaces import local_link_problems
     from standfast.host.sbd_command import sbd_faults
     from standfast.host.sbd_host import is_watcher_running
     from standfast.shell.hosts.secret_checks import secret_findings
     from standfast.shell.hosts.stored_file_checks import diagnose_damaged_state_files
-    from standfast.shell.readiness_command import current_readiness_findings
+    from standfast.shell.readiness_command import problems_and_risks
 
     status = session.cluster.status()
-    situation = cluster_state_from_json(status["situation"])
     engine = engine_status_with_peer_traffic(session)
-    wrong = list(
-        find_cluster_problems(status, situation, engine, session.cluster.cib, current_readiness_findings(session, status))
-    )
+    wrong = problems_and_risks(session, status, engine, includes_doubts=includes_doubts)
     device = engine.get("device")
     if device and device["fault"]:
         wrong.append(Finding(qdevice_summary_line(device), "start it there, before a node is lost: then its vote decides"))

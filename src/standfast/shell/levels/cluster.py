@@ -329,7 +329,7 @@ class ClusterLevel(Level):
 
         return show_cluster_health(self.session)
 
-    @command("readiness", "test on every node now whether it could run each resource; nothing is started or changed")
+    @command("readiness", "validate each resource on every node now, and log in to the fence devices")
     def do_readiness(self, call: CommandCall) -> bool:
         if call.words:
             raise usage_error("readiness")
