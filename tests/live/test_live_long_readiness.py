@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import itertools
+import json
+import re
 import shutil
+import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from standfast.lab.lab_network import VIP, Lab, is_possible, wait_until
-from tests.live.verdict_cluster import DROP_PORT, ONE, TWO, VerdictCluster, doctor_causes
+from tests.live.verdict_cluster import DROP_PORT, FENCE_AGENT, ONE, TWO, VerdictCluster, doctor_causes
 
 pytestmark = [
     pytest.mark.live,
@@ -92,3 +97,59 @@ def test_drill_moves_the_service_back_if_its_start_fails_on_the_target(hosts: Ve
     hosts.nginx("web", 80)
     assert "The drill passed" in hosts.one.type(f"crm -F drill --probe {VIP}:80")
     assert "drill-failed" not in hosts.one.type("cibadmin -Q")
+
+
+CLIENT = """
+import os, socket, sys, time
+while not os.path.exists(sys.argv[2]):
+    try:
+        socket.create_connection((sys.argv[1], 80), 0.2).close()
+        print(time.monotonic())
+    except OSError:
+        pass
+    time.sleep(0.05)
+"""
+OUTAGE_TOLERANCE_S = 2.5
+"""The nginx agent checks only once a second whether its server has stopped, and whether it has started."""
+
+
+@pytest.mark.timed
+def test_drill_history_and_exporter_report_the_outage_that_a_client_felt(hosts: VerdictCluster) -> None:
+    hosts.create()
+    slow = "primitive slow ocf:pacemaker:Dummy params op_sleep=3\n"
+    hosts.configure(hosts.nginx("web", 80) + slow + "group shop ha-vip slow web\n" + AT_HOME)
+    hosts.one.type("echo '# a doubt, which must not refuse the drill' >> /etc/nginx/web.conf")
+    done = hosts.lab.folder / "done"
+    with ThreadPoolExecutor() as pool:
+        client = pool.submit(hosts.lab.client.run, [sys.executable, "-c", CLIENT, VIP, str(done)])
+        try:
+            report = json.loads(hosts.one.type("crm -F drill -o json 2>/dev/null"))
+        finally:
+            done.touch()
+    gaps_s = [later - earlier for earlier, later in itertools.pairwise(map(float, client.result().stdout.split()))]
+    reported_s = [move["outage"]["unserved_ms"] / 1000 for move in report["moves"]]
+    felt_s = [gap_s for gap_s in gaps_s if gap_s > OUTAGE_TOLERANCE_S]
+    print(f"felt {felt_s}, reported {reported_s}")
+    assert felt_s == pytest.approx(reported_s, abs=OUTAGE_TOLERANCE_S)
+    history = json.loads(hosts.one.type("crm history failovers -o json"))
+    assert [each["unserved_ms"] / 1000 for each in history if each["resource"] == "web"] == reported_s
+    (exported,) = re.findall(r'last_failover_seconds{.*"all".*"web"} (\S+)', hosts.one.type("standfast-exporter --once"))
+    assert float(exported) == reported_s[-1]
+    assert hosts.forecast()["text"].startswith("Any one node can fail"), "the drill has settled the doubt"
+
+
+def test_nodes_and_the_monitor_take_turns_on_a_fence_device_that_opts_in(hosts: VerdictCluster) -> None:
+    folder = hosts.lab.folder
+    (folder / "password").write_text("right")
+    sessions = folder / "sessions"
+    session = f'flock -n {folder}/lock sleep 1; echo "$? $action $plug" >> {sessions}\n'
+    for host in (hosts.one, hosts.two):
+        host.write("/usr/sbin/fence_toy", FENCE_AGENT.replace('test "$password"', session + 'test "$password"').encode(), 0o755)
+    hosts.create()
+    hosts.configure(
+        f'primitive power stonith:fence_toy params folder={folder} password=right pcmk_host_list="{ONE} {TWO}" '
+        "meta readiness-validate=true op monitor interval=1s\n"
+    )
+    asked = re.compile(rf"status {ONE}.*status {TWO}.*monitor|status {TWO}.*status {ONE}.*monitor", re.DOTALL)
+    wait_until("both have asked, and the monitor has resumed", lambda: asked.search(sessions.read_text()), 180, 1)
+    assert {line.split()[0] for line in sessions.read_text().splitlines()} == {"0"}

@@ -99,7 +99,7 @@ IDLE_SETTLE_S = 70.0
 """How long a new cluster runs before its idle CPU and memory use are measured.
 
 The wait must cover two background jobs of Standfast. The readiness tests of standby nodes begin after 50 s, and the simulation
-of failures after 60 s.
+of failures follows them.
 """
 BACKGROUND_JOB_NAMES = ("sf-readiness", "sf-proof")
 IDLE_S = 30.0
