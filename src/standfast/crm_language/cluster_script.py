@@ -23,7 +23,8 @@ from standfast.executor.agent_metadata import AgentMetadata
 SCRIPT_FORMAT_VERSION = "2.2"
 INCLUDE_DEPTH_MAX = 8
 SCRIPT_ACTION_KINDS = ("cib", "crm", "include", "install", "service", "call", "copy", "collect", "validate", "verify",
-                       "apply", "apply_local", "report")  # fmt: skip
+                       "apply", "apply_local", "report", "check_unit", "wait_for")  # fmt: skip
+"""The kinds of action that crmsh has, and two of our own (shell/editing/service_steps.py)."""
 
 Yaml = Mapping[str, Any]
 ScriptLoader = Callable[[str], "Script"]

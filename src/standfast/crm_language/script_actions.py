@@ -70,7 +70,7 @@ def parameters_of(script: Script, prefix: str = "") -> Iterator[tuple[str, Scrip
 def expand_script_steps(script: Script, parameter_values: Mapping[str, str]) -> tuple[ScriptStep, ...]:
     """Return the script's steps for these parameters, merging adjacent `cib` steps. Raise Refused listing the errors."""
     faults: list[Report] = []
-    placed = _resolve_parameter_names(script, parameter_values, faults)
+    placed = resolve_parameter_names(script, parameter_values, faults)
     _, found = _expand_script(script, placed, "", faults)
     if faults:
         missing = [fault for fault in faults if fault.code == "script.missing"]
@@ -85,7 +85,7 @@ def expand_script_steps(script: Script, parameter_values: Mapping[str, str]) -> 
     return tuple(together)
 
 
-def _resolve_parameter_names(script: Script, parameter_values: Mapping[str, str], faults: list[Report]) -> dict[str, str]:
+def resolve_parameter_names(script: Script, parameter_values: Mapping[str, str], faults: list[Report]) -> dict[str, str]:
     """Return the given parameters under their full names. An unambiguous short name like `ip` means `virtual-ip:ip`."""
     known = dict(parameters_of(script))
     found: dict[str, str] = {}
@@ -114,8 +114,7 @@ def _expand_script(
         if value is None and parameter.value is not None:
             value = expand_placeholders(parameter.value, values)
         if value is not None:
-            checked = _validate_value(parameter, value, prefix, faults)
-            values[parameter.name] = _node_placeholder_values(checked) if parameter.name == NODES_PARAMETER_NAME else checked
+            values[parameter.name] = _with_derived_values(parameter, _validate_value(parameter, value, prefix, faults))
         elif parameter.is_required:
             what = f"{prefix}{parameter.name} is missing"
             faults.append(error("script.missing", what, parameter.shortdesc, f"{prefix}{parameter.name}=VALUE"))
@@ -136,6 +135,16 @@ def _expand_script(
         done[part.included_as] = steps_of_part
 
     return values, list(_expand_actions_to_steps(script, values, done))
+
+
+def _with_derived_values(parameter: ScriptParameter, value: str) -> Value:
+    """Add the placeholders that follow from a value, such as {{unit:id}}, which is a unit's name in the form of a resource id."""
+    if parameter.name == NODES_PARAMETER_NAME:
+        return _node_placeholder_values(value)
+    if parameter.type == "unit":
+        ident = re.sub(r"[^A-Za-z0-9_.-]", "-", value.removesuffix(".service"))
+        return IncludedScriptValues({"id": ident if ID.fullmatch(ident) else f"unit-{ident}"}, value)
+    return value
 
 
 def _node_placeholder_values(nodes: str) -> IncludedScriptValues:
@@ -216,6 +225,8 @@ def _expected_type_if_invalid(parameter: ScriptParameter, value: str) -> str:
             return f"a port from 1 to {PORT_MAX}"
         case "resource" if not ID.fullmatch(value):
             return "an id (letters, digits, . _ -, not beginning with a digit)"
+        case "unit" if not re.fullmatch(r"\w[\w.-]*(@\w[\w.-]*)?", value, re.ASCII):
+            return "the name of a systemd unit, such as nginx or postgresql@15-main,"
         case "email" if not re.fullmatch(r"[^@\s]+@[^@\s]+", value):
             return "an e-mail address"
         case "ip_address" if not _parses_without_error(ipaddress.ip_address, value):

@@ -6,7 +6,9 @@ All functions here block, so they must run in a thread. The command that the pag
 from __future__ import annotations
 
 import io
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from lxml import etree
@@ -16,10 +18,14 @@ from standfast.base.report import Refused, error
 from standfast.cib.element_lookup import resource_ids_affected_by_cleanup
 from standfast.client.cib_file import CibFile
 from standfast.crm_language import configuration_changes, configuration_edit, grammar_tables
+from standfast.crm_language.cluster_script import Script
 from standfast.crm_language.lexer import split_into_statements
-from standfast.crm_language.statement_parser import canonical_keyword
+from standfast.crm_language.script_addresses import FailoverAddress, failover_addresses
+from standfast.crm_language.statement_parser import canonical_keyword, parse_text
 from standfast.shell.agent_lookup import cached_metadata, providers
+from standfast.shell.editing import run_script, service_steps
 from standfast.shell.editing.configure_session import EditState
+from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.running_cluster import ManagerConnection, RunningCluster
 from standfast.shell.shell_output import Output
 from standfast.shell.shell_session import Session
@@ -127,6 +133,30 @@ def preview_definitions(connection: ManagerConnection, text: str) -> tuple[Clust
         return committed is not None, said
 
     return _run_on_cib_copy(connection, work)
+
+
+@cache
+def built_in_scripts() -> Mapping[str, Script]:
+    """Return the ready-made scripts by name. The page offers no others, so that a URL can never name a file."""
+    files = run_script.ScriptFiles(run_script.BUILTIN_SCRIPTS_DIR)
+    return {path.stem: files.load(path.stem) for path in Path(run_script.BUILTIN_SCRIPTS_DIR).glob("*.yml")}
+
+
+def configured_addresses(connection: ManagerConnection) -> list[FailoverAddress]:
+    return failover_addresses(_new_shell_session(connection)[0].cluster.configuration())
+
+
+def script_definitions(connection: ManagerConnection, script: Script, values: Mapping[str, str]) -> tuple[str, str]:
+    """Return the definitions that `crm script run` would commit, and what it would print first. Raise Refused if it would."""
+    session, said = _new_shell_session(connection)
+    steps = run_script.steps_for_cluster(session, script, values)
+    text = "\n".join(step.text for step in steps if step.kind == "cib")
+    definitions = parse_text(text, script.name, providers)
+    run_script.add_definitions_to_pending_edit(ConfigureLevel(session), definitions, is_forced=False, remedy="choose another id")
+    for step in steps:
+        if step.kind == "check_unit":
+            service_steps.check_unit(session, *step.text.split())
+    return text, said.getvalue()
 
 
 def preview_crm_command(connection: ManagerConnection, words: Sequence[str]) -> ClusterForecast:

@@ -293,10 +293,10 @@ def log_in_page(note: str = "") -> Html:
 
 
 def error_page(refused: Refused) -> Html:
-    return element("section", _render_error_reports(refused), element("p", button_link("Back to the cluster", "/")))
+    return element("section", render_error_reports(refused), element("p", button_link("Back to the cluster", "/")))
 
 
-def _render_error_reports(refused: Refused) -> Html:
+def render_error_reports(refused: Refused) -> Html:
     parts: list[Content] = []
     for report in refused.reports:
         parts.append(element("p", render_state_badge(report.what, BAD)))
@@ -317,7 +317,7 @@ def configure_form_page(
         "section",
         *((element("h2", "Last commit"), element("pre", last.text), _undo_button(visitor, last)) if last is not None else ()),
         element("h1", "Add a resource or constraint"),
-        _render_error_reports(refused) if refused is not None else None,
+        render_error_reports(refused) if refused is not None else None,
         element(
             "p", "Use the syntax of ", render_command("crm configure"), ", one definition per line. You get a preview first."
         ),

@@ -23,7 +23,7 @@ from standfast.base.input_limits import format_size
 from standfast.base.report import Refused, error
 from standfast.history.failover_list import entries_around_failover, failovers, find_by_number_or_id
 from standfast.history.history_text import describe_entry, without_duplicates
-from standfast.web import crm_commands, detail_html
+from standfast.web import crm_commands, detail_html, script_forms
 from standfast.web.cluster_html import browser_tab_title, render_overview_columns
 from standfast.web.page_frame import PageVisitor, action_from_form, page
 from standfast.web.resource_logs import fetch_resource_logs
@@ -141,7 +141,11 @@ class PageRoutes:
             case ["failover", ident]:
                 return await _serve_failover_page(access, visitor, ident)
             case ["configure"]:
-                return Response(200, page("Add", visitor, detail_html.configure_form_page(visitor, last=access.committed)))
+                scripts = await asyncio.to_thread(crm_commands.built_in_scripts)
+                text_box = detail_html.configure_form_page(visitor, last=access.committed)
+                return Response(200, page("Add", visitor, script_forms.script_list(list(scripts.values())), text_box))
+            case ["configure", _]:
+                return await _handle_script_form(request, access, visitor)
             case ["words"]:
                 words, about = await access.command(crm_commands.completions, request.query.get("line", ""))
                 return Response(200, json.dumps({"words": words, "about": about}), "application/json")
@@ -156,6 +160,8 @@ class PageRoutes:
     async def _handle_post(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
         if request.path == "/configure":
             return await _handle_configure_form(request, access, visitor)
+        if request.path.startswith("/configure/"):
+            return await _handle_script_form(request, access, visitor)
         if request.path == "/undo":
             return await _handle_undo_form(request, access, visitor)
         if request.path != "/do":
@@ -229,6 +235,23 @@ async def _handle_configure_form(request: PageRequest, access: LoggedInUser, vis
         return Response(409, page("Add", visitor, detail_html.commit_failed_page(text, said)))
     access.committed = committed
     return Response(200, page("Add", visitor, detail_html.commit_done_page(visitor, committed, said)))
+
+
+async def _handle_script_form(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:
+    """Serve the form of a ready-made script, or the preview for a submitted one. The preview commits like typed definitions."""
+    script = (await asyncio.to_thread(crm_commands.built_in_scripts)).get(request.path.removeprefix("/configure/"))
+    if script is None:
+        raise Refused(error("web.script", "there is no such script"))
+    addresses = await access.command(crm_commands.configured_addresses)
+    if request.method == "GET":
+        return Response(200, page("Add", visitor, script_forms.script_form_page(visitor, script, addresses, {})))
+    values = {name: value.strip() for name, value in request.form.items() if name != "token" and value.strip()}
+    try:
+        text, remarks = await access.command(crm_commands.script_definitions, script, values)
+        plan, said = await access.command(crm_commands.preview_definitions, text)
+    except Refused as refused:
+        return Response(409, page("Add", visitor, script_forms.script_form_page(visitor, script, addresses, values, refused)))
+    return Response(200, page("Add", visitor, detail_html.definitions_preview_page(visitor, text, plan, remarks + said)))
 
 
 async def _handle_undo_form(request: PageRequest, access: LoggedInUser, visitor: PageVisitor) -> Response:

@@ -77,7 +77,24 @@ def ids(shell: Shell) -> set[str]:
 # ---- scripts -------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")))
+SCRIPTS = sorted({path.stem for path in Path(BUILTIN_SCRIPTS_DIR).glob("*.yml")} - {"service"})
+"""The script `service` is tested in test_first_service.py."""
+
+
+@pytest.mark.parametrize("name", sorted(set(SCRIPTS) - {"virtual-ip", "filesystem"}))
+@pytest.mark.parametrize("address", [[], ["ip=172.16.0.100"], ["virtual-ip:id=ha-vip"]], ids=["only", "ip", "id"])
+def test_each_built_in_script_adopts_an_existing_address_unchanged(name: str, address: list[str]) -> None:
+    shell = configured(is_forced=True)
+    before = shell.run("configure", "show", "ha-vip")[1]
+    asked = [path for path, each in parameters_of(ScriptFiles().load(name)) if each.is_required and path != "virtual-ip:ip"]
+    good, _, err = shell.run("script", "run", name, *address, *(f"{path}={VALUES[path.rpartition(':')[2]]}" for path in asked))
+    assert good, err
+    assert shell.run("configure", "show", "ha-vip")[1] == before
+    assert shell.manager.tree().xpath("//primitive[@type='IPaddr2']/@id") == ["ha-vip"]
+    assert shell.manager.tree().xpath("//group/primitive[@id='ha-vip'] | //constraints/*[@rsc='ha-vip']")
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
 def test_each_built_in_script_creates_its_resources_and_is_idempotent(name: str) -> None:
     shell = configured(is_forced=True)  # the agents need not be installed on the test machine
     asked = [path for path, parameter in parameters_of(ScriptFiles().load(name)) if parameter.is_required]

@@ -8,33 +8,34 @@ from __future__ import annotations
 
 import importlib
 import os
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
 from standfast.base.report import Refused, Report, Severity, error
+from standfast.client.local_files import selected_cib_file
 from standfast.crm_language import configuration_edit as editing
 from standfast.crm_language.cluster_script import INCLUDE_DEPTH_MAX, Script, read_script
 from standfast.crm_language.configuration_changes import changed_ids
 from standfast.crm_language.grammar_tables import PROPERTY_SET_KEYWORDS
 from standfast.crm_language.script_actions import ScriptStep
+from standfast.crm_language.script_addresses import plan_script
 from standfast.crm_language.statement_parser import Definition, parse_text
 from standfast.shell.agent_lookup import metadata_by_agent_name, providers
 from standfast.shell.command_context import CommandContext
 from standfast.shell.command_files import run_commands_in_text
+from standfast.shell.editing import service_steps
 from standfast.shell.levels.configure import ConfigureLevel
 from standfast.shell.preferences import user_preferences_path
 from standfast.shell.shell_output import unreadable_file_error
 from standfast.shell.shell_session import Session
 
-if TYPE_CHECKING:
-    pass
-
-
-SUPPORTED_STEP_KINDS = ("cib", "crm")
+SUPPORTED_STEP_KINDS = ("cib", "crm", "check_unit", "wait_for")
 STEP_TITLES = {
     "cib": "Configure the cluster",
     "crm": "Run crm commands",
+    "check_unit": "Check the systemd unit on the nodes",
+    "wait_for": "Wait until these resources run",
     "install": "Install packages",
     "service": "Change services of the host",
     "call": "Run a command",
@@ -48,6 +49,19 @@ SCRIPT_MAIN_FILE_NAME = "main.yml"
 
 def step_title(step: ScriptStep) -> str:
     return step.shortdesc or STEP_TITLES.get(step.kind, f"Run {step.kind}")
+
+
+def steps_for_cluster(session: CommandContext, script: Script, parameter_values: Mapping[str, str]) -> tuple[ScriptStep, ...]:
+    """Return a script's steps, and tell the user if they use an address that the cluster already has."""
+    try:
+        configuration = session.cluster.configuration()
+    except Refused as refused:
+        if refused.exit_code != EXIT_DISCONNECTED:
+            raise
+        configuration = None
+    plan = plan_script(script, parameter_values, configuration)
+    session.output.print_reports(plan.reports)
+    return plan.steps
 
 
 def check(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bool:
@@ -70,11 +84,13 @@ def check(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bo
     return not any(report.severity is Severity.ERROR for report in reports)
 
 
-def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name: str) -> bool:
+def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name: str, show: Callable[[str], None]) -> bool:
     """Run a script's steps in order, and return False at the first failure.
 
     Steps that change the hosts are only listed, for the user to do by hand. Raise Refused if the user then declines to
     continue, or if the script has no other steps.
+
+    A script that waits for its resources passes its statements and its result to `show`. Other scripts are silent.
     """
     by_hand = [step for step in steps if step.kind not in SUPPORTED_STEP_KINDS]
     if len(by_hand) == len(steps):
@@ -90,7 +106,16 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
         why = "of what has to be done by hand"
         raise Refused(error("script.by-hand", "nothing was configured", why, "when it is done, crm -F"))
 
+    is_live = not selected_cib_file()
+    is_verbose = any(step.kind == "wait_for" for step in steps)
     for step in steps:
+        words = step.text.split()
+        if step.kind == "check_unit" and is_live and words:
+            service_steps.check_unit(session, *words)
+        if step.kind == "wait_for" and is_live:
+            show(service_steps.wait_for(session, *words))
+        if step.kind == "cib" and is_verbose:
+            show(_as_shell_commands(step.text))
         if step.kind == "cib" and not _commit_script_configuration(session, step.text, name):
             return False
         if step.kind == "crm":
@@ -99,6 +124,12 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
                 return False
 
     return True
+
+
+def _as_shell_commands(statements: str) -> str:
+    """Return crm statements as commands to paste into a shell, which would take an unescaped #uname for a comment."""
+    lines = statements.replace(" #uname", " \\#uname").splitlines()
+    return "\n".join(line if line.startswith("\t") else f"crm configure {line}" for line in lines)
 
 
 def _commit_script_configuration(session: CommandContext, text: str, name: str) -> bool:

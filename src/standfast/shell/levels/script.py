@@ -12,7 +12,8 @@ from standfast.base.cib_values import is_true
 from standfast.base.quoting import quoted
 from standfast.base.report import Refused
 from standfast.crm_language.cluster_script import Script, ScriptParameter
-from standfast.crm_language.script_actions import ScriptStep, expand_script_steps, parameters_of
+from standfast.crm_language.script_actions import ScriptStep, parameters_of
+from standfast.crm_language.script_addresses import ADDRESS_SCRIPT
 from standfast.shell.command_table import CommandCall, Level, command, usage_error
 from standfast.shell.editing import run_script
 from standfast.shell.editing.run_script import ScriptFiles
@@ -74,17 +75,17 @@ class ScriptLevel(Level):
     def do_verify(self, call: CommandCall) -> bool:
         script, given = self._parse_script_call(call, "verify SCRIPT [NAME=VALUE...]")
         _pop_common_parameters(script, given)
-        return self._print_and_validate_steps(script, expand_script_steps(script, given))
+        return self._print_and_validate_steps(script, run_script.steps_for_cluster(self.session, script, given))
 
     @command(_RUN_USAGE, "run a script and apply its configuration", completes=("script", "script_parameter"))
     def do_run(self, call: CommandCall) -> bool:
         """Run a script. With `dry_run=yes`, only verify it."""
         script, given = self._parse_script_call(call, _RUN_USAGE)
         is_tried = is_true(_pop_common_parameters(script, given).get("dry_run", ""))
-        found = expand_script_steps(script, given)
+        found = run_script.steps_for_cluster(self.session, script, given)
         if is_tried:
             return self._print_and_validate_steps(script, found)
-        return run_script.run_script_steps(self.session, found, script.name)
+        return run_script.run_script_steps(self.session, found, script.name, self.output.write)
 
     @command(_JSON_USAGE, "the same for programs, a line of JSON for each answer")
     def do_json(self, call: CommandCall) -> bool:
@@ -130,9 +131,9 @@ class ScriptLevel(Level):
 
     def _verify_or_run_as_json(self, verb: str, script: Script, parameter_values: dict[str, str]) -> bool:
         is_tried = is_true(_pop_common_parameters(script, parameter_values).get("dry_run", ""))
-        found = expand_script_steps(script, parameter_values)
+        found = run_script.steps_for_cluster(self.session, script, parameter_values)
         if verb == "run" and not is_tried:
-            good = run_script.run_script_steps(self.session, found, script.name)
+            good = run_script.run_script_steps(self.session, found, script.name, self.output.progress)
             for step in found:
                 if step.kind in run_script.SUPPORTED_STEP_KINDS:
                     self._print_json({"rc": good, "shortdesc": run_script.step_title(step), "output" if good else "error": ""})
@@ -183,6 +184,9 @@ def _script_help_page(script: Script, *, shows_all: bool) -> Iterator[str]:
 
     for part in optional:
         yield from ("", f"{part.name} is left out unless one of its parameters is given.")
+
+    if any(part.name == ADDRESS_SCRIPT for part in script.parts):
+        yield from ("", "ip= may name an address that the cluster has. If it has only one, leave ip= out.")
 
     left_out = tuple(f"{part.name}:" for part in optional)
     example = " ".join(f"{path}=..." for path, one in shown if one.is_required and not path.startswith(left_out))

@@ -2,8 +2,8 @@ version: 2.2
 category: Basic
 shortdesc: a failover IP that goes where a check succeeds
 longdesc: >
-  Every host asks itself the check. The address prefers one that answers well, and stays where it is while none does; with strict=true it
-  goes down then. A check is a command, a URL or HOST:PORT. For the leader of Patroni: check=http://127.0.0.1:8008/primary elsewhere=503
+  Every host runs the check. The address prefers a host where it passes. If it fails everywhere, the address stays where it is, or goes
+  down with strict=true. A check is a command, a URL or HOST:PORT. For the leader of Patroni: check=http://127.0.0.1:8008/primary elsewhere=503
   interval=500ms.
 parameters:
   - name: id
@@ -15,15 +15,15 @@ parameters:
     example: killall -0 haproxy
   - name: interval
     value: 2s
-    shortdesc: how often it is asked
+    shortdesc: how often the check runs
   - name: fall
     type: integer
     value: "1"
-    shortdesc: so many bad answers in a row count
+    shortdesc: the failures in a row that make a host unhealthy
   - name: rise
     type: integer
     value: "1"
-    shortdesc: so many good answers in a row count
+    shortdesc: the successes in a row that make it healthy again
   - name: timeout
     value: 1500ms
     shortdesc: how long an answer may take
@@ -47,11 +47,11 @@ actions:
         op monitor interval={{interval}} timeout=20s
       clone {{id}}-check-everywhere {{id}}-check
   - cib: |
-      location {{id}}-where-{{id}}-check {{id}}
+      location {{id}}-where-{{id}}-check {{virtual-ip:id}}
         rule 100000: {{id}}-check eq 1
     when: strict != "true"
   - cib: |
-      location {{id}}-where-{{id}}-check {{id}}
+      location {{id}}-where-{{id}}-check {{virtual-ip:id}}
         rule -inf: {{id}}-check eq 0
-      order {{id}}-after-{{id}}-check Optional: {{id}}-check-everywhere:start {{id}}:start symmetrical=false
+      order {{id}}-after-{{id}}-check Optional: {{id}}-check-everywhere:start {{virtual-ip:id}}:start symmetrical=false
     when: strict == "true"

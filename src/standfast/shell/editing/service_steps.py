@@ -1,0 +1,83 @@
+"""The two steps of a cluster script that look at the running cluster: `check_unit` before the commit, and `wait_for` after it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from standfast.api.status_json import cluster_state_from_json
+from standfast.base.quoting import quoted
+from standfast.base.report import Refused, Report, Severity, error, warning
+from standfast.base.unknown_names import no_such_node
+from standfast.compat.status_text_resources import all_primitives
+from standfast.diagnosis.explain.english_grammar import english_list
+from standfast.diagnosis.readiness_report import UnitState
+from standfast.shell.command_context import CommandContext
+from standfast.shell.readiness_command import online_members, unit_state_by_node
+from standfast.shell.wait_for_cluster import wait_until_idle
+
+SERVICE_START_WAIT_S = 600.0
+"""The longest wait for a new service. It covers a start and a stop that time out on each of three nodes."""
+
+
+def check_unit(session: CommandContext, unit: str, *named_nodes: str) -> None:
+    """Report on a systemd unit on the named nodes, or on all. Unless forced, raise Refused if a node could not start it."""
+    status = session.cluster.status()
+    known = [node["name"] for node in status["situation"]["nodes"]]
+    for node in named_nodes:
+        if node not in known:
+            raise no_such_node("shell.no-node", node, known)
+    nodes = named_nodes or known
+    try:
+        states = unit_state_by_node(session, unit, [node for node in online_members(status) if node in nodes])
+    except Refused as refused:  # ACLs may let a user add resources, but not ask the nodes.
+        session.output.say(warning("script.unit-unchecked", f"{unit} was not checked", refused.reports[0].what))
+        return
+    reports = list(_unit_reports(unit, nodes, states))
+    errors = [report for report in reports if report.severity is Severity.ERROR]
+    if errors and not session.options.is_forced:
+        raise Refused(*errors, error("script.unit", "nothing was configured"))
+    session.output.print_reports(reports)
+
+
+def _unit_reports(unit: str, nodes: Sequence[str], states: Mapping[str, UnitState]) -> Iterator[Report]:
+    for load_state in sorted({state.load_state for state in states.values()}):
+        places = english_list(sorted(node for node, state in states.items() if state.load_state == load_state))
+        match load_state:
+            case "loaded":
+                yield Report("script.unit-found", Severity.INFO, f"the unit {unit} exists on {places}")
+            case "not-found":
+                remedy = "install it there, or list the nodes that have it: nodes=NAME,NAME"
+                yield error("script.unit", f"there is no unit {unit} on {places}", "", remedy)
+            case "masked":
+                yield error("script.unit", f"{unit} is masked on {places}", "", f"run there: systemctl unmask {quoted(unit)}")
+            case "no-systemd":
+                yield error("script.unit", f"systemd does not run on {places}", "", "use an OCF agent: crm ra list ocf")
+            case _:
+                remedy = f"run there: systemctl status {quoted(unit)}"
+                yield error("script.unit", f"systemd cannot load {unit} on {places}", load_state, remedy)
+    if enabled := sorted(node for node, state in states.items() if state.starts_at_boot):
+        what = f"{unit} also starts at boot on {english_list(enabled)}"
+        remedy = f"run there: systemctl disable {quoted(unit)}"
+        yield warning("script.unit-enabled", what, "only the cluster should start it", remedy)
+    if unchecked := [node for node in nodes if node not in states]:
+        why = "offline, remote or busy nodes do not answer, and neither do earlier releases"
+        yield warning("script.unit-unchecked", f"{unit} was not checked on {english_list(unchecked)}", why)
+
+
+def wait_for(session: CommandContext, *resources: str) -> str:
+    """Wait until the cluster is idle, and return where the resources run. Raise Refused if one of them does not run."""
+    wait_until_idle(session.cluster, session.output, SERVICE_START_WAIT_S)
+    situation = cluster_state_from_json(session.cluster.status()["situation"])
+    sentences = []
+    for name in resources:
+        for failure in situation.failures:
+            if failure.resource.partition(":")[0] == name:
+                what = f"the {failure.task} of {name} failed on {failure.node}"
+                session.output.say(warning("script.failed", what, failure.exit_reason or ""))
+        copies = [each for each in all_primitives(situation.resources) if each.id.partition(":")[0] == name]
+        nodes = sorted(node for each in copies if not each.failed and each.pending != "Starting" for node in each.nodes)
+        if not nodes:
+            remedy = f"crm resource why {quoted(name)}"
+            raise Refused(error("script.not-running", f"{name} is configured, but does not run", "", remedy))
+        sentences.append(f"{name} runs on {english_list(nodes)}.")
+    return " ".join(sentences)
