@@ -183,6 +183,49 @@ def test_resource_page_shows_masked_parameters_and_the_log_of_another_node(playe
     assert browser.problems == []
 
 
+def fill_in(tab: chromium.Tab, **values: str) -> None:
+    for name, value in values.items():
+        tab.run(f"document.getElementById('field-{name}').focus()")
+        tab.call("Input.insertText", text=value)
+
+
+def test_ready_made_script_is_filled_in_previewed_committed_and_undone(player: Player, browser: chromium.Chromium) -> None:
+    PICTURES.mkdir(parents=True, exist_ok=True)
+    before = player.type("on", "1", "crm configure show")
+    for suffix, width in (("-phone", 390), ("", 1280)):
+        tab = browser.tab(width=width, height=1300, dark=bool(suffix))
+        tab.open(link(player, "1"))
+        tab.wait("Last 10 minutes")
+        tab.go_to("Add a resource or constraint …")
+        tab.wait("Add a service", "postgresql", "Definitions")
+        tab.screenshot(PICTURES / f"add{suffix}.png")
+        tab.go_to("service")
+        tab.wait("Leave these fields empty to use 172.16.0.100 (ha-vip)")
+        fill_in(tab, unit="nginx")
+        tab.press("Enter")
+        tab.wait("systemd does not run on test-node-1 and test-node-2")
+        assert tab.run("document.getElementById('field-unit').value") == "nginx"
+        assert tab.run("document.documentElement.scrollWidth") <= width
+        tab.screenshot(PICTURES / f"add-form{suffix}.png")
+
+    tab.go_to("Cancel")
+    tab.wait("Add a service")
+    tab.go_to("followed-ip")
+    tab.wait("check (required)")
+    fill_in(tab, id="web", check="test -d /run")
+    tab.press("Enter")
+    tab.wait("What will happen", "location web-where-web-check ha-vip")
+    tab.screenshot(PICTURES / "add-preview.png")
+    assert player.type("on", "1", "crm configure show") == before
+    tab.go_to("Commit")
+    tab.wait("Done")
+    assert 'check="test -d /run"' in player.type("on", "2", "crm configure show")[1]
+    tab.go_to("Undo")
+    tab.wait("Undone")
+    assert player.type("on", "1", "crm configure show") == before
+    assert ["status of 409" in problem for problem in browser.problems] == [True, True], "only the two refused forms"
+
+
 def test_web_page_enforces_the_logged_in_users_acls(player: Player) -> None:
     """The web server sends the requests, but the manager knows the logged-in user from credentials that the kernel gave."""
     role = "role reader read xpath:/cib deny ref:ha-vip-instance_attributes-cidr_netmask"

@@ -14,7 +14,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from tests.packages import try_ansible, try_install, try_keepalived, try_migration, try_packages, try_pcs
+from tests.packages import try_ansible, try_first_service, try_install, try_keepalived, try_migration, try_packages, try_pcs
 from tests.packages.systems import DIST, OWN_RELEASE, ROLLING_COMMITS, say
 
 RELEASES = tuple(dict.fromkeys((OWN_RELEASE, "trixie")))
@@ -28,6 +28,7 @@ PARTS = {
     "engine": try_packages.try_engine,
     "removal": try_packages.try_removal,
     "keepalived": try_keepalived.try_keepalived,
+    "service": try_first_service.try_first_service,
     "pip": try_install.try_pip,
     "install": try_install.try_run_install,
     "ansible": try_ansible.try_ansible,

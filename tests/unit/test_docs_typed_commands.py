@@ -1,4 +1,4 @@
-"""Every command in the README, the tutorial and the two migration guides is typed by a test.
+"""Every command in the README, the two tutorials and the two migration guides is typed by a test.
 
 If this fails after you added a command to one of these pages, type that command in one of TYPING_FILES.
 """
@@ -12,7 +12,7 @@ import pytest
 from tests.live import test_live_tutorial
 from tests.unit.documented_commands import ROOT, DocumentedCommand, commands_on_page, is_typed_in, lines_typed_by
 
-PAGES = ("README.md", "docs/tutorial.md", "docs/from-pacemaker.md", "docs/from-keepalived.md")
+PAGES = ("README.md", "docs/getting-started.md", "docs/tutorial.md", "docs/from-pacemaker.md", "docs/from-keepalived.md")
 TYPING_FILES = (
     "tests/live/test_live_long_documented_commands.py",
     "tests/packages/*.py",  # The hosts of these tests have systemd and apt.

@@ -56,7 +56,7 @@ def _has_clients(primitive: ResourceStatus) -> bool:
 def tied_resource_ids(configuration: Configuration, resource: str) -> set[str]:
     """Return the ids that groups, clones and colocations of any score connect to `resource`, directly or not, and its own."""
     root = configuration.configuration
-    ties = [{each.get("id", "") for each in top.iter("primitive", "group", top.tag)} for top in root.iterfind("resources/*")]
+    ties = [{each.get("id", "") for each in top.iter("primitive", "group", str(top.tag))} for top in root.iterfind("resources/*")]
     for colocation in root.iterfind("constraints/rsc_colocation"):
         named = set(referenced_resource_ids(colocation))
         tagged = {each.get("id", "") for tag in root.iterfind("tags/tag") if tag.get("id") in named for each in tag}

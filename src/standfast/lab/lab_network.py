@@ -312,7 +312,7 @@ def missing_packages() -> list[str]:
 def try_building_a_host(prefix: tuple[str, ...] = ()) -> str:
     """Build a throw-away host under the command `prefix`. Return why that failed, or "" if it worked.
 
-    The user id says too little: root of a container may not create namespaces, and AppArmor may allow them but deny mounts.
+    The user id says too little: root of a container may not create namespaces, and Ubuntu may allow them but deny mounts.
     """
     script = f"{_MOUNT_SCRIPT}ip link add br0 type bridge; ip link add eth0 type veth peer name port0"
     command = [*prefix, "unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-c", script]

@@ -28,6 +28,7 @@ def units(monkeypatch: pytest.MonkeyPatch) -> dict[str, UnitState]:
     """Return what each node says about any unit."""
     states = dict.fromkeys((ONE, TWO), UnitState("loaded"))
     monkeypatch.setattr(service_steps, "unit_state_by_node", lambda _, unit, nodes: {n: states[n] for n in nodes if n in states})
+    monkeypatch.setattr(service_steps, "EARLY_CRASH_WAIT_S", 0)
     for unit in ("shop", "mail", "shop@eu.service"):
         monkeypatch.setitem(shell_rig.INSTALLED, ("systemd", "", unit), AgentMetadata(unit))
     return states

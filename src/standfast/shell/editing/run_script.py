@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import importlib
 import os
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED
+from standfast.base.quoting import shell_quote_and_join
 from standfast.base.report import Refused, Report, Severity, error
 from standfast.client.local_files import selected_cib_file
 from standfast.crm_language import configuration_edit as editing
@@ -112,7 +114,7 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
         words = step.text.split()
         if step.kind == "check_unit" and is_live and words:
             service_steps.check_unit(session, *words)
-        if step.kind == "wait_for" and is_live:
+        if step.kind == "wait_for" and is_live and words:
             show(service_steps.wait_for(session, *words))
         if step.kind == "cib" and is_verbose:
             show(_as_shell_commands(step.text))
@@ -127,9 +129,12 @@ def run_script_steps(session: CommandContext, steps: Sequence[ScriptStep], name:
 
 
 def _as_shell_commands(statements: str) -> str:
-    """Return crm statements as commands to paste into a shell, which would take an unescaped #uname for a comment."""
-    lines = statements.replace(" #uname", " \\#uname").splitlines()
-    return "\n".join(line if line.startswith("\t") else f"crm configure {line}" for line in lines)
+    """Return crm statements as commands that can be pasted into a shell."""
+    commands = []
+    for statement in re.split(r"\n(?!\t)", statements):
+        first, *continued = (line.split() for line in statement.split("\\\n"))
+        commands.append(" \\\n    ".join(map(shell_quote_and_join, [["crm", "configure", *first], *continued])))
+    return "\n".join(commands)
 
 
 def _commit_script_configuration(session: CommandContext, text: str, name: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 
 from standfast.api.status_json import cluster_state_from_json
@@ -17,6 +18,8 @@ from standfast.shell.wait_for_cluster import wait_until_idle
 
 SERVICE_START_WAIT_S = 600.0
 """The longest wait for a new service. It covers a start and a stop that time out on each of three nodes."""
+EARLY_CRASH_WAIT_S = 3.0
+"""A unit with a broken configuration often starts and then dies. This wait lets the next monitor notice that."""
 
 
 def check_unit(session: CommandContext, unit: str, *named_nodes: str) -> None:
@@ -64,20 +67,28 @@ def _unit_reports(unit: str, nodes: Sequence[str], states: Mapping[str, UnitStat
         yield warning("script.unit-unchecked", f"{unit} was not checked on {english_list(unchecked)}", why)
 
 
-def wait_for(session: CommandContext, *resources: str) -> str:
-    """Wait until the cluster is idle, and return where the resources run. Raise Refused if one of them does not run."""
-    wait_until_idle(session.cluster, session.output, SERVICE_START_WAIT_S)
+def wait_for(session: CommandContext, service: str, *others: str) -> str:
+    """Wait until the cluster is idle, and return where the service and the other resources run.
+
+    Raise Refused if one of them does not run, or if the service has failed on any node.
+    """
+    if wait_until_idle(session.cluster, session.output, SERVICE_START_WAIT_S):
+        time.sleep(EARLY_CRASH_WAIT_S)
+        wait_until_idle(session.cluster, session.output, SERVICE_START_WAIT_S)
     situation = cluster_state_from_json(session.cluster.status()["situation"])
+    errors = []
+    for failure in situation.failures:
+        if failure.resource.partition(":")[0] == service:
+            what = f"{service} is configured, but its {failure.task} failed on {failure.node}"
+            errors.append(error("script.failed", what, failure.exit_reason or "", "crm doctor"))
     sentences = []
-    for name in resources:
-        for failure in situation.failures:
-            if failure.resource.partition(":")[0] == name:
-                what = f"the {failure.task} of {name} failed on {failure.node}"
-                session.output.say(warning("script.failed", what, failure.exit_reason or ""))
+    for name in (service, *others):
         copies = [each for each in all_primitives(situation.resources) if each.id.partition(":")[0] == name]
-        nodes = sorted(node for each in copies if not each.failed and each.pending != "Starting" for node in each.nodes)
-        if not nodes:
+        if nodes := sorted(node for each in copies if each.pending != "Starting" for node in each.nodes):
+            sentences.append(f"{name} runs on {english_list(nodes)}.")
+        else:
             remedy = f"crm resource why {quoted(name)}"
-            raise Refused(error("script.not-running", f"{name} is configured, but does not run", "", remedy))
-        sentences.append(f"{name} runs on {english_list(nodes)}.")
+            errors.append(error("script.not-running", f"{name} is configured, but does not run", "", remedy))
+    if errors:
+        raise Refused(*errors)
     return " ".join(sentences)

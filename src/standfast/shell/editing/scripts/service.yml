@@ -39,7 +39,7 @@ actions:
         op start timeout=100s interval=0s
         op stop timeout=100s interval=0s
         op monitor interval=2s timeout=100s
-        meta migration-threshold=3 failure-timeout=60s
+        meta migration-threshold=3 failure-timeout=10min
   - cib: |
       group g-{{id}} {{virtual-ip:id}} {{id}}
       {{#nodes}}location {{id}}-on-its-nodes {{id}} rule -inf: {{nodes:others}}{{/nodes}}
