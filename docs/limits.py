@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from standfast.api import request_fields
 from standfast.base import secret_versions
 from standfast.base.ids import NODES_MAX
-from standfast.base.input_limits import CIB_BYTES_MAX, REQUEST_BYTES_MAX, format_size
+from standfast.base.input_limits import CIB_BYTES_MAX, FAILOVER_IPS_MAX, REQUEST_BYTES_MAX, format_size
 from standfast.cib import change_format, cib_document
 from standfast.config import cluster_config
 from standfast.crm_language import keepalived_import, lexer
@@ -22,6 +22,7 @@ LIMITS = {
     "XPath": f"{change_format.XPATH_CHARS_MAX:,} characters",
     "one change of a running cluster": f"{format_size(change_format.CHANGE_BYTES_MAX)} compressed, about ten times that as XML",
     "operations in one change": f"{change_format.OPERATIONS_PER_CHANGE_MAX:,}",
+    "failover IPs": f"{FAILOVER_IPS_MAX:,}",
     "text for `crm`": f"{lexer.INPUT_TEXT_CHARS_MAX:,} characters",
     "statements in a text for `crm`": f"{lexer.STATEMENTS_MAX:,}",
     "words in one statement": f"{lexer.TOKENS_PER_STATEMENT_MAX:,}",

@@ -62,6 +62,11 @@ def load(text: str) -> int:
     return crm(["configure", "load", "update", file(text)])
 
 
+def create_failover_ips(count: int) -> int:
+    primitives = "".join(f'<primitive id="ip{n}" class="ocf" provider="heartbeat" type="IPaddr2"/>' for n in range(count))
+    return cibadmin.main(["--replace", "--scope", "resources", "-x", file(f"<resources>{primitives}</resources>")])
+
+
 def status_of(path: str) -> int:
     os.environ["CIB_file"] = path  # noqa: SIM112
     return crm(["status"])
@@ -142,6 +147,7 @@ CASES: dict[str, list[Callable[[], object]]] = {
     "XPath": [lambda: cibadmin.main(["--query", "--xpath", "/cib" * 300])],
     "one change of a running cluster": [lambda: encode(Operation(OpKind.CREATE, xml=os.urandom(1_100_000).hex()))],
     "operations in one change": [lambda: encode(*[Operation(OpKind.BUMP)] * 5000)],
+    "failover IPs": [lambda: create_failover_ips(2049)],
     "text for `crm`": [lambda: load("#" * 9 * MIB), lambda: load("\0" * 9 * MIB + "x")],
     "statements in a text for `crm`": [lambda: load("node a\n" * 60_000)],
     "words in one statement": [lambda: load("group g" + " a" * 60_000)],

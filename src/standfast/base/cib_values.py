@@ -68,14 +68,15 @@ def parse_score(text: str | None, default: int = 0, health: dict[str, int] | Non
     return None if number is None else max(-INFINITY, min(INFINITY, number))
 
 
-_XML_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\n": "&#10;", "\t": "&#9;", "\r": "&#13;"})
+# The control characters without an escape are dropped, because XML 1.0 forbids them.
+_XML_ESCAPES = dict.fromkeys(range(0x20), "") | str.maketrans(
+    {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\n": "&#10;", "\t": "&#9;", "\r": "&#13;"}
+)
 
 
 def escape_xml(text: str) -> str:
     """Escape text for use as XML element content or as a double-quoted attribute value."""
-    return "".join(
-        char for char in text.translate(_XML_ESCAPES) if char >= " "
-    )  # Drop the control characters that were not escaped, because XML 1.0 forbids them.
+    return text.translate(_XML_ESCAPES)
 
 
 def format_xml_attributes(attributes: dict[str, str]) -> str:

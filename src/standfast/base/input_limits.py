@@ -17,6 +17,8 @@ CIB_BYTES_MAX = 32 * MIB
 """The largest CIB, after decompression. It is the same for every tool, so that no tool accepts a file that another refuses."""
 REQUEST_BYTES_MAX = 16 * MIB
 """The longest request to a local API. A change of this size would not fit into one message between nodes anyway."""
+FAILOVER_IPS_MAX = 2048
+"""The most failover IPs in a cluster. One node must be able to renew all of them several times within one lease."""
 
 
 def read_all_within_limit(stream: IO[bytes], limit_bytes: int) -> bytes:

@@ -21,19 +21,35 @@ if TYPE_CHECKING:
 _MENTIONS_RESOURCE_XPATH = "@rsc=$id or @with-rsc=$id or .//resource_ref/@id=$id"
 
 
-def failing_checks_by_node(root: Element, resource: str) -> dict[str, str]:
-    """Return an explanation, by node name, for each node on which a health check that the resource depends on is failing."""
+FailingCheck = tuple[str, str, str]
+"""The node attribute of a health check, a node on which the check is failing, and an explanation."""
+
+
+def failing_checks(root: Element) -> list[FailingCheck]:
     candidates = _xpath(root, "configuration/resources//primitive[@type=$type or @template]", type=HEALTH_CHECK_AGENT[2])
-    checks = [primitive for primitive in candidates if agent_of(primitive) == HEALTH_CHECK_AGENT]
-    followed = _attributes_in_location_rules(root, resource) if checks else frozenset()
     bad = "status/node_state[transient_attributes//nvpair[@name=$name and @value='0']]"
-    found: dict[str, str] = {}
-    for check in checks:
-        attribute = parameters_of(check).get("name") or check.get("id") or ""
-        if attribute in followed:
+    found: list[FailingCheck] = []
+    for check in candidates:
+        if agent_of(check) == HEALTH_CHECK_AGENT:
+            attribute = parameters_of(check).get("name") or check.get("id") or ""
             for state in _xpath(root, bad, name=attribute):
                 node = state.get("uname") or ""
-                found.setdefault(node, _describe_check_failure(state, check, node))
+                found.append((attribute, node, _describe_check_failure(state, check, node)))
+    return found
+
+
+def failing_checks_by_node(root: Element, resource: str, failing: list[FailingCheck] | None = None) -> dict[str, str]:
+    """Return an explanation, by node name, for each node on which a health check that the resource depends on is failing.
+
+    A caller that asks about many resources can pass the result of `failing_checks` as `failing`.
+    """
+    if failing is None:
+        failing = failing_checks(root)
+    followed = _attributes_in_location_rules(root, resource) if failing else frozenset()
+    found: dict[str, str] = {}
+    for attribute, node, explanation in failing:
+        if attribute in followed:
+            found.setdefault(node, explanation)
     return found
 
 

@@ -40,6 +40,7 @@ from standfast.cib.cib_document import (
     parse_xml,
     version_of,
 )
+from standfast.cib.configuration_limits import CONFIGURATION_LIMITS_LEVEL, check_configuration_limits
 from standfast.cib.element_lookup import tag_name
 from standfast.cib.refusal import CibExitCode, refused
 from standfast.cib.schema_validation import CONFIGURATION_SECTION_TAGS, validate_schema
@@ -468,6 +469,10 @@ def _validate_and_bump_version(
     if _includes_configuration_section(edit.changed_sections):
         if not is_accepted:
             validate_schema(root, "input")
+            if change.origin.level >= CONFIGURATION_LIMITS_LEVEL and {"resources", "configuration"}.intersection(
+                edit.changed_sections
+            ):
+                check_configuration_limits(root)
         if not is_patch or given == before:
             _record_author(root, edit, change.origin)
             after = given.next_after_config_change()

@@ -423,15 +423,17 @@ class MembershipSummaryTracker:
         """Record whether the peers are being told that this node's cluster manager is gone. Return True if that is a change."""
         return self._update_record(structs.replace(self.current, is_manager_absent=absent))
 
-    def set_has_suspected_peers(self, suspicion_us: int, *, has_suspects: bool) -> bool:
+    def set_has_suspected_peers(self, suspicion_us: int, *, may_lose_peer: bool, has_suspects: bool) -> bool:
         """Record whether a silent peer may be about to be declared down. Return True if that is a change.
 
         `suspicion_us` is the shortest time from suspecting a peer to declaring it down.
         """
         # This method runs for every heartbeat, so avoid copying the membership record if nothing has changed.
-        if has_suspects == self.current.has_suspects:
+        if may_lose_peer == self.current.may_lose_peer and has_suspects == self.current.has_suspects:
             return False
-        return self._update_record(structs.replace(self.current, has_suspects=has_suspects, suspicion_us=suspicion_us))
+        return self._update_record(
+            structs.replace(self.current, may_lose_peer=may_lose_peer, has_suspects=has_suspects, suspicion_us=suspicion_us)
+        )
 
     def set_hears_deaf_peer(self, *, hears: bool) -> bool:
         """Record whether this node hears a node that does not hear it. Return True if that is a change."""
@@ -535,12 +537,12 @@ class StepOutput:
         if self._membership.set_manager_absent(absent=absent):
             self._effects.append(ToKeeper(self._membership.current))
 
-    def report_suspected_peers(self, suspicion_us: int, *, has_suspects: bool) -> None:
+    def report_suspected_peers(self, suspicion_us: int, *, may_lose_peer: bool, has_suspects: bool) -> None:
         """Tell the process that holds the failover IPs whether a silent peer may be about to be declared down.
 
-        That process can then prepare a takeover. It is told only when `has_suspects` changes.
+        That process can then prepare a takeover. It is told only of changes.
         """
-        if self._membership.set_has_suspected_peers(suspicion_us, has_suspects=has_suspects):
+        if self._membership.set_has_suspected_peers(suspicion_us, may_lose_peer=may_lose_peer, has_suspects=has_suspects):
             self._effects.append(ToKeeper(self._membership.current))
 
     @property

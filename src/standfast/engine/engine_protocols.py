@@ -44,8 +44,8 @@ class ConfirmedMembership(Struct, frozen=True):
     - `is_left_behind` revokes them regardless of no-quorum-policy. It is set if the other nodes formed a new view while this
       node was stalled.
     - `grace_us` and `patience_us` are copied from the latest MembershipConfirmed event.
-    - `has_suspects` is True while a silent peer may be about to be declared down, so that the keeper can prepare a takeover.
-      It is set only with two_node or no-quorum-policy=ignore.
+    - `may_lose_peer` is True while a silent peer may be about to be declared down, so that the keeper can prepare a takeover.
+      It is set only with two_node or no-quorum-policy=ignore. `has_suspects` is set too if the keeper may already probe.
     - `suspicion_us` is the shortest time from suspecting a silent peer to declaring it down, or 0 if unknown.
     - `hears_deaf_peer` is True while a split is possible, and this node hears a node that does not hear it.
     """
@@ -63,6 +63,7 @@ class ConfirmedMembership(Struct, frozen=True):
     suspicion_us: int = 0
     patience_us: int = 0
     hears_deaf_peer: bool = False
+    may_lose_peer: bool = False
 
 
 MEMBERSHIP_CODEC = MessageFrameCodec((ConfirmedMembership,), 64 * 1024)

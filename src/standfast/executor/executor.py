@@ -463,7 +463,8 @@ class Executor:
 
         ready.sort(key=lambda pair: (pair[1].request.action != "stop", pair[1].sort_key))
         room = {True: self._parallel_max, False: self._limit.current_limit(self._now_us)}
-        for run in self._runs.values():
+        needs_room = not all(job.request.native for _, job in ready)  # A thousand failover IPs must not count each other.
+        for run in self._runs.values() if needs_room else ():
             if run.job is not None and run.kind is not ExecutionMethod.NATIVE:
                 room[run.job.request.interval_ms > 0] -= 1
 

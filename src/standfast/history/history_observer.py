@@ -6,7 +6,7 @@ Each node records its own actions. Events that all members see, such as fencing,
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -94,19 +94,28 @@ class ResourceFacts:
     unmanaged_on: tuple[str, ...] = ()
 
 
-def resource_facts_of(root: etree._Element, resource: str) -> ResourceFacts:
-    """Look up what the history needs to know about `resource` in the CIB `root`.
+class ResourceFactsIndex:
+    """Looks up what the history needs to know about resources in one version of the CIB. One change may stop a thousand."""
 
-    The CIB keeps the last status of a lost node, so the result's `active_on` can include nodes that are down.
-    """
-    records = _xpath_for_resource_id(root, "status/node_state/lrm/lrm_resources/lrm_resource[@id=$id]", resource)
-    active_on = tuple(
-        next(record.iterancestors("node_state")).get("uname", "") for record in records if _is_lrm_resource_running(record)
-    )
-    primitives = _xpath_for_resource_id(root, "configuration/resources//primitive[@id=$id]", resource)
-    address = next((_failover_ip_of(primitive) for primitive in primitives if agent_of(primitive)[2] in ADDRESS_AGENTS), "")
-    unmanaged_on = tuple(state.get("uname", "") for state in root.iterfind("status/node_state[@in_ccm='true'][@crmd='offline']"))
-    return ResourceFacts(address, active_on, tuple(node_attributes.failing_checks_by_node(root, resource).items()), unmanaged_on)
+    def __init__(self, root: etree._Element) -> None:
+        self._root = root
+        self._primitives = {each.get("id"): each for each in root.iterfind("configuration/resources//primitive")}
+        self._records_by_node = {
+            state.get("uname", ""): {each.get("id"): each for each in state.iter("lrm_resource")}
+            for state in root.iterfind("status/node_state")
+        }
+        self._failing_checks = node_attributes.failing_checks(root)
+        without_manager = root.iterfind("status/node_state[@in_ccm='true'][@crmd='offline']")
+        self._unmanaged_on = tuple(state.get("uname", "") for state in without_manager)
+
+    def facts_of(self, resource: str) -> ResourceFacts:
+        """Return the facts about `resource`. The CIB keeps the last status of a lost node, so `active_on` can include it."""
+        records = self._records_by_node.items()
+        active_on = tuple(node for node, by_id in records if resource in by_id and _is_lrm_resource_running(by_id[resource]))
+        primitive = self._primitives.get(resource)
+        address = _failover_ip_of(primitive) if primitive is not None and agent_of(primitive)[2] in ADDRESS_AGENTS else ""
+        checks = node_attributes.failing_checks_by_node(self._root, resource, self._failing_checks)
+        return ResourceFacts(address, active_on, tuple(checks.items()), self._unmanaged_on)
 
 
 def failover_ips_by_resource(root: etree._Element) -> dict[str, str]:
@@ -120,12 +129,6 @@ def failover_ips_by_resource(root: etree._Element) -> dict[str, str]:
 def _failover_ip_of(primitive: etree._Element) -> str:
     parameters = parameters_of(primitive)
     return parameters.get("ip") or parameters.get("ipv6addr") or ""
-
-
-def _xpath_for_resource_id(root: etree._Element, path: str, resource: str) -> Sequence[etree._Element]:
-    """Find elements by XPath, which is much faster than a Python loop in a CIB with a thousand resources."""
-    found: Any = root.xpath(path, id=resource)
-    return tuple(found)
 
 
 def _is_lrm_resource_running(lrm_resource: etree._Element) -> bool:

@@ -150,7 +150,7 @@ class AddressKeeper:
             self._pass_event_to_failover_ips(now_us, ip.MajorityChanged(membership.is_split_possible), out)
         if membership.hears_deaf_peer != before.hears_deaf_peer:
             self._pass_event_to_failover_ips(now_us, ip.OneWayCutChanged(membership.hears_deaf_peer), out)
-        if membership.has_suspects != before.has_suspects:
+        if (membership.may_lose_peer, membership.has_suspects) != (before.may_lose_peer, before.has_suspects):
             self._on_peer_suspicion_changed(now_us, out)
         if 0 < before.member_count < membership.member_count:
             self._pass_event_to_failover_ips(now_us, ip.NodeJoined(), out)
@@ -165,8 +165,8 @@ class AddressKeeper:
         self._suspicion += 1
         self._prepared_addresses = ()
         self._pass_event_to_failover_ips(now_us, ip.PeerSuspected(membership.has_suspects, membership.suspicion_us), out)
-        is_pair_failing = membership.has_suspects and membership.member_count == 2
-        if is_pair_failing and self._manager_prepares_takeovers and self._ips.is_probing_early:
+        is_pair_failing = (membership.may_lose_peer or membership.has_suspects) and membership.member_count == 2
+        if is_pair_failing and self._manager_prepares_takeovers and self._ips.is_takeover_worth_preparing:
             out.append(ip.TakeoverExpected(self._suspicion))
 
     def _may_hold_addresses(self, now_us: int) -> bool:

@@ -68,7 +68,7 @@ def test_addresses_prepared_for_takeover_are_added_only_if_the_surviving_node_ha
 def test_manager_is_asked_to_prepare_a_takeover_only_in_a_two_node_cluster(
     monkeypatch: pytest.MonkeyPatch, member_count: int, is_asked: bool
 ) -> None:
-    monkeypatch.setattr(FailoverIps, "is_probing_early", True)
+    monkeypatch.setattr(FailoverIps, "is_takeover_worth_preparing", True)
     keeper = AddressKeeper((), ())
     keeper.step(1, ip.ManagerConnected(is_new=True, prepares_takeovers=True))
 

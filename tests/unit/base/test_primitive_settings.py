@@ -12,7 +12,7 @@ from standfast.base.configuration_reader import LocalTime
 from standfast.base.node_attributes import failing_checks_by_node
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.compat.sbd_times import sbd_fence_devices
-from standfast.history.history_observer import failover_ips_by_resource, resource_facts_of
+from standfast.history.history_observer import ResourceFactsIndex, failover_ips_by_resource
 from standfast.openstack.wanted_addresses import configured_addresses
 from standfast.scheduler.actions.operation_settings import rsc_params
 from standfast.scheduler.cluster_model import walk_resources
@@ -101,7 +101,7 @@ TEMPLATED = etree.fromstring(
 
 def test_parameters_inherited_from_a_template_are_seen_by_every_reader_of_the_cib() -> None:
     assert failover_ips_by_resource(TEMPLATED) == {"vip": "172.16.0.100"}
-    assert resource_facts_of(TEMPLATED, "vip").address == "172.16.0.100"
+    assert ResourceFactsIndex(TEMPLATED).facts_of("vip").address == "172.16.0.100"
     assert [(item.address, item.nic) for item in configured_addresses(TEMPLATED, [])] == [("172.16.0.100", "eth1")]
     assert [device.disks for device in sbd_fence_devices(TEMPLATED)] == [("/dev/a",)]
     assert [*failing_checks_by_node(TEMPLATED, "vip")] == ["n1"]

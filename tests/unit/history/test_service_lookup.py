@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lxml import etree
 
-from standfast.history.history_observer import ResourceFacts, resource_facts_of
+from standfast.history.history_observer import ResourceFacts, ResourceFactsIndex
 
 
 def record(resource: str, *operations: tuple[str, int, int]) -> str:
@@ -31,6 +31,6 @@ CIB = etree.fromstring(
 
 
 def test_resource_lookup_returns_its_address_and_active_nodes() -> None:
-    assert resource_facts_of(CIB, "vip") == ResourceFacts("172.16.0.100", ("a",))
-    assert resource_facts_of(CIB, "web") == ResourceFacts("", ("b",)), "stopped on a, found running on b"
-    assert resource_facts_of(CIB, "it's gone") == ResourceFacts()
+    assert ResourceFactsIndex(CIB).facts_of("vip") == ResourceFacts("172.16.0.100", ("a",))
+    assert ResourceFactsIndex(CIB).facts_of("web") == ResourceFacts("", ("b",)), "stopped on a, found running on b"
+    assert ResourceFactsIndex(CIB).facts_of("it's gone") == ResourceFacts()

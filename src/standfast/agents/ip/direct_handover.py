@@ -10,8 +10,8 @@ The signals are frames on the address's own network. If one is lost, the stop an
 a hash of the stop's transition key. Only the cluster's nodes know that key, so no other host can forge a signal or use
 it in another move.
 
-The holder answers only a fresh READY, and a successor that has stalled ignores RELEASED. The address is therefore added well
-before another node could finish probing for it.
+The holder answers only a fresh READY, and a successor that has stalled probes first. An address that is added without probes
+is therefore up well before another node could finish probing for it.
 """
 
 from __future__ import annotations
@@ -31,10 +31,14 @@ addresses move, each one that joins the move or completes it starts the wait aga
 The old holder keeps serving meanwhile, so a lost signal delays the move but does not interrupt the clients.
 """
 
+HANDOVER_TIMEOUT_PER_FURTHER_IP_US = 10 * US_PER_MS
+HANDOVER_SIGNAL_TIMEOUT_US_MAX = 5_000 * US_PER_MS
+"""With many failover IPs the wait is longer, because one node's manager may pass its requests on much later than the other's."""
+
 READY_SIGNAL_INTERVAL_US = 5 * US_PER_MS
 
 READY_SIGNAL_LATENESS_US_MAX = 20 * US_PER_MS
-"""How late a node may be in repeating its READY signal before it abandons the direct takeover of a failover IP.
+"""How late a node may be in repeating its READY signal and still add a released failover IP without probes.
 
 A node that stalls for longer might add the address after a third node has taken it. The limit is far below the 80 ms for which
 a third node must probe first.
@@ -83,15 +87,18 @@ class DirectHandovers:
     Call `drop_expired_incoming_handovers` before handling any event, so that a handover that has timed out is not completed.
 
     Invariants (`check`): a resource has at most one move in each direction. READY is signalled for at most
-    CONCURRENT_HANDOVERS_MAX addresses. The moves end after HANDOVER_SIGNAL_TIMEOUT_US without progress.
+    CONCURRENT_HANDOVERS_MAX addresses. The moves end after a timeout without progress.
     """
 
     def __init__(self) -> None:
         self._stops: dict[str, DelayedStop] = {}
         self._resources_by_ready_signal: dict[bytes, str] = {}
-        self._stops_until_us = 0
+        self._stops_until_us = self._stops_latest_us = 0
         self._queued: dict[str, _IncomingHandover] = {}
         self._signalled: dict[str, _IncomingHandover] = {}
+        self._timeout_us = HANDOVER_SIGNAL_TIMEOUT_US
+        self._is_holder_releasing = False
+        self._stalled_until_us = 0
         self._repeat_us = 0
         self._incoming_until_us = 0
 
@@ -105,8 +112,12 @@ class DirectHandovers:
         assert len(self._signalled) <= CONCURRENT_HANDOVERS_MAX
         assert self._signalled or not self._queued
         assert len(self._resources_by_ready_signal) <= len(self._stops)
-        assert not self._stops or now_us < self._stops_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US
-        assert not self._signalled or now_us < self._incoming_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        assert not self._stops or now_us < self._stops_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US_MAX
+        assert not self._signalled or now_us < self._incoming_until_us <= now_us + HANDOVER_SIGNAL_TIMEOUT_US_MAX
+
+    def set_address_count(self, count: int) -> None:
+        further_us = (count - 1) * HANDOVER_TIMEOUT_PER_FURTHER_IP_US
+        self._timeout_us = min(HANDOVER_SIGNAL_TIMEOUT_US + further_us, HANDOVER_SIGNAL_TIMEOUT_US_MAX)
 
     # ---- The holder ----
 
@@ -115,12 +126,17 @@ class DirectHandovers:
         ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
         self._stops[operation.resource] = DelayedStop(operation, ip, ready, released)
         self._resources_by_ready_signal[ready] = operation.resource
-        self._stops_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        latest_us = now_us + max(HANDOVER_SIGNAL_TIMEOUT_US, operation.timeout_ms * US_PER_MS // 2)  # No stop may time out.
+        self._stops_latest_us = latest_us if len(self._stops) == 1 else min(self._stops_latest_us, latest_us)
+        self._extend_wait_for_successor(now_us)
+
+    def _extend_wait_for_successor(self, now_us: int) -> None:
+        self._stops_until_us = min(now_us + self._timeout_us, self._stops_latest_us)
 
     def pop_stop_waiting_for_signal(self, now_us: int, signal: bytes) -> DelayedStop | None:
         if signal not in self._resources_by_ready_signal:
             return None
-        self._stops_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        self._extend_wait_for_successor(now_us)
         return self.pop_delayed_stop(self._resources_by_ready_signal[signal])
 
     def pop_delayed_stop(self, resource: str) -> DelayedStop | None:
@@ -143,7 +159,7 @@ class DirectHandovers:
         ready, released = (derive_handover_signal(meaning, operation.handover_key) for meaning in ("ready", "released"))
         signal = SendHandoverSignal(start.place.interface, start.place.ip, ready)
         self._queued[operation.resource] = _IncomingHandover(start, signal, released)
-        self._incoming_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        self._incoming_until_us = now_us + self._timeout_us
 
     def cancel_incoming_handover(self, resource: str) -> None:
         self._queued.pop(resource, None)
@@ -153,8 +169,12 @@ class DirectHandovers:
         if now_us >= self._incoming_until_us:
             self._queued.clear()
             self._signalled.clear()
-        elif now_us - self._repeat_us > READY_SIGNAL_LATENESS_US_MAX:
-            self._signalled.clear()
+        elif self._signalled and now_us - self._repeat_us > READY_SIGNAL_LATENESS_US_MAX:
+            self._stalled_until_us = now_us + READY_SIGNAL_LATENESS_US_MAX
+
+    def may_signal_be_stale(self, now_us: int) -> bool:
+        """Return True if this node has just stalled, so that a signal that it reads now may have waited for long."""
+        return now_us < self._stalled_until_us
 
     def take_due_ready_signals(self, now_us: int) -> list[SendHandoverSignal]:
         """Return the signals that must be repeated, and the first signal of each address whose turn has come."""
@@ -164,6 +184,9 @@ class DirectHandovers:
         if now_us >= self._repeat_us or not self._signalled:
             self._repeat_us = now_us + READY_SIGNAL_INTERVAL_US
             due += (each.ready for each in self._signalled.values())
+            if not self._is_holder_releasing:
+                del due[1:-1]  # Two signals are enough to find out when the holder has its stops.
+            self._is_holder_releasing = False
         for resource in list(islice(self._queued, CONCURRENT_HANDOVERS_MAX - len(self._signalled))):
             self._signalled[resource] = self._queued.pop(resource)
             due.append(self._signalled[resource].ready)
@@ -177,5 +200,6 @@ class DirectHandovers:
         resource = next((resource for resource, each in self._signalled.items() if each.released == signal), None)
         if resource is None:
             return None
-        self._incoming_until_us = now_us + HANDOVER_SIGNAL_TIMEOUT_US
+        self._incoming_until_us = now_us + self._timeout_us
+        self._is_holder_releasing = True
         return resource, self._signalled.pop(resource).start

@@ -1,16 +1,21 @@
-"""Sends ARP probes for a silent peer's failover IPs before that peer is declared down, to speed up the takeover.
+"""Probes for many failover IPs in one series, ahead of their start operations, to speed up a takeover.
 
 Starting a failover IP normally begins with a series of ARP probes (`ProbeRound`), which check that no other host has the
 address. This module begins that series in advance, and the start operation continues it under the usual rules. In particular,
 the start begins a new series if the last probe was sent more than PROBE_TIMER_LATENESS_US_MAX ago.
+
+A series begins in two cases. With `early_takeover`, it begins when a peer falls silent. Otherwise it begins when this node is
+known to be the next holder, and the addresses are added when it ends. The manager needs a millisecond for each start.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 from msgspec.structs import replace
 
+from standfast.agents.ip.address_inputs import AddAddressAheadOfStart
 from standfast.agents.ip.address_place import AddressPlacement
 from standfast.agents.ip.conflict_detection import (
     PROBE_FRAME_KINDS,
@@ -18,6 +23,7 @@ from standfast.agents.ip.conflict_detection import (
     PROBE_TIMER_LATENESS_US_MAX,
     PROBES_PER_ROUND,
     ProbeRound,
+    ProbeVerdict,
 )
 from standfast.agents.ip.ip_effects import ArpOrNdpFrameReceived, SendAddressProbe, SetArpAndNdpListening
 from standfast.base.dataclass import dataclass
@@ -27,6 +33,9 @@ EARLY_PROBED_ADDRESSES_MAX = 256
 """The maximum number of failover IPs that get ARP probes in advance, while their holder is unresponsive but not yet declared
 down. The other addresses are probed when they start. A probe for each of this many fits into one interval.
 """
+
+ADDED_PER_STEP_MAX = 256
+"""The most addresses that are added in one step. The probes for the others continue meanwhile."""
 
 PROBING_DURATION_US_MAX = 2 * US_PER_S
 """How long to keep sending ARP probes for the failover IPs of a peer that is silent but not yet declared down.
@@ -46,6 +55,10 @@ PROBE_INTERVAL_US_MIN = US_PER_MS
 """The shortest interval between ARP probes, which is the resolution of the event loop's timers."""
 
 
+Takeover = tuple[str, AddAddressAheadOfStart]
+"""A resource, and the request that adds its address."""
+
+
 @dataclass(slots=True)
 class _PreTakeoverProbeRound:
     """The ARP probes for one failover IP of a peer that is unresponsive but not yet declared down.
@@ -59,7 +72,7 @@ class _PreTakeoverProbeRound:
 
 
 class PreTakeoverArpProbes:
-    """The ARP probes that check whether a silent peer's failover IPs are free, before that peer is declared down.
+    """The ARP probes that check whether a silent peer's failover IPs are free, before their start operations arrive.
 
     All addresses are probed together. An address is dropped as soon as another host claims it, or this node's
     state machine for that failover IP takes charge of it.
@@ -67,6 +80,10 @@ class PreTakeoverArpProbes:
 
     def __init__(self) -> None:
         self._rounds: dict[str, _PreTakeoverProbeRound] = {}
+        self._takeovers: dict[str, Takeover] = {}
+        """The addresses of the current series that are to be added when it ends."""
+        self._next_takeovers: dict[str, Takeover] = {}
+        self.takeover_interfaces: set[str] = set()
         self._probes = ProbeRound.begin(0, 0)
         self._probing_until_us = 0
 
@@ -100,16 +117,50 @@ class PreTakeoverArpProbes:
             effects.append(SetArpAndNdpListening(place.interface, place.ip, on=True))
         return effects + self.on_timer(now_us)
 
+    def queue_takeover(self, resource: str, start: AddAddressAheadOfStart) -> None:
+        """Probe for the address in the next series, which begins at once unless other takeovers are being probed."""
+        self._next_takeovers[start.place.ip] = resource, start
+
+    def cancel_takeovers(self, now_us: int) -> None:
+        """Leave all addresses to their start operations."""
+        self._next_takeovers.clear()
+        if self._takeovers:
+            self._takeovers.clear()
+            self.end(now_us)
+
+    def pop_free_takeovers(self, now_us: int, *, is_split_possible: bool) -> list[Takeover]:
+        """Remove and return the takeovers whose probes have all gone unanswered, each with those probes."""
+        if not self._takeovers or self._probes.verdict(now_us) is not ProbeVerdict.FREE:
+            return []
+        free = []
+        for ip in list(islice(self._takeovers, ADDED_PER_STEP_MAX)):
+            resource, start = self._takeovers.pop(ip)
+            if (probes := self.probe_round_to_continue(now_us, start.place, is_split_possible=is_split_possible)) is not None:
+                free.append((resource, AddAddressAheadOfStart(start.raw_parameters, start.parameters, start.place, probes)))
+        self.end(now_us)
+        return free
+
+    def _begin_next_takeovers(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        takeovers, self._next_takeovers = self._next_takeovers, {}
+        effects = self.start_probing(now_us, [(start.place, start.parameters.lease_s) for _, start in takeovers.values()])
+        self._takeovers = takeovers
+        self.takeover_interfaces = {start.place.interface for _, start in takeovers.values()}
+        return effects
+
     def end(self, now_us: int) -> None:
-        """Stop sending ARP probes, because the peer has answered again or has been declared down.
+        """Stop sending ARP probes, because the peer has answered again or has been declared down. Takeovers continue.
 
         Further probes could disturb another node that takes over. The probes already sent stay usable for
         PROBE_TIMER_LATENESS_US_MAX, so keep listening that long for hosts that claim the addresses.
         """
-        self._probing_until_us = min(self._probing_until_us, now_us)
+        if not self._takeovers:
+            self._probing_until_us = min(self._probing_until_us, now_us)
 
     def on_timer(self, now_us: int) -> list[SetArpAndNdpListening | SendAddressProbe]:
+        if self._next_takeovers and not self._takeovers:
+            return self._begin_next_takeovers(now_us)
         if not self._rounds:
+            self.takeover_interfaces.clear()
             return []
         if now_us >= self._probing_until_us + PROBE_TIMER_LATENESS_US_MAX:
             return [*self._discard_all()]
@@ -149,10 +200,14 @@ class PreTakeoverArpProbes:
         From now on, the state machine of that failover IP handles those frames.
         """
         self._rounds.pop(ip, None)
+        self._takeovers.pop(ip, None)
+        self._next_takeovers.pop(ip, None)
 
     def discard(self, ip: str) -> list[SetArpAndNdpListening]:
-        early = self._rounds.pop(ip, None)
+        early = self._rounds.get(ip)
+        self.forget_probes_but_keep_listening(ip)
         return [] if early is None else [SetArpAndNdpListening(early.place.interface, ip, on=False)]
 
     def _discard_all(self) -> list[SetArpAndNdpListening]:
+        self._next_takeovers.clear()
         return [effect for ip in tuple(self._rounds) for effect in self.discard(ip)]

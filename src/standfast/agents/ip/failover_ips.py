@@ -38,7 +38,6 @@ from standfast.agents.ip.failover_ip import (
     Phase,
 )
 from standfast.agents.ip.ip_effects import (
-    ADDRESSES_MAX,
     AddressesRevoked,
     AddressReadyForTakeover,
     AdoptAddress,
@@ -54,9 +53,11 @@ from standfast.agents.ip.ip_effects import (
     KernelRequestRefused,
     ListenForClients,
     MajorityChanged,
+    ManagerConnected,
     MayHoldAddressesUntil,
     NetworkChanged,
     NetworkState,
+    NodeJoined,
     OneWayCutChanged,
     PeerDeclaredDown,
     PeersChanged,
@@ -80,10 +81,11 @@ from standfast.base import exit_reasons
 from standfast.base.bounded_queue import BoundedQueue
 from standfast.base.effects import SetTimer, TimerFired
 from standfast.base.ids import US_PER_MS, US_PER_S
+from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.operations import CancelNativeOperation, NativeOperationDone, NativeResourceStateChanged, Rc
 from standfast.base.report import LogReport, Refused, warning
 
-REMEMBERED_IP_RESOURCES_MAX = 2 * ADDRESSES_MAX
+REMEMBERED_IP_RESOURCES_MAX = 2 * FAILOVER_IPS_MAX
 """The most addresses that the keeper remembers. One commit may replace every address of a full configuration."""
 
 TIMERS_PER_STEP_MAX = 64
@@ -163,6 +165,10 @@ class FailoverIps:
             self._is_carrier_overdue = True
             self._effects.append(ReadNetworkState())
         self._effects += self._handovers.take_due_ready_signals(now_us)
+        if isinstance(event, (AddressesRevoked, NodeJoined, ManagerConnected)):
+            self._early_probes.cancel_takeovers(now_us)
+        for resource, start in self._early_probes.pop_free_takeovers(now_us, is_split_possible=self._isolation.is_split_possible):
+            self._add_ahead_of_start(resource, start)
         self._effects += self._early_probes.on_timer(now_us)
         self._report_stray_addresses()
         # Test whether neighbouring hosts are reachable on the failover IPs' interfaces only while the cluster may be split.
@@ -181,12 +187,9 @@ class FailoverIps:
         return self._isolation.is_cluster_link_forwarding(self._network)
 
     @property
-    def is_probing_early(self) -> bool:
-        """Return True if this node is sending ARP probes for an unresponsive peer's failover IPs, ahead of a takeover.
-
-        The time spent waiting for replies counts too.
-        """
-        return self._early_probes.is_probing_any_address
+    def is_takeover_worth_preparing(self) -> bool:
+        """Return True if the manager's start operations would come noticeably later than this node could add the addresses."""
+        return self._early_probes.is_probing_any_address or len(self._configured) - len(self._table.by_ip) > 1
 
     def check(self, now_us: int) -> None:
         """Assert that the state of all failover IPs is consistent at the time `now_us`. Call this after `step`."""
@@ -329,8 +332,7 @@ class FailoverIps:
     def _take_over_address_early(self, address: AddressReadyForTakeover) -> None:
         """Take over a failover IP from a peer that was just declared down, without waiting for the cluster's start operation.
 
-        This needs the ARP probes that were sent while the peer was only suspected of being down, which show that the address
-        is free. Without usable probes, do nothing: the start operation will add the address.
+        The address is added as soon as probes show that it is free. If there is any doubt, it is left to the start operation.
         """
         try:
             parameters = parse(address.parameters)
@@ -342,10 +344,17 @@ class FailoverIps:
         probes = self._early_probes.probe_round_to_continue(
             self._now_us, place, is_split_possible=self._isolation.is_split_possible
         )
+        start = AddAddressAheadOfStart(address.parameters, parameters, place, probes)
         if probes is not None:
-            self._deliver_to_resource(address.resource, AddAddressAheadOfStart(address.parameters, parameters, place, probes))
-        if place.ip in self._table.by_ip:
-            self._early_probes.forget_probes_but_keep_listening(place.ip)
+            self._add_ahead_of_start(address.resource, start)
+        elif len(self._configured) > 1 and places.can_probes_reach_peers(place, self._isolation.peers, self._network):
+            self._early_probes.queue_takeover(address.resource, start)
+
+    def _add_ahead_of_start(self, resource: str, start: AddAddressAheadOfStart) -> None:
+        if start.place.ip not in self._table.by_ip:
+            self._deliver_to_resource(resource, start)
+        if start.place.ip in self._table.by_ip:
+            self._early_probes.forget_probes_but_keep_listening(start.place.ip)
 
     def _takeover_candidate_addresses(self) -> Iterator[tuple[AddressPlacement, int]]:
         """Yield each failover IP that this node could take over, as (address with interface and prefix, lease in seconds)."""
@@ -462,7 +471,7 @@ class FailoverIps:
 
     def _interfaces_in_use(self) -> tuple[str, ...]:
         """Return the Ethernet interfaces on which an address is up or may come up."""
-        names = self._table.count_by_interface
+        names = dict.fromkeys((*self._table.count_by_interface, *sorted(self._early_probes.takeover_interfaces)))
         return tuple(name for name in names if places.is_ethernet(places.find_interface(name, self._network)))
 
     def _has_group_lost_a_network(self, resource: str) -> bool:
@@ -555,9 +564,10 @@ class FailoverIps:
             self._stop(stop.operation, stop.ip, stop.released)
         elif (released := self._handovers.pop_start_waiting_for_signal(self._now_us, signal)) is not None:
             resource, start = released
-            if start.place.ip not in self._table.by_ip:
-                self._effects += self._early_probes.discard(start.place.ip)
-                self._deliver_to_resource(resource, start)
+            if not self._handovers.may_signal_be_stale(self._now_us):
+                self._add_ahead_of_start(resource, start)
+            elif start.place.ip not in self._table.by_ip:
+                self._early_probes.queue_takeover(resource, start)
 
     # ---- Requests ----
 
@@ -593,6 +603,7 @@ class FailoverIps:
             del self._configured[oldest_ip]
             self._client_interfaces.pop(oldest_ip, None)
         if is_new:
+            self._handovers.set_address_count(len(self._configured))
             self._resources_of_cut_off_groups = None
             self._listen_for_clients(ip, parameters)
 

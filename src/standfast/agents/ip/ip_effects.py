@@ -17,9 +17,6 @@ from standfast.base.operations import (
 )
 from standfast.base.report import LogReport
 
-ADDRESSES_MAX = 2048
-"""The most failover IPs in a cluster. One node must be able to renew all of them several times within one lease."""
-
 PROBED_NEIGHBOURS_PER_INTERFACE_MAX = 16
 """The maximum number of hosts per interface that this node remembers and probes to find out whether it is cut off."""
 
@@ -665,8 +662,7 @@ class KeeperClusterSettings:
 class TakeoverExpected:
     """Tells the manager that the other node of a two-node cluster has stopped responding, so a takeover is likely.
 
-    The address keeper is already checking whether that node's failover IPs are free. `suspicion` is a sequence number that
-    increases each time that node stops responding.
+    `suspicion` is a sequence number that increases each time that node stops responding.
     """
 
     suspicion: int

@@ -257,18 +257,16 @@ class Engine:
     def _report_silent_peers_to_keeper(self) -> None:
         """Tell the address keeper (the process that holds the failover IPs) whether a peer has fallen silent.
 
-        The keeper then sends ARP probes for that peer's failover IPs before the peer is declared down. This happens
-        only if corosync.conf sets `early_takeover`. It is not the default, because probing later gives a paused peer 80
-        ms more to answer.
+        The keeper then prepares the takeover. It probes before the peer is declared down only if corosync.conf sets
+        `early_takeover`. That is not the default, because probing later gives a paused peer 80 ms more to answer.
 
-        It also requires two_node or no-quorum-policy=ignore. In other clusters, the peer needs those 80 ms to release its
+        Both require two_node or no-quorum-policy=ignore. In other clusters, the peer needs those 80 ms to release its
         addresses after losing quorum.
         """
-        may_probe_early = self.times.has_early_takeover and (self._ignores_quorum or self._quorum.is_two_node)
-        if may_probe_early and self._detector.has_suspects:
-            self._output.report_suspected_peers(self._detector.early_arp_probe_window_us, has_suspects=True)
-        else:
-            self._output.report_suspected_peers(0, has_suspects=False)
+        may_lose_peer = (self._ignores_quorum or self._quorum.is_two_node) and self._detector.has_suspects
+        may_probe = may_lose_peer and self.times.has_early_takeover
+        window_us = self._detector.early_arp_probe_window_us if may_probe else 0
+        self._output.report_suspected_peers(window_us, may_lose_peer=may_lose_peer, has_suspects=may_probe)
 
     def _next_deadline_us(self) -> int:
         next_us = self._detector.next_deadline_us

@@ -10,8 +10,9 @@ import socket
 from collections.abc import Callable
 from dataclasses import field
 
-from standfast.agents.ip.ip_effects import ADDRESSES_MAX, ClientOverheard, Interface
+from standfast.agents.ip.ip_effects import ClientOverheard, Interface
 from standfast.base.dataclass import dataclass
+from standfast.base.input_limits import FAILOVER_IPS_MAX
 from standfast.base.report import Report, warning
 from standfast.runtime.keeper import arp_ndp, packet_sockets, socket_filters
 from standfast.runtime.keeper.arp_ndp import ETH_ARP, ETH_IPV6
@@ -79,7 +80,7 @@ class ClientRequestListener:
             self._sockets[key] = _RequestSocket(sock, link.index)
             self._resume_reading(link.name, self._sockets[key])
         listening = self._sockets[key]
-        listening.ips = [*listening.ips, *ips][-ADDRESSES_MAX:]
+        listening.ips = [*listening.ips, *ips][-FAILOVER_IPS_MAX:]
         socket_filters.attach_filter(listening.sock, build_filter(listening.ips))
         if ether_type == ETH_IPV6:
             packet_sockets.join_solicited_node_groups(listening.sock, link.index, listening.ips)

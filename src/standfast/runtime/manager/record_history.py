@@ -42,7 +42,7 @@ from standfast.history.history_entries import (
     summarize_cib_change,
     truncate_for_entry,
 )
-from standfast.history.history_observer import HistoryObserver, PendingHistoryEntry, ResourceFacts, resource_facts_of
+from standfast.history.history_observer import HistoryObserver, PendingHistoryEntry, ResourceFacts, ResourceFactsIndex
 from standfast.processes.manager import ManagerEventRouter
 from standfast.runtime.api_server import Caller, Json, failure, success
 from standfast.runtime.dedicated_thread import DedicatedThread
@@ -95,6 +95,7 @@ class HistoryRecorder:
         self._state_dir, self._run_dir = folders
         self._broadcast = broadcast
         self._tell = on_report
+        self._facts: tuple[object, ResourceFactsIndex] | None = None
         self._observer = HistoryObserver(node.controller.identity.name)
         commands = f"{Path(sys.argv[0]).resolve().parent}:/usr/sbin:/usr/bin:/sbin:/bin"
         environment = {"PATH": commands, "LC_ALL": "C.UTF-8", "STANDFAST_RUN_DIR": str(folders[1])}
@@ -193,6 +194,12 @@ class HistoryRecorder:
 
     # ---- entries -------------------------------------------------------------------------------------------------
 
+    def _resource_facts(self, resource: str) -> ResourceFacts:
+        cib = self._controller.cib
+        if self._facts is None or self._facts[0] != (cib.root, cib.version):
+            self._facts = (cib.root, cib.version), ResourceFactsIndex(cib.root)
+        return self._facts[1].facts_of(resource)
+
     def _record_api_reply_or_event(self, now_us: int, connection: int, message: Json) -> None:
         if connection != RECORDER_API_CONNECTION_ID:
             if self._asked_for and (asked := self._asked_for.pop((connection, message.get("id")), None)) and message.get("ok"):
@@ -206,7 +213,7 @@ class HistoryRecorder:
             return
         event = message.get("event", {})
         asks = self._observer.needs_resource_facts(event)
-        service = resource_facts_of(self._controller.cib.root, event["resource"]) if asks else ResourceFacts()
+        service = self._resource_facts(event["resource"]) if asks else ResourceFacts()
         names = self._node_names() if event.get("kind") == "view" else {}
         self._alerts.on_event(
             _with_node_names(event, names), self._controller.cib.root, is_first=self._observer.is_first_in_member_list
