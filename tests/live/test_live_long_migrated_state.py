@@ -63,6 +63,8 @@ def test_failed_and_unprobed_resources_keep_their_state_in_a_migration(lab: Lab)
     one.type("crm resource cleanup")
     wait_until("the cleanup ends the blocks", lambda: running(lab)[0] == "blocked halted recovered unprobed", 30, 0.5)
 
+    # pcs calls the tools where the packages put them. The mounts exist only on this host of the lab.
+    one.type("for tool in cibadmin crm_mon crm_rule; do mount --bind $(command -v $tool) /usr/sbin/$tool; done")
     one.type("crm_attribute -n mistake -v made")
     newest = one.type("pcs config checkpoint").splitlines()[-1].split()[1].rstrip(":")
     assert "mistake" in one.type(f"pcs config checkpoint diff {newest} live")

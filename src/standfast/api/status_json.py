@@ -11,15 +11,15 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.cluster_status import Ban, FailCount, NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
 
 if TYPE_CHECKING:
+    from standfast.base.status_reply import Situation
     from standfast.scheduler.plan_result import Plan
 
 
 T = TypeVar("T")
-Json = dict[str, Any]
 
 
-def cluster_state_to_json(state: ObservedClusterState) -> Json:
-    plain: Json = _to_json_value(state)
+def cluster_state_to_json(state: ObservedClusterState) -> Situation:
+    plain: Situation = _to_json_value(state)
     return plain
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from lxml import etree
 from lxml.etree import _Element as Element
@@ -23,6 +23,9 @@ from standfast.base.secret_values import masked_value
 from standfast.cib import element_lookup
 from standfast.cib.change_format import Operation, OpKind
 from standfast.cib.cib_document import compact_xml, parse_xml
+
+if TYPE_CHECKING:
+    from standfast.base.status_reply import Situation, StatusReply
 
 CONFLICTS_OPTION_SET_ID = "merge-conflicts"
 CONFLICT_ID_PREFIX = "conflict-"
@@ -115,7 +118,7 @@ def operation_to_delete_conflict(root: Element, conflict_id: str) -> Operation:
     return Operation(OpKind.DELETE, "crm_config", xml=xml)
 
 
-def cluster_status_fields_from_cib(root: Element, now_s: int) -> dict[str, Any]:
+def cluster_status_fields_from_cib(root: Element, now_s: int, situation: Situation) -> StatusReply:
     """Build the part of the cluster status reply that the CIB alone provides, such as the DC, quorum and merge conflicts.
 
     If the resource manager is running, it replaces some of these fields with live values.
@@ -135,6 +138,7 @@ def cluster_status_fields_from_cib(root: Element, now_s: int) -> dict[str, Any]:
         "version": ".".join(root.get(name, "0") for name in ("admin_epoch", "epoch", "num_updates")),
         "local_node": "",
         "local_state": "disconnected",
+        "situation": situation,
         "conflicts": [
             {"id": each.id, "text": each.one_line_description(), "remedy": each.remedy()} for each in read_conflict_records(root)
         ],

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from standfast.base.report import Refused
+    from standfast.base.status_reply import StatusReply
 
     Attributes = dict[str, str]
     Operation = dict[str, Any]
@@ -51,6 +52,9 @@ class ManagerClient:
             raise daemons_refusal(reply)
         print_error_reports(self.client, remarks(reply))
         return reply
+
+    def status(self) -> StatusReply:
+        return self.call("status")  # type: ignore[return-value]  # `cast` would load `typing`, which slows every tool.
 
     def _send_raw_request(self, verb: str, arguments: dict[str, Any]) -> dict[str, Any]:
         """Send a request to the cluster manager, and return the reply even if it reports an error.

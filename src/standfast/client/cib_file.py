@@ -34,6 +34,7 @@ from standfast.client.local_files import CIB_SHADOW_VARIABLE
 if TYPE_CHECKING:
     from lxml.etree import _Element as Element
 
+    from standfast.base.status_reply import StatusReply
     from standfast.cib.access_control_lists import Caller
     from standfast.cib.change_format import Change, Operation
     from standfast.cib.cib_document import Cib
@@ -116,9 +117,8 @@ class CibFile:
             case "cib.apply":
                 return self._apply_change_request(arguments)
             case "status":
-                return status_reply_for_cib(
-                    self._cib_visible_to(str(arguments.get("user", ""))).root if arguments.get("user") else self.root()
-                )
+                root = self._cib_visible_to(str(arguments.get("user", ""))).root if arguments.get("user") else self.root()
+                return dict(status_reply_for_cib(root))
             case "plan":
                 return self._compute_scheduler_plan()
             case "wait":
@@ -302,7 +302,7 @@ def _upgrade_schema_if_outdated(root: Element) -> Element:
     return new
 
 
-def status_reply_for_cib(root: Element) -> Json:
+def status_reply_for_cib(root: Element) -> StatusReply:
     """Return the `status` reply that a cluster with this CIB would give."""
     from standfast.api.status_json import cluster_state_to_json
     from standfast.cib.merge_conflicts import cluster_status_fields_from_cib
@@ -310,7 +310,7 @@ def status_reply_for_cib(root: Element) -> Json:
 
     now_s = int(time.time())
     found = cluster_status_from_cib(_upgrade_schema_if_outdated(root), now_s)
-    return {**cluster_status_fields_from_cib(root, now_s), "situation": cluster_state_to_json(found)}
+    return cluster_status_fields_from_cib(root, now_s, cluster_state_to_json(found))
 
 
 def read_xml_file(path: str, notes: list[Report] | None = None) -> bytes:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from standfast.base.report import Refused, Report
+    from standfast.base.status_reply import StatusReply
 
     Json = dict[str, Any]
 
@@ -93,6 +94,9 @@ class Connection:
         if not reply.get("ok"):
             raise refusal(reply)
         return reply
+
+    def status(self) -> StatusReply:
+        return self.call("status")  # type: ignore[return-value]  # `cast` would load `typing`, which slows every tool.
 
     def reply_to(self, verb: str, **arguments: Any) -> Json:
         """Send one request and return its reply, even if the daemon refuses the request."""

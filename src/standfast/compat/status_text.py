@@ -6,8 +6,8 @@ Users and scripts rely on the exact words, order and indentation (lib/pengine/pe
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cib_values import INFINITY, escape_xml
@@ -33,6 +33,9 @@ from standfast.compat.status_text_parts import (
 )
 from standfast.compat.status_text_resources import all_primitives, display_name, nodes_section, resources_section
 
+if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
+
 PACEMAKERD_TEXT_BY_LOCAL_STATE = {
     "starting": "Pacemaker daemons are starting",
     "joining": "Pacemaker daemons are starting",
@@ -42,7 +45,7 @@ _HIDDEN_ATTRIBUTES = ("fail-count", "last-failure", "shutdown", "terminate", "st
 
 
 def render_status_text(
-    status: Mapping[str, Any], view: StatusDisplayOptions = CRM_STATUS_DISPLAY_OPTIONS, date: DateFormatter = ctime_text
+    status: StatusReply, view: StatusDisplayOptions = CRM_STATUS_DISPLAY_OPTIONS, date: DateFormatter = ctime_text
 ) -> str:
     """Return crm_mon's text for a `status` reply (api/api_protocol.py). Raise Malformed if the reply is invalid."""
     situation = cluster_state_from_json(status["situation"])
@@ -78,7 +81,7 @@ def render_status_text(
 VERDICT_PENDING_TEXT = "The verdict is being checked (crm what-if all)"
 
 
-def failure_prediction_line(status: Mapping[str, Any]) -> str:
+def failure_prediction_line(status: StatusReply) -> str:
     """Return the line of `crm status` that predicts what the next failure would do to the services, or "" if there is none.
 
     The prediction comes from diagnosis/failure_proof.py. `crm_mon` does not show it.
@@ -91,7 +94,7 @@ def mark_prediction_if_outdated(prediction: dict[str, Any]) -> dict[str, Any]:
     return prediction if prediction.get("is_current", True) else {**prediction, "text": VERDICT_PENDING_TEXT}
 
 
-def render_one_line_status(status: Mapping[str, Any]) -> tuple[str, bool]:
+def render_one_line_status(status: StatusReply) -> tuple[str, bool]:
     """Return the one-line status of `crm_mon -s`, and whether the cluster is healthy."""
     situation = cluster_state_from_json(status["situation"])
     offline = [node.name for node in sorted_nodes(situation) if not node.online]
@@ -112,7 +115,7 @@ def render_one_line_status(status: Mapping[str, Any]) -> tuple[str, bool]:
 
 
 def _cluster_summary_lines(
-    status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
+    status: StatusReply, situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
 ) -> list[str]:
     page = BulletListBuilder()
     if view.daemon and view.headers:
@@ -145,15 +148,19 @@ def _cluster_summary_lines(
     return page.lines + (maintenance_notice(situation) if view.shows_summary_part("maint-mode") else [])
 
 
-def last_change_text(status: Mapping[str, Any]) -> str:
+def last_change_text(status: StatusReply) -> str:
     """Format the last configuration change as `DATE by USER via CLIENT on NODE`, omitting unknown parts."""
     text = str(status["last_change"])
-    for word, key in (("by", "last_change_user"), ("via", "last_change_client"), ("on", "last_change_node")):
-        text += f" {word} {status[key]}" if status[key] else ""
+    for word, value in (
+        ("by", status["last_change_user"]),
+        ("via", status["last_change_client"]),
+        ("on", status["last_change_node"]),
+    ):
+        text += f" {word} {value}" if value else ""
     return text
 
 
-def _current_dc_text(status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions) -> str:
+def _current_dc_text(status: StatusReply, situation: ObservedClusterState, view: StatusDisplayOptions) -> str:
     node = next((node for node in situation.nodes if node.name == status["dc"]), None)
     if not status["dc"]:
         return "NONE"

@@ -6,9 +6,9 @@ text output is rendered elsewhere.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.cluster_status import NodeStatus, ObservedClusterState, OperationStatus, ResourceStatus
@@ -53,6 +53,9 @@ from standfast.compat.status_text_resources import (
     resource_if_clone,
 )
 
+if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
+
 _NO_QUORUM_POLICIES = ("freeze", "stop", "demote", "ignore", "suicide")
 
 
@@ -61,7 +64,7 @@ def _xml_boolean(value: object) -> str:
 
 
 def render_xml(
-    status: Mapping[str, Any],
+    status: StatusReply,
     request: str,
     view: StatusDisplayOptions = ALL_SECTIONS_DISPLAY_OPTIONS,
     *,
@@ -146,7 +149,7 @@ def simulation_profile_xml(request: str, timings: Sequence[tuple[str, float]]) -
 
 
 def _add_summary(
-    tree: XmlBuilder, status: Mapping[str, Any], situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
+    tree: XmlBuilder, status: StatusReply, situation: ObservedClusterState, view: StatusDisplayOptions, date: DateFormatter
 ) -> None:
     with tree.open("summary"):
         if view.shows_summary_part("stack"):
@@ -155,7 +158,7 @@ def _add_summary(
             _add_current_dc(tree, status, situation)
         if view.shows_summary_part("times"):
             tree.add_empty_element("last_update", time=date(int(status["now_s"])))
-            user, client, origin = (status[f"last_change_{key}"] for key in ("user", "client", "node"))
+            user, client, origin = status["last_change_user"], status["last_change_client"], status["last_change_node"]
             tree.add_empty_element("last_change", time=status["last_change"], user=user, client=client, origin=origin)
 
         if view.shows_summary_part("counts"):
@@ -167,7 +170,7 @@ def _add_summary(
             _add_cluster_options(tree, situation, view)
 
 
-def _add_current_dc(tree: XmlBuilder, status: Mapping[str, Any], situation: ObservedClusterState) -> None:
+def _add_current_dc(tree: XmlBuilder, status: StatusReply, situation: ObservedClusterState) -> None:
     dc = next((node for node in situation.nodes if node.name == status["dc"]), None)
     if not status["dc"]:
         tree.add_empty_element("current_dc", present="false")

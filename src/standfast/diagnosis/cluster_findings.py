@@ -47,6 +47,7 @@ from standfast.diagnosis.fault_reports import (
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.status_reply import StatusReply
     from standfast.diagnosis.explain.remedies import Advisor
 
     Adviser = Callable[[], Advisor | None]
@@ -174,9 +175,7 @@ def _unavailable_services_in(resource: ResourceStatus) -> Iterator[UnavailableSe
                 yield UnavailableService(each.id, f"is promoted on {english_list(promoted)} at once", each.id)
 
 
-def cluster_status_headline(
-    status: Mapping[str, Any], situation: ObservedClusterState, problem_findings: Sequence[Finding]
-) -> str:
+def cluster_status_headline(status: StatusReply, situation: ObservedClusterState, problem_findings: Sequence[Finding]) -> str:
     """Return the first line of `crm status` and of the web interface, which says whether all services are running."""
     if disk_reports := join_blocked_by_disk_reports(status):
         return disk_reports[0].what
@@ -215,7 +214,7 @@ def resources_with_restricting_target_role(situation: ObservedClusterState) -> l
     return [each for each in found if any(map(is_disabled, (each, *all_primitives([each]))))]
 
 
-def is_local_node_isolated(status: Mapping[str, Any], situation: ObservedClusterState) -> bool:
+def is_local_node_isolated(status: StatusReply, situation: ObservedClusterState) -> bool:
     """Return True if this node is not an active member, or is the only one online. Its information about the other nodes may
     then be stale.
     """
@@ -224,7 +223,7 @@ def is_local_node_isolated(status: Mapping[str, Any], situation: ObservedCluster
 
 
 def outage_findings(
-    status: Mapping[str, Any], situation: ObservedClusterState, cib: Callable[[], etree._Element] | None = None
+    status: StatusReply, situation: ObservedClusterState, cib: Callable[[], etree._Element] | None = None
 ) -> tuple[Finding, ...]:
     """Return findings that say which services are down and why.
 
@@ -266,7 +265,7 @@ def _unavailable_service_findings(situation: ObservedClusterState, adviser: Advi
     return tuple(out)
 
 
-def _lazy_advisor(status: Mapping[str, Any], cib: Callable[[], etree._Element] | None) -> Adviser:
+def _lazy_advisor(status: StatusReply, cib: Callable[[], etree._Element] | None) -> Adviser:
     @cache
     def advisor() -> Advisor | None:
         if cib is None:
@@ -355,7 +354,7 @@ def node_status_notes(situation: ObservedClusterState, engine: Mapping[str, Any]
 
 
 def find_cluster_problems(
-    status: Mapping[str, Any],
+    status: StatusReply,
     situation: ObservedClusterState,
     engine: Mapping[str, Any] | None = None,
     cib: Callable[[], etree._Element] | None = None,
@@ -408,7 +407,7 @@ def _readiness_findings(
 
 
 def _with_partition_cause_first(
-    cause: PartitionCause, all_findings: list[Finding], status: Mapping[str, Any], adviser: Adviser
+    cause: PartitionCause, all_findings: list[Finding], status: StatusReply, adviser: Adviser
 ) -> list[Finding]:
     """Put the known cause of a network partition at the top of the findings, and return the new list.
 
@@ -439,7 +438,7 @@ def _add_failback_interruptions_to_advice(adviser: Adviser, nodes: Sequence[str]
 
 
 def _findings_from_status(
-    status: Mapping[str, Any], situation: ObservedClusterState, engine: Mapping[str, Any] | None, adviser: Adviser
+    status: StatusReply, situation: ObservedClusterState, engine: Mapping[str, Any] | None, adviser: Adviser
 ) -> Iterator[Finding]:
     yield from _unavailable_service_findings(situation, adviser)
     policy = dict(situation.options).get("no-quorum-policy", "")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from standfast.base.cluster_status import ObservedClusterState
 from standfast.base.durations import format_duration
@@ -17,6 +17,9 @@ from standfast.base.quoting import quoted
 from standfast.base.report import Report, Severity
 from standfast.diagnosis.explain.english_grammar import english_list
 from standfast.diagnosis.explain.explanation import Advice
+
+if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
 
 MS_PER_MINUTE = 60_000
 NETWORK_FAULTS_SHOWN_MAX = 10
@@ -46,7 +49,7 @@ def engine_network_faults(engine: EngineStatusJson) -> Sequence[NetworkFaultJson
     return faults
 
 
-def node_name_by_id(status: Mapping[str, Any]) -> dict[str, str]:
+def node_name_by_id(status: StatusReply) -> dict[str, str]:
     """Return each node's name by its id, from the manager's status reply."""
     return {str(node["id"]): str(node["name"]) for node in status["situation"]["nodes"]}
 
@@ -78,7 +81,7 @@ class PartitionCause(NamedTuple):
     are_members: bool = False
 
 
-def partition_causes(status: Mapping[str, Any], engine: EngineStatusJson) -> Iterator[PartitionCause]:
+def partition_causes(status: StatusReply, engine: EngineStatusJson) -> Iterator[PartitionCause]:
     """Yield the known reasons why other nodes are out of contact: a stopped manager, a different key or port, or a firewall.
 
     The evidence is the cluster engine's list of faults, and what the manager saw of this host's traffic and firewall. The
@@ -159,7 +162,7 @@ def _advice_to_copy_file(file: str, hosts: Collection[str], *, is_quorate: bool)
     return Advice(commands=tuple(commands), outcome=outcome)
 
 
-def no_quorum_policy_from_status(status: Mapping[str, Any]) -> str:
+def no_quorum_policy_from_status(status: StatusReply) -> str:
     """Return the no-quorum-policy option from the manager's status reply."""
     return str(dict(status["situation"]["options"]).get("no-quorum-policy", ""))
 
@@ -192,7 +195,7 @@ def network_fault_reports(
     return tuple(shown)
 
 
-def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
+def disk_fault_reports(status: StatusReply) -> tuple[Report, ...]:
     """Return a report for each node whose disk is full or unwritable, from the manager's status reply."""
     full = tuple(
         Report(
@@ -217,7 +220,7 @@ def disk_fault_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
     )
 
 
-def join_blocked_by_disk_reports(status: Mapping[str, Any]) -> tuple[Report, ...]:
+def join_blocked_by_disk_reports(status: StatusReply) -> tuple[Report, ...]:
     """Return a report if this node cannot join the cluster because its disk is unwritable.
 
     The cluster engine must save a membership's number to disk before it joins that membership. While the node cannot join, the
@@ -269,7 +272,7 @@ def _fault_headline(fault: NetworkFaultJson) -> str:
     return f"{fault['what']}, for {f'{hours} h {rest} min' if hours else f'{minutes} min'}"
 
 
-def clock_skew_warnings(status: Mapping[str, Any]) -> Iterator[str]:
+def clock_skew_warnings(status: StatusReply) -> Iterator[str]:
     """Yield a warning for each node whose clock is at least CLOCK_SKEW_WARNING_THRESHOLD_S away from the median clock."""
     ahead_s: Mapping[str, int] = status.get("clocks_ahead_s") or {}
     names = sorted(ahead_s, key=lambda name: (ahead_s[name], name))
@@ -285,7 +288,7 @@ def clock_skew_warnings(status: Mapping[str, Any]) -> Iterator[str]:
             )
 
 
-def slow_operation_warnings(status: Mapping[str, Any], situation: ObservedClusterState) -> Iterator[str]:
+def slow_operation_warnings(status: StatusReply, situation: ObservedClusterState) -> Iterator[str]:
     """Yield a warning for each one-shot operation that has been running for at least SLOW_OPERATION_THRESHOLD_S."""
     # Operations on lost nodes never finish, and nothing waits for them.
     lost = {node.name for node in situation.nodes if not node.online}

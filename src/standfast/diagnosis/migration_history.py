@@ -98,7 +98,7 @@ def _renumbered(history: ResourceHistory) -> Element:
         changed_s = max(entry.last_change_s, changed_s + (entry.call != previous_call))
         previous_call = entry.call
         changed = {"call-id": str(MIGRATED_CALL_ID), "last-rc-change": str(changed_s), "crm-debug-origin": CRM_DEBUG_ORIGIN}
-        etree.SubElement(copy, "lrm_rsc_op", {"id": entry.id, **dict(originals[entry.id].attrib), **changed})
+        etree.SubElement(copy, "lrm_rsc_op", dict(originals[entry.id].items()) | changed)
     return copy
 
 

@@ -352,7 +352,7 @@ def online(host: Host) -> list[str]:
     """
     try:
         with Connection("manager", run_dir=f"/proc/{host.pid}/root/run/standfast", timeout_s=2.0) as manager:
-            nodes = manager.call("status")["situation"]["nodes"]
+            nodes = manager.status()["situation"]["nodes"]
     except (Refused, OSError, ValueError):
         return []
     return sorted(node["name"] for node in nodes if node["online"])

@@ -33,6 +33,7 @@ from standfast.base.operations import (
     RunNativeOperation,
 )
 from standfast.base.report import LogReport, Report, notice, warning
+from standfast.base.status_reply import StatusReply
 from standfast.executor import executor_effects as ex
 from standfast.executor.agent_environment import Settings
 from standfast.executor.executor import Executor
@@ -62,7 +63,6 @@ from standfast.remote.command_requests import CommandForwarder, SendToClusterNod
 from standfast.remote.remote_session import (
     LRMD_PROTOCOL_VERSION,
     NOTIFY_ONLY_REQUESTER_OPTION,
-    Json,
     MessageReader,
     build_xml_element,
     encode_as_tls_records,
@@ -97,7 +97,9 @@ class RemoteDaemon:
     No table exceeds its size limit.
     """
 
-    def __init__(self, settings: Settings, token: str, status_of: Callable[[Element], Json], start_state: str = "") -> None:
+    def __init__(
+        self, settings: Settings, token: str, status_of: Callable[[Element], StatusReply], start_state: str = ""
+    ) -> None:
         """Create the daemon's state.
 
         `token` is a globally unique string from which session ids are made. `status_of` computes the cluster's status from a

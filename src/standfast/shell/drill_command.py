@@ -59,6 +59,7 @@ from standfast.shell.editing.configuration_attributes import require_resource
 from standfast.shell.why_and_what_if import current_scheduler_input, time_formatter
 
 if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
     from standfast.shell.command_context import CommandContext
 
 Json = dict[str, Any]
@@ -158,7 +159,7 @@ def _test_readiness_and_plan_drill(
     return seen, [], trips, left_out
 
 
-def _poll_cluster(session: CommandContext, idle_timeout_s: float) -> tuple[ClusterSnapshot, Json]:
+def _poll_cluster(session: CommandContext, idle_timeout_s: float) -> tuple[ClusterSnapshot, StatusReply]:
     """Wait up to `idle_timeout_s` for the cluster to become idle, then return a snapshot and the status.
 
     Raise Refused if the cluster is down.
@@ -444,7 +445,7 @@ def _parse_endpoint(probe: str) -> tuple[str, int]:
 # ---- The report ----
 
 
-def _new_drill_report(session: CommandContext, status: Json) -> Json:
+def _new_drill_report(session: CommandContext, status: StatusReply) -> Json:
     seen_from = status["local_node"]
     return {"drill": os.urandom(3).hex(), "began_s": int(session.now_s()), "seen_from": seen_from, "moves": [], "left_out": {}}
 

@@ -21,6 +21,7 @@ from standfast.diagnosis.readiness_faults import ObstacleSeverity
 from standfast.diagnosis.readiness_report import ProblemCode, UnitState, attribute_of_online_nodes
 
 if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
     from standfast.shell.command_context import CommandContext
 
 HOST_LOSS_ANALYSIS_CPU_S_MAX = 3.0
@@ -59,7 +60,7 @@ def rerun_readiness_tests_if_cheap(session: CommandContext) -> None:
 
 
 def problems_and_risks(
-    session: CommandContext, status: Mapping[str, Any], engine: Mapping[str, Any], *, includes_doubts: bool
+    session: CommandContext, status: StatusReply, engine: Mapping[str, Any], *, includes_doubts: bool
 ) -> list[Finding]:
     """Return the cluster's problems, and whatever would make the loss of a host harmful.
 
@@ -85,7 +86,7 @@ def problems_and_risks(
     return found
 
 
-def _host_findings(scheduler_input: SchedulerInput, status: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _host_findings(scheduler_input: SchedulerInput, status: StatusReply) -> list[dict[str, Any]]:
     """Return why the loss of a host would do harm. For the hosts that there is no time for, use the manager's last verdict."""
     proof = status.get("proof") or {}
     known = list(proof.get("host_findings", ()))
@@ -98,12 +99,12 @@ def _host_findings(scheduler_input: SchedulerInput, status: Mapping[str, Any]) -
     return [*analysis.host_findings, *(each for each in known if (HOST, each["node"]) in analysis.left_out)]
 
 
-def _scheduler_input(session: CommandContext, status: Mapping[str, Any]) -> SchedulerInput:
+def _scheduler_input(session: CommandContext, status: StatusReply) -> SchedulerInput:
     now_s = int(status["now_s"])
     return SchedulerInput(session.cluster.cib(), now_s, utc_offset_s=time.localtime(now_s).tm_gmtoff)
 
 
-def online_members(status: Mapping[str, Any]) -> list[str]:
+def online_members(status: StatusReply) -> list[str]:
     return [node["name"] for node in status["situation"]["nodes"] if node["online"] and node["kind"] == "member"]
 
 

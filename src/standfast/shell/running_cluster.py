@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from standfast.base.cib_values import is_true
 from standfast.base.report import Report
@@ -15,6 +15,7 @@ from standfast.client.local_files import CIB_FILE_VARIABLE, request_fields_for_c
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.status_reply import ResourceJson, Situation, StatusReply
     from standfast.crm_language.configuration import Configuration
 
 Json = dict[str, Any]
@@ -85,9 +86,9 @@ class RunningCluster:
             self.on_reports(remarks(reply))
         return reply
 
-    def status(self) -> Json:
-        """Return the cluster status, as the manager's `status` call reports it (api/api_protocol.py)."""
-        return self.call("status")
+    def status(self) -> StatusReply:
+        """Return the cluster status, as the manager's `status` call reports it."""
+        return cast("StatusReply", self.call("status"))
 
     def cib(self) -> etree._Element:
         """Return the whole CIB, including the status section."""
@@ -133,7 +134,7 @@ class RunningCluster:
         stream = (reply["event"] for reply in connection.stream("events") if "event" in reply)
         return stream, connection.close
 
-    def resources(self) -> list[Json]:
+    def resources(self) -> list[ResourceJson]:
         """Return all resources in the status as a flat list, with groups and clones before their members."""
         return list(_flatten_resources(self.status()["situation"]["resources"]))
 
@@ -176,11 +177,11 @@ class RunningCluster:
         return places
 
 
-def _active_resource_ids(situation: Json) -> frozenset[str]:
+def _active_resource_ids(situation: Situation) -> frozenset[str]:
     return frozenset(str(item["id"]).partition(":")[0] for item in _flatten_resources(situation["resources"]) if _is_active(item))
 
 
-def _is_active(resource_status: Json) -> bool:
+def _is_active(resource_status: ResourceJson) -> bool:
     """Return True if a resource is active or, for a group or clone, if any of its members is.
 
     The `active` field of a group or clone cannot be used, because it is true only if all members are active.
@@ -189,7 +190,7 @@ def _is_active(resource_status: Json) -> bool:
     return any(map(_is_active, children)) if children else bool(resource_status["active"])
 
 
-def _flatten_resources(resources: Sequence[Json]) -> Iterator[Json]:
+def _flatten_resources(resources: Sequence[ResourceJson]) -> Iterator[ResourceJson]:
     for item in resources:
         yield item
         yield from _flatten_resources(item.get("children") or ())

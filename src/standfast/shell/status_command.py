@@ -6,7 +6,7 @@ import json
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.report import Refused, error
@@ -30,9 +30,9 @@ from standfast.shell.command_table import split_flags, split_output_option
 from standfast.shell.shell_output import coloured_status
 
 if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
     from standfast.shell.command_context import CommandContext
 
-Json = dict[str, Any]
 
 REDRAWS_PER_S_MAX = 4
 _VIEWS: dict[str, Callable[[StatusDisplayOptions], StatusDisplayOptions]] = {
@@ -119,7 +119,7 @@ def _colour_if_enabled(session: CommandContext, text: str, output_format: str) -
     return coloured_status(text)
 
 
-StatusRenderFunction = Callable[[Json], tuple[str, bool]]
+StatusRenderFunction = Callable[["StatusReply"], tuple[str, bool]]
 
 
 def _make_status_renderer(view_words: Sequence[str], output_format: str) -> StatusRenderFunction:
@@ -154,7 +154,7 @@ def _renderer_with_engine_status(
     the usual first lines.
     """
 
-    def summary(reply: Json) -> tuple[str, bool]:
+    def summary(reply: StatusReply) -> tuple[str, bool]:
         from standfast.compat.corosync_text import qdevice_summary_line
         from standfast.diagnosis.cluster_findings import (
             cluster_status_headline,
@@ -172,9 +172,10 @@ def _renderer_with_engine_status(
             *slow_operation_warnings(reply, situation),
             *filter(None, [status_text.failure_prediction_line(reply)]),
         ]
-        text, is_good = render(
-            {**reply, "remarks": said, "outages": outages, **({"device": qdevice_summary_line(device)} if device else {})}
-        )
+        shown: StatusReply = {**reply, "remarks": said, "outages": outages}
+        if device:
+            shown["device"] = qdevice_summary_line(device)
+        text, is_good = render(shown)
         if has_headline:
             wrong = [*find_cluster_problems(reply, situation, engine, session.cluster.cib)]
             details = " (for details: crm doctor)" if wrong else ""

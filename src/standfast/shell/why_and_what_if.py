@@ -22,6 +22,7 @@ from standfast.shell.past_decisions import SavedSchedulerInputs, parse_scheduler
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.status_reply import StatusReply
     from standfast.diagnosis.explain.explain_resource import SchedulerInput
     from standfast.diagnosis.explain.explanation import Explanation
     from standfast.diagnosis.explain.what_if import ClusterForecast, HypotheticalEvent
@@ -254,7 +255,7 @@ def warn_if_change_reduces_fault_tolerance(session: CommandContext, configuratio
     return any(loss.kind == HOST for loss in worse)
 
 
-def _network_splits_in_status(status: Json) -> tuple[PartitionsAfterFault, ...]:
+def _network_splits_in_status(status: StatusReply) -> tuple[PartitionsAfterFault, ...]:
     from standfast.diagnosis.failure_proof import partitions_from_json
 
     return partitions_from_json((status.get("proof") or {}).get("splits", ()))

@@ -88,10 +88,10 @@ def _query_keepalived_state_after_boot(environment: Mapping[str, str]) -> str:
 
     try:
         with Connection("manager", timeout_s=BOOT_SETTLE_TIMEOUT_S + MANAGER_REPLY_TIMEOUT_S) as manager:
-            if manager.call("status")["local_node"] != environment.get("CRM_alert_node"):
+            if manager.status()["local_node"] != environment.get("CRM_alert_node"):
                 return ""
             manager.call("wait", timeout_s=BOOT_SETTLE_TIMEOUT_S)
-            status = manager.call("status")
+            status = manager.status()
     except (Refused, OSError):
         return ""
     return initial_keepalived_state(cluster_state_from_json(status["situation"]), environment)

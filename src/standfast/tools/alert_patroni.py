@@ -40,6 +40,8 @@ from standfast.scheduler.cluster_options import QUORUM_POLICIES_THAT_KEEP_RESOUR
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.status_reply import StatusReply
+
 
 CONFIG, PATRONI = "/etc/patroni/config.yml", "/usr/bin/patroni"
 POWER_FENCING_ACTIONS = ("off", "reboot")
@@ -128,7 +130,7 @@ def failover_ip_lifetime_s(primitive: etree._Element | None) -> int:
     return int(lease)
 
 
-def is_node_online_or_to_be_fenced(node: str, status: Mapping[str, Any]) -> bool:
+def is_node_online_or_to_be_fenced(node: str, status: StatusReply) -> bool:
     """Return True if the alert about a lost node can be ignored, because the node is back online or is about to be fenced.
 
     Fencing triggers another alert, which is handled instead.
@@ -137,7 +139,7 @@ def is_node_online_or_to_be_fenced(node: str, status: Mapping[str, Any]) -> bool
     return is_back or dict(status["situation"]["options"]).get("fencing-enabled") == "true"
 
 
-def why_host_might_still_hold_ip(node: str, resource: str, status: Mapping[str, Any], quorum: Mapping[str, Any]) -> str:
+def why_host_might_still_hold_ip(node: str, resource: str, status: StatusReply, quorum: Mapping[str, Any]) -> str:
     """Return the reason why the lost host `node` might still hold the failover IP `resource`, or "" if it certainly cannot."""
     options = dict(status["situation"]["options"])
     if resource not in _managed_resource_ids(status["situation"]["resources"]):
@@ -175,7 +177,7 @@ def _query_resources_section() -> etree._Element:
 
 def _is_ip_surely_gone_from_lost_host(node: str, resource: str) -> bool:
     with Connection("manager", timeout_s=5.0) as manager, Connection("engine", timeout_s=5.0) as engine:
-        status, quorum = manager.call("status"), engine.call("engine.status")["status"]["quorum"]
+        status, quorum = manager.status(), engine.call("engine.status")["status"]["quorum"]
     if is_node_online_or_to_be_fenced(node, status):
         return False
     if why := why_host_might_still_hold_ip(node, resource, status, quorum):

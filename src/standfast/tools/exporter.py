@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from wsgiref.simple_server import WSGIServer
 
 from lxml import etree
@@ -47,6 +47,9 @@ from standfast.diagnosis.cluster_findings import unavailable_services
 from standfast.diagnosis.fault_reports import engine_network_faults
 from standfast.history.failover_list import PlacementReconstructor, failovers, history_metrics, replay_placements
 from standfast.host.sbd_host import readability_by_disk
+
+if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
 
 DEFAULT_LISTEN_PORT = 9664
 WILDCARD_LISTEN_ADDRESSES = ("::", "0.0.0.0")  # noqa: S104  # Listen everywhere, like ha_cluster_exporter. The service is off by default.
@@ -161,7 +164,7 @@ class ClusterCollector:
     @staticmethod
     def _pacemaker_metrics() -> list[MetricFamily]:
         with _connect_to_daemon("manager") as manager:
-            status = manager.call("status")
+            status = manager.status()
             cib = manager.call("cib.query", scope="constraints")["xml"]
         text = render_xml(status, "crm_mon --output-as=xml")
         families = pacemaker_metric_families(etree.fromstring(text.encode()), etree.fromstring(cib.encode()))
@@ -219,7 +222,7 @@ def _connect_to_daemon(daemon: str) -> Connection:
     return Connection(f"{daemon}-watch" if may_watch else daemon, timeout_s=DAEMON_REPLY_TIMEOUT_S)
 
 
-def failed_health_check_metric(status: dict[str, Any]) -> MetricFamily:
+def failed_health_check_metric(status: StatusReply) -> MetricFamily:
     """Return a metric with one sample for each failing health check (ocf:standfast:check) and node."""
     found = {
         (str(each["resource"]).partition(":")[0], str(each["node"]))
@@ -232,7 +235,7 @@ def failed_health_check_metric(status: dict[str, Any]) -> MetricFamily:
     )
 
 
-def unavailable_services_metric(status: dict[str, Any]) -> MetricFamily:
+def unavailable_services_metric(status: StatusReply) -> MetricFamily:
     """Return a metric for services that are unexpectedly down or not promoted, as `crm status` reports them."""
     found = unavailable_services(cluster_state_from_json(status["situation"]))
     samples = [Sample({"resource": lack.resource, "fault": lack.what}, 1.0) for lack in found]
@@ -240,7 +243,7 @@ def unavailable_services_metric(status: dict[str, Any]) -> MetricFamily:
     return MetricFamily("standfast_service_fault", text, samples)
 
 
-def failure_forecast_metrics(status: dict[str, Any]) -> list[MetricFamily]:
+def failure_forecast_metrics(status: StatusReply) -> list[MetricFamily]:
     """Return metrics for the predicted effect of the next failure, or an empty list if there is no prediction yet.
 
     diagnosis/failure_proof.py computes the prediction.

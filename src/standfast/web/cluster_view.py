@@ -44,6 +44,7 @@ from standfast.history.history_text import TimeFormatter, describe_entry, replac
 if TYPE_CHECKING:
     from lxml import etree
 
+    from standfast.base.status_reply import StatusReply
     from standfast.history.history_entries import Entry
 
 
@@ -160,7 +161,7 @@ class ViewApiReplies:
     `is_stale` means that the status section of `cib` is outdated, although its configuration is current.
     """
 
-    status: Json
+    status: StatusReply
     cib: etree._Element
     engine: Json | None
     entries: tuple[Entry, ...] | None
@@ -285,7 +286,7 @@ def _stopped_resources(services: Sequence[ServiceView], entries: Sequence[Entry]
     return tuple(Stopped(each.id, "not promoted" if each.nodes else "stopped", by.get(each.id, "")) for each in off)
 
 
-def _isolation_notice(status: Json, situation: ObservedClusterState, engine: Json | None) -> str:
+def _isolation_notice(status: StatusReply, situation: ObservedClusterState, engine: Json | None) -> str:
     """Return the notice that this node is cut off, and that the page may therefore show outdated states of other nodes."""
     here = str(status["local_node"])
     if status["local_state"] != "active":
@@ -308,7 +309,7 @@ def _reachable_node_ids(engine: Json | None) -> set[str]:
     }
 
 
-def _node_view(node: NodeStatus, status: Json, engine: Json | None) -> NodeView:
+def _node_view(node: NodeStatus, status: StatusReply, engine: Json | None) -> NodeView:
     peer = next((peer for peer in (engine or {}).get("peers", ()) if str(peer["node"]) == node.id), None)
     state = node_state(node)
     tone = BAD if node.unclean or not node.online else NOTE if state != "online" or node.health != "green" else GOOD

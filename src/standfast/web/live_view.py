@@ -9,7 +9,7 @@ import socket
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from itertools import count
-from typing import Any
+from typing import Any, cast
 
 from lxml import etree
 
@@ -18,6 +18,7 @@ from standfast.base.byte_reader import Malformed
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_TIMEOUT
 from standfast.base.ids import US_PER_S
 from standfast.base.report import Refused, error
+from standfast.base.status_reply import StatusReply
 from standfast.client.daemon_connection import refusal
 from standfast.diagnosis.fault_reports import absent_node_ids_by_address, faults_of_absent_nodes
 from standfast.history.history_entries import Entry, entry_from_json
@@ -209,7 +210,8 @@ class ClusterReader:
 
     async def view(self) -> ClusterView:
         """Query the daemons and return the cluster state that the web interface shows. May raise Refused."""
-        status, entries, engine = await asyncio.gather(self.manager.call("status"), self.entries(), self.engine_status())
+        reply, entries, engine = await asyncio.gather(self.manager.call("status"), self.entries(), self.engine_status())
+        status = cast(StatusReply, reply)
         self._now_s = int(status["now_s"])
         cib, is_stale = await self._cached_or_fetched_cib(str(status["version"]))
         record = entries if self._may_read_record else None

@@ -228,7 +228,7 @@ def test_daemon_counters_are_exported_as_prometheus_metrics(monkeypatch: pytest.
         writes.add(took_s)
     figures = {"late_renewals": 3, "waiting_operations": 2, "journal_writes": writes.as_json()}
 
-    class Manager:
+    class Manager(exporter.Connection):
         def __init__(self, *_: object, **__: object) -> None: ...
         def __enter__(self) -> Manager:
             return self

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from standfast.api import permissions
-from standfast.api.api_protocol import FIELDS_BY_EVENT_KIND, STATUS_FIELDS
+from standfast.api.api_protocol import FIELDS_BY_EVENT_KIND
 from standfast.api.status_json import cluster_state_from_json
 from standfast.base.ids import NodeId
+from standfast.base.status_reply import StatusReply
 from standfast.cib.journal import recover_newest_record
 from standfast.controller.node_effects import EngineLost, FailureProofUpdated
 from standfast.controller.requests.api_verbs import VERBS
@@ -533,7 +534,7 @@ def test_event_stream_reports_actions_from_all_nodes() -> None:
 
 def test_events_and_status_reply_have_the_documented_fields() -> None:
     rig = served(3)
-    assert {*rig.ask("n1", "status")} - {"id", "ok"} == set(STATUS_FIELDS)
+    assert {*rig.ask("n1", "status")} - {"id", "ok"} == set(StatusReply.__annotations__) - {"remarks", "outages", "device"}
 
     rig.ask("n2", "events")
     number = rig.requests

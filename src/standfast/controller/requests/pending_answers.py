@@ -6,7 +6,7 @@ takes too long, the change is acknowledged with a warning.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import field
 from typing import Any
 
@@ -91,7 +91,7 @@ class PendingAnswers:
     """
 
     _changes: dict[int, _ChangeAwaitingReply] = field(default_factory=dict)
-    _plans: dict[int, tuple[Requester, Callable[[Any], Json]]] = field(default_factory=dict)
+    _plans: dict[int, tuple[Requester, Callable[[Any], Mapping[str, Any]]]] = field(default_factory=dict)
     _settled: dict[int, tuple[Requester, int]] = field(default_factory=dict)
     _fences: dict[int, Requester] = field(default_factory=dict)
     _subscribers: dict[int, Requester] = field(default_factory=dict)
@@ -208,7 +208,7 @@ class PendingAnswers:
         """Return True if any reply is waiting for members to confirm that they have saved a change."""
         return any(change.since_us is not None for change in self._changes.values())
 
-    def register_plan_waiter(self, requester: Requester, render: Callable[[Any], Json]) -> int:
+    def register_plan_waiter(self, requester: Requester, render: Callable[[Any], Mapping[str, Any]]) -> int:
         """Register a client that waits for the result of a scheduler run. Return the id to give to that run.
 
         The id is negative, which tells the run apart from those that the coordinator (the DC) starts to manage the cluster.

@@ -316,12 +316,12 @@ def _run_crm_mon(request: ApiRequest, call: _ToolCommandLine) -> None:
         if len(situation) > CRM_MON_STATUS_BYTES_MAX:
             return {}
         if given is None:
-            reply = request.status(situation)
+            reply = request.status(situation) | {"situation": msgspec.json.decode(situation)}
             view = ALL_SECTIONS_DISPLAY_OPTIONS
         else:
-            reply = cluster_status_fields_from_cib(given.root, request.out.now.wall_s)
+            reply = cluster_status_fields_from_cib(given.root, request.out.now.wall_s, msgspec.json.decode(situation))
             view = replace(ALL_SECTIONS_DISPLAY_OPTIONS, daemon=False)
-        return _tool_reply(out=render_xml({**reply, "situation": msgspec.json.decode(situation)}, " ".join(call.words), view))
+        return _tool_reply(out=render_xml(reply, " ".join(call.words), view))
 
     request.plan(render, None if given is None else given.to_compact_xml(), only_situation=True)
 

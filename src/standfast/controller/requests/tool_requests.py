@@ -12,17 +12,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import asdict
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
 from standfast.api import permissions
-from standfast.api.api_protocol import STATUS_FIELDS
 from standfast.api.request_fields import first_invalid_field_error
 from standfast.base.effects import SetTimer
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_INSUFFICIENT_PRIVILEGES, EXIT_OLD_VERSION, EXIT_USAGE
 from standfast.base.ids import US_PER_S, NodeId
 from standfast.base.report import Refused, error
+from standfast.base.status_reply import Situation, StatusReply
 from standfast.cib import merge_conflicts
 from standfast.cib.access_control_lists import Caller, cib_visible_to_caller, is_restricted_by_acls
 from standfast.cib.change_format import Change, Operation, check_change_limits
@@ -215,7 +215,7 @@ class ApiRequest:
             )
         return current
 
-    def plan(self, render: Callable[[Any], Json], xml: bytes | None = None, *, only_situation: bool = False) -> None:
+    def plan(self, render: Callable[[Any], Mapping[str, Any]], xml: bytes | None = None, *, only_situation: bool = False) -> None:
         """Ask the scheduler for a plan, and answer the request with `render(plan)` when the plan arrives.
 
         The plan is for the CIB in `xml`, or by default for the live CIB. With `only_situation`, `render` receives the cluster
@@ -229,8 +229,8 @@ class ApiRequest:
         else:
             self.out.add(AskPlan(number, self.out.now.wall_s, xml, only_situation=only_situation))
 
-    def status(self, situation: bytes) -> Json:
-        """Build the reply to the `status` verb, with its fields in the order of STATUS_FIELDS."""
+    def status(self, situation: bytes) -> StatusReply:
+        """Build the reply to the `status` verb. `situation` is JSON from the scheduler, and is sent without decoding."""
         managers = self.managers
         root = self.cib.root
         quorum = managers.quorum
@@ -240,31 +240,26 @@ class ApiRequest:
             state = "joining"
         else:
             state = "disconnected"
-        return (
-            dict.fromkeys(STATUS_FIELDS)
-            | merge_conflicts.cluster_status_fields_from_cib(root, self.out.now.wall_s)
-            | {
-                "stack": "corosync",
-                "dc": managers.name(managers.coordinator) if managers.coordinator is not None else "",
-                "dc_id": str(managers.coordinator or ""),
-                "dc_version": cib_queries.cluster_option(root, "dc-version", status_records.DC_VERSION),
-                "quorate": quorum is not None and quorum.quorate,
-                "quorum_reason": quorum.reason if quorum is not None else "this node is not a member",
-                "clocks_ahead_s": {
-                    managers.name(node): managers.clocks.wall_clock_offset_s(self.out.now, node)
-                    for node in managers.present_node_ids
-                },
-                "local_node": managers.name(managers.local),
-                "local_state": state,
-                "situation": msgspec.Raw(situation),
-                "fencing": [asdict(record) for record in self.fencing.history.records()],
-                "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
-                "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
-                "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
-                "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
-                "proof": None if self.is_restricted else self._tools.proof,
-            }
-        )
+        return {
+            **merge_conflicts.cluster_status_fields_from_cib(root, self.out.now.wall_s, cast(Situation, msgspec.Raw(situation))),
+            "stack": "corosync",
+            "dc": managers.name(managers.coordinator) if managers.coordinator is not None else "",
+            "dc_id": str(managers.coordinator or ""),
+            "dc_version": cib_queries.cluster_option(root, "dc-version", status_records.DC_VERSION),
+            "quorate": quorum is not None and quorum.quorate,
+            "quorum_reason": quorum.reason if quorum is not None else "this node is not a member",
+            "clocks_ahead_s": {
+                managers.name(node): managers.clocks.wall_clock_offset_s(self.out.now, node) for node in managers.present_node_ids
+            },
+            "local_node": managers.name(managers.local),
+            "local_state": state,
+            "fencing": [asdict(record) for record in self.fencing.history.records()],
+            "without_journal": {managers.name(node): reason for node, reason in managers.without_journal.items()},
+            "without_engine": quorum is not None and NO_CLUSTER_LAYER_FLAG in quorum.flags,
+            "without_manager": [managers.name(node) for node in self._tools.replica.members_without_manager],
+            "held": [] if self.is_restricted else [asdict(action) for action in self._tools.role.holds.shown],
+            "proof": None if self.is_restricted else self._tools.proof,
+        }
 
 
 HandlersByVerb = Mapping[str, Callable[[ApiRequest], None]]

@@ -13,9 +13,9 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from types import FrameType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from standfast.base.exit_codes import EXIT_DISCONNECTED, EXIT_ERROR, EXIT_TIMEOUT, EXIT_USAGE, refusal
 from standfast.base.quoting import quoted
@@ -30,6 +30,9 @@ from standfast.compat.status_text import render_one_line_status, render_status_t
 from standfast.compat.status_text_parts import StatusDisplayOptions
 from standfast.host.own_links import link_faults_if_cluster_degraded
 from standfast.tools.time_text import parse_time_option_s
+
+if TYPE_CHECKING:
+    from standfast.base.status_reply import StatusReply
 
 SUMMARY_SECTIONS = ("stack", "dc", "times", "counts", "maint-mode")
 FENCING_SECTIONS = ("fencing-failed", "fencing-pending", "fencing-succeeded")
@@ -275,7 +278,7 @@ class StatusRenderer:
         """Fetch and render the status, and return the text and the exit code. Raise Refused if the cluster cannot be reached."""
         is_simple = "simple" in self._options
         try:
-            status = ManagerClient("crm_mon").call("status")
+            status = ManagerClient("crm_mon").status()
         except Refused as refused:
             if self._form == "xml" and refused.exit_code == EXIT_DISCONNECTED:
                 from standfast.compat.result_xml import begin_pacemaker_result, end_pacemaker_result
@@ -309,7 +312,7 @@ class StatusRenderer:
         return header + render_html(text, refresh_s, title, stylesheet), 0
 
 
-def _network_faults(status: Mapping[str, Any]) -> tuple[Report, ...]:
+def _network_faults(status: StatusReply) -> tuple[Report, ...]:
     """Return reports on why nodes are offline or quorum is lost, as seen by this host's membership engine."""
     if selected_cib_file() or (status["quorate"] and all(node["online"] for node in status["situation"]["nodes"])):
         return ()

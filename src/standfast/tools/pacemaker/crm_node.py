@@ -10,9 +10,7 @@ from standfast.cli.tool_runner import AGENT_NODE_NAME_ENV_VAR, ToolOutputCollect
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
+    from standfast.base.status_reply import StatusReply
     from standfast.cli.manager_client import ManagerClient
 
 COMMAND = CommandLineDefinition(
@@ -56,7 +54,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
         local = manager.call("node.local")
         output.item(local["name"] if action == "name" else local["node"], "node-info", nodeid=local["node"], uname=local["name"])
     else:
-        _print_query_result(action, options, manager.call("status"), output)
+        _print_query_result(action, options, manager.status(), output)
     return 0
 
 
@@ -74,11 +72,11 @@ def _forget_node(manager: ManagerClient, name: str, *, is_forced: bool) -> None:
 
 def _resolve_node_name(manager: ManagerClient, name_or_id: str) -> str:
     """Return the name of the node that `name_or_id` identifies by name or numeric id."""
-    nodes = manager.call("status")["situation"]["nodes"] if name_or_id.isdecimal() else ()
+    nodes = manager.status()["situation"]["nodes"] if name_or_id.isdecimal() else ()
     return next((str(node["name"]) for node in nodes if str(node["id"]) == name_or_id), name_or_id)
 
 
-def _print_query_result(action: str, options: ParsedOptions, status: Mapping[str, Any], output: ToolOutputCollector) -> None:
+def _print_query_result(action: str, options: ParsedOptions, status: StatusReply, output: ToolOutputCollector) -> None:
     nodes = sorted((node for node in status["situation"]["nodes"] if node["kind"] == "member"), key=lambda node: node["name"])
     if action == "quorum":
         output.item(str(int(status["quorate"])), "cluster-info", quorum="true" if status["quorate"] else "false")
@@ -93,7 +91,7 @@ def _print_query_result(action: str, options: ParsedOptions, status: Mapping[str
         output.say("\n" if action == "partition" else "")
     else:
         key, wanted = ("id", options.value("for")) if action == "for" else ("name", status["local_node"])
-        found = next((node for node in nodes if str(node[key]) == wanted), None)
+        found = next((node for node in nodes if str(node["id"] if key == "id" else node["name"]) == wanted), None)
         if found is None:
             what = f"there is no node with {key} {wanted}"
             raise refusal("crm_node.no-such-node", what, "", "crm_node -l", exit_code=EXIT_NO_SUCH_OBJECT)

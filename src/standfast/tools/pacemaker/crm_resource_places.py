@@ -14,7 +14,7 @@ from standfast.tools.pacemaker.crm_resource_request import (
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Any
+    from standfast.base.status_reply import ResourceJson
 
 
 class LocatedResource:
@@ -22,18 +22,18 @@ class LocatedResource:
 
     __slots__ = ("active", "children", "id", "kind", "nodes", "role")
 
-    def __init__(self, fields: dict[str, Any]) -> None:
+    def __init__(self, fields: ResourceJson) -> None:
         self.id: str = fields["id"]
         self.kind: str = fields["kind"]
         self.role: str = fields.get("role", "Stopped")
         self.active: bool = fields.get("active", False)
-        self.nodes: list[str] = fields.get("nodes", [])
+        self.nodes = list(fields.get("nodes", ()))
         self.children = [LocatedResource(child) for child in fields.get("children", ())]
 
 
 def print_resource_locations(invocation: CrmResourceInvocation) -> int:
     invocation.require_resource_option()
-    resources = [LocatedResource(fields) for fields in invocation.manager.call("status")["situation"]["resources"]]
+    resources = [LocatedResource(fields) for fields in invocation.manager.status()["situation"]["resources"]]
     units = _instances_to_locate(invocation.name, invocation.find_resource_in(resources), resources)
     # List in reverse order, as Pacemaker does.
     found = [(node, _is_promoted(unit)) for unit in reversed(units) for node in reversed(active_node_names(unit))]

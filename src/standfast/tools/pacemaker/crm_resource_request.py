@@ -59,7 +59,7 @@ class CrmResourceInvocation:
         if self._situation is None:
             from standfast.api.status_json import cluster_state_from_json
 
-            self._situation = cluster_state_from_json(self.manager.call("status")["situation"])
+            self._situation = cluster_state_from_json(self.manager.status()["situation"])
         return self._situation
 
     def discard_cached_status(self) -> None:

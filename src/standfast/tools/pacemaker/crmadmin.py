@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from standfast.base.exit_codes import EXIT_NO_SUCH_OBJECT, EXIT_USAGE, refusal
 from standfast.cli.manager_client import ManagerClient
 from standfast.cli.option_parser import CommandLineDefinition, ParsedOptions, option
 from standfast.cli.tool_runner import ToolOutputCollector, tool_entry_point
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from standfast.base.status_reply import NodeJson, ResourceJson, Situation, StatusReply
 
 COMMAND = CommandLineDefinition(
     "crmadmin",
@@ -46,7 +51,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
         raise refusal("crmadmin.usage", "a command is needed", "", "crmadmin -D, -N, -S NODE or -P", exit_code=EXIT_USAGE)
     from standfast.tools.time_text import parse_time_option_s
 
-    status = ManagerClient("crmadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S)).call("status")
+    status = ManagerClient("crmadmin", timeout_s=parse_time_option_s(options.value("timeout"), DEFAULT_TIMEOUT_S)).status()
     if action == "dc":
         name = status["dc"]
         if not name:
@@ -64,12 +69,12 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     return 0
 
 
-def _node_type(node: dict[str, Any]) -> str:
+def _node_type(node: NodeJson) -> str:
     """Return a node's type in Pacemaker's terms: `cluster`, `guest` or `remote`."""
     return "cluster" if node["kind"] == "member" else "guest" if node.get("launcher") else "remote"
 
 
-def _print_nodes(situation: dict[str, Any], output: ToolOutputCollector) -> None:
+def _print_nodes(situation: Situation, output: ToolOutputCollector) -> None:
     """Print the configured nodes of the requested types, excluding the guest nodes inside bundles."""
     inside = {f"{replica['id']}" for resource in situation["resources"] if resource["kind"] == "bundle"
               for replica in _leaf_resources(resource)}  # fmt: skip
@@ -84,11 +89,11 @@ def _print_nodes(situation: dict[str, Any], output: ToolOutputCollector) -> None
             output.item(f"export {name}={number}" if "bash" in output.options else text, "node", type=kind, name=name, id=number)
 
 
-def _leaf_resources(resource: dict[str, Any]) -> list[dict[str, Any]]:
+def _leaf_resources(resource: ResourceJson) -> list[ResourceJson]:
     return [leaf for child in resource["children"] for leaf in _leaf_resources(child)] or [resource]
 
 
-def print_pacemakerd_status(status: dict[str, Any], output: ToolOutputCollector) -> None:
+def print_pacemakerd_status(status: StatusReply, output: ToolOutputCollector) -> None:
     """Print the local manager's state in the format of pacemakerd's status, as text or XML."""
     from standfast.compat.date_text import iso_text
 
@@ -98,7 +103,7 @@ def print_pacemakerd_status(status: dict[str, Any], output: ToolOutputCollector)
     output.item(text, "pacemakerd", sys_from="pacemakerd", state=state, last_updated=when)
 
 
-def _controller_state(status: dict[str, Any], name: str) -> str:
+def _controller_state(status: StatusReply, name: str) -> str:
     """Return a node's controller state in Pacemaker's terms, such as S_IDLE.
 
     Raise Refused (exit code 105) if the node is not online.
@@ -112,7 +117,7 @@ def _controller_state(status: dict[str, Any], name: str) -> str:
     return "S_TRANSITION_ENGINE" if _is_any_resource_changing_role(status["situation"]["resources"]) else "S_IDLE"
 
 
-def _is_any_resource_changing_role(resources: list[dict[str, Any]]) -> bool:
+def _is_any_resource_changing_role(resources: Sequence[ResourceJson]) -> bool:
     return any(
         resource["role"] in _TRANSITIONAL_ROLES or _is_any_resource_changing_role(resource["children"]) for resource in resources
     )

@@ -48,7 +48,7 @@ def main(options: ParsedOptions, output: ToolOutputCollector) -> int:
     if "status" in options:
         from standfast.tools.pacemaker.crmadmin import print_pacemakerd_status
 
-        print_pacemakerd_status(manager.call("status"), output)
+        print_pacemakerd_status(manager.status(), output)
         return 0
     if "foreground" in options:
         if "standby" in options:
