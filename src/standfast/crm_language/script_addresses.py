@@ -15,11 +15,13 @@ from typing import NamedTuple
 from standfast.base.agent_names import ADDRESS_AGENTS
 from standfast.base.primitive_settings import agent_of, parameters_of
 from standfast.base.report import Refused, Report, Severity, error, warning
-from standfast.crm_language.cluster_script import IncludedScript, Script, expand_placeholders
+from standfast.crm_language.cluster_script import IncludedScript, Script, ScriptParameter, expand_placeholders
 from standfast.crm_language.configuration import Configuration, outermost_container, referenced_resource_ids
 from standfast.crm_language.script_actions import ScriptStep, expand_script_steps, resolve_parameter_names
 
 ADDRESS_SCRIPT = "virtual-ip"
+_ADOPTED = ScriptParameter("adopted-address", value="true")
+"""Lets a script test, with {{#adopted-address}}, whether its address may already be serving clients."""
 _GROUP_STATEMENT = re.compile(r"^group (\S+)((?:\\\n|[\w. \t-])+)$", re.MULTILINE)
 """Matches a group without attributes, and captures its id and its members."""
 
@@ -60,10 +62,13 @@ def plan_script(script: Script, parameter_values: Mapping[str, str], configurati
     named = resolve_parameter_names(script, parameter_values, [])
     prefix = f"{part.name}:"
     wanted = {name.removeprefix(prefix): value for name, value in named.items() if name.startswith(prefix)}
-    address = _address_to_adopt(part, wanted, named, failover_addresses(configuration))
+    default_id = expand_placeholders(dict(part.defaults).get("id", ""), named)
+    address = _address_to_adopt(part, wanted, default_id, failover_addresses(configuration))
     if address is None:
         return ScriptPlan(expand_script_steps(script, parameter_values))
 
+    if address.id != wanted.get("id", default_id) or "ip" not in wanted:  # Otherwise, this very command may have created it.
+        script = replace(script, parameters=(*script.parameters, _ADOPTED))
     without_actions = replace(part, script=replace(part.script, actions=()))
     script = replace(script, parts=tuple(without_actions if each is part else each for each in script.parts))
     steps = expand_script_steps(script, {**parameter_values, f"{prefix}id": address.id, f"{prefix}ip": address.ip})
@@ -78,7 +83,7 @@ def plan_script(script: Script, parameter_values: Mapping[str, str], configurati
 
 
 def _address_to_adopt(
-    part: IncludedScript, wanted: Mapping[str, str], script_values: Mapping[str, str], addresses: list[FailoverAddress]
+    part: IncludedScript, wanted: Mapping[str, str], default_id: str, addresses: list[FailoverAddress]
 ) -> FailoverAddress | None:
     """Return the address that has all the `wanted` parameters, or None. Raise Refused if several could be meant."""
     if not wanted and not part.is_required:
@@ -86,7 +91,6 @@ def _address_to_adopt(
     if "ip" in wanted:
         wanted = {**wanted, "ip": _canonical_ip(wanted["ip"])}
     fitting = [each for each in addresses if wanted.items() <= {**each.parameters, "id": each.id, "ip": each.ip}.items()]
-    default_id = expand_placeholders(dict(part.defaults).get("id", ""), script_values)
     fitting = [each for each in fitting if each.id == default_id] or fitting
     if len(fitting) > 1:
         choices = " or ".join(f"ip={each.ip}" for each in fitting[:3])

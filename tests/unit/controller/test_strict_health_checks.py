@@ -85,3 +85,14 @@ def test_restart_of_the_check_neither_starts_nor_stops_the_strict_address(rc: in
     rig.type("resource param vip-check set name vip-check\n")
     rig.type("resource param vip-check set check is-healthy-too\n")
     assert rig.ran == []
+
+
+@pytest.mark.parametrize("strict", ["true", "false"])
+@pytest.mark.parametrize(("rc", "address_changes"), [(0, []), (1, [f"n1 - {ADDRESS}", f"n2 + {ADDRESS}"])], ids=["good", "bad"])
+def test_new_check_moves_a_running_address_only_if_it_fails_there(strict: str, rc: int, address_changes: list[str]) -> None:
+    """The standby's first result arrives before the holder's."""
+    rig = CheckedHosts(n1=(1.4, rc), n2=(0.1, 0))
+    rig.type(f"configure rsc_defaults resource-stickiness=1000\nscript run virtual-ip id=vip ip={ADDRESS}\n")
+    rig.ran.clear()
+    rig.type(f"script run followed-ip id=web check=is-healthy strict={strict}\n")
+    assert rig.ran == address_changes

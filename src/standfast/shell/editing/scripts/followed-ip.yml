@@ -39,6 +39,7 @@ include:
     parameters:
       - name: id
         value: "{{id}}"
+# For an address that is already up, a host without a result counts as healthy. Otherwise the first host to report would take the address.
 actions:
   - include: virtual-ip
   - cib: |
@@ -48,7 +49,7 @@ actions:
       clone {{id}}-check-everywhere {{id}}-check
   - cib: |
       location {{id}}-where-{{id}}-check {{virtual-ip:id}}
-        rule 100000: {{id}}-check eq 1
+        rule 100000: {{id}}-check {{#adopted-address}}ne 0{{/adopted-address}}{{^adopted-address}}eq 1{{/adopted-address}}
     when: strict != "true"
   - cib: |
       location {{id}}-where-{{id}}-check {{virtual-ip:id}}
