@@ -19,6 +19,12 @@ REQUEST_BYTES_MAX = 16 * MIB
 """The longest request to a local API. A change of this size would not fit into one message between nodes anyway."""
 FAILOVER_IPS_MAX = 2048
 """The most failover IPs in a cluster. One node must be able to renew all of them several times within one lease."""
+PARAMETER_VALUE_BYTES_MAX = 64 * 1024
+"""The maximum size of one parameter value. The kernel allows 128 KiB per environment string."""
+PARAMETERS_MAX = 1024
+"""The maximum number of parameters and meta-attributes of one operation, counted together."""
+ENVIRONMENT_BYTES_MAX = 1024 * 1024
+"""The maximum size of an agent's environment. The kernel allows a quarter of the stack limit, 2 MiB by default."""
 
 
 def read_all_within_limit(stream: IO[bytes], limit_bytes: int) -> bytes:

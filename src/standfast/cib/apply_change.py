@@ -472,7 +472,7 @@ def _validate_and_bump_version(
             if change.origin.level >= CONFIGURATION_LIMITS_LEVEL and {"resources", "configuration"}.intersection(
                 edit.changed_sections
             ):
-                check_configuration_limits(root)
+                check_configuration_limits(root, change)
         if not is_patch or given == before:
             _record_author(root, edit, change.origin)
             after = given.next_after_config_change()

@@ -4,17 +4,50 @@ from __future__ import annotations
 
 from lxml.etree import _Element as Element
 
-from standfast.base.input_limits import FAILOVER_IPS_MAX
-from standfast.base.primitive_settings import uses_builtin_ipaddr2
+from standfast.base.input_limits import (
+    ENVIRONMENT_BYTES_MAX,
+    FAILOVER_IPS_MAX,
+    PARAMETER_VALUE_BYTES_MAX,
+    PARAMETERS_MAX,
+    format_size,
+)
+from standfast.base.primitive_settings import parameters_of, uses_builtin_ipaddr2
+from standfast.cib.change_format import Change
 from standfast.cib.refusal import CibExitCode, refused
 
 CONFIGURATION_LIMITS_LEVEL = 5
 """The protocol level from which the limits apply. Every member must refuse the same changes."""
 
+_OWN_VARIABLES_MAX = 64
+_OWN_VARIABLES_BYTES_MAX = 32 * 1024
+"""The room that a resource's parameters must leave in an agent's environment for the cluster's own variables."""
 
-def check_configuration_limits(root: Element) -> None:
-    """Raise Refused if the configuration under `root` exceeds a limit."""
+_LARGE_RESOURCES_XPATH = "configuration/resources//*[instance_attributes/nvpair[position() = 200 or string-length(@value) > 200]]"
+"""Preselects the few resources that are large enough to be measured."""
+
+
+def check_configuration_limits(root: Element, change: Change) -> None:
+    """Raise Refused if the configuration under `root`, to which `change` has led, exceeds a limit."""
     primitives = root.findall("configuration/resources//primitive")
     if len(primitives) > FAILOVER_IPS_MAX and (count := sum(map(uses_builtin_ipaddr2, primitives))) > FAILOVER_IPS_MAX:
         why = f"there would be {count:,}, and the limit is {FAILOVER_IPS_MAX:,}"
         raise refused("too-many-addresses", CibExitCode.CONFIG, "too many failover IPs", why, "route a subnet to one failover IP")
+    for owner in root.xpath(_LARGE_RESOURCES_XPATH):
+        # An earlier release may have accepted such parameters. They must not block changes of other resources.
+        ids = (pair.get("id", "") for pair in owner.iterfind("instance_attributes/nvpair"))
+        if (why := _exceeded_parameter_limit(owner)) and any(each in step.xml for each in ids for step in change.operations):
+            what = f"the parameters of {owner.get('id')} are too large for an agent"
+            raise refused("parameters-too-large", CibExitCode.CONFIG, what, why, "put the data into a file, and pass its path")
+
+
+def _exceeded_parameter_limit(owner: Element) -> str:
+    """Return which limit would make every operation of the resource fail, or "" if there is none."""
+    for pair in owner.iterfind("instance_attributes/nvpair"):
+        if len(pair.get("value", "").encode()) > PARAMETER_VALUE_BYTES_MAX:
+            return f"{pair.get('name')} is longer than the limit of {format_size(PARAMETER_VALUE_BYTES_MAX)}"
+    sizes = [len(f"OCF_RESKEY_{name}={value} ".encode()) for name, value in parameters_of(owner).items()]
+    if len(sizes) + _OWN_VARIABLES_MAX > PARAMETERS_MAX:
+        return f"with the cluster's own variables, they exceed the limit of {PARAMETERS_MAX:,} parameters"
+    if sum(sizes) + _OWN_VARIABLES_BYTES_MAX > ENVIRONMENT_BYTES_MAX:
+        return f"with the cluster's own variables, they exceed the limit of {format_size(ENVIRONMENT_BYTES_MAX)}"
+    return ""

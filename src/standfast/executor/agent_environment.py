@@ -11,20 +11,12 @@ from dataclasses import replace
 
 from standfast.base.agent_names import effective_fence_agent, translate_glue_plugin_parameters
 from standfast.base.dataclass import dataclass
+from standfast.base.input_limits import ENVIRONMENT_BYTES_MAX, PARAMETER_VALUE_BYTES_MAX, PARAMETERS_MAX
 from standfast.base.operations import Agent, AgentClass, OperationRequest, OpStatus
 from standfast.base.releases import FEATURE_SET
 from standfast.base.report import Refused, error
 from standfast.executor.agent_metadata import printable_line
 from standfast.executor.exit_status import EXIT_REASON_PREFIX, LOG_TO_STDERR_ENV_VARIABLE, Outcome, is_filesystem_write_test
-
-PARAMETER_VALUE_BYTES_MAX = 64 * 1024
-"""The maximum size of one parameter value. The kernel allows 128 KiB per environment string."""
-
-PARAMETERS_MAX = 1024
-"""The maximum number of parameters and meta-attributes of one operation, counted together."""
-
-ENVIRONMENT_BYTES_MAX = 1024 * 1024
-"""The maximum size of an agent's environment. The kernel allows a quarter of the stack limit, 2 MiB by default."""
 
 _AGENT_NAME_PATTERN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}", re.ASCII)
 _FENCE_AGENT_NAME_PATTERN = re.compile(r"fence_[A-Za-z0-9_.+-]{1,121}", re.ASCII)

@@ -75,3 +75,23 @@ def test_maintenance_of_a_node_that_was_taken_over_leaves_its_former_service_man
     cluster.crm("node maintenance n1")
     cluster.crm("node standby n2")
     assert cluster.nodes_of("db") == "n3"
+
+
+@pytest.mark.parametrize(
+    ("count", "value", "limit"),
+    [(1, "a" * 65537, "64 KiB"), (1, "ä" * 32769, "64 KiB"), (17, "a" * 65000, "1 MiB"), (1025, "a", "1,024")],
+    ids=["long", "long in UTF-8", "large together", "many"],
+)
+def test_parameters_that_no_agent_could_get_are_refused_and_the_service_keeps_running(count: int, value: str, limit: str) -> None:
+    cluster = CrmCluster(service("db"), nodes=1)
+    pairs = "".join(f'<nvpair id="p{number}" name="p{number}" value="{value}"/>' for number in range(count))
+    xml = f'<primitive id="db"><instance_attributes id="all">{pairs}</instance_attributes></primitive>'
+    assert limit in cluster.configure("n1", "resources", xml)["reports"][0]["why"]
+    assert cluster.calls("stop") == []
+
+
+def test_parameter_of_the_largest_size_reaches_the_agent() -> None:
+    cluster = CrmCluster(service("db"), nodes=1)
+    cluster.crm(f"resource param db set text {'a' * 65536}")
+    assert len(cluster.calls("start")[-1].environment["OCF_RESKEY_text"]) == 65536
+    assert "64 KiB" in cluster.crm(f"resource param db set text {'a' * 65537}", succeeds=False)
