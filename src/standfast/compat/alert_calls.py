@@ -21,8 +21,10 @@ from typing import TYPE_CHECKING
 from standfast.base.cib_values import is_true
 from standfast.base.dataclass import dataclass
 from standfast.base.durations import parse_ms
+from standfast.base.nvpair_sets import possible_values
 from standfast.base.releases import PACEMAKER_VERSION
 from standfast.compat.exit_codes import exec_status_text, ocf_exit_code_text
+from standfast.compat.xml_text import DELAY_PREFIX, WAITING_PREFIX
 
 if TYPE_CHECKING:
     from lxml import etree
@@ -116,10 +118,10 @@ def _agent_with_settings_from(base: AlertAgent, element: etree._Element, recipie
 
     Return None if the element is disabled.
     """
-    meta = {p.get("name"): p.get("value", "") for p in element.iterfind("meta_attributes/nvpair")}
+    meta = possible_values(element.iterchildren("meta_attributes"))
     if not is_true(meta.get("enabled", "true")):
         return None
-    own = {p.get("name", ""): p.get("value", "") for p in element.iterfind("instance_attributes/nvpair")}
+    own = possible_values(element.iterchildren("instance_attributes"))
     select = element.find("select")
     chosen = [child for child in select if child.tag in _EVENT_KIND_BY_SELECT_TAG] if select is not None else []
     attributes = [a.get("name", "") for child in chosen for a in child.iterfind("attribute")]
@@ -221,6 +223,7 @@ def transient_node_attributes(root: etree._Element) -> dict[tuple[str, str], str
         (state.get("uname", ""), pair.get("name", "")): pair.get("value", "")
         for state in root.iterfind("status/node_state")
         for pair in state.iterfind("transient_attributes/instance_attributes/nvpair")
+        if not pair.get("name", "").startswith((DELAY_PREFIX, WAITING_PREFIX))
     }
 
 

@@ -124,6 +124,24 @@ def transient_attribute_location(node: str, node_id: str, set_tag: str = "instan
     return AttributeSetLocation("status", path, levels, set_tag, f"status-{node_id}")
 
 
+PRIVATE_SET_TAG = "private_attributes"
+"""The set of a node's private attributes. The scheduler ignores it, and `attrd_updater --query` of every release reads it."""
+PRIVATE_PREFIX = "#private-"
+"""Marks the private attributes in a mapping of all of a node's transient attributes."""
+DELAY_PREFIX = "#delay-"
+"""With an attribute's name, the transient attribute that holds its dampening delay in milliseconds."""
+WAITING_PREFIX = "#waiting-"
+"""With an attribute's name, the transient attribute that holds its new value until the dampening delay has passed."""
+WAITING_DELETION = "#deleted"
+
+
+def latest_attribute_values(pairs: list[tuple[str, str]], name: str) -> list[str]:
+    """Return the values that a query for `name` finds among a node's (name, value) `pairs`. Dampening does not delay queries."""
+    waiting = [value for key, value in pairs if key == WAITING_PREFIX + name]
+    found = waiting or [value for key, value in pairs if key == name]
+    return [value for value in found if value != WAITING_DELETION]
+
+
 def unclean_node_state_xpath(node_id: str) -> str:
     """Return an XPath that matches a node's state if the node is unreachable but not known to be down."""
     return f"/cib/status/node_state[@id={xpath_literal(node_id)}][@crmd='offline'][@expected='member']"

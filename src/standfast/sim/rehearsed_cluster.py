@@ -119,7 +119,7 @@ def build_rehearsed_cluster(
         links=links,
         quorum=quorum,
         times=timeouts_from_config(config),
-        policy=_cluster_option_value(configuration, "no-quorum-policy", "stop"),
+        policy=option_value(configuration, "no-quorum-policy"),
         shared=any(_is_in_cluster_link_subnet(service, rings) for service in services if service.address) or links == 1,
         services=services,
         configuration=etree.tostring(configuration, encoding="unicode"),
@@ -325,8 +325,3 @@ def _is_in_cluster_link_subnet(service: Service, link_addresses: list[str | None
 def _meta_attribute_value(element: etree._Element, name: str) -> str:
     found = element.find(f"meta_attributes/nvpair[@name='{name}']")
     return "" if found is None else found.get("value", "")
-
-
-def _cluster_option_value(configuration: etree._Element, name: str, default: str) -> str:
-    found = configuration.find(f"crm_config//nvpair[@name='{name}']")
-    return default if found is None else found.get("value", default)

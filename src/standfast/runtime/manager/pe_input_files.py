@@ -11,9 +11,12 @@ from pathlib import Path
 
 from lxml import etree
 
+from standfast.base.cib_values import parse_int_or_default
+from standfast.base.configuration_reader import LocalTime
+from standfast.base.option_table import PROPERTIES
 from standfast.base.report import Report, Severity
+from standfast.scheduler.cluster_options import option_value
 
-_DEFAULT_SERIES_LIMITS = {"input": 4000, "warn": 5000, "error": -1}
 _EXECUTION_DATE_PATTERN = re.compile(rb'(<cib\b[^>]*?) execution-date="[^"]*"')
 
 
@@ -37,7 +40,7 @@ class SchedulerInputArchive:
         """
         loud = {notice.severity for notice in notices}
         series = "error" if Severity.ERROR in loud else "warn" if Severity.WARNING in loud else "input"
-        limit = _file_limit_of_series(xml, series)
+        limit = _file_limit_of_series(xml, series, now_s)
         if limit == 0:
             return None
         try:
@@ -75,14 +78,8 @@ def with_execution_date(xml: bytes, now_s: int) -> bytes:
     return bare.replace(b"<cib", b'<cib execution-date="%d"' % now_s, 1)
 
 
-def _file_limit_of_series(xml: bytes, series: str) -> int:
-    name = f"pe-{series}-series-max".encode()
-    if name not in xml:
-        return _DEFAULT_SERIES_LIMITS[series]
-    root = etree.fromstring(xml)
-    found = root.xpath("configuration/crm_config//nvpair[@name=$name]/@value", name=name.decode())
-    values = found if isinstance(found, list) else []
-    try:
-        return int(str(values[0])) if values else _DEFAULT_SERIES_LIMITS[series]
-    except ValueError:
-        return _DEFAULT_SERIES_LIMITS[series]
+def _file_limit_of_series(xml: bytes, series: str, now_s: int) -> int:
+    name = f"pe-{series}-series-max"
+    if name.encode() not in xml:
+        return int(PROPERTIES[name].default)
+    return parse_int_or_default(option_value(etree.fromstring(xml), name, LocalTime(now_s)), 0)
