@@ -34,6 +34,7 @@ MENU = {
     "Configuration": [
         "docs/configuration.md",
         "docs/reference.md",
+        "docs/health-checks.md",
         "docs/fencing.md",
         "docs/sbd.md",
         "docs/remote-nodes.md",

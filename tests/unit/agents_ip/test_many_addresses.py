@@ -134,7 +134,7 @@ def test_planned_move_takes_only_a_few_addresses_down_at_a_time_even_if_one_mana
             node.operate(action, number, handover_key=str(number))
         node.run(500 * MS)
     successor.signals.clear()
-    for _ in range(10):
+    for _ in range(20):
         successor.run(5 * MS)
         for sender, receiver in ((successor, holder), (holder, successor)):
             while sender.signals:

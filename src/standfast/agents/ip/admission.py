@@ -63,7 +63,7 @@ def may_add(context: AddressStepContext, place: AddressPlacement, parameters: Pa
         return Admission.GRANTED
 
     is_routed = not places.can_probes_reach_peers(place, isolation.peers, network)
-    if is_routed and isolation.peers and context.now_us < old_lease_end_us(context, parameters, proof.since_us):
+    if is_routed and context.now_us < old_lease_end_us(context, parameters, proof.since_us):
         return Admission.OLD_LEASE_MAY_RUN
     if not places.is_ethernet(places.find_interface(place.interface, network)):
         return Admission.GRANTED

@@ -44,7 +44,7 @@ A node that stalls for longer might add the address after a third node has taken
 a third node must probe first.
 """
 
-CONCURRENT_HANDOVERS_MAX = 32
+CONCURRENT_HANDOVERS_MAX = 8
 """The most failover IPs for which a successor signals READY at one time.
 
 The others stay up on the old holder and wait their turn, so an address is down no longer if a thousand move with it.

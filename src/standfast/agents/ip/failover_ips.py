@@ -88,7 +88,7 @@ from standfast.base.report import LogReport, Refused, warning
 REMEMBERED_IP_RESOURCES_MAX = 2 * FAILOVER_IPS_MAX
 """The most addresses that the keeper remembers. One commit may replace every address of a full configuration."""
 
-TIMERS_PER_STEP_MAX = 64
+TIMERS_PER_STEP_MAX = 16
 """The most addresses that one TimerFired serves. Renewals and the answers to probes get their turn before the next ones."""
 
 DEFERRED_REQUESTS_MAX = 2 * REMEMBERED_IP_RESOURCES_MAX

@@ -71,4 +71,6 @@ class LinkBlips:
     def _is_worth_waiting(self, interface: str, network: NetworkState, peers: Sequence[str]) -> bool:
         if self._terms.patience_us:
             return True
-        return self._terms.has_peers and all(any(r.interface == interface for _, r in network.routes_to(peer)) for peer in peers)
+        if not self._terms.has_peers or not peers:
+            return False
+        return all(any(r.interface == interface for _, r in network.routes_to(peer)) for peer in peers)

@@ -255,7 +255,9 @@ class ClusterWorld(EngineWorld, Generic[Machine]):
     def peer_addresses(self, node: NodeId) -> tuple[str, ...]:
         """Return the other nodes' addresses as they would appear in corosync.conf."""
         if self.segment.has_ring:
-            return tuple(permanent_address_of(other) for other in self.hosts if other != node)
+            others = [other for other in self.hosts if other != node]
+            further_links = (self.address(other, link)[0] for other in others for link in range(1, self.links))
+            return (*map(permanent_address_of, others), *further_links)
         return tuple(self.address(other, 0)[0] for other in self.hosts if other != node)
 
     def _deliver_arp_event(self, node: NodeId, event: IpInput) -> None:
