@@ -12,7 +12,14 @@ import pytest
 from tests.live import test_live_tutorial
 from tests.unit.documented_commands import ROOT, DocumentedCommand, commands_on_page, is_typed_in, lines_typed_by
 
-PAGES = ("README.md", "docs/getting-started.md", "docs/tutorial.md", "docs/from-pacemaker.md", "docs/from-keepalived.md")
+PAGES = (
+    "README.md",
+    "docs/getting-started.md",
+    "docs/tutorial.md",
+    "docs/from-pacemaker.md",
+    "docs/from-keepalived.md",
+    "docs/health-checks.md",
+)
 TYPING_FILES = (
     "tests/live/test_live_long_documented_commands.py",
     "tests/packages/*.py",  # The hosts of these tests have systemd and apt.
